@@ -30,7 +30,7 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
-from stand import block_of_ports, print_table, start_bare_cluster, version
+from stand import block_of_ports, etcd_version, print_table, start_bare_cluster
 
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target
@@ -241,18 +241,18 @@ def main() -> None:
             target_spec = (WEBHDFS, address) if options.webhdfs else tuple(options.s3 or [address])
             [member] = start_bare_cluster(etcd.resolve(), 1, folder, first_port)
             try:
-                fill(member.client, options.mebibytes)
+                fill(member.client_port, options.mebibytes)
                 etcdctl = etcd.resolve().parent / "etcdctl"
                 size = options.mebibytes * BLOCK_BYTES
                 rows = [
-                    measure_once(etcdctl, member.client, target_spec, folder, size)
+                    measure_once(etcdctl, member.client_port, target_spec, folder, size)
                     for _ in range(options.runs)
                 ]
             finally:
                 member.kill()
                 server.kill()
                 server.join()
-        print_table(f"A backup of {options.mebibytes} MiB, {version(etcd)}", columns, rows, "")
+        print_table(f"A backup of {options.mebibytes} MiB, {etcd_version(etcd)}", columns, rows, "")
 
 
 if __name__ == "__main__":

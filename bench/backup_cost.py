@@ -18,7 +18,7 @@ from pathlib import Path
 
 import memory_s3
 import stand
-from repository import MEMBERS, POLL, Run, put
+from repository import MEMBERS, POLL_SECONDS, Run, put
 
 BACKUPS_PER_MONTH = 30 * 48
 MINUTES_PER_MONTH = 30 * 24 * 60
@@ -41,15 +41,17 @@ def measure(etcd: Path, minutes: float) -> tuple[list[str], list[str]]:
         with stand.scheduler(mesos, etcd, MEMBERS, folder, first_port, *flags) as admin_port:
             run = Run(bucket, admin_port, credentials, show_requests=False)
             member = run.healthy_members()[0]
-            stand.until(
-                lambda: stand.get(admin_port, "/v1/backups").get("backups"), "a backup", POLL
+            stand.wait_until(
+                lambda: stand.get_json(admin_port, "/v1/backups").get("backups"),
+                "a backup",
+                POLL_SECONDS,
             )
             run.await_segment(put(member))
-            run.await_pause()
+            run.await_s3_idle()
 
             bucket.requests.clear()
             stand.ctl(admin_port, folder, "backup", "now", "-wait").check_returncode()
-            run.await_pause()
+            run.await_s3_idle()
             backup_requests = list(bucket.requests)
 
             bucket.requests.clear()

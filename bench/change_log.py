@@ -35,8 +35,8 @@ from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
-from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
-from etcdmesos.adapters.etcd_files.rewrite import facts_of
+from etcdmesos.adapters.etcd_files.protobuf import Message, encode_message
+from etcdmesos.adapters.etcd_files.rewrite import read_snapshot_facts
 from etcdmesos.backups.changes import SEGMENT_SUFFIX, Change, Extent, Revision, Segment
 from etcdmesos.backups.manifest import MANIFEST_SUFFIX, SNAPSHOT_SUFFIX, Manifest
 from etcdmesos.backups.plan import Request, plan_restore
@@ -70,12 +70,12 @@ def write_until(address: str, client: int, end: float) -> tuple[int, int]:
     with channel_to(address) as channel:
         put = channel.unary_unary("/etcdserverpb.KV/Put")
         value = os.urandom(PUT_BYTES)
-        requests = [encoded({1: b"/%d/%d" % (client, n), 2: value}) for n in range(100)]
+        requests = [encode_message({1: b"/%d/%d" % (client, n), 2: value}) for n in range(100)]
         for count, request in enumerate(itertools.cycle(requests), 1):
             response = put(request, TIMEOUT_SECONDS)
             if time.monotonic() > end:
                 # The field numbers select header.revision of the PutResponse.
-                return count, Message(response).parts(1)[0].number(3)
+                return count, Message(response).get_messages(1)[0].get_int(3)
     raise AssertionError
 
 
@@ -108,22 +108,25 @@ def throughput(etcd: Path, seconds: float, *, with_log: bool) -> tuple[float, fl
             stand.mesos(folder, MEMBERS, first_port) as mesos,
             stand.scheduler(mesos, etcd, MEMBERS, folder, first_port, *flags) as admin_port,
         ):
-            stand.until(
-                lambda: stand.get(admin_port, "/stats").get("phase") == "healthy", "the cluster"
+            stand.wait_until(
+                lambda: stand.get_json(admin_port, "/stats").get("phase") == "healthy",
+                "the cluster",
             )
-            members = stand.get(admin_port, "/stats")["members"]
+            members = stand.get_json(admin_port, "/stats")["members"]
             addresses = [f"{member['host']}:{member['clientPort']}" for member in members]
             _, warm_up_revision = write_concurrently(addresses, seconds / 20)
-            stand.until(lambda: any(target.rglob(f"*{MANIFEST_SUFFIX}")), "the first backup", 0.1)
-            stand.until(
+            stand.wait_until(
+                lambda: any(target.rglob(f"*{MANIFEST_SUFFIX}")), "the first backup", 0.1
+            )
+            stand.wait_until(
                 lambda: not with_log or last_logged_revision(target) >= warm_up_revision,
                 "the change log",
                 0.1,
             )
-            cpu = stand.cpu_of_scheduler(admin_port)
+            cpu = stand.scheduler_cpu_seconds(admin_port)
             count, last = write_concurrently(addresses, seconds)
-            cpu = stand.cpu_of_scheduler(admin_port) - cpu
-            stand.until(
+            cpu = stand.scheduler_cpu_seconds(admin_port) - cpu
+            stand.wait_until(
                 lambda: not with_log or last_logged_revision(target) >= last, "the log's end", 0.1
             )
             if len(list(target.rglob(f"*{MANIFEST_SUFFIX}"))) > 1:
@@ -141,7 +144,7 @@ def measure_writes(etcd: Path, seconds: float, runs: int) -> None:
         rate_with_log, cores_with_log = results[True]
         rate_without, cores_without = results[False]
         rows.append((cores_with_log, cores_without, rate_with_log, rate_without))
-    title = f"Cores that the scheduler used, and writes per second, {stand.version(etcd)}"
+    title = f"Cores that the scheduler used, and writes per second, {stand.etcd_version(etcd)}"
     stand.print_table(title, ("cores, log", "cores, none", "with log", "without"), rows, "")
 
 
@@ -156,7 +159,7 @@ def save_snapshot(etcd: Path, path: Path, mebibytes: int) -> None:
     """Start a standalone etcd, fill it to `mebibytes`, and save its snapshot to `path`."""
     with tempfile.TemporaryDirectory() as name, stand.block_of_ports() as first_port:
         [member] = stand.start_bare_cluster(etcd, 1, Path(name), first_port)
-        address = f"127.0.0.1:{member.client}"
+        address = f"127.0.0.1:{member.client_port}"
         numbers = itertools.count()
         try:
             with channel_to(address) as channel:
@@ -168,11 +171,12 @@ def save_snapshot(etcd: Path, path: Path, mebibytes: int) -> None:
                     # Protobuf fields: a put has key (1) and value (2).  It is the request_put (2)
                     # of an operation in the transaction's success list (2).
                     puts = (
-                        encoded({1: b"/keys/%09d" % n, 2: os.urandom(SNAPSHOT_VALUE_BYTES)})
+                        encode_message({1: b"/keys/%09d" % n, 2: os.urandom(SNAPSHOT_VALUE_BYTES)})
                         for n in itertools.islice(numbers, PUTS_PER_TRANSACTION)
                     )
                     transaction(
-                        b"".join(encoded({2: encoded({2: put})}) for put in puts), TIMEOUT_SECONDS
+                        b"".join(encode_message({2: encode_message({2: put})}) for put in puts),
+                        TIMEOUT_SECONDS,
                     )
             with LiveSnapshot(
                 f"http://{address}", idle_seconds=TIMEOUT_SECONDS, seconds=TIMEOUT_SECONDS
@@ -194,9 +198,9 @@ def revisions_after(revision: int, count: int) -> Iterator[Revision]:
         if n % 10:
             # The fields of KeyValue: key, create_revision, mod_revision, version, value, lease.
             put = {1: b"/log/%09d" % n, 2: number, 3: number, 4: 1, 5: os.urandom(PUT_BYTES)}
-            change = Change(False, encoded(put | ({6: lease} if lease else {})))
+            change = Change(False, encode_message(put | ({6: lease} if lease else {})))
         else:
-            change = Change(True, encoded({1: b"/log/%09d" % (n - 1)}))
+            change = Change(True, encode_message({1: b"/log/%09d" % (n - 1)}))
         yield Revision(number, TAKEN_AT + n / 1000, (change,), ((lease, 600),) if lease else ())
 
 
@@ -208,7 +212,7 @@ def back_up(etcd: Path, folder: Path, mebibytes: int, count: int) -> int:
     path = folder / f"{BACKUP_NAME}{SNAPSHOT_SUFFIX}"
     repository = repository_in(folder)
     save_snapshot(etcd, path, mebibytes)
-    snapshot_info = facts_of(path)
+    snapshot_info = read_snapshot_facts(path)
     with path.open("rb") as file:
         sha256 = hashlib.file_digest(file, "sha256").hexdigest()
     manifest = Manifest(
@@ -299,7 +303,7 @@ def measure_restores(etcd: Path, mebibytes: int, revisions: int, runs: int) -> N
         with tempfile.TemporaryDirectory() as name:
             last = back_up(etcd, Path(name), size, count)
             rows = [restore_once(etcd, Path(name), last) for _ in range(runs)]
-        title = f"A restore of {size} MiB and {count} revisions, {stand.version(etcd)}"
+        title = f"A restore of {size} MiB and {count} revisions, {stand.etcd_version(etcd)}"
         columns = ("MiB", "our CPU s", "fetch s", "rebuild s", "ours s", "etcdutl s")
         stand.print_table(title, columns, rows, "")
         medians.append([statistics.median(column) for column in zip(*rows, strict=True)])

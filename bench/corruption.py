@@ -25,9 +25,9 @@ from collections.abc import Iterator, Sequence
 from multiprocessing.connection import Connection
 from pathlib import Path
 
-from stand import BareMember, block_of_ports, start_bare_cluster, version
+from stand import BareMember, block_of_ports, etcd_version, start_bare_cluster
 
-from etcdmesos.adapters.backups.drill import Tools, rehearse
+from etcdmesos.adapters.backups.drill import Tools, trial_restore
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd.client import cluster_client
@@ -46,7 +46,7 @@ Write = tuple[float, float]
 
 
 def client_url(member: BareMember) -> str:
-    return f"http://127.0.0.1:{member.client}"
+    return f"http://127.0.0.1:{member.client_port}"
 
 
 def fill(member: BareMember, mebibytes: int) -> None:
@@ -80,7 +80,7 @@ def clients(members: Sequence[BareMember]) -> Iterator[list[Write]]:
     writes = list[Write]()
     pipes = [spawn.Pipe() for _ in members]
     for member, (_, child_end) in zip(members, pipes, strict=True):
-        spawn.Process(target=write, args=(member.client, child_end), daemon=True).start()
+        spawn.Process(target=write, args=(member.client_port, child_end), daemon=True).start()
     yield writes
     for parent_end, child_end in pipes:
         child_end.close()
@@ -95,8 +95,8 @@ def compare_hashes(members: Sequence[BareMember]) -> DataHash:
         for member in members
     }
     comparison = compare(hash_members(hashers, TIMEOUT_SECONDS)[0], len(members))
-    assert comparison.agreed is not None, comparison
-    return comparison.agreed
+    assert comparison.majority_hash is not None, comparison
+    return comparison.majority_hash
 
 
 def take_backup(etcd: Path, members: Sequence[BareMember], folder: Path) -> Manifest:
@@ -172,7 +172,9 @@ def run(etcd: Path, members: Sequence[BareMember], folder: Path, seconds: float)
         drilled_at = time.monotonic()
         cpu = own_cpu()
         tools = Tools(etcd=etcd, restorer=tool, folder=folder)
-        drill_result = rehearse(repository, manifest, tools, threading.Event(), TIMEOUT_SECONDS)
+        drill_result = trial_restore(
+            repository, manifest, tools, threading.Event(), TIMEOUT_SECONDS
+        )
         drill = (drilled_at, time.monotonic())
         drill_cpu = own_cpu() - cpu
         assert drill_result.hash_compared
@@ -180,7 +182,7 @@ def run(etcd: Path, members: Sequence[BareMember], folder: Path, seconds: float)
         quiet_at = time.monotonic()
         time.sleep(seconds / 2)
         quiet = ((began, compared_at), (quiet_at, time.monotonic()))
-    print(f"{manifest.size >> 20} MiB, {version(etcd)}")
+    print(f"{manifest.size >> 20} MiB, {etcd_version(etcd)}")
     for name, span, used in (("comparison", comparison, hash_cpu), ("drill", drill, drill_cpu)):
         slowest = max(latencies(writes, span), default=0.0)
         print(

@@ -27,7 +27,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))  # for the tests
 
 import stand
 from disruption_clusters import SIZE, Cluster, both_clusters
-from disruption_writers import WINDOW_SECONDS, Writers, writing
+from disruption_writers import WINDOW_SECONDS, Writers, running_writers
 
 from tests.chaos import apart
 from tests.support.gray_failures import hung_disk, slow_disk, slow_disk_blocker, starved
@@ -59,7 +59,7 @@ class Failure:
     title: str
     inject: Callable[[Cluster], AbstractContextManager[None]]
     seconds: float
-    times_repair: bool = False
+    measures_repair: bool = False
 
 
 EVENTS: dict[str, Operation | Failure] = {
@@ -77,7 +77,10 @@ EVENTS: dict[str, Operation | Failure] = {
         "the leader's disk is slow", lambda c: slow_disk(c.pid(c.leader())), 55
     ),
     "follower-disk-hangs": Failure(
-        "a follower's disk hangs", lambda c: hung_disk(c.pid(c.follower())), 120, times_repair=True
+        "a follower's disk hangs",
+        lambda c: hung_disk(c.pid(c.follower())),
+        120,
+        measures_repair=True,
     ),
 }
 
@@ -98,7 +101,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # stop the clusters, too
     if blocker := apart.namespaces_blocker() or slow_disk_blocker():
         sys.exit(f"bench: {blocker}; run `make disruption` as root")
-    print(f"{stand.version(etcd)}, writes time out after {options.timeout:g} s\n")
+    print(f"{stand.etcd_version(etcd)}, writes time out after {options.timeout:g} s\n")
     _print_row(*COLUMNS)
     print("|---" * len(COLUMNS) + "|", flush=True)
     if failed := [name for name in options.only or EVENTS if not _run_in_namespaces(name)]:
@@ -126,42 +129,45 @@ def _measure(event: Operation | Failure, etcd: Path, folder: Path, timeout: floa
 def _measure_operation(operation: Operation, timeout: float, cluster: Cluster) -> list[str]:
     """Run `operation` while clients write, and return the table cells with what they saw."""
     cluster.fill(operation.database_mebibytes)
-    with writing(cluster.target, timeout) as writers:
+    with running_writers(cluster.target, timeout) as writers:
         operation.run(cluster)
         # A write that the last step has dropped must have time to fail.
         writers.wait_for_responses()
         time.sleep(WINDOW_SECONDS + 1)
-    return [*_cells(writers), ""]
+    return [*_format_cells(writers), ""]
 
 
 def _measure_failure(failure: Failure, timeout: float, cluster: Cluster) -> list[str]:
     """Inject `failure` while clients write, and return the table cells with what they saw.
 
-    With `times_repair`, the last cell is the time until the cluster has all its voters again.
+    With `measures_repair`, the last cell is the time until the cluster has all its voters again.
     """
     repaired_after = None
-    with writing(cluster.target, timeout) as writers, failure.inject(cluster):
+    with running_writers(cluster.target, timeout) as writers, failure.inject(cluster):
         while writers.elapsed() < failure.seconds:
             time.sleep(1.0)
-            awaits_repair = failure.times_repair and repaired_after is None
+            awaits_repair = failure.measures_repair and repaired_after is None
             if awaits_repair and cluster.working_voters() >= SIZE:
                 repaired_after = writers.elapsed()
         writers.stop()  # before the fault ends
-    return [*_cells(writers), _duration(repaired_after, writers) if failure.times_repair else ""]
+    return [
+        *_format_cells(writers),
+        _format_recovery_time(repaired_after, writers) if failure.measures_repair else "",
+    ]
 
 
-def _cells(writers: Writers) -> list[str]:
+def _format_cells(writers: Writers) -> list[str]:
     """Format the table cells for failed writes, longest gap, usual latency and recovery time."""
     writes = writers.writes_since_event()
     return [
         f"{sum(write.failed for write in writes):,} of {len(writes):,}",
         f"{writers.longest_gap():.2f} s",
         f"{writers.usual_latency() * 1000:.1f} ms",
-        _duration(writers.recovered_after(), writers),
+        _format_recovery_time(writers.recovered_after(), writers),
     ]
 
 
-def _duration(seconds: float | None, writers: Writers) -> str:
+def _format_recovery_time(seconds: float | None, writers: Writers) -> str:
     """Format a recovery time.  None means that there was no recovery before the writers stopped."""
     return f"not in {writers.stopped_after:.0f} s" if seconds is None else f"{seconds:.0f} s"
 

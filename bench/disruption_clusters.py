@@ -49,7 +49,7 @@ class Member:
 
     @property
     def gateway(self) -> Gateway:
-        return Gateway(f"http://{self.host}:{self.port}", stand.LIMIT)
+        return Gateway(f"http://{self.host}:{self.port}", stand.TIMEOUT_SECONDS)
 
     def is_leader(self) -> bool:
         status = self.gateway.status()
@@ -104,7 +104,7 @@ class Cluster(ABC):
             while leader.gateway.status().db_size < mebibytes << 20:
                 keys = (f"fill/{batch // 2}/{number}".encode() for number in range(100))
                 puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=k, value=value)) for k in keys]
-                rpc.KVStub(channel).Txn(rpc.TxnRequest(success=puts), stand.LIMIT)
+                rpc.KVStub(channel).Txn(rpc.TxnRequest(success=puts), stand.TIMEOUT_SECONDS)
                 batch += 1
 
     @contextmanager
@@ -160,7 +160,7 @@ class PlainCluster(Cluster):
             self._processes[member].terminate()
             self._processes[member].wait()
             self._start(member, f"--{NEW_OPTION}")
-            stand.until(member.accepts_write, member.name)
+            stand.wait_until(member.accepts_write, member.name)
             time.sleep(2.0)  # clients reconnect before the next member stops
 
     def replace(self, member: Member) -> None:
@@ -178,7 +178,7 @@ class PlainCluster(Cluster):
         leader.compact(leader.status().revision)
         for member in sorted(self._voters, key=Member.is_leader):
             member.gateway.defragment()
-            stand.until(member.accepts_write, member.name)
+            stand.wait_until(member.accepts_write, member.name)
 
     @contextmanager
     def killed(self, member: Member) -> Iterator[None]:
@@ -190,15 +190,15 @@ class PlainCluster(Cluster):
 
     def _add(self, member: Member) -> None:
         leader = self.leader().gateway
-        stand.until_accepted(partial(leader.add_learner, [_peer_url(member)]))
+        stand.retry_until_accepted(partial(leader.add_learner, [_peer_url(member)]))
         self._start(member, "--initial-cluster-state=existing")
-        stand.until_accepted(lambda: leader.promote(member.gateway.status().member_id))
-        stand.until(member.accepts_write, member.name)
+        stand.retry_until_accepted(lambda: leader.promote(member.gateway.status().member_id))
+        stand.wait_until(member.accepts_write, member.name)
         self._voters.append(member)
 
     def _remove(self, member: Member) -> None:
         self._move_leadership_from(member)
-        stand.until_accepted(
+        stand.retry_until_accepted(
             partial(self.leader().gateway.remove_member, member.gateway.status().member_id)
         )
         self._voters.remove(member)
@@ -288,5 +288,5 @@ def both_clusters(etcd: Path, folder: Path) -> Iterator[tuple[Cluster, Cluster]]
         proxy_port = free_port()
         managed = ManagedCluster(etcd, mesos, proxy_port)
         with stand.proxy(hosts.master, etcd, folder, proxy_port, "tcp"):
-            stand.until(lambda: plain.working_voters() == SIZE, "plain etcd")
+            stand.wait_until(lambda: plain.working_voters() == SIZE, "plain etcd")
             yield plain, managed

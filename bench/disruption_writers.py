@@ -80,7 +80,9 @@ class Writers:
     def wait_for_responses(self) -> None:
         """Wait until the writes that are now in progress have ended."""
         now = self.elapsed()
-        stand.until(lambda: all(history[-1].end > now for history in self.histories), "a writer")
+        stand.wait_until(
+            lambda: all(history[-1].end > now for history in self.histories), "a writer"
+        )
 
     def stop(self) -> None:
         self.stopped_after = min(self.stopped_after, self.elapsed())
@@ -126,7 +128,7 @@ def _mean_latency(history: list[Write], start: float) -> float:
 
 
 @contextmanager
-def writing(target: Callable[[], str], timeout: float) -> Iterator[Writers]:
+def running_writers(target: Callable[[], str], timeout: float) -> Iterator[Writers]:
     """Start the writers, and enter the block once their usual latency is known."""
     lead_seconds = 1 + WINDOW_SECONDS  # the first second is for connecting
     writers = Writers(event_at=time.monotonic() + lead_seconds)

@@ -40,7 +40,7 @@ CONNECTED_SECONDS = 5.5
 
 def main() -> None:
     """Measure and print a table.  The exit status is 1 if a measurement does not finish."""
-    stand.measure(
+    stand.run_benchmark(
         "time from a member's death to a whole cluster",
         lambda size: f"one of {size} members replaced",
         ("bare etcd", "task", "noticed", "launched", "starting", "caught up", "healed", "floor"),
@@ -71,21 +71,21 @@ def _time_bare_repair(etcd: Path, size: int, folder: Path, first_port: int) -> f
     """Kill a follower of an etcd without a scheduler, and return the seconds to replace it."""
     members = stand.start_bare_cluster(etcd, size, folder, first_port)
     time.sleep(CONNECTED_SECONDS)
-    statuses = [Gateway(f"http://127.0.0.1:{member.client}").status() for member in members]
+    statuses = [Gateway(f"http://127.0.0.1:{member.client_port}").status() for member in members]
     # Kill a follower, as in the managed cluster, so that no election is needed.
     follower = next(n for n, status in enumerate(statuses) if status.member_id != status.leader)
     dead_id = statuses[follower].member_id
     victim = members.pop(follower)
-    gateway = Gateway(f"http://127.0.0.1:{members[0].client}")
+    gateway = Gateway(f"http://127.0.0.1:{members[0].client_port}")
     ports = stand.bare_ports(first_port, size)
     victim.kill()
     began = time.monotonic()
-    stand.until_accepted(lambda: gateway.remove_member(dead_id))
+    stand.retry_until_accepted(lambda: gateway.remove_member(dead_id))
     added = gateway.add_learner([f"http://127.0.0.1:{ports[0]}"])
-    cluster = ",".join(f"{m.name}=http://127.0.0.1:{m.peer}" for m in members)
+    cluster = ",".join(f"{m.name}=http://127.0.0.1:{m.peer_port}" for m in members)
     cluster += f",fresh=http://127.0.0.1:{ports[0]}"
-    members.append(stand.start_bare(etcd, folder, "fresh", ports, cluster, "existing"))
-    stand.until_accepted(lambda: gateway.promote(added.id))
+    members.append(stand.start_bare_etcd(etcd, folder, "fresh", ports, cluster, "existing"))
+    stand.retry_until_accepted(lambda: gateway.promote(added.id))
     elapsed = time.monotonic() - began
     for member in members:
         member.kill()
@@ -97,17 +97,21 @@ def _time_managed_repair(admin_port: int, size: int) -> tuple[float, ...]:
 
     The times come from the scheduler's events, because frequent polling would slow it down.
     """
-    stand.until(lambda: stand.get(admin_port, "/stats").get("phase") == "healthy", "the scheduler")
+    stand.wait_until(
+        lambda: stand.get_json(admin_port, "/stats").get("phase") == "healthy", "the scheduler"
+    )
     time.sleep(CONNECTED_SECONDS)
-    victim = next(m for m in stand.get(admin_port, "/stats")["members"] if not m["leader"])
+    victim = next(m for m in stand.get_json(admin_port, "/stats")["members"] if not m["leader"])
     began = datetime.now(UTC)
     stand.kill_and_remove_data([victim])
-    stand.until(
-        lambda: _is_healed(stand.get(admin_port, "/stats"), victim["name"], size), "the repair", 0.1
+    stand.wait_until(
+        lambda: _is_healed(stand.get_json(admin_port, "/stats"), victim["name"], size),
+        "the repair",
+        0.1,
     )
     events = [
         (event["kind"], event["text"], (at - began).total_seconds())
-        for event in stand.get(admin_port, "/events")
+        for event in stand.get_json(admin_port, "/events")
         if (at := datetime.fromisoformat(event["time"])) >= began
     ]
     return tuple(

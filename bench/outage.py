@@ -40,7 +40,7 @@ def main() -> None:
     parser.add_argument("-ping", type=float, default=15.0)
     parser.add_argument("etcd", type=Path)
     options = parser.parse_args()
-    print(f"machines of {SIZE} members switched off, {stand.version(options.etcd)}")
+    print(f"machines of {SIZE} members switched off, {stand.etcd_version(options.etcd)}")
     for case in (options.only or [*CASES]) * options.runs:
         with tempfile.TemporaryDirectory() as folder, stand.block_of_ports() as first_port:
             _measure(case, options.ping, options.etcd.resolve(), Path(folder), first_port)
@@ -59,7 +59,7 @@ def _measure(case: str, ping: float, etcd: Path, folder: Path, first_port: int) 
         survivor, follower, leader = sorted(members, key=lambda member: member["leader"])
         lost = {"follower": [follower], "leader": [leader]}.get(case, [follower, leader])
         writable = partial(stand.accepts_write, survivor["host"], survivor["clientPort"])
-        stand.until(writable, "the first write")
+        stand.wait_until(writable, "the first write")
         for member in lost:
             _switch_off(mesos.control, member["host"])
         start = time.monotonic()
@@ -67,17 +67,19 @@ def _measure(case: str, ping: float, etcd: Path, folder: Path, first_port: int) 
         if case == "declare-dead":
             names = [member["name"] for member in lost]
             declare = partial(stand.ctl, admin_port, folder, "declare-dead", *names)
-            stand.until(lambda: declare().returncode == 0, "declare-dead", 1.0, TIMEOUT_SECONDS)
+            stand.wait_until(
+                lambda: declare().returncode == 0, "declare-dead", 1.0, TIMEOUT_SECONDS
+            )
             note = f"; the command was accepted after {time.monotonic() - start:.1f} s"
-        stand.until(writable, "the new cluster", 0.1, TIMEOUT_SECONDS)
+        stand.wait_until(writable, "the new cluster", 0.1, TIMEOUT_SECONDS)
         result = f"{case}: no writes for {time.monotonic() - start:.1f} s{note}"
         replaced = partial(_healthy_without, admin_port, {member["host"] for member in lost})
-        stand.until(replaced, "the new members", 0.2, TIMEOUT_SECONDS)
+        stand.wait_until(replaced, "the new members", 0.2, TIMEOUT_SECONDS)
         print(f"{result}; all members are back after {time.monotonic() - start:.1f} s", flush=True)
 
 
 def _healthy_without(admin_port: int, hosts: set[str]) -> bool:
-    stats = stand.get(admin_port, "/stats")
+    stats = stand.get_json(admin_port, "/stats")
     in_use = {member["host"] for member in stats.get("members", ())}
     return stats.get("phase") == "healthy" and not in_use & hosts
 
@@ -85,7 +87,7 @@ def _healthy_without(admin_port: int, hosts: set[str]) -> bool:
 def _switch_off(control: str, host: str) -> None:
     """Kill the agent on `host` and its processes, through the local Mesos' `control` URL."""
     address = control.removeprefix("http://")
-    with closing(http.client.HTTPConnection(address, timeout=stand.LIMIT)) as connection:
+    with closing(http.client.HTTPConnection(address, timeout=stand.TIMEOUT_SECONDS)) as connection:
         connection.request("POST", "/control/agent/gone", json.dumps({"agent": host}))
         if connection.getresponse().status != 200:
             raise SystemExit(f"bench: cannot switch off {host}")

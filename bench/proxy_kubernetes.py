@@ -31,7 +31,7 @@ def report(front: str, arguments: Sequence[str]) -> None:
     The ratio compares the mode `front` with the direct connection.
     """
     fronts = [*(other for other in FRONTS if other != front), front]
-    stand.measure(
+    stand.run_benchmark(
         "Kubernetes lists through the proxy",
         "median Kubernetes list, {} members".format,
         (*fronts, "direct"),
@@ -49,12 +49,16 @@ def _measure(etcd: Path, size: int, first_port: int, *, fronts: Sequence[str]) -
             stand.mesos(folder, size, first_port) as mesos,
             stand.scheduler(mesos, etcd, size, folder, first_port) as admin_port,
         ):
-            stand.until(lambda: stand.get(admin_port, "/stats").get("healthy"), "the cluster")
+            stand.wait_until(
+                lambda: stand.get_json(admin_port, "/stats").get("healthy"), "the cluster"
+            )
             for front in fronts:
                 port = first_port + stand.PROXY_OFFSET
                 with stand.proxy(mesos.master, etcd, folder, port, front) as address:
                     medians.append(_median_list_seconds(folder / front, [f"http://{address}"]))
-            urls = [member["clientURL"] for member in stand.get(admin_port, "/stats")["members"]]
+            urls = [
+                member["clientURL"] for member in stand.get_json(admin_port, "/stats")["members"]
+            ]
             return (*medians, _median_list_seconds(folder / "direct", urls))
 
 

@@ -27,7 +27,7 @@ TURN_SECONDS = 2.0
 def report(front: str, arguments: Sequence[str]) -> None:
     """Print the throughput of the proxy in mode `front`, without and with TLS to the members."""
     for name, tls in (("plain", False), ("TLS", True)):
-        stand.measure(
+        stand.run_benchmark(
             "throughput of the proxy",
             f"requests per second, {CLIENTS} clients, {name}, {{}} members".format,
             (front, "grpc-proxy"),
@@ -49,7 +49,9 @@ def _measure(etcd: Path, size: int, first_port: int, *, front: str, tls: bool) -
             stand.mesos(folder, size, first_port) as mesos,
             stand.scheduler(mesos, etcd, size, folder, first_port, *server_flags) as admin_port,
         ):
-            stand.until(lambda: stand.get(admin_port, "/stats").get("healthy"), "the cluster")
+            stand.wait_until(
+                lambda: stand.get_json(admin_port, "/stats").get("healthy"), "the cluster"
+            )
             with (
                 stand.proxy(
                     mesos.master, etcd, folder, port, front, *client_flags
@@ -87,6 +89,6 @@ async def _count_reads(address: str) -> int:
         channels = [grpc.aio.insecure_channel(address, options) for _ in range(CLIENTS)]
         for channel in channels:
             await stack.enter_async_context(channel)
-            await channel.unary_unary("/etcdserverpb.KV/Put")(put, timeout=stand.LIMIT)
+            await channel.unary_unary("/etcdserverpb.KV/Put")(put, timeout=stand.TIMEOUT_SECONDS)
         until = time.monotonic() + TURN_SECONDS
         return sum(await asyncio.gather(*(read(channel, until) for channel in channels)))

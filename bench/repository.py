@@ -39,7 +39,7 @@ from attrs import define, evolve, field
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
-from etcdmesos.adapters.etcd_files.protobuf import encoded
+from etcdmesos.adapters.etcd_files.protobuf import encode_message
 from etcdmesos.backups import changes, manifest
 from etcdmesos.backups.changes import Change, Extent, Revision, Segment
 from etcdmesos.backups.index import INDEX
@@ -50,7 +50,7 @@ from etcdmesos.backups.manifest import (
     Catalogue,
     Manifest,
 )
-from etcdmesos.backups.retention import Keep, expired
+from etcdmesos.backups.retention import Keep, expired_backup_names
 from etcdmesos.units import iso_ms
 
 HISTORIES = {
@@ -64,7 +64,7 @@ S3_DELAY_SECONDS = 0.03
 BACKUP_INTERVAL_SECONDS = 1800
 SEGMENTS_PER_BACKUP = 300
 MEMBERS = 3
-POLL = 0.2
+POLL_SECONDS = 0.2
 KEY = "written-by-the-benchmark"
 
 Cost = tuple[float, ...]
@@ -81,8 +81,10 @@ def save_snapshot(etcd: Path, path: Path, first_port: int) -> None:
     """
     [member] = stand.start_bare_cluster(etcd, 1, path.parent, first_port)
     try:
-        url = f"http://127.0.0.1:{member.client}"
-        with LiveSnapshot(url, idle_seconds=stand.LIMIT, seconds=stand.LIMIT) as blocks:
+        url = f"http://127.0.0.1:{member.client_port}"
+        with LiveSnapshot(
+            url, idle_seconds=stand.TIMEOUT_SECONDS, seconds=stand.TIMEOUT_SECONDS
+        ) as blocks:
             path.write_bytes(b"".join(blocks))
     finally:
         member.kill()
@@ -101,7 +103,7 @@ def add_history(bucket: memory_s3.Bucket, taken: int, keep: str) -> int:
     files.pop(INDEX, None)
     older = [earlier_manifest(first, age) for age in range(1, taken)]
     catalogue = Catalogue(backups=(first, *older), read_at=time.time())  # noqa: TID251
-    expired_names = set(expired(catalogue, Keep.parse(keep), manifest.origin_in(name)))
+    expired_names = set(expired_backup_names(catalogue, Keep.parse(keep), manifest.origin_in(name)))
     content = functools.partial(segment_content, first.cluster_id)
     for backup in older:
         if backup.name not in expired_names:
@@ -127,14 +129,14 @@ def segment_names(backup: Manifest) -> Iterator[str]:
     step = BACKUP_INTERVAL_SECONDS / SEGMENTS_PER_BACKUP
     for n in range(SEGMENTS_PER_BACKUP):
         after, since = backup.revision + n, backup.taken_at + n * step
-        yield Extent(after=after, last=after + 1, since=since, until=since + step).file
+        yield Extent(after=after, last=after + 1, since=since, until=since + step).file_name
 
 
 def segment_content(cluster_id: str, file: str) -> bytes:
     """Return a change log file with one put, at the revision in its file name."""
     extent = Extent.from_file_name(file)
     # The fields of KeyValue: key, create_revision, mod_revision, version.
-    put = Change(False, encoded({1: b"old", 2: extent.last, 3: extent.last, 4: 1}))
+    put = Change(False, encode_message({1: b"old", 2: extent.last, 3: extent.last, 4: 1}))
     revisions = [Revision(extent.last, extent.until, (put,))]
     return changes.encode(Segment(cluster_id=cluster_id, extent=extent, revisions=revisions))
 
@@ -156,8 +158,8 @@ class Run:
     """A running cluster, and the measured costs of each step."""
 
     bucket: memory_s3.Bucket
-    admin: int
-    credentials: str
+    admin_port: int
+    credentials_flag: str
     """The -backup-credentials-file flag, with its value."""
     show_requests: bool
     costs: dict[str, list[Cost]] = field(factory=lambda: defaultdict(list))
@@ -170,26 +172,28 @@ class Run:
         """
         self.bucket.requests.clear()
         began = time.monotonic()
-        before = self.cpu(with_scheduler=not from_start)
+        before = self.cpu_seconds(with_scheduler=not from_start)
         yield
         requests = tuple(self.bucket.requests)
-        self.costs[step].append((len(requests), self.cpu() - before, time.monotonic() - began))
+        self.costs[step].append(
+            (len(requests), self.cpu_seconds() - before, time.monotonic() - began)
+        )
         if self.show_requests:
             print(step, *requests, sep="\n    ", flush=True)
 
-    def cpu(self, *, with_scheduler: bool = True) -> float:
+    def cpu_seconds(self, *, with_scheduler: bool = True) -> float:
         """Return the CPU seconds of the exited child processes, and by default the scheduler's."""
         times = os.times()
-        scheduler = stand.cpu_of_scheduler(self.admin) if with_scheduler else 0.0
+        scheduler = stand.scheduler_cpu_seconds(self.admin_port) if with_scheduler else 0.0
         return scheduler + times.children_user + times.children_system
 
     def healthy_members(self) -> Any:
         """Wait until the cluster is healthy, and return its members, followers first."""
-        stats = functools.partial(stand.get, self.admin, "/stats")
-        stand.until(lambda: stats().get("phase") == "healthy", "the cluster", POLL)
+        stats = functools.partial(stand.get_json, self.admin_port, "/stats")
+        stand.wait_until(lambda: stats().get("phase") == "healthy", "the cluster", POLL_SECONDS)
         return sorted(stats()["members"], key=lambda member: member["leader"])
 
-    def await_pause(self) -> None:
+    def await_s3_idle(self) -> None:
         """Wait until the S3 server has received no request for two seconds."""
         for _ in range(150):
             before = len(self.bucket.requests)
@@ -205,11 +209,11 @@ class Run:
             extents = filter(None, map(Extent.from_file_name, self.bucket.written))
             return any(extent.after < revision <= extent.last for extent in extents)
 
-        stand.until(stored, "the change log")
+        stand.wait_until(stored, "the change log")
 
     def measure_command(self, step: str, expected: str, *arguments: str) -> None:
         """Measure three runs of etcd-mesos-ctl, each of which must print `expected`."""
-        ctl = [stand.PROJECT / "bin" / "etcd-mesos-ctl", f"-admin=127.0.0.1:{self.admin}"]
+        ctl = [stand.PROJECT / "bin" / "etcd-mesos-ctl", f"-admin=127.0.0.1:{self.admin_port}"]
         for _ in range(3):
             with self.measuring(step):
                 result = subprocess.run(
@@ -225,9 +229,9 @@ class Run:
         at = f"-at={iso_ms(time.time())}"  # noqa: TID251
         self.await_segment(put(member))
         self.measure_command("status", "healthy", "status")
-        dry_run = "restore", at, "-over-living", "-dry-run", self.credentials
+        dry_run = "restore", at, "-over-living", "-dry-run", self.credentials_flag
         self.measure_command("-at", f"revision {revision} as of", *dry_run)
-        self.measure_command("changes", KEY, "changes", "-since=1m", self.credentials)
+        self.measure_command("changes", KEY, "changes", "-since=1m", self.credentials_flag)
 
     def measure_reseed(self) -> None:
         """Destroy all members but one, and measure until the rebuilt cluster accepts a write."""
@@ -237,7 +241,9 @@ class Run:
         with self.measuring("reseed"):
             stand.kill_and_remove_data(others)
             # A reseed raises the revision by far more than 1000.
-            stand.until(lambda: put(survivor) > old_revision + 1000, "the new cluster", POLL)
+            stand.wait_until(
+                lambda: put(survivor) > old_revision + 1000, "the new cluster", POLL_SECONDS
+            )
 
 
 def measure(history: str, options: argparse.Namespace) -> tuple[int, dict[str, Cost]]:
@@ -266,7 +272,11 @@ def measure(history: str, options: argparse.Namespace) -> tuple[int, dict[str, C
         with scheduler(f"-restore-from=file://{folder}/first.db") as admin:
             run = Run(bucket, admin, credentials, options.requests)
             member = run.healthy_members()[0]
-            stand.until(lambda: stand.get(admin, "/v1/backups").get("backups"), "a backup", POLL)
+            stand.wait_until(
+                lambda: stand.get_json(admin, "/v1/backups").get("backups"),
+                "a backup",
+                POLL_SECONDS,
+            )
             run.await_segment(put(member))
         count = add_history(bucket, taken, keep)
 
@@ -277,17 +287,17 @@ def measure(history: str, options: argparse.Namespace) -> tuple[int, dict[str, C
             bucket.written.clear()
             with scheduler():
                 with run.measuring(step, from_start=True):
-                    stand.until(
+                    stand.wait_until(
                         lambda: any(map(Extent.from_file_name, bucket.written)), "a segment"
                     )
                 yield
 
         with restarted("first start"):
-            stand.until(lambda: INDEX in bucket.folders[FOLDER], "the index")
+            stand.wait_until(lambda: INDEX in bucket.folders[FOLDER], "the index")
         with restarted("start"):
             with run.measuring("afterwards"):
                 run.await_segment(put(member))
-                run.await_pause()
+                run.await_s3_idle()
             with run.measuring("idling"):
                 time.sleep(options.idle)
             run.measure_commands(member)
@@ -311,7 +321,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
         count, costs = measure(history, options)
         baseline = baseline or costs
         print(
-            f"{count} backups, -backup-keep={HISTORIES[history][1]}, {stand.version(options.etcd)}"
+            f"{count} backups, -backup-keep={HISTORIES[history][1]}, "
+            f"{stand.etcd_version(options.etcd)}"
         )
         print(" " * 12 + "".join(f"{name:>12}   ratio" for name in ("requests", "CPU", "seconds")))
         for step, cost in costs.items():

@@ -51,13 +51,13 @@ def main() -> None:
     for mebibytes in map(int, options.mebibytes.split(",")):
         if mebibytes:
             title = f"CPU time with {mebibytes} MiB; all but one of {{}} members killed".format
-            stand.measure(
+            stand.run_benchmark(
                 description, title, ("ours", "floor"), partial(_measure_cpu, mebibytes), arguments
             )
             continue
         for leader_survives in (False, True):
             columns = ("noticed", "measured", "held", "written", "ours", "floor")
-            stand.measure(
+            stand.run_benchmark(
                 description,
                 partial(_title, leader_survives),
                 columns,
@@ -103,7 +103,7 @@ def _measure_cpu(mebibytes: int, etcd: Path, size: int, first_port: int) -> tupl
             lost = [member["name"] for member in others]
             # Keep one killed member's data for the baseline.
             Path(others[-1]["sandbox"], "lost", lost[-1]).rename(folder / "m0")
-            stand.until(
+            stand.wait_until(
                 lambda: _is_announced(admin_port, lost) and stand.accepts_write(*address),
                 "the seed",
                 0.1,
@@ -111,11 +111,13 @@ def _measure_cpu(mebibytes: int, etcd: Path, size: int, first_port: int) -> tupl
             reseed_cpu = _cpu_seconds(executor) - before
         peer, client = ports = stand.bare_ports(first_port, 0)
         cluster = f"m0=http://127.0.0.1:{peer}"
-        forced = stand.start_bare(
+        forced = stand.start_bare_etcd(
             etcd, folder, "m0", ports, cluster, options=["--force-new-cluster"]
         )
         try:
-            stand.until(lambda: stand.accepts_write("127.0.0.1", client), "the forced cluster", 0.1)
+            stand.wait_until(
+                lambda: stand.accepts_write("127.0.0.1", client), "the forced cluster", 0.1
+            )
             return reseed_cpu, _cpu_seconds(forced.process.pid)
         finally:
             forced.kill()
@@ -123,7 +125,7 @@ def _measure_cpu(mebibytes: int, etcd: Path, size: int, first_port: int) -> tupl
 
 def _fill(url: str, mebibytes: int) -> None:
     """Write new keys of 1.7 kB, in transactions of 120, until the database has that size."""
-    gateway = Gateway(url, stand.LIMIT)
+    gateway = Gateway(url, stand.TIMEOUT_SECONDS)
     value = base64.b64encode(os.urandom(1700)).decode()
     while (status := gateway.status()).db_size < mebibytes << 20:
         keys = (base64.b64encode(b"/%07d/%03d" % (status.revision, n)) for n in range(120))
@@ -147,8 +149,10 @@ def _time_bare_reseed(etcd: Path, size: int, folder: Path, first_port: int) -> f
     """Rebuild a cluster by hand from one survivor's snapshot, and return the seconds to a write."""
     members = stand.start_bare_cluster(etcd, size, folder, first_port)
     survivor, *others = members
-    url = f"http://127.0.0.1:{survivor.client}"
-    stand.until(lambda: stand.accepts_write("127.0.0.1", survivor.client), "a write before")
+    url = f"http://127.0.0.1:{survivor.client_port}"
+    stand.wait_until(
+        lambda: stand.accepts_write("127.0.0.1", survivor.client_port), "a write before"
+    )
     began = time.monotonic()
     for member in others:
         member.kill()
@@ -157,14 +161,16 @@ def _time_bare_reseed(etcd: Path, size: int, folder: Path, first_port: int) -> f
         file.writelines(blocks)
     survivor.process.terminate()
     survivor.process.wait()
-    cluster = f"m0=http://127.0.0.1:{survivor.peer}"
+    cluster = f"m0=http://127.0.0.1:{survivor.peer_port}"
     _restore(etcd, snapshot, folder / "m0-again", cluster)
     (folder / "m0").rename(folder / "m0-before")
     (folder / "m0-again").rename(folder / "m0")
-    restored_member = stand.start_bare(
-        etcd, folder, "m0", (survivor.peer, survivor.client), cluster
+    restored_member = stand.start_bare_etcd(
+        etcd, folder, "m0", (survivor.peer_port, survivor.client_port), cluster
     )
-    stand.until(lambda: stand.accepts_write("127.0.0.1", survivor.client), "the bare seed")
+    stand.wait_until(
+        lambda: stand.accepts_write("127.0.0.1", survivor.client_port), "the bare seed"
+    )
     elapsed = time.monotonic() - began
     restored_member.kill()
     return elapsed
@@ -192,7 +198,7 @@ def _time_managed_reseed(admin_port: int, record: Path, leader_survives: bool) -
     members = stand.healthy_members(admin_port)
     survivor = next(member for member in members if member["leader"] is leader_survives)
     others = [member for member in members if member is not survivor]
-    stand.until(
+    stand.wait_until(
         lambda: stand.accepts_write(survivor["host"], survivor["clientPort"]), "a write before"
     )
     lost_names = [member["name"] for member in others]
@@ -207,9 +213,9 @@ def _time_managed_reseed(admin_port: int, record: Path, leader_survives: bool) -
             reached.setdefault("written", time.monotonic() - began)
         if "written" in reached and _is_announced(admin_port, lost_names):
             reached.setdefault("announced", time.monotonic() - began)
-        if now > stand.LIMIT:
-            raise SystemExit(f"bench: no new cluster within {stand.LIMIT:g} s: {reached}")
-        time.sleep(stand.POLL)
+        if now > stand.TIMEOUT_SECONDS:
+            raise SystemExit(f"bench: no new cluster within {stand.TIMEOUT_SECONDS:g} s: {reached}")
+        time.sleep(stand.POLL_SECONDS)
     return tuple(reached[step] for step in (*STAGES, "written", "announced"))
 
 
@@ -227,7 +233,7 @@ def _stages_reached(record: Path) -> tuple[str, ...]:
 
 def _is_announced(admin_port: int, lost_names: list[str]) -> bool:
     """Return whether /stats shows the new cluster, which has none of the lost members."""
-    members = [member["name"] for member in stand.get(admin_port, "/stats").get("members", [])]
+    members = [member["name"] for member in stand.get_json(admin_port, "/stats").get("members", [])]
     return bool(members) and not set(lost_names) & set(members)
 
 

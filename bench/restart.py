@@ -28,7 +28,7 @@ WRITES = 64
 
 def main() -> None:
     """Measure and print a table.  The exit status is 1 if a measurement does not finish."""
-    stand.measure(
+    stand.run_benchmark(
         "time until a member serves again on its own data",
         lambda size: f"one of {size} members started again",
         ("killed", "ours", "floor"),
@@ -51,14 +51,16 @@ def _measure(etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
 def _time_bare_restart(etcd: Path, size: int, folder: Path, first_port: int) -> float:
     """Kill and restart a member without a scheduler, and return the seconds until it serves."""
     members = stand.start_bare_cluster(etcd, size, folder, first_port)
-    _fill("127.0.0.1", members[0].client)
+    _fill("127.0.0.1", members[0].client_port)
     victim = members.pop()
     victim.kill()
-    ports = (victim.peer, victim.client)
+    ports = (victim.peer_port, victim.client_port)
     began = time.monotonic()
     # etcd ignores the initial cluster when it has data.
-    members.append(stand.start_bare(etcd, folder, victim.name, ports, f"{victim.name}=http://x:1"))
-    stand.until(functools.partial(_serves, "127.0.0.1", victim.client), "bare etcd")
+    members.append(
+        stand.start_bare_etcd(etcd, folder, victim.name, ports, f"{victim.name}=http://x:1")
+    )
+    stand.wait_until(functools.partial(_serves, "127.0.0.1", victim.client_port), "bare etcd")
     elapsed = time.monotonic() - began
     for member in members:
         member.kill()
@@ -70,16 +72,18 @@ def _time_managed_restart(admin_port: int) -> tuple[float, float]:
 
     Return the seconds since the kill, and since the start of the new etcd process.
     """
-    stand.until(lambda: stand.get(admin_port, "/stats").get("phase") == "healthy", "the scheduler")
-    members = stand.get(admin_port, "/stats")["members"]
+    stand.wait_until(
+        lambda: stand.get_json(admin_port, "/stats").get("phase") == "healthy", "the scheduler"
+    )
+    members = stand.get_json(admin_port, "/stats")["members"]
     _fill(members[0]["host"], members[0]["clientPort"])
     victim = next(member for member in members[1:] if not member["leader"])
     executor = stand.executor_pid(victim["sandbox"])
     killed_at = _now()
     os.kill(executor, signal.SIGKILL)
     serves = functools.partial(_serves, victim["host"], victim["clientPort"])
-    stand.until(lambda: not serves(), "the end of the member")
-    stand.until(serves, "the member")
+    stand.wait_until(lambda: not serves(), "the end of the member")
+    stand.wait_until(serves, "the member")
     served_at = _now()
     return served_at - killed_at, served_at - _process_start_time(f"--name={victim['name']}")
 
@@ -89,7 +93,7 @@ def _now() -> float:
 
 
 def _fill(host: str, port: int) -> None:
-    connection = http.client.HTTPConnection(host, port, timeout=stand.LIMIT)
+    connection = http.client.HTTPConnection(host, port, timeout=stand.TIMEOUT_SECONDS)
     for number in range(WRITES):
         key = base64.b64encode(f"key{number % 8}".encode()).decode()
         connection.request("POST", "/v3/kv/put", json.dumps({"key": key, "value": VALUE}))

@@ -31,12 +31,12 @@ def main() -> None:
     parser.add_argument("-seconds", type=float, default=2.0)
     seconds = parser.parse_args().seconds
     for name, unit, create_workload in (
-        ("idle", "virtual s/s", idle),
-        ("probed every 5 s", "virtual s/s", probed),
-        ("elections", "1/s", elections),
-        ("acknowledged writes", "1/s", writes),
-        ("status calls", "1/s", statuses),
-        ("bootstraps of three", "1/s", bootstraps),
+        ("idle", "virtual s/s", idle_workload),
+        ("probed every 5 s", "virtual s/s", probe_workload),
+        ("elections", "1/s", election_workload),
+        ("acknowledged writes", "1/s", write_workload),
+        ("status calls", "1/s", status_workload),
+        ("bootstraps of three", "1/s", bootstrap_workload),
     ):
         print(f"{name:24} {_rate(seconds, create_workload()):14,.0f} {unit}")
 
@@ -82,7 +82,7 @@ def _rate(seconds: float, run_once: Workload) -> float:
     return done / elapsed
 
 
-def idle() -> Workload:
+def idle_workload() -> Workload:
     """Return a workload that leaves a cluster idle for a virtual hour."""
     world = World()
 
@@ -93,7 +93,7 @@ def idle() -> Workload:
     return run_once
 
 
-def probed() -> Workload:
+def probe_workload() -> Workload:
     """Return a workload that sends one round of status and progress probes, and waits 5 s."""
     world = World()
 
@@ -107,7 +107,7 @@ def probed() -> Workload:
     return run_once
 
 
-def elections() -> Workload:
+def election_workload() -> Workload:
     """Return a workload that kills the leader, waits for a new one, and restarts the member."""
     world = World()
 
@@ -130,7 +130,7 @@ def elections() -> Workload:
     return run_once
 
 
-def writes() -> Workload:
+def write_workload() -> Workload:
     """Return a workload that makes one write, through each member in turn."""
     world = World()
     count = 0
@@ -146,7 +146,7 @@ def writes() -> Workload:
     return run_once
 
 
-def statuses() -> Workload:
+def status_workload() -> Workload:
     """Return a workload that makes one status call."""
     world = World()
 
@@ -159,7 +159,7 @@ def statuses() -> Workload:
     return run_once
 
 
-def bootstraps() -> Workload:
+def bootstrap_workload() -> Workload:
     """Return a workload that bootstraps a new cluster of three members."""
     seed = 0
 

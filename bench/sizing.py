@@ -35,7 +35,7 @@ def main() -> None:
     parser.add_argument("-value-bytes", type=int, default=8000)
     parser.add_argument("etcd", type=Path)
     options = parser.parse_args()
-    print(f"{options.keys} keys of {options.value_bytes} bytes, {stand.version(options.etcd)}")
+    print(f"{options.keys} keys of {options.value_bytes} bytes, {stand.etcd_version(options.etcd)}")
     with tempfile.TemporaryDirectory() as name, stand.block_of_ports() as first_port:
         folder = Path(name).resolve()
         (folder / "scratch").mkdir()
@@ -66,7 +66,7 @@ def _measure(admin_port: int, folder: Path, keys: int, value_bytes: int) -> None
         """Take a backup, and wait until the scheduler has tested it by restoring it."""
         ctl("backup", "now", "-wait")
         newest = max(folder.glob("backups/bench/*.db"))
-        stand.until(newest.with_suffix(".drill").exists, "the drill", 0.2, TIMEOUT_SECONDS)
+        stand.wait_until(newest.with_suffix(".drill").exists, "the drill", 0.2, TIMEOUT_SECONDS)
 
     (member,) = stand.healthy_members(admin_port)
     report = partial(_report, stand.scheduler_pid(admin_port), folder / "scratch")

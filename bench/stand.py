@@ -36,9 +36,9 @@ from etcdmesos.mesos.json_text import RecordIoDecoder
 PROJECT = Path(__file__).resolve().parent.parent
 APACHE_MESOS = PROJECT / ".cache" / "mesos"
 """The folder into which `make mesos` downloads Apache Mesos."""
-LIMIT = 60.0
+TIMEOUT_SECONDS = 60.0
 """The timeout of a measurement, in seconds."""
-POLL = 0.01
+POLL_SECONDS = 0.01
 
 # Offsets within a run's block of ports.
 BARE_OFFSET = 900
@@ -46,7 +46,7 @@ ADMIN_OFFSET = 990
 PROXY_OFFSET = 991
 
 
-def measure(
+def run_benchmark(
     description: str,
     title: Callable[[int], str],
     columns: Iterable[str],
@@ -69,7 +69,9 @@ def measure(
                 measure_row(etcd.resolve(), options.size, first_port) for _ in range(options.runs)
             ]
         mesos_name = "Apache Mesos" if _has_apache_mesos() else "the embedded Mesos"
-        print_table(f"{title(options.size)}, {version(etcd)}, {mesos_name}", columns, rows, unit)
+        print_table(
+            f"{title(options.size)}, {etcd_version(etcd)}, {mesos_name}", columns, rows, unit
+        )
 
 
 def print_table(
@@ -89,7 +91,7 @@ def print_table(
         print(f"{name:8}{cells}{ratio:12.2f}")
 
 
-def version(etcd: Path) -> str:
+def etcd_version(etcd: Path) -> str:
     """Return the first line of `etcd --version`."""
     output = subprocess.run([etcd, "--version"], capture_output=True, text=True, check=True)
     return output.stdout.splitlines()[0]
@@ -116,11 +118,11 @@ def mesos(
 
 @frozen
 class BareMember:
-    """An etcd process that runs without a scheduler.  `peer` and `client` are its ports."""
+    """An etcd process that runs without a scheduler."""
 
     name: str
-    peer: int
-    client: int
+    peer_port: int
+    client_port: int
     process: subprocess.Popen[bytes]
 
     def kill(self) -> None:
@@ -128,7 +130,7 @@ class BareMember:
         self.process.wait()
 
 
-def start_bare(
+def start_bare_etcd(
     etcd: Path,
     folder: Path,
     name: str,
@@ -166,10 +168,10 @@ def start_bare_cluster(etcd: Path, size: int, folder: Path, first_port: int) -> 
     cluster = ",".join(f"m{i}=http://127.0.0.1:{peer}" for i, (peer, _) in enumerate(ports))
     members = []
     for number, pair in enumerate(ports):
-        members.append(start_bare(etcd, folder, f"m{number}", pair, cluster))
-        until(functools.partial(_answers_peers, members[-1]), "bare etcd")
+        members.append(start_bare_etcd(etcd, folder, f"m{number}", pair, cluster))
+        wait_until(functools.partial(_answers_peers, members[-1]), "bare etcd")
     for member in members:
-        until(functools.partial(_serves, member), "bare etcd")
+        wait_until(functools.partial(_serves, member), "bare etcd")
     return members
 
 
@@ -179,18 +181,18 @@ def bare_ports(first_port: int, number: int) -> tuple[int, int]:
 
 
 def _answers_peers(member: BareMember) -> bool:
-    return bool(get(member.peer, "/members"))
+    return bool(get_json(member.peer_port, "/members"))
 
 
 def _serves(member: BareMember) -> bool:
-    return bool(get(member.client, "/health").get("health") == "true")
+    return bool(get_json(member.client_port, "/health").get("health") == "true")
 
 
 def time_trivial_task(mesos: EmbeddedMesos | LocalMesos) -> float:
     """Launch a `sleep` task, and return the seconds from its offer until TASK_RUNNING."""
     host, port = mesos.master.split(":")
     info = {"user": "root", "name": "bench", "checkpoint": True}
-    connection = http.client.HTTPConnection(host, int(port), timeout=LIMIT)
+    connection = http.client.HTTPConnection(host, int(port), timeout=TIMEOUT_SECONDS)
     subscribe = {"type": "SUBSCRIBE", "subscribe": {"framework_info": info}}
     headers = {"Content-Type": "application/json", "Accept": "application/json"}
     connection.request("POST", "/api/v1/scheduler", json.dumps(subscribe), headers)
@@ -283,7 +285,7 @@ def proxy(
     with (folder / f"proxy-{port}.log").open("wb") as output:
         process = subprocess.Popen(command, stdout=output, stderr=output)
         try:
-            until(lambda: get(port, "/health").get("health") == "true", "the proxy")
+            wait_until(lambda: get_json(port, "/health").get("health") == "true", "the proxy")
             yield f"127.0.0.1:{port}"
         finally:
             process.terminate()
@@ -305,7 +307,7 @@ def ctl(admin_port: int, folder: Path, *arguments: str) -> subprocess.CompletedP
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
-def cpu_of_scheduler(admin_port: int) -> float:
+def scheduler_cpu_seconds(admin_port: int) -> float:
     """Return the CPU seconds that the scheduler with this admin port has used."""
     fields = Path(f"/proc/{scheduler_pid(admin_port)}/stat").read_text().rpartition(")")[2].split()
     utime, stime = fields[11:13]
@@ -351,8 +353,8 @@ def kill_and_remove_data(members: Iterable[dict[str, Any]]) -> None:
 
 def healthy_members(admin_port: int) -> Any:
     """Wait until the cluster is healthy, and return its members."""
-    until(lambda: get(admin_port, "/stats").get("phase") == "healthy", "the scheduler")
-    return get(admin_port, "/stats")["members"]
+    wait_until(lambda: get_json(admin_port, "/stats").get("phase") == "healthy", "the scheduler")
+    return get_json(admin_port, "/stats")["members"]
 
 
 def accepts_write(host: str, port: int) -> bool:
@@ -370,8 +372,11 @@ def accepts_write(host: str, port: int) -> bool:
         connection.close()
 
 
-def until(
-    condition: Callable[[], Any], what: str, pause: float = POLL, limit: float = LIMIT
+def wait_until(
+    condition: Callable[[], Any],
+    what: str,
+    pause: float = POLL_SECONDS,
+    limit: float = TIMEOUT_SECONDS,
 ) -> None:
     """Poll `condition` every `pause` seconds until it is true.  Exit after `limit` seconds."""
     deadline = time.monotonic() + limit
@@ -381,7 +386,7 @@ def until(
         time.sleep(pause)
 
 
-def until_accepted(change: Callable[[], object]) -> None:
+def retry_until_accepted(change: Callable[[], object]) -> None:
     """Retry a change while etcd refuses it: there may be no leader, or the learner is behind."""
 
     def accepted() -> bool:
@@ -391,10 +396,10 @@ def until_accepted(change: Callable[[], object]) -> None:
             return False
         return True
 
-    until(accepted, "the changed cluster")
+    wait_until(accepted, "the changed cluster")
 
 
-def get(port: int, path: str) -> Any:
+def get_json(port: int, path: str) -> Any:
     """Return the JSON at `path` of the server on 127.0.0.1, or {} if the request fails."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=1)
     try:
@@ -417,7 +422,7 @@ def _send_call(
     mesos: EmbeddedMesos | LocalMesos, headers: dict[str, str], body: dict[str, Any]
 ) -> None:
     host, port = mesos.master.split(":")
-    connection = http.client.HTTPConnection(host, int(port), timeout=LIMIT)
+    connection = http.client.HTTPConnection(host, int(port), timeout=TIMEOUT_SECONDS)
     connection.request("POST", "/api/v1/scheduler", json.dumps(body), headers)
     connection.getresponse().read()
     connection.close()

@@ -19,7 +19,7 @@ import stand
 
 def main() -> None:
     """Measure and print a table.  The exit status is 1 if a measurement does not finish."""
-    stand.measure(
+    stand.run_benchmark(
         "time from scheduler start to healthy",
         lambda size: f"start of {size} members",
         ("bare etcd", "task", "healthy", "floor"),
@@ -39,8 +39,8 @@ def _measure(etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
             task_launch = stand.time_trivial_task(mesos)
             began = time.monotonic()
             with stand.scheduler(mesos, etcd, size, folder, first_port) as admin_port:
-                stand.until(
-                    lambda: stand.get(admin_port, "/stats").get("phase") == "healthy",
+                stand.wait_until(
+                    lambda: stand.get_json(admin_port, "/stats").get("phase") == "healthy",
                     "the scheduler",
                 )
                 return by_hand, task_launch, time.monotonic() - began, by_hand + task_launch

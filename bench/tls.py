@@ -30,7 +30,7 @@ exec {etcd} "$@"
 
 def main() -> None:
     """Measure and print a table.  The exit status is 1 if a measurement does not finish."""
-    stand.measure(
+    stand.run_benchmark(
         "time from the start of an executor to that of its etcd",
         lambda size: f"start of {size} executors, with TLS and without",
         ("with TLS", "without", "CPU", "CPU without"),
@@ -69,8 +69,8 @@ def _time_executor_starts(
         stand.mesos(folder, size, first_port) as mesos,
         stand.scheduler(mesos, wrapper, size, folder, first_port, *flags) as admin_port,
     ):
-        stand.until(
-            lambda: stand.get(admin_port, "/stats").get("phase") == "healthy", "the scheduler"
+        stand.wait_until(
+            lambda: stand.get_json(admin_port, "/stats").get("phase") == "healthy", "the scheduler"
         )
     timings = [_parse_sample(path.read_text()) for path in samples.iterdir()]
     return statistics.median(wall for wall, _ in timings), statistics.median(

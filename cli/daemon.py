@@ -13,7 +13,7 @@ from etcdmesos.errors import BadChart, BadUsage, EtcdMesosError
 from .logs import print_stderr
 
 
-def exit_after(program: str, run: Callable[[list[str]], int]) -> NoReturn:
+def run_and_exit(program: str, run: Callable[[list[str]], int]) -> NoReturn:
     """Call `run` with the command line, and exit with its result.
 
     An error is printed as one line.  The status is then 2 for bad usage, and 1 for a failure.

@@ -8,7 +8,7 @@ import resource
 from etcdmesos.daemons.executor import Executor, ExecutorConfig
 from etcdmesos.errors import DaemonFailed, Unavailable
 
-from .daemon import exit_after, stop_on_signals
+from .daemon import run_and_exit, stop_on_signals
 from .flags import Flag, FlagsOf, boolean, parse, text, to_config
 from .logs import LOG_FORMAT, configure_logging
 
@@ -36,7 +36,7 @@ FLAGS = (
 
 def main() -> None:
     """Run the console script."""
-    exit_after(PROGRAM, run)
+    run_and_exit(PROGRAM, run)
 
 
 def run(arguments: list[str]) -> int:

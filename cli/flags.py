@@ -299,7 +299,7 @@ def parse_settings(flags: Sequence[Flag], settings: Mapping[str, Setting]) -> Fl
 def from_environment(flags: Iterable[Flag], environment: Mapping[str, str]) -> dict[str, Setting]:
     """Return the settings from environment variables, by their flags' names."""
     settings = {}
-    cleaned = variables(environment)
+    cleaned = cleaned_variables(environment)
     for flag in flags:
         if (value := cleaned.get(flag.variable)) is not None:
             texts = value.split() if flag.repeatable and not flag.one_variable else [value]
@@ -307,7 +307,7 @@ def from_environment(flags: Iterable[Flag], environment: Mapping[str, str]) -> d
     return settings
 
 
-def variables(environment: Mapping[str, str]) -> dict[str, str]:
+def cleaned_variables(environment: Mapping[str, str]) -> dict[str, str]:
     """Return the ETCD_MESOS_ variables, without surrounding whitespace and quotation marks.
 
     They may come from a file for systemd, Docker or a shell.  A Windows file leaves a CR after each
@@ -376,7 +376,7 @@ def _parse_setting(flag: Flag, setting: Setting) -> Any:
         try:
             values.append(flag.kind(value))
         except ValueError as error:
-            problem = setting.with_cause(without_logins(str(error)))
+            problem = setting.with_syntax_hint(without_logins(str(error)))
             raise BadUsage(f"{setting.origin(value)}: {problem}") from None
     return tuple(values) if flag.repeatable else values[0]
 

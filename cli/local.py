@@ -31,7 +31,7 @@ from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.processes import programs
-from etcdmesos.backups.timelines import never_ended
+from etcdmesos.backups.timelines import open_timelines
 from etcdmesos.cli import (
     flags,
     scheduler_flags,
@@ -277,7 +277,7 @@ def _start_empty_backups(values: Mapping[str, Any]) -> tuple[str, ...]:
         catalogue = BackupRepository(opener(access, cluster)(), cluster, time.time).catalogue()  # noqa: TID251
     except TargetFailed:
         return ()  # the scheduler reports it
-    newest = [timeline.backups[0] for timeline in never_ended(catalogue, owner)]
+    newest = [timeline.backups[0] for timeline in open_timelines(catalogue, owner)]
     if values["restore_from"] or values["adopt"]:
         # Name only the clusters that were themselves restored or adopted.
         return tuple(

@@ -65,14 +65,14 @@ class _LogFile(logging.handlers.RotatingFileHandler):
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
-            if (stream := self.stream) is not None and not self._is_in_place(stream.fileno()):
+            if (stream := self.stream) is not None and not self._path_refers_to(stream.fileno()):
                 self.stream = None
                 stream.close()
         except OSError:
             self.handleError(record)
         super().emit(record)
 
-    def _is_in_place(self, descriptor: int) -> bool:
+    def _path_refers_to(self, descriptor: int) -> bool:
         """Return whether the log's path still refers to the open file `descriptor`."""
         try:
             return os.path.samestat(os.stat(self.baseFilename), os.fstat(descriptor))

@@ -14,7 +14,7 @@ from etcdmesos.daemons.proxy.step_log import log
 
 from . import config_file
 from . import flags as f
-from .daemon import exit_after, stop_on_signals
+from .daemon import run_and_exit, stop_on_signals
 from .logs import configure_logging
 from .proxy_flags import FLAGS, warnings
 from .reload import Reloader, defer_sighup
@@ -28,13 +28,13 @@ ABOUT = "Gives clients one fixed address for the cluster, wherever Mesos runs it
 def main() -> None:
     """Run the program, and exit."""
     defer_sighup()
-    exit_after(PROGRAM, run)
+    run_and_exit(PROGRAM, run)
 
 
 def run(arguments: list[str]) -> int:
     """Run the proxy until a signal stops it.  Raises EtcdMesosError."""
     values = _parse(arguments)
-    with values.locating_errors():
+    with values.errors_with_location():
         return _run(values, arguments)
 
 

@@ -70,7 +70,7 @@ class Reloader:
         # A pipe cannot be read a second time, so skip whatever would read one.
         values = self._values if _is_pipe(self._values[CONFIG.key]) else self._parse()
         if not any(_is_pipe(path) for key, path in values.items() if key.endswith("_file")):
-            with values.locating_errors():
+            with values.errors_with_location():
                 self._read_files(values)
         changed_keys = {key for key in values if values[key] != self._values[key]}
         changed_keys |= {key for key, old in self._contents.items() if _content(values[key]) != old}

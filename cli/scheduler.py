@@ -13,7 +13,7 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.loggers import get_logger
 
 from . import scheduler_flags
-from .daemon import exit_after, stop_on_signals
+from .daemon import run_and_exit, stop_on_signals
 from .flags import no_effect_warnings, to_config
 from .logs import configure_logging, print_line, print_stderr
 from .reload import Reloader, defer_sighup
@@ -27,13 +27,13 @@ log = get_logger("etcdmesos.scheduler")
 def main() -> None:
     """Run the program, and exit with status 2 for bad usage, or 1 for a failure."""
     defer_sighup()
-    exit_after(PROGRAM, run)
+    run_and_exit(PROGRAM, run)
 
 
 def run(arguments: list[str]) -> int:
     """Run until a signal stops it, and return the exit status.  Raises EtcdMesosError."""
     values = scheduler_flags.parse(arguments, os.environ)
-    with values.locating_errors():
+    with values.errors_with_location():
         return _run(values, arguments)
 
 

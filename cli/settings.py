@@ -38,7 +38,7 @@ class Setting:
         return " ".join(self.texts).strip()
 
     @property
-    def stray_syntax(self) -> str:
+    def shell_syntax_hint(self) -> str:
         """Describe shell syntax that stayed in the value, as it does in an EnvironmentFile.
 
         Returns "" if there is none.
@@ -48,9 +48,9 @@ class Setting:
         )
         return next(causes, "")
 
-    def with_cause(self, error: str) -> str:
+    def with_syntax_hint(self, error: str) -> str:
         """Append a hint about stray shell syntax in the value, if any, unless `error` has it."""
-        return error if self.stray_syntax in error else f"{error}; {self.stray_syntax}"
+        return error if self.shell_syntax_hint in error else f"{error}; {self.shell_syntax_hint}"
 
     def file_and_line(self, text: str | None = None) -> str:
         """Return FILE:LINE of the value `text`, or by default of the key."""
@@ -80,7 +80,7 @@ class FlagValues(dict[str, Any]):
             if any(text.startswith("/") and message.startswith(text) for text in setting.texts)
         ]
         if names and names[0] in self.settings:
-            message = self.settings[names[0]].with_cause(message)
+            message = self.settings[names[0]].with_syntax_hint(message)
         name = next((name for name in names if name in self.from_file), None)
         if name is None:
             return message
@@ -93,7 +93,7 @@ class FlagValues(dict[str, Any]):
         return f"{without_logins(message)} ({location} sets {setting.name})"
 
     @contextmanager
-    def locating_errors(self) -> Iterator[None]:
+    def errors_with_location(self) -> Iterator[None]:
         """Add the file and line to a BadUsage error, because the checks know only flag names."""
         try:
             yield

@@ -24,7 +24,7 @@ from etcdmesos.simulation.schedule import Outcome, Report
 from etcdmesos.simulation.swarm import draw
 
 from . import scheduler_flags, sim_report
-from .daemon import exit_after
+from .daemon import run_and_exit
 from .flags import Flag, boolean, group, minutes, parse, text, whole_number
 
 PROGRAM = "etcd-mesos-sim"
@@ -85,14 +85,14 @@ SCHEDULER_FLAGS = tuple(
 def main() -> None:
     """Run the program.  The exit status is 1 for a violated invariant, and 2 for bad usage."""
     try:
-        exit_after(PROGRAM, run)
+        run_and_exit(PROGRAM, run)
     except (KeyboardInterrupt, BrokenPipeError):
         sys.exit(130)
 
 
 def run(arguments: list[str]) -> int:
     """Run the simulations that `arguments` select, and return the exit status.  Raises BadUsage."""
-    if report_flag := _first_given((*sim_report.FLAGS, *SCHEDULER_FLAGS), arguments):
+    if report_flag := _first_flag_used((*sim_report.FLAGS, *SCHEDULER_FLAGS), arguments):
         return _report(arguments, report_flag)
     # Ignore the environment variables for the report's flags: they are meant for other programs.
     foreign = {flag.variable for flag in sim_report.FLAGS}
@@ -106,11 +106,13 @@ def run(arguments: list[str]) -> int:
     if values["seed"] is not None:
         return _replay(values)
     if values["case"]:
-        return _finish_replay(sweep.run(sweep.parse(values["case"]), _planted_cores(values), print))
+        return _finish_replay(
+            sweep.run(sweep.parse(values["case"]), _buggy_step_functions(values), print)
+        )
     return _run_many(values)
 
 
-def _first_given(flags: Sequence[Flag], arguments: Sequence[str]) -> str:
+def _first_flag_used(flags: Sequence[Flag], arguments: Sequence[str]) -> str:
     """Return the first of `flags` that is on the command line, or ""."""
     typed_flags = {argument.partition("=")[0] for argument in arguments}
     return next((f"-{flag.name}" for flag in flags if typed_flags.intersection(flag.spellings)), "")
@@ -121,7 +123,7 @@ def _report(arguments: list[str], report_flag: str) -> int:
 
     `report_flag` is the flag that selected this mode instead of the search for bugs.
     """
-    if search_flag := _first_given(SEARCH_FLAGS, arguments):
+    if search_flag := _first_flag_used(SEARCH_FLAGS, arguments):
         raise BadUsage(f"{search_flag} cannot be used with {report_flag}, which asks for a report")
     values = parse(
         PROGRAM,
@@ -131,7 +133,7 @@ def _report(arguments: list[str], report_flag: str) -> int:
         os.environ,
         read_file=lambda path, _: scheduler_flags.read_config_file(path),
     )
-    with values.locating_errors():
+    with values.errors_with_location():
         return sim_report.run(values)
 
 
@@ -154,7 +156,7 @@ def _validate(values: dict[str, Any]) -> None:
         raise BadUsage(f"-planted-bug: unknown bug {bug!r}; see -planted-bug=list")
 
 
-def _planted_cores(values: dict[str, Any]) -> Cores | None:
+def _buggy_step_functions(values: dict[str, Any]) -> Cores | None:
     """Return the state machines with the deliberate bug of -planted-bug, or None if it is unset."""
     bug = values["planted_bug"]
     return planted.registered()[bug].cores() if bug else None
@@ -164,7 +166,7 @@ def _replay(values: dict[str, Any]) -> int:
     """Run the simulation of -seed again, print its trace, and return the exit status."""
     options = draw(values["seed"], registered(), values["cluster_size"])
     print(options)
-    return _finish_replay(schedule.run(options, _planted_cores(values), print))
+    return _finish_replay(schedule.run(options, _buggy_step_functions(values), print))
 
 
 def _finish_replay(outcome: Outcome) -> int:
@@ -182,8 +184,8 @@ def _run_many(values: dict[str, Any]) -> int:
     report = Report()
     started_at = time.monotonic()
     last_progress_at = 0.0
-    runs = _runs(values)
-    for seed_or_case, outcome in _outcomes(values, runs, started_at):
+    runs = _seeds_or_cases(values)
+    for seed_or_case, outcome in _simulate_all(values, runs, started_at):
         report.add(outcome)
         if outcome.violation:
             _print_violation(values, seed_or_case, outcome)
@@ -196,7 +198,7 @@ def _run_many(values: dict[str, Any]) -> int:
     return 1 if report.violations else 0
 
 
-def _runs(values: dict[str, Any]) -> Sequence[Run]:
+def _seeds_or_cases(values: dict[str, Any]) -> Sequence[Run]:
     """Return what to simulate: systematic fault cases with -sweep, and otherwise random seeds.
 
     With -minutes, the seeds never run out.
@@ -208,7 +210,7 @@ def _runs(values: dict[str, Any]) -> Sequence[Run]:
     return range(values["first_seed"], values["first_seed"] + count)
 
 
-def _outcomes(
+def _simulate_all(
     values: dict[str, Any], runs: Sequence[Run], started_at: float
 ) -> Iterator[tuple[Run, Outcome]]:
     """Run the simulations in -jobs processes, and yield their outcomes in order."""
@@ -239,7 +241,7 @@ def _batches(
 def _run_batch(batch: tuple[dict[str, Any], Sequence[Run]]) -> list[tuple[Run, Outcome]]:
     """Simulate each random seed or systematic fault case of a batch, and return the outcomes."""
     values, runs = batch
-    buggy_state_machines = _planted_cores(values)
+    buggy_state_machines = _buggy_step_functions(values)
 
     def outcome(seed_or_case: Run) -> Outcome:
         if isinstance(seed_or_case, sweep.Case):

@@ -13,7 +13,7 @@ from attrs import asdict, evolve
 
 from etcdmesos.config.scheduler import DEFAULT_SIZE, SchedulerConfig
 from etcdmesos.errors import BadUsage
-from etcdmesos.simulation.simulated.scheduler.configuration import MASTER, not_simulated
+from etcdmesos.simulation.simulated.scheduler.configuration import MASTER, ignored_flags
 from etcdmesos.simulation.survival.experiment import OPERATOR_DELAY, Effects, measure
 from etcdmesos.simulation.survival.failures import FAILURES
 from etcdmesos.simulation.survival.report import (
@@ -71,12 +71,12 @@ def run(values: FlagValues) -> int:
         failures = {name: asdict(row, value_serializer=_json_value) for name, row in rows.items()}
         document = {
             "simulated": world,
-            "not_simulated": not_simulated(config),
+            "not_simulated": ignored_flags(config),
             "failures": failures,
         }
         text = json.dumps(document, indent=2)
     else:
-        text = "\n".join(_report_lines(world, rows, not_simulated(config)))
+        text = "\n".join(_report_lines(world, rows, ignored_flags(config)))
     for line in text.splitlines():
         print_line(line)
     return 0

@@ -53,13 +53,13 @@ def about_values(
             continue
         if not setting.text and flag.name in if_empty:
             yield f"{setting.origin()} is empty, so {if_empty[flag.name]}: set it, or remove it"
-        elif setting.stray_syntax:
-            yield f"{setting.origin()}: {setting.stray_syntax}"
+        elif setting.shell_syntax_hint:
+            yield f"{setting.origin()}: {setting.shell_syntax_hint}"
         elif value_placeholder(flag) == "TIME":
-            yield from _about_duration(setting, flag.usual_minimum)
+            yield from _duration_warnings(setting, flag.usual_minimum)
 
 
-def _about_duration(setting: Setting, usual_minimum: float) -> Iterator[str]:
+def _duration_warnings(setting: Setting, usual_minimum: float) -> Iterator[str]:
     """Yield a warning if the duration was probably meant in another unit."""
     text = setting.text
     prefix = f"{setting.origin()}={text} means {text.removesuffix('m')}"
@@ -82,7 +82,7 @@ def about_retention(values: FlagValues) -> Iterator[str]:
     text = setting.text
     interval = values["backup_interval"]
     if not text.isdecimal():
-        yield from _about_duration(setting, _DAY)
+        yield from _duration_warnings(setting, _DAY)
     elif int(text) < _DAY / interval:
         yield (
             f"{setting.origin()}={text} means {text} backups, which cover only "

@@ -31,7 +31,7 @@ from etcdmesos.certificates.contents import members_name
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.locator.choice import Cluster, NotFound, Voter
-from etcdmesos.locator.finder import Wanted
+from etcdmesos.locator.finder import LookupTarget
 from etcdmesos.loggers import get_logger
 
 if TYPE_CHECKING:
@@ -102,7 +102,7 @@ class Discovery:
         self._zookeeper: ZooKeeperMaster | None = None
         # A string is also a sequence, and each of its characters would be treated as a host.
         urls = admin_urls.split(",") if isinstance(admin_urls, str) else admin_urls
-        wanted = Wanted(
+        wanted = LookupTarget(
             cluster_name=cluster_name,
             framework_name=framework_name or f"etcd-{cluster_name}",
             admin_urls=tuple(filter(None, map(str.strip, urls))),

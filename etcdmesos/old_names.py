@@ -60,19 +60,19 @@ class _Finder:
             return None
         new = current_path(name)
         if new != name:
-            return importlib.machinery.ModuleSpec(name, _Moved(name, new))  # type: ignore[arg-type]
+            return importlib.machinery.ModuleSpec(name, _MovedLoader(name, new))  # type: ignore[arg-type]
         if name not in self._with_old_names:
             return None
         # Let the other finders locate the module, and wrap its loader to add the old names.
         for finder in sys.meta_path:
             if finder is not self and (spec := finder.find_spec(name, path, target)) is not None:
                 if spec.loader is not None:
-                    spec.loader = _WithOldNames(spec.loader)  # type: ignore[assignment]
+                    spec.loader = _AliasLoader(spec.loader)  # type: ignore[assignment]
                 return spec
         return None
 
 
-class _Moved:
+class _MovedLoader:
     """A loader that makes the old path and the new path refer to the same module object."""
 
     old_path_imported = False
@@ -89,10 +89,10 @@ class _Moved:
         The first such import also makes all loaded modules accept old argument names.
         """
         _warn(self._old, self._new)
-        if not _Moved.old_path_imported:
+        if not _MovedLoader.old_path_imported:
             # The program was written for an old release, so it may use old argument names, too.
-            # Wrap the modules that are loaded already.  `_WithOldNames` wraps the later ones.
-            _Moved.old_path_imported = True
+            # Wrap the modules that are loaded already.  `_AliasLoader` wraps the later ones.
+            _MovedLoader.old_path_imported = True
             for name, loaded in tuple(sys.modules.items()):
                 is_alias = name != loaded.__name__
                 if not is_alias and name.startswith("etcdmesos."):
@@ -106,7 +106,7 @@ class _Moved:
         module.__spec__ = self._spec  # importlib has replaced it with the old path's spec
 
 
-class _WithOldNames:
+class _AliasLoader:
     """Wraps another loader, and adds the old names to the module that it loads."""
 
     def __init__(self, loader: Any) -> None:
@@ -120,7 +120,7 @@ class _WithOldNames:
         self._loader.exec_module(module)
         add_old_names(module)
         # Only a program that imports by old paths can use old argument names.
-        if _Moved.old_path_imported:
+        if _MovedLoader.old_path_imported:
             add_old_arguments(module)
 
     # Tracebacks omit the frames of Python's import machinery, which they recognize by this name.
@@ -136,10 +136,10 @@ def add_old_names(module: ModuleType) -> None:
         module.__getattr__ = getter  # type: ignore[method-assign]
     for class_path, cls in _classes(module, released_names.MEMBERS):
         for old, new in released_names.MEMBERS[class_path].items():
-            setattr(cls, old, _Member(f"{class_path}.{old}", new))
+            setattr(cls, old, _RenamedAttribute(f"{class_path}.{old}", new))
     for class_path, cls in _classes(module, released_names.UNUSED):
         for old, value in released_names.UNUSED[class_path].items():
-            setattr(cls, old, _Unused(f"{class_path}.{old}", old, value))
+            setattr(cls, old, _RemovedEnumMember(f"{class_path}.{old}", old, value))
 
 
 def add_old_arguments(module: ModuleType) -> None:
@@ -194,7 +194,7 @@ def _alias_getter(module: str, names: Mapping[str, str]) -> Callable[[str], Any]
     return find
 
 
-class _Member:
+class _RenamedAttribute:
     """A descriptor that forwards an old name to the renamed method, field or property."""
 
     def __init__(self, old: str, new: str) -> None:
@@ -210,7 +210,7 @@ class _Member:
         return getattr(owner, self._new, self)
 
 
-class _Unused:
+class _RemovedEnumMember:
     """A descriptor for a removed enum member.  Its value equals none of the current members."""
 
     def __init__(self, place: str, name: str, value: str) -> None:

@@ -45,24 +45,24 @@ BYTES: Mapping[str, float] = _by_name(_SIZE_UNITS)
 _NUMBER_WITH_UNIT = re.compile(r"\s*([0-9]*\.?[0-9]+)\s*([A-Za-zµ]+)")
 
 
-def seconds(text: str, bare: str = "s") -> float:
-    """Parse `text` as seconds.  A plain number is in the unit `bare`.  Raises ValueError."""
+def seconds(text: str, default_unit: str = "s") -> float:
+    """Parse `text` as seconds.  A plain number is in `default_unit`.  Raises ValueError."""
     # Units ignore case, so "3M" would mean minutes.  Reject it, as many people read it as months.
     has_capital_m = re.search(r"[0-9]\s*M\s*($|[0-9])", text)
-    value = None if has_capital_m else _parse_quantity(text, SECONDS, bare)
+    value = None if has_capital_m else _parse_quantity(text, SECONDS, default_unit)
     if value is None:
         raise ValueError(
-            f"'{text:.80}' is not a time: use a number of {_plural_name(SECONDS, bare)}, or "
-            "add a unit as in 30s, 5m, 1h30m or 7d"
+            f"'{text:.80}' is not a time: use a number of {_plural_name(SECONDS, default_unit)}, "
+            "or add a unit as in 30s, 5m, 1h30m or 7d"
         )
     return value
 
 
-def size(text: str, bare: str) -> float:
-    """Parse `text` as bytes.  A plain number is in the unit `bare`.  Raises ValueError."""
-    value = _parse_quantity(text, BYTES, bare)
+def size(text: str, default_unit: str) -> float:
+    """Parse `text` as bytes.  A plain number is in the unit `default_unit`.  Raises ValueError."""
+    value = _parse_quantity(text, BYTES, default_unit)
     if value is None:
-        unit = {"b": "bytes", "mib": "MiB"}[bare]
+        unit = {"b": "bytes", "mib": "MiB"}[default_unit]
         raise ValueError(
             f"'{text:.80}' is not a size: use a number of {unit}, or add a unit as in 256MB or 1GiB"
         )
@@ -106,14 +106,14 @@ def _plural_name(units: Mapping[str, float], unit: str) -> str:
     return max((name for name, value in units.items() if value == units[unit]), key=len)
 
 
-def _parse_quantity(text: str, units: Mapping[str, float], bare: str) -> float | None:
-    """Parse a plain number in the unit `bare`, or a sum of numbers with units such as 1h30m.
+def _parse_quantity(text: str, units: Mapping[str, float], default_unit: str) -> float | None:
+    """Parse a plain number in `default_unit`, or a sum of numbers with units such as 1h30m.
 
     Return the value in seconds or bytes, or None if `text` is invalid or the value is not finite.
     """
     try:
         # Given a string instead of bytes, `float` would also accept the digits of other scripts.
-        value = float(text.encode()) * units[bare]
+        value = float(text.encode()) * units[default_unit]
     except ValueError:
         parts = _NUMBER_WITH_UNIT.findall(text)
         units_known = all(name.lower() in units for _, name in parts)

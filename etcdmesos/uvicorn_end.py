@@ -22,7 +22,7 @@ async def stop_accepting(server: uvicorn.Server) -> None:
     await asyncio.sleep(0)  # asyncio passes the transport to the protocol
 
 
-def cut_connections(server: uvicorn.Server) -> None:
+def abort_connections(server: uvicorn.Server) -> None:
     """Abort all connections.  To the application, it looks as if its clients had disconnected."""
     for connection in list(server.server_state.connections):
         # uvicorn has no API for this, but its protocols keep their transport in this attribute.

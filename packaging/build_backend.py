@@ -32,7 +32,7 @@ from setuptools.build_meta import (
 from setuptools.build_meta import build_wheel as setuptools_build_wheel
 from versioning import write_version
 
-from steps import ROOT, Refused
+from steps import ROOT, BuildError
 
 __all__ = [
     "build_editable",
@@ -143,5 +143,5 @@ def with_vendored_imports(source: bytes) -> bytes:
     source = IMPORT_FROM.sub(rb"\1from " + vendor + rb".\2", source)
     source = IMPORT.sub(rb"\1from " + vendor + rb" import \2", source)
     if re.search(rb"^ *import (pymesos|http_parser)", source, re.MULTILINE):
-        raise Refused("write `import pymesos` or `from pymesos.process import …`, nothing else")
+        raise BuildError("write `import pymesos` or `from pymesos.process import …`, nothing else")
     return source

@@ -40,7 +40,7 @@ from executable_start import DAEMON_ENTRIES, PREPARED, PREPARED_LIBRARY, PREPARE
 from packaging.requirements import Requirement
 from versioning import write_version
 
-from steps import CACHE, INTERRUPTED, ROOT, Refused, exclusive_lock, print_stderr
+from steps import CACHE, INTERRUPTED, ROOT, BuildError, exclusive_lock, print_stderr
 
 PROJECT_PACKAGE = "etcdmesos"
 BIN = ROOT / "bin"
@@ -140,7 +140,7 @@ def main() -> int:
             else:
                 for name in names:
                     build(name, EXECUTABLES[name], arguments.into)
-    except Refused as refused:
+    except BuildError as refused:
         print_stderr(f"make: {refused}")
         return 1
     except KeyboardInterrupt:
@@ -164,7 +164,7 @@ def build(name: str, executable: Executable, folder: Path) -> None:
     modules = reachable_modules(executable.entry, executable.empty_modules)
     distributions = required_distributions(modules)
     if forbidden := sorted(executable.forbidden & distributions.keys()):
-        raise Refused(f"{name} must do without {', '.join(forbidden)}: see who imports it")
+        raise BuildError(f"{name} must do without {', '.join(forbidden)}: see who imports it")
     content: dict[str, bytes] = {}
     for module, path in modules.items():
         is_empty = module in executable.empty_modules
@@ -189,7 +189,9 @@ def build(name: str, executable: Executable, folder: Path) -> None:
     built.chmod(0o755)
     if executable.for_agents and (failure := sandbox_start_error(built)):
         built.unlink()
-        raise Refused(f"{name} does not run with this Python ({failure}): build with another one")
+        raise BuildError(
+            f"{name} does not run with this Python ({failure}): build with another one"
+        )
     built.replace(target)
     print_stderr(f"{name}: {len(archive) / 1e6:.1f} MB")
 
@@ -232,7 +234,7 @@ def reachable_modules(entry: str, empty_modules: Container[str] = ()) -> dict[st
             *(name for name in cached_imports(module, path) if is_project_module(name)),
         ]
     if entry not in reached:
-        raise Refused(f"there is no module {entry} yet")
+        raise BuildError(f"there is no module {entry} yet")
     return reached
 
 
@@ -270,7 +272,7 @@ def find_imports(module: str, path: Path) -> Iterator[str]:
                 start = ".".join(parts[: len(parts) - level + 1]) + "." if level else ""
                 origin = (start + (source or "")).rstrip(".")
                 if is_project_module(origin) and module_file(origin) is None:
-                    raise Refused(f"{module} imports {origin}, which does not exist")
+                    raise BuildError(f"{module} imports {origin}, which does not exist")
                 yield origin
                 yield from (f"{origin}.{name.name}" for name in names)
             case ast.Constant(value=str(text)) if is_project_module(text) and module != OLD_NAMES:
@@ -328,7 +330,9 @@ def required_distributions(modules: dict[str, Path]) -> dict[str, Distribution]:
             if top in sys.stdlib_module_names or top == PROJECT_PACKAGE:
                 continue
             if top not in providers:
-                raise Refused(f"{module} imports {top}, which is not in .venv: add it, `make lock`")
+                raise BuildError(
+                    f"{module} imports {top}, which is not in .venv: add it, `make lock`"
+                )
             pending += providers[top]
     while pending:
         name = canonical_name(pending.pop())
@@ -356,7 +360,7 @@ def content_of(distribution: Distribution) -> dict[str, bytes]:
         if should_bundle(PurePosixPath(name)):
             content[name] = path.read_bytes()
     if not content:
-        raise Refused(f"{distribution.name} has no files: install .venv again with `make venv`")
+        raise BuildError(f"{distribution.name} has no files: install .venv again with `make venv`")
     return content
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from versioning import write_version
 
-from steps import ROOT, Refused, print_stderr, run
+from steps import ROOT, BuildError, print_stderr, run
 
 SOURCE = ROOT / "packaging" / "deb"
 UNITS = ROOT / "etcdmesos" / "deployment" / "systemd.py"
@@ -40,7 +40,7 @@ def main() -> int:
     folder = parser.parse_args().into.resolve()
     try:
         if shutil.which("dpkg-deb") is None:
-            raise Refused("needs dpkg-deb, which Debian and Ubuntu have")
+            raise BuildError("needs dpkg-deb, which Debian and Ubuntu have")
         folder.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory() as tree:
             fill_package_tree(Path(tree))
@@ -48,7 +48,7 @@ def main() -> int:
             # compressed already.
             compression = ("-Zgzip", "-z1")
             run(["dpkg-deb", "--root-owner-group", *compression, "--build", tree, str(folder)])
-    except (Refused, OSError) as refused:
+    except (BuildError, OSError) as refused:
         print_stderr(f"make deb: {refused}")
         return 1
     return 0

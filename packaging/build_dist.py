@@ -11,7 +11,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from steps import ROOT, Refused, exclusive_lock, print_stderr
+from steps import ROOT, BuildError, exclusive_lock, print_stderr
 
 PROJECTS = (".", "packaging/statemachine")
 """The folders whose pyproject.toml defines a wheel."""
@@ -38,7 +38,7 @@ def main() -> int:
         print_stderr(str(sdist))
         for project in PROJECTS:
             print_stderr(str(build_wheel_from_sdist(sdist, project, folder)))
-    except (Refused, OSError) as refused:
+    except (BuildError, OSError) as refused:
         print_stderr(f"make dist: {refused}")
         return 1
     return 0
@@ -70,7 +70,7 @@ def run_python(*arguments: str, cwd: Path) -> str:
     )
     if result.returncode != 0:
         print_stderr(result.stdout)
-        raise Refused("building failed: see above")
+        raise BuildError("building failed: see above")
     return result.stdout
 
 

@@ -19,7 +19,7 @@ from importlib.util import MAGIC_NUMBER, source_hash
 
 from executable_start import ATTRS_GENERATOR, compile_like_attrs, without_numbers
 
-from steps import ROOT, Refused
+from steps import ROOT, BuildError
 
 # The flag (PEP 552) that makes a .pyc valid without a check of its source.
 HASH_NOT_CHECKED = 0b01
@@ -119,7 +119,7 @@ def _script_output(script: str, *arguments: str, options: Iterable[str] = ()) ->
         text=True,
     )
     if result.returncode != 0:
-        raise Refused("a module cannot be imported: see above")
+        raise BuildError("a module cannot be imported: see above")
     return result.stdout
 
 

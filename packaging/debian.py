@@ -13,7 +13,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from steps import INTERRUPTED, Refused, print_stderr, progress, run, sudo_prefix
+from steps import INTERRUPTED, BuildError, print_stderr, progress, run, sudo_prefix
 
 KEYRINGS = [
     Path("/usr/share/keyrings/debian-archive-keyring.gpg"),
@@ -21,7 +21,7 @@ KEYRINGS = [
 ]
 
 
-def why_no_apt() -> str | None:
+def apt_blocker() -> str | None:
     """Return why Debian packages cannot be downloaded on this machine, or None if they can."""
     for program in ("apt-get", "apt-cache", "dpkg"):
         if shutil.which(program) is None:
@@ -43,13 +43,13 @@ def debian_mirror() -> str | None:
     for line in targets.stdout.splitlines():
         uri, _, release = line.partition(" ")
         # Skip the security archive and third-party archives.  A wrong guess is harmless, because
-        # `private_apt` accepts only what Debian's keys have signed.
+        # `set_up_private_apt` accepts only what Debian's keys have signed.
         if uri.rstrip("/").endswith("/debian") and "-" not in release:
             return uri
     return None
 
 
-def private_apt(suite: str, folder: Path) -> list[str]:
+def set_up_private_apt(suite: str, folder: Path) -> list[str]:
     """Set up apt in `folder` for one suite, with only Debian's keys, and return apt's options.
 
     This downloads the suite's package lists.  Raises Refused.
@@ -86,8 +86,8 @@ def private_apt(suite: str, folder: Path) -> list[str]:
     options = ["-c", str(configuration)]
     try:
         run(["apt-get", *options, "-qq", "update"])
-    except Refused:
-        raise Refused(f"cannot download the package list of Debian {suite}") from None
+    except BuildError:
+        raise BuildError(f"cannot download the package list of Debian {suite}") from None
     return options
 
 
@@ -96,7 +96,7 @@ def with_dependencies(apt: list[str], packages: list[str]) -> list[str]:
     simulate = ["apt-get", *apt, "-qq", "--simulate", "--no-install-recommends", "install"]
     result = subprocess.run([*simulate, *packages], stdout=subprocess.PIPE, text=True)
     if result.returncode != 0:
-        raise Refused(f"Debian's archive has no {' and '.join(packages)} that fit together")
+        raise BuildError(f"Debian's archive has no {' and '.join(packages)} that fit together")
     lines = [line.split() for line in result.stdout.splitlines()]
     return [words[1] for words in lines if words[0] == "Inst"]
 
@@ -112,7 +112,7 @@ def install(*packages: str) -> None:
     """Install `packages` on this machine.  Raises Refused if that fails."""
     become_root = sudo_prefix()
     if shutil.which("apt-get") is None or (become_root and shutil.which("sudo") is None):
-        raise Refused(f"run `apt-get install {' '.join(packages)}` as root")
+        raise BuildError(f"run `apt-get install {' '.join(packages)}` as root")
     apt = [*become_root, "apt-get", "-qq"]
     install_command = [*apt, "install", "-y", "--no-install-recommends", *packages]
     with progress(lambda: f"apt-get: installing {', '.join(packages)}"):
@@ -128,7 +128,7 @@ def install(*packages: str) -> None:
             if command is install_command and result.returncode == 0:
                 return
     errors = [line for line in result.stdout.splitlines() if line.startswith("E:")]
-    raise Refused((errors or [f"`{' '.join(install_command)}` failed"])[0])
+    raise BuildError((errors or [f"`{' '.join(install_command)}` failed"])[0])
 
 
 PROGRAMS = {
@@ -158,7 +158,7 @@ def main() -> int:
         if missing:
             print_stderr(f"tests: installing Debian's {', '.join(missing)}")
             install(*missing)
-    except Refused as refused:
+    except BuildError as refused:
         print_stderr(f"tests: what needs {', '.join(missing)} is skipped: {refused}")
     except KeyboardInterrupt:
         return INTERRUPTED

@@ -49,7 +49,7 @@ def start(entry: str, native: "dict[str, str]") -> None:
         use(archive, own_python)
         if native:
             sys.meta_path.insert(0, NativeModules(native))
-        copy_thread = read_from_a_copy(archive.archive) if entry in DAEMON_ENTRIES else None
+        copy_thread = redirect_reads_to_copy(archive.archive) if entry in DAEMON_ENTRIES else None
         import importlib
 
         main = importlib.import_module(entry).main
@@ -63,7 +63,7 @@ def start(entry: str, native: "dict[str, str]") -> None:
     sys.exit(main())
 
 
-def read_from_a_copy(path: str) -> "Thread":
+def redirect_reads_to_copy(path: str) -> "Thread":
     """Serve all later reads of the archive at `path` from a copy, because an upgrade may replace or
     overwrite the file.  Return the thread that makes the copy."""
     import tempfile

@@ -13,8 +13,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from debian import private_apt, unpack, why_no_apt, with_dependencies
-from steps import CACHE, ROOT, Refused, download_progress, print_fetched, print_stderr, run
+from debian import apt_blocker, set_up_private_apt, unpack, with_dependencies
+from steps import CACHE, ROOT, BuildError, download_progress, print_fetched, print_stderr, run
 
 ROOTS_FOLDER = CACHE / "roots"
 PROMTOOL = CACHE / "promtool"
@@ -40,8 +40,8 @@ def roots() -> Path:
     """
     if ROOTS_FOLDER.exists():
         return ROOTS_FOLDER
-    if (reason := why_no_apt()) is not None:
-        raise Refused(f"{reason}: tests that need machines without Python are skipped")
+    if (reason := apt_blocker()) is not None:
+        raise BuildError(f"{reason}: tests that need machines without Python are skipped")
     # We hold the lock, so any partial folder was left by an interrupted run.
     for left_over in CACHE.glob(".roots-*"):
         shutil.rmtree(left_over)
@@ -50,7 +50,7 @@ def roots() -> Path:
         with download_progress("roots", partial):
             for name, (suite, packages) in ROOTS.items():
                 print_stderr(f"roots: fetching {name} from Debian {suite}")
-                apt = private_apt(suite, partial / f"apt-{name}")
+                apt = set_up_private_apt(suite, partial / f"apt-{name}")
                 wanted = with_dependencies(apt, packages) if name != "busybox" else packages
                 fill_root(partial / "ready" / name, apt, wanted)
         (partial / "ready").rename(ROOTS_FOLDER)
@@ -167,11 +167,11 @@ def assemble_zookeeper(staging: Path, scratch: Path) -> None:
 
 
 def download_zookeeper_packages(packages: list[str], folder: Path, scratch: Path) -> None:
-    if (reason := why_no_apt()) is not None:
-        raise Refused(f"{reason}; install the packages zookeeper and {JAVA_PACKAGE} instead")
+    if (reason := apt_blocker()) is not None:
+        raise BuildError(f"{reason}; install the packages zookeeper and {JAVA_PACKAGE} instead")
     print_stderr(f"zookeeper: fetching {', '.join(packages)} from Debian {SUITE}")
     folder.mkdir()
-    unpack(private_apt(SUITE, scratch / "apt"), packages, folder)
+    unpack(set_up_private_apt(SUITE, scratch / "apt"), packages, folder)
     for package_file in folder.glob("*.deb"):
         package_file.unlink()
 
@@ -187,7 +187,7 @@ def relocate_java(folder: Path) -> Path:
                 path.unlink()
                 create_symlink(path, folder / target.relative_to("/"))
         return home / "bin" / "java"
-    raise Refused(f"{JAVA_PACKAGE} holds no Java 17")
+    raise BuildError(f"{JAVA_PACKAGE} holds no Java 17")
 
 
 def create_symlink(path: Path, target: Path) -> None:
@@ -212,10 +212,10 @@ def check_zookeeper_runs(folder: Path) -> None:
             command, capture_output=True, text=True, timeout=VERSION_TIMEOUT_SECONDS, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise Refused(f"its java does not run on this machine: {error}") from None
+        raise BuildError(f"its java does not run on this machine: {error}") from None
     if result.returncode != 0 or "ZooKeeper, version" not in result.stdout:
         reason = ((result.stderr + result.stdout).strip().splitlines() or ["no output"])[0]
-        raise Refused(f"it does not run on this machine: {reason}")
+        raise BuildError(f"it does not run on this machine: {reason}")
 
 
 def promtool() -> Path:
@@ -227,13 +227,13 @@ def promtool() -> Path:
         return Path(installed).parent
     if (PROMTOOL / "promtool").exists():
         return PROMTOOL
-    if (reason := why_no_apt()) is not None:
-        raise Refused(f"{reason}; put promtool on your PATH instead")
+    if (reason := apt_blocker()) is not None:
+        raise BuildError(f"{reason}; put promtool on your PATH instead")
     print_stderr(f"promtool: fetching prometheus from Debian {SUITE}")
     PROMTOOL.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=PROMTOOL) as name:
         partial = Path(name)
-        unpack(private_apt(SUITE, partial / "apt"), ["prometheus"], partial)
+        unpack(set_up_private_apt(SUITE, partial / "apt"), ["prometheus"], partial)
         (partial / "usr" / "bin" / "promtool").rename(PROMTOOL / "promtool")
     return PROMTOOL
 
@@ -252,10 +252,10 @@ def released() -> Path:
     if (bin_folder / "etcd-mesos-proxy").exists():  # the last one to be built
         return bin_folder
     if shutil.which("git") is None:
-        raise Refused("needs git, to take the released version out of the history")
+        raise BuildError("needs git, to take the released version out of the history")
     archive = subprocess.run(["git", "archive", RELEASE], cwd=ROOT, capture_output=True)
     if archive.returncode != 0:
-        raise Refused(f"commit {RELEASE[:7]} is not here: git fetch --unshallow")
+        raise BuildError(f"commit {RELEASE[:7]} is not here: git fetch --unshallow")
     RELEASED.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x"], cwd=RELEASED, input=archive.stdout, check=True)
     reports = RELEASED / "etcdmesos" / "executor" / "reports.py"

@@ -24,8 +24,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from debian import private_apt, unpack, why_no_apt, with_dependencies
-from steps import CACHE, ROOT, Refused, download_progress, print_fetched, print_stderr, run
+from debian import apt_blocker, set_up_private_apt, unpack, with_dependencies
+from steps import CACHE, ROOT, BuildError, download_progress, print_fetched, print_stderr, run
 
 STORE = CACHE / "mesos"
 LOCK = ROOT / "packaging" / "mesos.lock"
@@ -58,7 +58,7 @@ def ensure_fetched() -> Path:
         return STORE
     if platform.machine() != "x86_64" or platform.libc_ver()[0] != "glibc":
         raise UnsupportedMachine("it needs Linux on x86-64 with glibc")
-    no_apt = why_no_apt()
+    no_apt = apt_blocker()
     if no_apt is not None and (
         missing := [name for name in REQUIRED_LIBRARIES if not can_load(name)]
     ):
@@ -95,7 +95,7 @@ def can_load(library: str) -> bool:
 def fetch_libraries(staging: Path, scratch: Path) -> None:
     """Download into `staging` all libraries that Mesos needs, except the C and C++ runtime."""
     print_stderr(f"mesos: fetching the libraries it needs from Debian {SUITE}")
-    apt = private_apt(SUITE, scratch / "apt")
+    apt = set_up_private_apt(SUITE, scratch / "apt")
     needed = with_dependencies(apt, PACKAGES)
     debian = scratch / "debian"
     debian.mkdir()
@@ -126,7 +126,7 @@ def fetch_mesos(target: Path, scratch: Path) -> None:
     unpacked = next((scratch / "package").rglob(LIBRARY_IN_PACKAGE), None)
     if unpacked is None:
         errors = [line for line in result.stdout.splitlines() if line.startswith("ERROR")]
-        raise Refused(f"pip could not fetch it: {(errors or ['no output'])[0]}")
+        raise BuildError(f"pip could not fetch it: {(errors or ['no output'])[0]}")
     unpacked.rename(target)
 
 

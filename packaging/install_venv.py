@@ -25,7 +25,7 @@ from steps import (
     INTERRUPTED,
     OLDEST_PYTHON,
     ROOT,
-    Refused,
+    BuildError,
     exclusive_lock,
     print_stderr,
     progress,
@@ -54,7 +54,7 @@ def main() -> int:
         with exclusive_lock("venv"):
             for name in [only] if only else stages:
                 stages[name]()
-    except Refused as refused:
+    except BuildError as refused:
         print_stderr(f"make venv: {refused}")
         return 1
     except KeyboardInterrupt:
@@ -64,7 +64,7 @@ def main() -> int:
 
 def make_venv() -> None:
     if sys.version_info < OLDEST_PYTHON:
-        raise Refused(
+        raise BuildError(
             f"needs Python 3.11 or newer, {sys.executable} is {sys.version.split()[0]}: "
             "say `make PYTHON=/path/to/python3.11`"
         )
@@ -94,7 +94,7 @@ def ensure_ensurepip() -> None:
     version = f"{sys.version_info.major}.{sys.version_info.minor}"
     package = f"python{version}-venv"
     if shutil.which("apt-get") is None:
-        raise Refused(f"Python {version} has no ensurepip: install its venv package")
+        raise BuildError(f"Python {version} has no ensurepip: install its venv package")
     print_stderr(f"venv: installing Debian's {package}")
     debian.install(package)
 
@@ -169,7 +169,7 @@ def pip_install(*arguments: str) -> None:
         # Skip the output before the first error, such as notices about the machine's pip settings.
         first_error = next((n for n, line in enumerate(output) if "ERROR" in line), 0)
         print_stderr("".join(output[first_error:]).rstrip())
-        raise Refused(f"`{' '.join(command)}` ended with status {process.returncode}")
+        raise BuildError(f"`{' '.join(command)}` ended with status {process.returncode}")
 
 
 def locked_names(lock: Path) -> set[str]:

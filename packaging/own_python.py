@@ -29,7 +29,7 @@ import byte_code
 import unpacked_python
 from executable_start import OWN_PYTHON
 
-from steps import CACHE, Refused
+from steps import CACHE, BuildError
 
 INTERPRETER = Path(sys.executable).resolve()
 STANDARD_LIBRARY = Path(sysconfig.get_path("stdlib"))
@@ -141,15 +141,17 @@ def python_files(loader: Path, library: "Library", compiled: Iterable[Path]) -> 
     files = {
         OWN_PYTHON: wrapper_script(loader.name).encode(),
         SCRIPT.name: SCRIPT.read_bytes(),
-        f"bin/{NAME}": stripped(INTERPRETER.read_bytes()),
-        f"lib/{loader.name}": stripped(loader.read_bytes()),
+        f"bin/{NAME}": strip_debug_data(INTERPRETER.read_bytes()),
+        f"lib/{loader.name}": strip_debug_data(loader.read_bytes()),
         f"{sys.platlibdir}/{NAME.replace('.', '')}.zip": library.byte_code(),
         # The interpreter locates its standard library by looking for os.py.
         f"{folder}/os.py": library.sources["os.py"],
     }
-    files |= {f"lib/{name}": stripped(path.read_bytes()) for name, path in libraries.items()}
+    files |= {
+        f"lib/{name}": strip_debug_data(path.read_bytes()) for name, path in libraries.items()
+    }
     for path in library.compiled:
-        files[f"{folder}/lib-dynload/{path.name}"] = stripped(path.read_bytes())
+        files[f"{folder}/lib-dynload/{path.name}"] = strip_debug_data(path.read_bytes())
     for name, path in licences_of([INTERPRETER, loader, *libraries.values()]).items():
         files[f"licences/{name}"] = path.read_bytes()
     names = sorted([*files, unpacked_python.NAMES])
@@ -290,7 +292,7 @@ def loader_of(program: Path) -> Path:
     for kind, offset, length in elf_segments(image):
         if kind == PT_INTERP:
             return Path(image[offset : offset + length - 1].decode())
-    raise Refused(f"{program} is linked statically: build with another Python")
+    raise BuildError(f"{program} is linked statically: build with another Python")
 
 
 def required_libraries(loader: Path, files: Iterable[Path]) -> dict[str, Path]:
@@ -302,7 +304,7 @@ def required_libraries(loader: Path, files: Iterable[Path]) -> dict[str, Path]:
     for file in files:
         for name, path in linked_libraries(loader, file):
             if path is None:
-                raise Refused(f"{file} needs {name}, which is not on this machine")
+                raise BuildError(f"{file} needs {name}, which is not on this machine")
             libraries[name] = path
     return libraries
 
@@ -322,7 +324,7 @@ def linked_libraries(loader: Path, file: Path) -> Iterator[tuple[str, Path | Non
             yield name, None if path == "not" else Path(path)  # "not found"
 
 
-def stripped(image: bytes) -> bytes:
+def strip_debug_data(image: bytes) -> bytes:
     """Return an ELF file without the debugging data that follows its last segment."""
     end = max(offset + length for _, offset, length in elf_segments(image))
     kept = bytearray(image[:end])

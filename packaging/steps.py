@@ -21,7 +21,7 @@ INTERRUPTED = 130
 """The exit status that shells use for SIGINT."""
 
 
-class Refused(Exception):
+class BuildError(Exception):
     """A build step cannot continue.  The message is one line that says why, and what to do."""
 
 
@@ -39,10 +39,10 @@ def print_fetched(name: str, fetch: Callable[[], Path]) -> int:
     status."""
     try:
         if sys.version_info < OLDEST_PYTHON:
-            raise Refused(f"needs Python 3.11 or newer, {sys.executable} is older")
+            raise BuildError(f"needs Python 3.11 or newer, {sys.executable} is older")
         with exclusive_lock(name):
             print(fetch())
-    except Refused as refused:
+    except BuildError as refused:
         print_stderr(f"{name}: {refused}")
         return 1
     except KeyboardInterrupt:
@@ -55,7 +55,7 @@ def run(command: Sequence[str], env: dict[str, str] | None = None, cwd: Path = R
     # Stdout is reserved for the script's own result, such as a path.
     status = subprocess.run(command, env=env, cwd=cwd, stdout=sys.stderr.fileno()).returncode
     if status != 0:
-        raise Refused(f"`{' '.join(command)}` ended with status {status}")
+        raise BuildError(f"`{' '.join(command)}` ended with status {status}")
 
 
 @contextlib.contextmanager

@@ -395,8 +395,8 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
         for warning in value_warnings.about_values(flags, values, value_warnings.IF_EMPTY):
             print_stderr(f"warning: {warning}")
     output = Output(values["output"], environment)
-    with values.locating_errors(), admin_client(values, environment, output) as client:
-        command.function()(client, values, output)
+    with values.errors_with_location(), admin_client(values, environment, output) as client:
+        command.load_function()(client, values, output)
 
 
 def _read_file(

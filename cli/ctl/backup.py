@@ -13,10 +13,10 @@ from typing import Any
 from attrs import asdict
 
 from etcdmesos.adapters import moments
-from etcdmesos.adapters.backups.drill import Rehearsal
+from etcdmesos.adapters.backups.drill import TrialResult
 from etcdmesos.adapters.backups.rebuild import Rebuilt
 from etcdmesos.backups.plan import Plan
-from etcdmesos.backups.restored import lease_id
+from etcdmesos.backups.restored import format_lease_id
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import BOLD, RED, print_stderr
 from etcdmesos.cli.table import table
@@ -80,7 +80,7 @@ def _list(client: Client, values: Values, output: Output) -> None:
     body = backups.list_backups(
         client.connection, target.repository_config(RepositoryConfig, client, values)
     )
-    output.show(body, _lines(body, output.width))
+    output.show(body, _backup_table_lines(body, output.width))
     # On stderr, as scripts and shell completion read every line of the table as a backup.
     if output.form != "table":
         return
@@ -92,7 +92,7 @@ def _list(client: Client, values: Values, output: Output) -> None:
             print_stderr(_WINDOW.format_map(window) + (", closed" if window["closed"] else ""))
 
 
-def _lines(body: Mapping[str, Any], width: int | None) -> list[Line]:
+def _backup_table_lines(body: Mapping[str, Any], width: int | None) -> list[Line]:
     """Return the table of backups, followed by a line for each failed drill (test restore)."""
     if not body["backups"]:
         return [Line(f"no backups at {body['target']} yet")]
@@ -134,7 +134,7 @@ def _member_cell(backup: Mapping[str, Any]) -> str:
     return f"{backup['member']} (no quorum)" if backup["survivor"] else str(backup["member"])
 
 
-def _select(client: Client, values: Values, *, snapshot_alone: bool) -> Selection:
+def _select_backup(client: Client, values: Values, *, snapshot_alone: bool) -> Selection:
     """Find the backup, or the point in time, that -backup and -at select."""
     location = Location(target.repository_config(RepositoryConfig, client, values))
     name = values["backup"]
@@ -143,30 +143,36 @@ def _select(client: Client, values: Values, *, snapshot_alone: bool) -> Selectio
 
 def _verify(client: Client, values: Values, output: Output) -> None:
     """Read a backup and its change log, and with -restore, restore it on this machine."""
-    selection = _select(client, values, snapshot_alone=True)
+    selection = _select_backup(client, values, snapshot_alone=True)
     etcd = f.to_config(backups.EtcdPrograms, values) if values["restore"] else None
     if values["at"]:
         rebuilt = backups.verify_moment(selection, etcd)
         how = "etcd serves it" if etcd else "its snapshot and change log are undamaged"
         text = f"revision {rebuilt.revision} can be restored: {how}"
-        output.show(_document(selection.plan, rebuilt), [Line(text)])
+        output.show(_rebuilt_json(selection.plan, rebuilt), [Line(text)])
         return
     if etcd:
         result = backups.verify_restore(selection, etcd)
         body, text = asdict(result), _describe_drill(result)
     else:
         seconds, drill = backups.verify_snapshot(selection)
-        tried = drill.result if drill else "was never restored: test it with verify -restore"
+        drill_text = drill.result if drill else "was never restored: test it with verify -restore"
         body = {"read_seconds": seconds}
-        text = f"is complete and undamaged: read back in {seconds} s; it {tried}"
+        text = f"is complete and undamaged: read back in {seconds} s; it {drill_text}"
     if output.form == "table":
         output.note(text)
-    last = backups.verify_log(selection)
-    lines = [Line(f"its change log is undamaged up to revision {last}")] if last else []
-    output.show({"name": selection.plan.base.name, **body, "log_checked_until": last}, lines)
+    last_revision = backups.verify_log(selection)
+    lines = (
+        [Line(f"its change log is undamaged up to revision {last_revision}")]
+        if last_revision
+        else []
+    )
+    output.show(
+        {"name": selection.plan.base.name, **body, "log_checked_until": last_revision}, lines
+    )
 
 
-def _document(plan: Plan, rebuilt: Rebuilt) -> dict[str, Any]:
+def _rebuilt_json(plan: Plan, rebuilt: Rebuilt) -> dict[str, Any]:
     """Return the JSON output for a snapshot that was rebuilt from a backup and its change log."""
     return {
         "name": plan.base.name,
@@ -174,7 +180,7 @@ def _document(plan: Plan, rebuilt: Rebuilt) -> dict[str, Any]:
         "as_of": iso_ms(plan.at) if plan.at else None,
         "caveat": rebuilt.caveat,
         "guessed_ttls": {
-            lease_id(lease): ttl for lease, ttl in rebuilt.doubts.guessed_ttls.items()
+            format_lease_id(lease): ttl for lease, ttl in rebuilt.doubts.guessed_ttls.items()
         },
     }
 
@@ -184,17 +190,17 @@ def _fetch(client: Client, values: Values, output: Output) -> None:
     path = Path(values["to"])
     if not values["to"] or path.exists():
         raise BadUsage("-to=FILE is required, and must name a file that does not exist yet")
-    selection = _select(client, values, snapshot_alone=False)
+    selection = _select_backup(client, values, snapshot_alone=False)
     plan = selection.plan
     try:
         rebuilt = selection.write(path)
     except OSError as error:
         raise NoBackup(f"-to={path}: {error.strerror or error}") from None
     text = f"{plan.base.name}: {rebuilt.size} bytes at revision {rebuilt.revision} in {path}"
-    output.show({**_document(plan, rebuilt), "file": str(path)}, [Line(text)])
+    output.show({**_rebuilt_json(plan, rebuilt), "file": str(path)}, [Line(text)])
 
 
-def _describe_drill(drill: Rehearsal) -> str:
+def _describe_drill(drill: TrialResult) -> str:
     """Describe a successful test restore.  The text follows a line that names the backup."""
     compared = drill.hash_compared or drill.log_matches
     hashed = "matches the members' hash" if compared else "was not compared"

@@ -27,7 +27,7 @@ from etcdmesos.units import YEAR_10000, iso
 from .output import Line, Output
 
 if TYPE_CHECKING:
-    from etcdmesos.adapters.certificates.authority import Issued
+    from etcdmesos.adapters.certificates.authority import IssuedCertificate
 
 Values = Mapping[str, Any]
 
@@ -127,7 +127,7 @@ def _iso_date(timestamp: float) -> str:
     return iso(timestamp).partition("T")[0]
 
 
-def _write_key_and_certificate(certificate: Path, key: Path, issued: Issued) -> None:
+def _write_key_and_certificate(certificate: Path, key: Path, issued: IssuedCertificate) -> None:
     """Write both files or neither, because a leftover file would block a retry.
 
     Raises BadUsage.

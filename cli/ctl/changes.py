@@ -8,7 +8,7 @@ import shlex
 from typing import Any
 
 from etcdmesos.adapters import moments
-from etcdmesos.backups.browsing import Gap, Period, Start
+from etcdmesos.backups.browsing import Gap, LogStart, Period
 from etcdmesos.backups.keys import key_text
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import BOLD, YELLOW
@@ -122,11 +122,11 @@ def _describe_gap(gap: Gap) -> tuple[dict[str, Any], str]:
     return body, text.format_map(body)
 
 
-def _describe_log_start(start: Start) -> tuple[dict[str, Any], str]:
+def _describe_log_start(start: LogStart) -> tuple[dict[str, Any], str]:
     """Return the JSON document and the message for the start of a cluster's change log."""
     at, revision = iso_ms(start.mark.at), start.mark.revision
-    body = {"type": "start" if start.first else "new_cluster", "time": at, "revision": revision}
-    if start.first:
+    body = {"type": "start" if start.is_oldest else "new_cluster", "time": at, "revision": revision}
+    if start.is_oldest:
         return body, f"the change log begins at {at}, after revision {revision}"
     return body, (
         f"a reseed or restore: the new cluster's log begins at {at}, after revision {revision}; "
@@ -136,7 +136,7 @@ def _describe_log_start(start: Start) -> tuple[dict[str, Any], str]:
 
 def _restore_hint(history: History, change: Change, values: Values) -> str:
     """Return a hint with the command that previews a restore to just before `change`."""
-    backup_name, before = history.before(change)
+    backup_name, before = history.restore_point_before(change)
     source = [backup_name] if backup_name else []
     scope_flag = f"-prefix={values['prefix']}" if values["prefix"] else "-over-living"
     command = shlex.join([PROGRAM, "restore", *source, f"-at={before}", scope_flag, "-dry-run"])

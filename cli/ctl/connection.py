@@ -18,7 +18,9 @@ from etcdmesos.errors import BadUsage
 from . import TOKEN_VARIABLE
 from .output import Output
 
-NO_TOKEN = Token(missing=f"this command needs the token: set -token-file=FILE or {TOKEN_VARIABLE}")
+NO_TOKEN = Token(
+    missing_error=f"this command needs the token: set -token-file=FILE or {TOKEN_VARIABLE}"
+)
 
 
 def admin_client(values: FlagValues, environment: Mapping[str, str], output: Output) -> Client:
@@ -26,7 +28,7 @@ def admin_client(values: FlagValues, environment: Mapping[str, str], output: Out
     if values["admin"].startswith("zk://"):
         for name in ("kazoo", "etcdmesos.adapters.zookeeper"):
             logging.getLogger(name).addHandler(logging.NullHandler())  # noqa: TID251
-    token = _token(values, f.variables(environment))
+    token = _token(values, f.cleaned_variables(environment))
     return Client(f.to_config(ClientConfig, {**values, "token": token}), reporter=_Printer(output))
 
 
@@ -66,4 +68,4 @@ def _token(values: FlagValues, variables: Mapping[str, str]) -> Token:
         on_command_line = values.settings["token-file"].name == "-token-file"
         if on_command_line and path != variables.get(f.variable("token-file")):
             raise
-        return Token(missing=str(error))
+        return Token(missing_error=str(error))

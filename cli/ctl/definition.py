@@ -67,7 +67,7 @@ class Command:
         """Return the choices for the first argument that are known without a scheduler."""
         return self.get_choices(self._import_module()) if self.get_choices else ()
 
-    def function(self) -> Callable[[Client, Values, Output], None]:
+    def load_function(self) -> Callable[[Client, Values, Output], None]:
         """Import and return the function that runs the command, which may raise EtcdMesosError."""
         return getattr(self._import_module(), self.name.replace("-", "_"))  # type: ignore[no-any-return]
 

@@ -118,7 +118,9 @@ def _load_entries() -> Iterator[Entry]:
     yield from (Entry("verdict", name, meaning) for name, meaning in advice.verdicts.items())
     for finding in advice.findings:
         for name in finding.names:
-            yield Entry("finding", name, strip_markup(finding.means), *_parse_advice(finding.do))
+            yield Entry(
+                "finding", name, strip_markup(finding.meaning), *_parse_advice(finding.remedy)
+            )
     for code in Code:
         message = advice.message(code, lambda label: label.upper().replace(" ", "_"))
         yield Entry("reason", str(code), message, *_parse_advice(advice.action(code)))

@@ -16,7 +16,7 @@ from etcdmesos.cli import flags as f
 from etcdmesos.cli.settings import FlagValues, Setting
 from etcdmesos.config.master import framework_name, master_hosts, zookeeper_url
 from etcdmesos.errors import BadUsage
-from etcdmesos.etcd.members import bracketed
+from etcdmesos.etcd.members import bracket_ipv6
 
 from . import FLAGS, TOKEN_VARIABLE
 from .definition import Command
@@ -46,9 +46,9 @@ def read(
     scheduler = _scheduler_values(settings, environment)
     settings = dict(_credentials(scheduler)) | settings
     if "admin" not in {*settings, *overrides}:
-        with scheduler.locating_errors():
+        with scheduler.errors_with_location():
             settings |= _admin_setting(scheduler)
-    if f.variables(environment).get(TOKEN_VARIABLE):
+    if f.cleaned_variables(environment).get(TOKEN_VARIABLE):
         settings.pop("token-file", None)
     return settings
 
@@ -102,4 +102,4 @@ def _advertised_address(scheduler: FlagValues) -> str:
     if host in ("", "0.0.0.0", "::"):  # noqa: S104 - nothing listens here
         master = scheduler["master"]
         host = address_towards_any(master_hosts(master)) if master else "127.0.0.1"
-    return f"{bracketed(host)}:{port}"
+    return f"{bracket_ipv6(host)}:{port}"

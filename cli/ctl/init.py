@@ -109,7 +109,7 @@ def _next_steps(folder: ClusterFolder, account: Account) -> Iterator[Line]:
     as_user = () if account.is_current else ("runuser", "-u", account.name, "--")
     steps = {
         "Test the set-up:": (*as_user, str(Path(program).with_name(PROGRAM)), "check", config),
-        "Start the scheduler:": ("systemctl", "enable", "--now", str(folder.scheduler.unit)),
+        "Start the scheduler:": ("systemctl", "enable", "--now", str(folder.scheduler.unit_path)),
         "Or start it without systemd:": (*as_user, program, config),
     }
     yield Line()

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from etcdmesos.backups.keys import MAX_KEYS_PRINTED, Names, key_names_json, key_text
+from etcdmesos.backups.keys import MAX_KEYS_PRINTED, KeySample, key_names_json, key_text
 from etcdmesos.cli import backup_flags
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import YELLOW
@@ -48,10 +48,10 @@ class ProgressPrinter:
 
 def keys_json(names: KeyNames) -> dict[str, Any]:
     """Return the number of keys and the first keys' names, for JSON output."""
-    return key_names_json(Names(names.count, list(names.first)))
+    return key_names_json(KeySample(names.count, list(names.first)))
 
 
-def named_keys(names: KeyNames, heading: str, colour: str = YELLOW) -> Iterator[Line]:
+def key_list_lines(names: KeyNames, heading: str, colour: str = YELLOW) -> Iterator[Line]:
     """Yield a heading with the number of keys, and then the first keys' names."""
     if not names.count:
         return

@@ -17,7 +17,7 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.untrusted_text import printable
 
 from .confirmation import confirm, must_confirm
-from .keys import ACCESS_FLAGS, ProgressPrinter, keys_json, named_keys
+from .keys import ACCESS_FLAGS, ProgressPrinter, key_list_lines, keys_json
 from .output import Line, Output, Values
 from .target import repository_config
 
@@ -146,10 +146,10 @@ def _put_back(plan: LostWritesPlan, values: Values, output: Output) -> None:
     subject = "keys that would be" if would else "keys"
     lines = [
         Line(f"{subject} put back: {document['put']}; {subject} deleted: {deleted}"),
-        *named_keys(result.without_lease, f"{would}put back without the lease that they had"),
-        *named_keys(result.skipped_leased, "skipped because they had or have a lease"),
-        *named_keys(changed, "skipped because the cluster has newer changes (see -overwrite)"),
-        *named_keys(result.changed_meanwhile, "skipped because a client changed them just now"),
-        *named_keys(result.too_large, "skipped because they exceed etcd's request size limit"),
+        *key_list_lines(result.without_lease, f"{would}put back without the lease that they had"),
+        *key_list_lines(result.skipped_leased, "skipped because they had or have a lease"),
+        *key_list_lines(changed, "skipped because the cluster has newer changes (see -overwrite)"),
+        *key_list_lines(result.changed_meanwhile, "skipped because a client changed them just now"),
+        *key_list_lines(result.too_large, "skipped because they exceed etcd's request size limit"),
     ]
     output.show(document, lines)

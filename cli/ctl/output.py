@@ -107,10 +107,10 @@ class Output:
         width = self.width
         if width is None:
             return list(lines)
-        return [Line(part, line.colour) for line in lines for part in wrapped(line, width)]
+        return [Line(part, line.colour) for line in lines for part in wrap_line(line, width)]
 
 
-def wrapped(line: Line, width: int) -> list[str]:
+def wrap_line(line: Line, width: int) -> list[str]:
     """Return the printable text of `line`, wrapped to `width` unless it is marked `no_wrap`."""
     text = printable(line.text)
     if line.no_wrap:

@@ -17,7 +17,7 @@ from etcdmesos.client.status import LEADER
 from etcdmesos.cluster.status.entry import describe_current_step
 from etcdmesos.units import duration
 
-from .output import Line, age, multiline_command, wrapped
+from .output import Line, age, multiline_command, wrap_line
 
 Status = Mapping[str, Any]
 """The body of /v1/status."""
@@ -57,9 +57,9 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
         *_scheduler_facts(status),
         *(_verbose_facts(status, now) if verbose else ()),
     ]
-    bottom = [*members, Line(), *_labelled(details)]
+    bottom = [*members, Line(), *_labelled_lines(details)]
     problems = list(_problem_lines(status, now))
-    proxies = _labelled(_proxy_facts(status, verbose=verbose))
+    proxies = _labelled_lines(_proxy_facts(status, verbose=verbose))
     advice = _mark_gone_advice(status)
     if not verbose:
         # To fit the screen, shorten the advice, then the proxies, then the problems.
@@ -69,7 +69,7 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
             advice = [Line("If the silent machines are off, status -v shows how to skip the wait.")]
         free_rows -= _row_count(advice)
         if len(proxies) > MAX_PROXY_LINES or _row_count([*problems, *proxies]) > free_rows:
-            proxies = _labelled(_proxy_summary(status))
+            proxies = _labelled_lines(_proxy_summary(status))
         problems = _truncate_to_rows(problems, free_rows - _row_count(proxies))
     return [*top, *advice, *([Line(), *problems] if problems else []), *bottom, *proxies]
 
@@ -83,7 +83,7 @@ def _mark_gone_advice(status: Status) -> list[Line]:
     return [Line(advice["text"], YELLOW), *commands]
 
 
-def _labelled(facts: Iterable[tuple[str, str]]) -> list[Line]:
+def _labelled_lines(facts: Iterable[tuple[str, str]]) -> list[Line]:
     """Format (label, text) pairs as aligned lines."""
     return [Line(f"{name + ':':<12}{text}") for name, text in facts]
 
@@ -182,7 +182,7 @@ def _truncate_to_rows(lines: list[Line], rows: float) -> list[Line]:
 def _row_count(lines: list[Line]) -> int:
     """Return how many rows `lines` take, including those that the terminal breaks itself."""
     width, _ = SCREEN
-    rows = (row for line in lines for row in wrapped(line, width))
+    rows = (row for line in lines for row in wrap_line(line, width))
     return sum(max(1, math.ceil(len(row) / width)) for row in rows)
 
 

@@ -24,7 +24,7 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.units import counted
 
 from .confirmation import confirm, must_confirm
-from .keys import ACCESS_FLAGS, ProgressPrinter, keys_json, named_keys
+from .keys import ACCESS_FLAGS, ProgressPrinter, key_list_lines, keys_json
 from .operations import show_dry_run, show_operation
 from .output import Line, Output, Values
 from .target import repository_config, suggest_last_good_revision
@@ -96,7 +96,7 @@ def _restore_cluster(client: Client, values: Values, output: Output) -> None:
     _check_cluster_flags(values)
     connection, request = client.connection, f.to_config(RestoreRequest, values)
     waits = values["wait"] and not values["dry_run"]
-    if waits and (running := cluster_restore.in_progress(connection, request)):
+    if waits and (running := cluster_restore.find_running_restore(connection, request)):
         # The restore is already running, so only wait for it.
         show_operation(running, output, wait=True)
         return
@@ -107,7 +107,7 @@ def _restore_cluster(client: Client, values: Values, output: Output) -> None:
         return
     _confirm(client, request, values)
     operation = client.restore(**asdict(request, recurse=False))
-    show = _show_with_choice if request.at else show_operation
+    show = _show_chosen_revision if request.at else show_operation
     show(operation, output, wait=waits)
 
 
@@ -165,14 +165,14 @@ def _confirm(client: Client, request: RestoreRequest, values: Values) -> None:
     confirm(loss, [f"warning: {preview.refused}"] if preview.refused else preview.lines)
 
 
-def _show_with_choice(operation: Restore, output: Output, *, wait: bool = False) -> None:
+def _show_chosen_revision(operation: Restore, output: Output, *, wait: bool = False) -> None:
     """Wait until the scheduler has chosen the revision for -at, and print that revision.
 
     With `wait`, also wait until the restore has finished.
     """
     text = operation.message
     output.note(text)
-    choice = operation.await_choice()
+    choice = operation.await_chosen_revision()
     lines = [str(choice), *([f"warning: {choice.caveat}"] if choice.caveat else [])]
     if wait:
         for line in lines:
@@ -205,16 +205,20 @@ def _restore_keys(client: Client, values: Values, output: Output) -> None:
     ) as plan:
         if must_confirm(values):
             loss = "Keys that are overwritten or deleted lose their current values."
-            confirm(loss, (line.text for line in _lines(plan.dry_run(), values, dry_run=True)))
+            confirm(
+                loss, (line.text for line in _summary_lines(plan.dry_run(), values, dry_run=True))
+            )
         printer = ProgressPrinter(output)
         if values["dry_run"]:
             result = plan.dry_run(on_progress=printer)
         else:
             result = plan.apply(without_backup=values["without_backup"], on_progress=printer)
-    output.show(_document(result), _lines(result, values, dry_run=values["dry_run"]))
+    output.show(
+        _key_restore_json(result), _summary_lines(result, values, dry_run=values["dry_run"])
+    )
 
 
-def _document(result: RestoredKeys) -> dict[str, Any]:
+def _key_restore_json(result: RestoredKeys) -> dict[str, Any]:
     """Return the JSON output of a key restore."""
     # The JSON names say what had happened since the backup: a key that the restore created had been
     # "deleted", and one that it deleted was "new".
@@ -232,7 +236,7 @@ def _document(result: RestoredKeys) -> dict[str, Any]:
     }
 
 
-def _lines(result: RestoredKeys, values: Values, *, dry_run: bool) -> Iterator[Line]:
+def _summary_lines(result: RestoredKeys, values: Values, *, dry_run: bool) -> Iterator[Line]:
     """Yield the summary of a key restore, or of its dry run."""
     deleted = counted(result.created.count, "deleted key")
     changed = counted(result.overwritten.count, "changed key")
@@ -245,17 +249,19 @@ def _lines(result: RestoredKeys, values: Values, *, dry_run: bool) -> Iterator[L
         yield Line(f"newer keys that stay: {result.newer} (-delete-newer deletes them)")
     yield Line(f"unchanged: {result.unchanged}")
     if dry_run:
-        yield from named_keys(result.created, "keys to create", colour="")
-        yield from named_keys(result.overwritten, "keys to overwrite", colour="")
-        yield from named_keys(result.deleted, "keys to delete", colour="")
-    yield from named_keys(result.without_lease, f"{put} without the lease that they had")
+        yield from key_list_lines(result.created, "keys to create", colour="")
+        yield from key_list_lines(result.overwritten, "keys to overwrite", colour="")
+        yield from key_list_lines(result.deleted, "keys to delete", colour="")
+    yield from key_list_lines(result.without_lease, f"{put} without the lease that they had")
     if result.without_lease.count:
         remedy = "use -skip-leased" if dry_run else "delete them"
         yield Line(f"these keys never expire: if they are locks, {remedy}")
-    yield from named_keys(result.skipped_leased, "skipped because they had or have a lease")
+    yield from key_list_lines(result.skipped_leased, "skipped because they had or have a lease")
     if result.skipped_leased.count and not values["skip_leased"]:
         yield Line("they may be locks; to restore them anyway, use -overwrite-leased")
-    yield from named_keys(
+    yield from key_list_lines(
         result.changed_meanwhile, "skipped because a client changed them during the restore"
     )
-    yield from named_keys(result.too_large, "skipped because they exceed etcd's request size limit")
+    yield from key_list_lines(
+        result.too_large, "skipped because they exceed etcd's request size limit"
+    )

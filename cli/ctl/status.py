@@ -55,7 +55,7 @@ def status(client: Client, values: Values, output: Output) -> None:
     elif output.can_redraw:
         _redraw(client, lines, output)
     else:
-        _follow(client, lines, output)
+        _print_status_changes(client, lines, output)
 
 
 def _redraw(client: Client, lines: Callable[[Status], list[Line]], output: Output) -> None:
@@ -73,7 +73,9 @@ def _redraw(client: Client, lines: Callable[[Status], list[Line]], output: Outpu
             output.redraw([Line(f"{error}: trying again", YELLOW)])
 
 
-def _follow(client: Client, lines: Callable[[Status], list[Line]], output: Output) -> None:
+def _print_status_changes(
+    client: Client, lines: Callable[[Status], list[Line]], output: Output
+) -> None:
     """Print the overview once, and then each line that changes, with a timestamp."""
     previous: set[str] = set()
     for message in client.connection.follow("status"):

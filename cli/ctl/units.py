@@ -26,7 +26,7 @@ def units(_client: Client, values: FlagValues, output: Output) -> None:
         raise BadUsage(
             f"cannot find scheduler.yaml or proxy.yaml in {folder}: name a folder from init"
         )
-    results = {str(service.unit): service.update_unit() for service in services}
+    results = {str(service.unit_path): service.update_unit() for service in services}
     lines = [Line(f"{result:<11}{unit}", no_wrap=True) for unit, result in results.items()]
     if "updated" in results.values():
         lines += [
@@ -39,7 +39,7 @@ def units(_client: Client, values: FlagValues, output: Output) -> None:
 def _services(folder: Path) -> Iterator[Service]:
     if os.path.exists(path := folder / "scheduler.yaml"):
         values, texts = _read_config(scheduler_flags.FLAGS, path)
-        with values.locating_errors():
+        with values.errors_with_location():
             yield Service.of_scheduler(folder, f.to_config(SchedulerConfig, values), texts)
     if os.path.exists(path := folder / "proxy.yaml"):
         values, texts = _read_config(proxy_flags.FLAGS, path)

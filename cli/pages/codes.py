@@ -40,7 +40,7 @@ def page() -> str:
     topics = _codes_by_topic()
     contents = " ·\n".join(map(md.link, ("Findings", *topics, "Placeholders")))
     findings = (
-        (md.code_list(finding.names), _relink(finding.means), _relink(finding.do))
+        (md.code_list(finding.names), _relink(finding.meaning), _relink(finding.remedy))
         for finding in advice.findings
     )
     keys = sorted(

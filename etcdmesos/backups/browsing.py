@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from attrs import frozen
 
 from etcdmesos.backups.changes import BadSegment, Revision, extent_order
-from etcdmesos.backups.log import Log, Mark, segment_path
+from etcdmesos.backups.log import Log, LogPoint, segment_path
 from etcdmesos.backups.log_folders import LogListing, SegmentRef
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.repository import RepositoryView
@@ -48,11 +48,11 @@ class Period:
 
 
 @frozen(kw_only=True)
-class Start:
+class LogStart:
     """The point at which a cluster's log begins."""
 
-    mark: Mark
-    first: bool
+    mark: LogPoint
+    is_oldest: bool
     """True for the oldest log that is kept, and False for one that a reseed or restore began."""
 
 
@@ -60,8 +60,8 @@ class Start:
 class Gap:
     """The revisions above `after`, up to `last`, cannot be read."""
 
-    after: Mark
-    last: Mark
+    after: LogPoint
+    last: LogPoint
     damage: str
     """The path and fault of the damaged segment; "" if no segment has these revisions."""
 
@@ -72,9 +72,9 @@ class Excerpt:
 
     log: Log
     segments: Sequence[SegmentRef]
-    start: Mark
+    start: LogPoint
     """Where the log begins, or any point before the period."""
-    end: Mark
+    end: LogPoint
     """Where the log ends."""
 
 
@@ -91,8 +91,8 @@ def excerpts_for_period(repository: RepositoryView, origin: str, period: Period)
         if not segments:
             continue
         start = min(
-            *(Mark(backup.revision, backup.taken_at) for backup in backups),
-            *(Mark(extent.after, extent.since) for extent, _ in segments),
+            *(LogPoint(backup.revision, backup.taken_at) for backup in backups),
+            *(LogPoint(extent.after, extent.since) for extent, _ in segments),
         )
         oldest_first.insert(0, Excerpt(log=log, segments=segments, start=start, end=log.end()))
         if period.since is not None and start.at < period.since.time:
@@ -107,26 +107,28 @@ def _listing_for(log: Log, period: Period) -> LogListing:
     given_in_revisions = (since or until).revision
     if given_in_revisions:
         after_revision = since.revision - 1 if since else 0
-        return log.by_revision(after_revision, until.revision or math.inf)
+        return log.list_by_revision(after_revision, until.revision or math.inf)
     # A moment with neither a revision nor a time means the end of the log.
     start_time = -math.inf if since is None else (since.time or math.inf)
-    return log.by_time(start_time, max(start_time, until.time or math.inf))
+    return log.list_by_time(start_time, max(start_time, until.time or math.inf))
 
 
-def browse(excerpt: Excerpt, period: Period, *, first: bool) -> Iterator[Revision | Gap | Start]:
+def read_excerpt(
+    excerpt: Excerpt, period: Period, *, is_oldest: bool
+) -> Iterator[Revision | Gap | LogStart]:
     """Yield the revisions that `excerpt` has in `period`, with the log's start and its gaps.
 
-    `first` says whether this is the oldest excerpt.  A damaged segment is reported as a gap, unless
-    an overlapping segment has its revisions.  Raises TargetFailed and NoKey.
+    `is_oldest` says whether this is the oldest excerpt.  A damaged segment is reported as a gap,
+    unless an overlapping segment has its revisions.  Raises TargetFailed and NoKey.
     """
     if period.contains(excerpt.start.revision, excerpt.start.at):
-        yield Start(mark=excerpt.start, first=first)
+        yield LogStart(mark=excerpt.start, is_oldest=is_oldest)
     read_up_to = excerpt.start
     damage = ""
     for ref in sorted(excerpt.segments, key=lambda ref: extent_order(ref.extent)):
         extent = ref.extent
-        start = Mark(revision=extent.after, at=extent.since)
-        end = Mark(revision=extent.last, at=extent.until)
+        start = LogPoint(revision=extent.after, at=extent.since)
+        end = LogPoint(revision=extent.last, at=extent.until)
         has_unread_revisions = end.revision > max(start.revision, read_up_to.revision)
         revisions: Iterator[Revision] = iter(())
         if has_unread_revisions and _overlaps(period, start, end):
@@ -146,13 +148,13 @@ def browse(excerpt: Excerpt, period: Period, *, first: bool) -> Iterator[Revisio
     yield from _gap_between(read_up_to, excerpt.end, damage, period)
 
 
-def _gap_between(after: Mark, last: Mark, damage: str, period: Period) -> Iterator[Gap]:
+def _gap_between(after: LogPoint, last: LogPoint, damage: str, period: Period) -> Iterator[Gap]:
     """Yield a Gap if there are revisions between `after` and `last`, and `period` touches them."""
     if after.revision < last.revision and _overlaps(period, after, last):
         yield Gap(after=after, last=last, damage=damage)
 
 
-def _overlaps(period: Period, after: Mark, last: Mark) -> bool:
+def _overlaps(period: Period, after: LogPoint, last: LogPoint) -> bool:
     """Return whether `period` overlaps the change log between `after` (exclusive) and `last`."""
     too_early = period.begins_after(last.revision, last.at)
     too_late = period.ends_before(after.revision + 1, after.at)

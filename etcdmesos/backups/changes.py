@@ -82,7 +82,7 @@ SEGMENT_SUFFIX = ".seg"
 """The suffix of a segment's file."""
 MAX_SEGMENT_BYTES = 512 * 1024 * 1024
 """No valid segment is larger than this, so a larger file is not read into memory."""
-_NAME = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,15})-(\d{1,15})(-resumed)?(-closed)?\.seg")
+_SEGMENT_NAME = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,15})-(\d{1,15})(-resumed)?(-closed)?\.seg")
 
 
 @frozen(kw_only=True, order=True)
@@ -103,7 +103,7 @@ class Extent:
     """Whether the preceding revisions were never stored.  Such a gap is not a lost segment."""
 
     @property
-    def file(self) -> str:
+    def file_name(self) -> str:
         """Return the name of the segment's file."""
         times = f"{round(self.since * 1000)}-{round(self.until * 1000)}"
         flags = "-resumed" * self.resumed + "-closed" * self.closed
@@ -112,7 +112,7 @@ class Extent:
     @classmethod
     def from_file_name(cls, file: str) -> Extent | None:
         """Parse a segment's file name.  Return None if `file` is not a valid one."""
-        match = _NAME.fullmatch(file)
+        match = _SEGMENT_NAME.fullmatch(file)
         if match is None:
             return None
         *numbers, resumed_flag, closed_flag = match.groups()
@@ -126,7 +126,7 @@ class Extent:
             closed=bool(closed_flag),
         )
         plausible = after <= last and extent.since <= extent.until < YEAR_10000
-        return extent if plausible and extent.file == file else None
+        return extent if plausible and extent.file_name == file else None
 
 
 extent_order = attrgetter(*fields_dict(Extent))
@@ -165,9 +165,9 @@ class BadSegment(EtcdMesosError):
 
 
 FORMAT = 1
-_REVISION = struct.Struct(">dII")
+_REVISION_HEADER = struct.Struct(">dII")
 """A revision begins with its time, its number of changes, and its number of leases."""
-_CHANGE = struct.Struct(">?I")
+_CHANGE_HEADER = struct.Struct(">?I")
 """A change begins with whether it is a delete, and the length of its entry."""
 _LEASE = struct.Struct(">QQ")
 """A lease is stored as its ID and its TTL in seconds."""
@@ -179,7 +179,7 @@ def encode(segment: Segment) -> bytes:
     header = {
         "format": FORMAT,
         "cluster_id": segment.cluster_id,
-        "file": segment.extent.file,
+        "file": segment.extent.file_name,
         "users": [[at, *users] for at, users in segment.users],
         "unwatched": segment.unwatched,
     }
@@ -191,9 +191,9 @@ def encode(segment: Segment) -> bytes:
     header |= {name: value for name, value in optional.items() if value}
     parts = [json.dumps(header).encode(), b"\n"]
     for _, at, changes, leases in segment.revisions:
-        parts.append(_REVISION.pack(at, len(changes), len(leases)))
+        parts.append(_REVISION_HEADER.pack(at, len(changes), len(leases)))
         for deleted, entry in changes:
-            parts += _CHANGE.pack(deleted, len(entry)), entry
+            parts += _CHANGE_HEADER.pack(deleted, len(entry)), entry
         for lease in leases:
             parts.append(_LEASE.pack(*lease))
     content = b"".join(parts)
@@ -213,10 +213,10 @@ def decode(data: bytes, cluster_id: str, extent: Extent) -> Segment:
         header = json.loads(data[:start])
         if header["format"] != FORMAT:
             raise BadSegment("was written by a newer version")
-        if (header["cluster_id"], header["file"]) != (cluster_id, extent.file):
+        if (header["cluster_id"], header["file"]) != (cluster_id, extent.file_name):
             raise BadSegment("is damaged: it holds another segment")
         offsets = _revision_offsets(data, start, extent.last - extent.after)
-        step = header.get("clock_step")
+        clock_step = header.get("clock_step")
         return Segment(
             cluster_id=cluster_id,
             extent=extent,
@@ -230,7 +230,7 @@ def decode(data: bytes, cluster_id: str, extent: Extent) -> Segment:
             ),
             late_ttls=tuple(Ttl(*map(int, ttl)) for ttl in header.get("late_ttls", ())),
             awaits_ttls=int(header.get("awaits_ttls", 0)),
-            clock_step=ClockStep(*map(float, step)) if step else None,
+            clock_step=ClockStep(*map(float, clock_step)) if clock_step else None,
         )
     except (ValueError, KeyError, TypeError, OverflowError, RecursionError, struct.error):
         raise BadSegment("is damaged: it cannot be read") from None
@@ -244,11 +244,11 @@ def _revision_offsets(data: bytes, offset: int, count: int) -> list[int]:
     offsets = []
     for _ in range(count):
         offsets.append(offset)
-        _, change_count, lease_count = _REVISION.unpack_from(data, offset)
-        offset += _REVISION.size
+        _, change_count, lease_count = _REVISION_HEADER.unpack_from(data, offset)
+        offset += _REVISION_HEADER.size
         while change_count:
-            _, entry_length = _CHANGE.unpack_from(data, offset)
-            offset += _CHANGE.size + entry_length
+            _, entry_length = _CHANGE_HEADER.unpack_from(data, offset)
+            offset += _CHANGE_HEADER.size + entry_length
             change_count -= 1
         offset += lease_count * _LEASE.size
     if offset != len(data) - _HASH_BYTES:
@@ -292,10 +292,10 @@ class _LazyRevisions(Sequence[Revision]):
         """Decode the revisions one at a time.  A restore runs this loop for every change."""
         data = self._data
         new_tuple = tuple.__new__  # a NamedTuple's own constructor is much slower
-        unpack_revision = _REVISION.unpack_from
-        unpack_change = _CHANGE.unpack_from
-        revision_size = _REVISION.size
-        change_size = _CHANGE.size
+        unpack_revision = _REVISION_HEADER.unpack_from
+        unpack_change = _CHANGE_HEADER.unpack_from
+        revision_size = _REVISION_HEADER.size
+        change_size = _CHANGE_HEADER.size
         for number, offset in zip(self._numbers, self._offsets, strict=True):
             time, change_count, lease_count = unpack_revision(data, offset)
             offset += revision_size

@@ -52,7 +52,7 @@ class Drill:
         return not self.failure
 
     @property
-    def flawless(self) -> bool:
+    def passed_with_intact_log(self) -> bool:
         """Return whether the trial restore passed, and found no fault in the change log either."""
         return self.passed and not self.log_failure
 

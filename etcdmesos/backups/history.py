@@ -28,10 +28,10 @@ def merge_extents(extents: Iterable[Extent]) -> tuple[Extent, ...]:
             runs.append([])
         runs[-1].append(extent)
         last_revision = max(last_revision, extent.last)
-    return tuple(map(_join_run, runs))
+    return tuple(map(_spanning_extent, runs))
 
 
-def _join_run(run: Sequence[Extent]) -> Extent:
+def _spanning_extent(run: Sequence[Extent]) -> Extent:
     """Return one extent that covers `run`, a sorted series of segments without a gap."""
     if len(run) == 1:
         return run[0]
@@ -40,14 +40,14 @@ def _join_run(run: Sequence[Extent]) -> Extent:
     return evolve(last_segment, after=run[0].after, since=since, resumed=run[0].resumed)
 
 
-def run_from(extents: Iterable[Extent], revision: int) -> Extent | None:
+def gapless_extent_at(extents: Iterable[Extent], revision: int) -> Extent | None:
     """Return the gapless stretch of the change log that includes `revision`, or None."""
     return next((run for run in merge_extents(extents) if run.after <= revision <= run.last), None)
 
 
 def last_reachable_revision(extents: Iterable[Extent], revision: int) -> int:
     """Return how far the log segments `extents` continue after `revision` without a gap."""
-    run = run_from(extents, revision)
+    run = gapless_extent_at(extents, revision)
     return revision if run is None else run.last
 
 
@@ -116,13 +116,15 @@ class Coverage:
                 )
 
 
-def coverage(
-    backups: Iterable[Manifest], logs: Mapping[str, Sequence[Extent]], failed: Collection[str] = ()
+def coverage_by_cluster(
+    backups: Iterable[Manifest],
+    logs: Mapping[str, Sequence[Extent]],
+    failed_drills: Collection[str] = (),
 ) -> dict[str, Coverage]:
     """Group the backups and log segments by etcd cluster ID, oldest cluster first.
 
     `backups` belong to one framework, and `logs` has their segments by backup name.  A restore
-    cannot start from a backup that is named in `failed`, but can still use its segments.
+    cannot start from a backup that is named in `failed_drills`, but can still use its segments.
     """
     clusters: dict[str, list[Manifest]] = {}
     for backup in sorted(backups, key=attrgetter("generation", "revision", "taken_at")):
@@ -130,7 +132,7 @@ def coverage(
             clusters.setdefault(backup.cluster_id, []).append(backup)
     return {
         cluster_id: Coverage(
-            (backup for backup in cluster_backups if backup.name not in failed),
+            (backup for backup in cluster_backups if backup.name not in failed_drills),
             (extent for backup in cluster_backups for extent in logs.get(backup.name, ())),
         )
         for cluster_id, cluster_backups in clusters.items()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, Manifest, origin_in
-from etcdmesos.backups.timelines import timelines
+from etcdmesos.backups.timelines import group_into_timelines
 
 
 class Installation:
@@ -20,17 +20,17 @@ class Installation:
         """This is the only attribute that includes the backups of former members."""
         self.backups = tuple(backup for backup in own_backups if not backup.leftover)
         self.newest = next(iter(self.backups), None)
-        self.with_logs = tuple(backup.name for backup in self.backups if not backup.survivor)
+        self.names_with_logs = tuple(backup.name for backup in self.backups if not backup.survivor)
         """The backups that may have a change log.  Those taken without quorum never have one."""
         drills = [catalogue.drills[name] for name in self.by_name if name in catalogue.drills]
         self.last_drill = next(iter(drills), None)
-        self.last_passed = next((drill.backup for drill in drills if drill.passed), "")
+        self.last_passed_name = next((drill.backup for drill in drills if drill.passed), "")
         """The name of the newest backup that passed a restore drill; "" if none did."""
-        self.failed = frozenset(drill.backup for drill in drills if not drill.passed)
+        self.failed_drill_names = frozenset(drill.backup for drill in drills if not drill.passed)
         """The names of the backups that failed their drill."""
         self._timelines = {
             timeline.cluster_id: timeline
-            for timeline in timelines(evolve(catalogue, backups=own_backups))
+            for timeline in group_into_timelines(evolve(catalogue, backups=own_backups))
         }
 
     def backups_of_cluster(self, cluster_id: str) -> tuple[Manifest, ...]:

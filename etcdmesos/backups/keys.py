@@ -75,7 +75,7 @@ class Difference:
         return self.in_cluster.lease if had_lease and self.in_cluster is not None else 0
 
     @property
-    def leased(self) -> bool:
+    def involves_lease(self) -> bool:
         """Return whether the key had a lease in the backup, or has one now."""
         return any(entry is not None and entry.lease for entry in (self.in_backup, self.in_cluster))
 
@@ -85,44 +85,44 @@ class Difference:
         return self.in_backup is not None and self.in_backup.lease != 0 and not self.lease
 
 
-def matches_backup(wanted: Entry | None, present: Entry | None) -> bool:
-    """Return whether the cluster's entry `present` needs no restore to match the backup's `wanted`.
+def matches_backup(in_backup: Entry | None, in_cluster: Entry | None) -> bool:
+    """Return whether the cluster's entry needs no restore to match the backup's entry.
 
     The values must be equal, and the key must not have gained a lease.  Other differences in the
     lease are ignored, because the backup's lease cannot be restored.
     """
-    if wanted is None or present is None:
-        return wanted is None and present is None
-    gained_lease = wanted.lease == 0 and present.lease != 0
-    return wanted.value == present.value and not gained_lease
+    if in_backup is None or in_cluster is None:
+        return in_backup is None and in_cluster is None
+    gained_lease = in_backup.lease == 0 and in_cluster.lease != 0
+    return in_backup.value == in_cluster.value and not gained_lease
 
 
 def differences(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[Difference | None]:
     """Yield a Difference for each key that differs from the backup, and None for each other key."""
-    for pair in pairs(backup, cluster):
+    for pair in pair_by_key(backup, cluster):
         yield None if matches_backup(pair.in_backup, pair.in_cluster) else pair
 
 
-def pairs(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[Difference]:
+def pair_by_key(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[Difference]:
     """Merge two sorted streams, and yield both entries of every key, even if they are equal.
 
     `cluster` is read no further than the next pair requires.
     """
     backup_entries = iter(backup)
     cluster_entries = iter(cluster)
-    wanted = next(backup_entries, None)
-    present = next(cluster_entries, None)
-    while wanted is not None or present is not None:
-        if present is None or (wanted is not None and wanted.key < present.key):
-            yield Difference(in_backup=wanted, in_cluster=None)
-            wanted = next(backup_entries, None)
-        elif wanted is None or present.key < wanted.key:
-            yield Difference(in_backup=None, in_cluster=present)
-            present = next(cluster_entries, None)
+    backup_entry = next(backup_entries, None)
+    live_entry = next(cluster_entries, None)
+    while backup_entry is not None or live_entry is not None:
+        if live_entry is None or (backup_entry is not None and backup_entry.key < live_entry.key):
+            yield Difference(in_backup=backup_entry, in_cluster=None)
+            backup_entry = next(backup_entries, None)
+        elif backup_entry is None or live_entry.key < backup_entry.key:
+            yield Difference(in_backup=None, in_cluster=live_entry)
+            live_entry = next(cluster_entries, None)
         else:
-            yield Difference(in_backup=wanted, in_cluster=present)
-            wanted = next(backup_entries, None)
-            present = next(cluster_entries, None)
+            yield Difference(in_backup=backup_entry, in_cluster=live_entry)
+            backup_entry = next(backup_entries, None)
+            live_entry = next(cluster_entries, None)
 
 
 BATCH_KEYS = 100
@@ -151,7 +151,7 @@ class KeyRestoreOptions:
     """Whether keys that had a lease, and have none now, are skipped too."""
     dry_run: bool = False
 
-    def protects(self, difference: Difference) -> bool:
+    def skips_for_lease(self, difference: Difference) -> bool:
         """Return whether the key must be skipped, because its lease suggests that it is a lock."""
         if difference.in_cluster is not None and difference.in_cluster.lease:
             return not self.overwrite_leased
@@ -159,7 +159,7 @@ class KeyRestoreOptions:
 
 
 @define
-class Names:
+class KeySample:
     """A set of keys to report to the operator: their number, and the first few of them."""
 
     count: int = 0
@@ -172,7 +172,7 @@ class Names:
             self.first.append(key)
 
 
-def key_names_json(names: Names) -> dict[str, Any]:
+def key_names_json(names: KeySample) -> dict[str, Any]:
     """Return the count and the first keys in a form for JSON."""
     return {"count": names.count, "first": [key_text(key) for key in names.first]}
 
@@ -188,29 +188,29 @@ class Progress:
 
     same: int = 0
     """The number of keys that already match the backup."""
-    written: dict[Kind, Names] = Factory(lambda: {kind: Names() for kind in Kind})
+    written: dict[Kind, KeySample] = Factory(lambda: {kind: KeySample() for kind in Kind})
     """The keys that were restored or deleted, by what had happened to them since the backup."""
     newer: int = 0
     """The number of keys that the backup does not have, and that are kept."""
-    unleased: Names = Factory(Names)
+    unleased: KeySample = Factory(KeySample)
     """Keys that were restored without the lease that they had."""
-    skipped: Names = Factory(Names)
+    skipped: KeySample = Factory(KeySample)
     """Keys that were skipped because they had or have a lease."""
-    changed_meanwhile: Names = Factory(Names)
+    changed_meanwhile: KeySample = Factory(KeySample)
     """Keys that were skipped because a client changed them during the restore."""
-    too_large: Names = Factory(Names)
+    too_large: KeySample = Factory(KeySample)
     """Keys that were skipped because etcd rejects a value of their size."""
 
     @property
-    def done(self) -> Counter[Kind]:
+    def written_counts(self) -> Counter[Kind]:
         """Return how many keys of each kind were written."""
         return Counter({kind: names.count for kind, names in self.written.items() if names.count})
 
     @property
-    def seen(self) -> int:
+    def handled_count(self) -> int:
         """Return how many keys have been handled so far."""
         not_written = self.skipped.count + self.changed_meanwhile.count + self.too_large.count
-        return self.same + self.done.total() + self.newer + not_written
+        return self.same + self.written_counts.total() + self.newer + not_written
 
 
 def keys_to_write(
@@ -229,7 +229,7 @@ def keys_to_write(
             progress.same += 1
         elif difference.kind is Kind.NEW and not options.delete_newer:
             progress.newer += 1
-        elif options.protects(difference):
+        elif options.skips_for_lease(difference):
             progress.skipped.add(difference.key)
         elif difference.revision > start_revision:
             progress.changed_meanwhile.add(difference.key)
@@ -237,7 +237,7 @@ def keys_to_write(
             yield difference
 
 
-def batches(keys: Iterable[Difference]) -> Iterator[list[Difference]]:
+def transaction_batches(keys: Iterable[Difference]) -> Iterator[list[Difference]]:
     """Group `keys` into batches that each fit into one etcd transaction."""
     batch: list[Difference] = []
     batch_bytes = 0

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from attrs import frozen
 
-from etcdmesos.backups.log import Mark
+from etcdmesos.backups.log import LogPoint
 from etcdmesos.backups.manifest import Branch, generation_in, is_newer, origin_in
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.timelines import Ending, Timeline
@@ -25,10 +25,10 @@ class _Candidate:
     """Its newest timeline."""
     branch: Branch | None
     """The reseed or restore that its oldest timeline began with, if any."""
-    end: Mark
+    end: LogPoint
     """The newest revision that it is known to have had, and when."""
-    closed: bool
-    written: bool
+    closed_to_writes: bool
+    has_own_writes: bool
     """Whether a client may have written to it."""
 
     @property
@@ -41,7 +41,7 @@ class _Candidate:
         return other is not self and source_origin == other.last_timeline.origin
 
 
-def contenders(repository: RepositoryView, origins: Sequence[str]) -> list[str]:
+def origins_with_newest_data(repository: RepositoryView, origins: Sequence[str]) -> list[str]:
     """Narrow `origins` (hashes of framework IDs) to those whose backups may have the newest data.
 
     Drop empty clusters, then unused test copies, then clusters that a restored one replaced, and
@@ -50,7 +50,12 @@ def contenders(repository: RepositoryView, origins: Sequence[str]) -> list[str]:
     if len(origins) < 2:
         return list(origins)
     remaining = [_make_candidate(repository, origin) for origin in origins]
-    for is_ruled_out in (_is_empty, _is_unused_copy, _was_continued, _was_outlived):
+    for is_ruled_out in (
+        _is_empty,
+        _is_unused_copy,
+        _was_replaced_by_restore,
+        _was_uninstalled_earlier,
+    ):
         passed = [candidate for candidate in remaining if not is_ruled_out(candidate, remaining)]
         if passed:
             remaining = passed
@@ -72,8 +77,8 @@ def _make_candidate(repository: RepositoryView, origin: str) -> _Candidate:
         last_timeline=timelines[0],
         branch=branch,
         end=end,
-        closed=log.closed_at(end.revision),
-        written=was_reseeded_or_restored or end.revision > first_revision,
+        closed_to_writes=log.is_closed_at(end.revision),
+        has_own_writes=was_reseeded_or_restored or end.revision > first_revision,
     )
 
 
@@ -86,7 +91,7 @@ def _is_empty(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
 
     def may_have_keys(installation: _Candidate) -> bool:
         was_restored = installation.branch is not None
-        return installation.written or was_restored
+        return installation.has_own_writes or was_restored
 
     best = max(candidates, key=lambda other: (may_have_keys(other), other.end.at))
     return not may_have_keys(candidate) and candidate is not best
@@ -99,7 +104,7 @@ def _is_unused_copy(candidate: _Candidate, candidates: Sequence[_Candidate]) -> 
     from it.  Either it was uninstalled again, or its source kept running after the restore.
     """
     restore = candidate.branch
-    if restore is None or candidate.written:
+    if restore is None or candidate.has_own_writes:
         return False
     if any(other.was_restored_from(candidate) for other in candidates):
         return False
@@ -107,7 +112,7 @@ def _is_unused_copy(candidate: _Candidate, candidates: Sequence[_Candidate]) -> 
     return any(candidate.uninstalled or source.end.at > restore.at for source in sources)
 
 
-def _was_continued(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
+def _was_replaced_by_restore(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
     """Return whether the cluster `candidate` has stopped, and one restored from it took over.
 
     The successor must have all of the data, or else have writes of its own and still be installed.
@@ -118,9 +123,9 @@ def _was_continued(candidate: _Candidate, candidates: Sequence[_Candidate]) -> b
             continue
         stopped_before_restore = candidate.end.at <= restore.at
         if _restored_everything(restore, candidate):
-            replaced = stopped_before_restore or candidate.closed or candidate.uninstalled
+            replaced = stopped_before_restore or candidate.closed_to_writes or candidate.uninstalled
         else:
-            successor_in_use = other.written and not other.uninstalled
+            successor_in_use = other.has_own_writes and not other.uninstalled
             replaced = stopped_before_restore and successor_in_use
         if replaced:
             return True
@@ -135,7 +140,7 @@ def _restored_everything(branch: Branch, source: _Candidate) -> bool:
     return restored_up_to >= (source.last_timeline.generation, source.end.revision)
 
 
-def _was_outlived(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
+def _was_uninstalled_earlier(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
     """Return whether the cluster `candidate` was uninstalled, and another one ran for longer.
 
     That other cluster must be the one that `candidate` was restored from, or else have writes and
@@ -143,6 +148,6 @@ def _was_outlived(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bo
     """
     ran_later = (other for other in candidates if other.end.at > candidate.end.at)
     return candidate.uninstalled and any(
-        candidate.was_restored_from(other) or (other.written and not other.uninstalled)
+        candidate.was_restored_from(other) or (other.has_own_writes and not other.uninstalled)
         for other in ran_later
     )

@@ -7,7 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from etcdmesos.backups.keys import MAX_KEYS_PRINTED, Entry, Names, key_text, matches_backup, pairs
+from etcdmesos.backups.keys import (
+    MAX_KEYS_PRINTED,
+    Entry,
+    KeySample,
+    key_text,
+    matches_backup,
+    pair_by_key,
+)
 from etcdmesos.units import exact_duration
 from etcdmesos.untrusted_text import printable, truncate_name
 
@@ -21,17 +28,17 @@ EFFECTS = {
 
 def leased_changes(
     backup: Iterable[Entry], cluster: Iterable[Entry], *, without_leased: bool
-) -> dict[str, Names]:
+) -> dict[str, KeySample]:
     """Return the leased keys that a restore would change, grouped by their entry in EFFECTS.
 
     A key counts if it has a lease in the backup or in the cluster.  With `without_leased`, the
     restore omits the backup's leased keys.
     """
-    changes = {effect: Names() for effect in EFFECTS}
-    for pair in pairs(backup, cluster):
+    changes = {effect: KeySample() for effect in EFFECTS}
+    for pair in pair_by_key(backup, cluster):
         leased_in_backup = pair.in_backup is not None and pair.in_backup.lease
         restored = None if without_leased and leased_in_backup else pair.in_backup
-        if not pair.leased or matches_backup(restored, pair.in_cluster):
+        if not pair.involves_lease or matches_backup(restored, pair.in_cluster):
             continue
         if restored is None:
             changes["deleted"].add(pair.key)
@@ -42,7 +49,7 @@ def leased_changes(
     return changes
 
 
-def describe_leased_changes(changes: Mapping[str, Names]) -> Iterator[str]:
+def describe_leased_changes(changes: Mapping[str, KeySample]) -> Iterator[str]:
     """Yield the lines that show the result of `leased_changes` to an operator."""
     if not any(names.count for names in changes.values()):
         yield "no leased key would change"
@@ -55,7 +62,7 @@ def describe_leased_changes(changes: Mapping[str, Names]) -> Iterator[str]:
             yield f"  … and {names.count - MAX_KEYS_PRINTED} more"
 
 
-def describe_overlap(ttls: Mapping[bytes, int] | None) -> str:
+def two_lock_holders_warning(ttls: Mapping[bytes, int] | None) -> str:
     """Say how long a lock can have two holders if all leases are dropped, or "" if there are none.
 
     `ttls` has the granted TTL of each lease by one of its keys, and is None if some are unknown.

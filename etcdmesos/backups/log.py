@@ -32,7 +32,7 @@ from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.units import iso_ms
 
 
-class Segments(Protocol):
+class SegmentReader(Protocol):
     """Read access to the stored segments.  A folder has the name of its backup."""
 
     def folders(self) -> Collection[str]:
@@ -49,17 +49,17 @@ class Segments(Protocol):
 
 
 class LogBroken(DamagedBackup):
-    """A segment is damaged or missing; `last` is the newest revision before it."""
+    """A segment is damaged or missing; `last_good_revision` is the newest revision before it."""
 
     def __init__(self, name: str, fault: str, last: int, at: float) -> None:
         """`name` is the segment's path, and `at` is the Unix time of the last good revision."""
         advice = f"the last restorable point before it is revision {last}, as of {iso_ms(at)}"
         super().__init__(name, f"{fault}; {advice}")
         self.fault = fault
-        self.last = last
+        self.last_good_revision = last
 
 
-class Mark(NamedTuple):
+class LogPoint(NamedTuple):
     """A point in a cluster's history: it had `revision` at the Unix time `at`."""
 
     revision: int
@@ -68,7 +68,7 @@ class Mark(NamedTuple):
 
 def segment_path(folder: str, extent: Extent) -> str:
     """Return the path of a segment, relative to the repository."""
-    return f"{folder}{LOG_SUFFIX}/{extent.file}"
+    return f"{folder}{LOG_SUFFIX}/{extent.file_name}"
 
 
 class Log:
@@ -82,7 +82,7 @@ class Log:
         cluster_id: str,
         backups: Sequence[Manifest],
         orphans: Iterable[str],
-        segments: Segments,
+        segments: SegmentReader,
         recent: Segment | None = None,
         suspect: Sequence[SuspectLog] = (),
     ) -> None:
@@ -95,7 +95,9 @@ class Log:
         self.backups = backups
         self._folders = LogFolders(backups, orphans, self._list_trusted)
         self._segments = segments
-        self._recent = recent if recent is not None and recent.cluster_id == cluster_id else None
+        self._memory_segment = (
+            recent if recent is not None and recent.cluster_id == cluster_id else None
+        )
         self._suspect = suspect
         self._last_read: tuple[SegmentRef, Segment] | None = None
         self._headers: dict[SegmentRef, Segment | None] = {}
@@ -106,7 +108,7 @@ class Log:
 
         An idle cluster stores segments rarely, so the stored log may end earlier.
         """
-        last_segments = self.ending_at(revision)
+        last_segments = self.segments_ending_at(revision)
         since = max((extent.until for extent, _ in last_segments), default=until)
         if since < until:
             extent = Extent(after=revision, last=revision, since=since, until=until)
@@ -115,21 +117,27 @@ class Log:
             )
             # A jump of the system clock that the last segment reports still applies.
             step = None if previous is None else previous.clock_step
-            self._recent = Segment(cluster_id=self.cluster_id, extent=extent, clock_step=step)
+            self._memory_segment = Segment(
+                cluster_id=self.cluster_id, extent=extent, clock_step=step
+            )
 
     # Queries that only list segments
 
-    def by_revision(self, after: int, until: float = math.inf) -> LogListing:
+    def list_by_revision(self, after: int, until: float = math.inf) -> LogListing:
         """List at least the segments with revisions above `after`, up to `until`."""
-        return self._with_recent(self._folders.by_revision(after, until))
+        return self._with_memory_segment(self._folders.list_by_revision(after, until))
 
-    def by_time(self, since: float, until: float) -> LogListing:
+    def list_by_time(self, since: float, until: float) -> LogListing:
         """List at least the segments between the Unix times `since` and `until`."""
-        return self._with_recent(self._folders.by_time(since, until))
+        return self._with_memory_segment(self._folders.list_by_time(since, until))
 
-    def _with_recent(self, listing: LogListing) -> LogListing:
+    def _with_memory_segment(self, listing: LogListing) -> LogListing:
         """Add the segment that is in memory, if there is one, to `listing`."""
-        recent = [] if self._recent is None else [SegmentRef(self._recent.extent, folder="")]
+        recent = (
+            []
+            if self._memory_segment is None
+            else [SegmentRef(self._memory_segment.extent, folder="")]
+        )
         return LogListing(listing.backups, recent + listing.segments)
 
     def _list_trusted(self, folders: Sequence[str]) -> Iterator[Sequence[Extent]]:
@@ -148,8 +156,8 @@ class Log:
         A restore cannot start from a backup that is named in `unusable`.  `max_backups` limits the
         search to the newest backups; 0 means all.
         """
-        backups, segments = self._with_recent(
-            self._folders.newest(max_backups or len(self.backups))
+        backups, segments = self._with_memory_segment(
+            self._folders.list_newest(max_backups or len(self.backups))
         )
         return _windows([backup for backup in backups if backup.name not in unusable], segments)
 
@@ -158,22 +166,22 @@ class Log:
 
         Segments beyond the revision `until` may be ignored.
         """
-        segments = self.by_revision(after, until).segments
+        segments = self.list_by_revision(after, until).segments
         return history.last_reachable_revision((extent for extent, _ in segments), after)
 
-    def end(self) -> Mark:
+    def end(self) -> LogPoint:
         """Return the newest revision in any backup or log segment.
 
         It cannot be restored if an earlier segment is missing.
         """
         if self.backups:
-            newest_backup = Mark(self.backups[0].revision, self.backups[0].taken_at)
+            newest_backup = LogPoint(self.backups[0].revision, self.backups[0].taken_at)
         else:
-            newest_backup = Mark(revision=0, at=0.0)
-        segments = self.by_revision(after=newest_backup.revision).segments
-        return max([newest_backup, *map(_end_mark, segments)])
+            newest_backup = LogPoint(revision=0, at=0.0)
+        segments = self.list_by_revision(after=newest_backup.revision).segments
+        return max([newest_backup, *map(_end_point, segments)])
 
-    def expected_end(self, after: int) -> int:
+    def last_revision_to_replay(self, after: int) -> int:
         """Return how far a restore must replay the log onto a snapshot of revision `after`.
 
         Normally that is the end of the log.  If some revisions were never stored, the replay stops
@@ -182,7 +190,7 @@ class Log:
         """
         reachable = self.last_reachable_revision(after)
         beyond_gap = [
-            ref for ref in self.by_revision(after).segments if ref.extent.after > reachable
+            ref for ref in self.list_by_revision(after).segments if ref.extent.after > reachable
         ]
         if not beyond_gap:
             return reachable
@@ -194,14 +202,14 @@ class Log:
         never_stored = first_after_gap.extent.resumed or only_in_memory
         return reachable if never_stored else max(extent.last for extent, _ in beyond_gap)
 
-    def ending_at(self, revision: int) -> list[SegmentRef]:
+    def segments_ending_at(self, revision: int) -> list[SegmentRef]:
         """Return the latest segments whose last revision is `revision`."""
-        segments = self.by_revision(revision, revision).segments
+        segments = self.list_by_revision(revision, revision).segments
         return [ref for ref in segments if ref.extent.last == revision]
 
-    def closed_at(self, revision: int) -> bool:
+    def is_closed_at(self, revision: int) -> bool:
         """Return whether the stored log says that writes were stopped for a move at `revision`."""
-        stored = [extent for extent, folder in self.ending_at(revision) if folder]
+        stored = [extent for extent, folder in self.segments_ending_at(revision) if folder]
         return bool(stored) and max(stored, key=lambda extent: extent.until).closed
 
     def gap_error(self, after: int, until: int, fault: str = "is missing") -> LogBroken:
@@ -209,7 +217,9 @@ class Log:
 
         The error names them with a file pattern, because their exact names are unknown.
         """
-        later = (ref for ref in self.by_revision(after, until).segments if ref.extent.after > after)
+        later = (
+            ref for ref in self.list_by_revision(after, until).segments if ref.extent.after > after
+        )
         next_segment = min(later, key=lambda ref: ref.extent, default=None)
         backup = self._backup_before(after)
         if next_segment is not None and next_segment.folder:
@@ -232,7 +242,7 @@ class Log:
         If no segment ends at that revision, return the date of the preceding backup, or else 0.
         """
         backup = self._backup_before(revision)
-        end_times = (extent.until for extent, _ in self.ending_at(revision))
+        end_times = (extent.until for extent, _ in self.segments_ending_at(revision))
         return max(end_times, default=backup.taken_at if backup else 0.0)
 
     # Reading revisions
@@ -241,8 +251,8 @@ class Log:
         """Read a segment from memory or the target, and cache the last one.  Raises BadSegment."""
         extent, folder = ref
         if not folder:  # the segment is only in memory
-            assert self._recent is not None
-            return self._recent
+            assert self._memory_segment is not None
+            return self._memory_segment
         if self._last_read is None or self._last_read[0] != ref:
             self._last_read = ref, self._segments.read(folder, self.cluster_id, extent)
         _, segment = self._last_read
@@ -254,7 +264,7 @@ class Log:
         Where segments overlap, any intact one is used.  Raises LogBroken at a revision that no
         intact segment has.
         """
-        segments = self.by_revision(after, until).segments
+        segments = self.list_by_revision(after, until).segments
         upcoming = sorted(segments, key=lambda ref: extent_order(ref.extent), reverse=True)
         candidates: list[SegmentRef] = []
         while after < until:
@@ -286,8 +296,8 @@ class Log:
 
         if not ttls_outstanding_after(segment):
             return
-        later = (ref for ref in segments if _end_mark(ref) > (extent.last, extent.until))
-        for header in self._headers_of(sorted(later, key=_end_mark)):
+        later = (ref for ref in segments if _end_point(ref) > (extent.last, extent.until))
+        for header in self._headers_of(sorted(later, key=_end_point)):
             yield from (
                 ttl for ttl in header.late_ttls if extent.after < ttl.revision <= extent.last
             )
@@ -327,22 +337,22 @@ class Log:
 
     # Converting between times and revisions
 
-    def revision_at(self, at: float) -> Mark | None:
+    def revision_at(self, at: float) -> LogPoint | None:
         """Return the newest revision that had reached the scheduler by the Unix time `at`.
 
         The result's time says until when that revision is known to have been the newest.  It is
         before `at` if no member answered then.  Return None if `at` is in no restorable period.
         Raises LogBroken if the segments that cover `at` are damaged.
         """
-        backups, segments = self.by_time(at, at)
+        backups, segments = self.list_by_time(at, at)
         if not any(window.since <= at <= window.until for window in _windows(backups, segments)):
             return None
         started = [ref for ref in segments if ref.extent.since <= at]
         # Begin with the segments that had ended by `at`, and then look into those that span it.
-        ends = (_end_mark(ref) for ref in started if ref.extent.until <= at)
-        mark = max([Mark(revision=0, at=0.0), *ends])
+        ends = (_end_point(ref) for ref in started if ref.extent.until <= at)
+        point = max([LogPoint(revision=0, at=0.0), *ends])
         spanning = [
-            ref for ref in started if ref.extent.until > at and ref.extent.last >= mark.revision
+            ref for ref in started if ref.extent.until > at and ref.extent.last >= point.revision
         ]
         with_writes = (ref for ref in spanning if ref.extent.after < ref.extent.last)
         intact = list(self._read_intact(with_writes))
@@ -351,32 +361,36 @@ class Log:
             # If no member answered at `at`, writes since that outage began may have arrived late.
             outage_starts = (since for since, until in segment.unwatched if since < at < until)
             known_until = next(outage_starts, at)
-            mark = max(mark, Mark(segment.extent.after + arrived_count, known_until))
+            point = max(point, LogPoint(segment.extent.after + arrived_count, known_until))
         for extent, _ in spanning:
             if extent.after == extent.last:  # an empty segment: nothing was written
-                mark = max(mark, Mark(extent.last, at))
-        if spanning and not intact and mark.at < at:
+                point = max(point, LogPoint(extent.last, at))
+        if spanning and not intact and point.at < at:
             # All segments that cover the moment are damaged, so this raises LogBroken.
             self._read_first_intact(spanning, min(spanning).extent.after)
-        return mark
+        return point
 
-    def is_ambiguous(self, at: float, mark: Mark) -> bool:
-        """Return whether the Unix time `at` could also refer to a revision other than `mark`'s.
+    def is_ambiguous(self, at: float, point: LogPoint) -> bool:
+        """Return whether the Unix time `at` could also refer to a revision other than `point`'s.
 
         That happens if the system clock jumped: two segments may then cover the same time.
         """
-        segments = self.by_time(at, at).segments
-        covered_twice = times.occurs_twice([extent for extent, _ in segments], at, mark.revision)
-        return covered_twice or times.during_step(self._final_headers(segments), at, mark.at)
+        segments = self.list_by_time(at, at).segments
+        covered_twice = times.time_occurs_twice(
+            [extent for extent, _ in segments], at, point.revision
+        )
+        return covered_twice or times.is_after_clock_jump(
+            self._final_headers(segments), at, point.at
+        )
 
-    def is_time_uncertain(self, mark: Mark) -> bool:
-        """Return whether the time of `mark` is uncertain, because the scheduler's clock jumped."""
-        later = (ref for ref in self._segments_near(mark) if ref.extent.last >= mark.revision)
-        return times.during_step(self._final_headers(later), mark.at)
+    def is_time_uncertain(self, point: LogPoint) -> bool:
+        """Return whether the time of `point` is uncertain, because the scheduler's clock jumped."""
+        later = (ref for ref in self._segments_near(point) if ref.extent.last >= point.revision)
+        return times.is_after_clock_jump(self._final_headers(later), point.at)
 
     def time_of(self, revision: int) -> float:
         """Return the Unix time at which `revision` arrived, or 0 if no intact segment has it."""
-        segments = self.by_revision(revision - 1, revision).segments
+        segments = self.list_by_revision(revision - 1, revision).segments
         containing = (ref for ref in segments if ref.extent.after < revision <= ref.extent.last)
         earliest_first = sorted(containing, key=lambda ref: ref.extent.since)
         segment = next(self._read_intact(earliest_first), None)
@@ -385,39 +399,39 @@ class Log:
         first_revision = segment.extent.after + 1
         return segment.revisions[revision - first_revision].at
 
-    def users_at(self, mark: Mark) -> Users | None:
-        """Return the state of etcd's users at `mark`, or None if the log does not have it."""
+    def users_at(self, point: LogPoint) -> Users | None:
+        """Return the state of etcd's users at `point`, or None if the log does not have it."""
         containing = (
             ref
-            for ref in self._segments_near(mark)
-            if ref.extent.after <= mark.revision <= ref.extent.last
+            for ref in self._segments_near(point)
+            if ref.extent.after <= point.revision <= ref.extent.last
         )
-        started = (ref for ref in containing if ref.extent.since <= mark.at)
+        started = (ref for ref in containing if ref.extent.since <= point.at)
         newest_first = self._headers_of(sorted(started, key=lambda ref: -ref.extent.since))
         header = next((header for header in newest_first if header.users), None)
         if header is None:
             return None
-        states = [users for since, users in header.users if since <= mark.at]
+        states = [users for since, users in header.users if since <= point.at]
         return states[-1] if states else None
 
-    def _segments_near(self, mark: Mark) -> list[SegmentRef]:
-        """Return the segments around both the time and the revision of `mark`.
+    def _segments_near(self, point: LogPoint) -> list[SegmentRef]:
+        """Return the segments around both the time and the revision of `point`.
 
         The revision is not enough, because an idle cluster has the same one in many folders.
         """
-        by_time = self.by_time(mark.at, mark.at).segments if mark.at else []
-        return by_time + self.by_revision(mark.revision, mark.revision).segments
+        by_time = self.list_by_time(point.at, point.at).segments if point.at else []
+        return by_time + self.list_by_revision(point.revision, point.revision).segments
 
     def _final_headers(self, segments: Iterable[SegmentRef]) -> Iterator[Segment]:
         """Return the headers of the `segments` without a successor, to check for clock jumps."""
         folders = dict(segments)
-        final = sorted(times.final_extents(folders))
+        final = sorted(times.extents_without_successor(folders))
         return self._headers_of(SegmentRef(extent, folders[extent]) for extent in final)
 
 
-def _end_mark(ref: SegmentRef) -> Mark:
+def _end_point(ref: SegmentRef) -> LogPoint:
     """Return the last revision and time that a segment covers."""
-    return Mark(ref.extent.last, ref.extent.until)
+    return LogPoint(ref.extent.last, ref.extent.until)
 
 
 def _windows(backups: Sequence[Manifest], segments: Iterable[SegmentRef]) -> tuple[Window, ...]:

@@ -57,14 +57,14 @@ class LogFolders:
         self._list_folders = list_folders
         self._listed: dict[str, list[SegmentRef]] = {}
 
-    def by_revision(self, after: int, until: float = math.inf) -> LogListing:
+    def list_by_revision(self, after: int, until: float = math.inf) -> LogListing:
         """List at least the segments with revisions above `after`, up to `until`."""
         first = bisect_right(self._revisions, after)
         last = max(first, bisect_left(self._revisions, until))
         # Segments lag behind their backup, so list the neighbouring backups' folders too.
         return self._listing(range(first - NEIGHBOUR_FOLDERS, last + NEIGHBOUR_FOLDERS))
 
-    def by_time(self, since: float, until: float) -> LogListing:
+    def list_by_time(self, since: float, until: float) -> LogListing:
         """List at least the segments between the Unix times `since` and `until`.
 
         The backups' dates are out of order if a clock has jumped, so every folder is checked
@@ -78,7 +78,7 @@ class LogFolders:
             index for index, span in enumerate(spans) if min(span) <= until and since <= max(span)
         )
 
-    def newest(self, count: int) -> LogListing:
+    def list_newest(self, count: int) -> LogListing:
         """List the segments of the newest `count` backups."""
         return self._listing(range(len(self._folders) - count, len(self._folders)))
 

@@ -102,7 +102,7 @@ FORMAT = 1
 ENCRYPTED_FORMAT = 2
 """Versions without encryption cannot read such a manifest, so they neither restore nor delete its
 backup."""
-MISSING = "is missing at the backup target, which may not be mounted"
+MISSING_AT_TARGET = "is missing at the backup target, which may not be mounted"
 """Every error about a missing backup that is known to exist contains this text."""
 
 
@@ -211,7 +211,7 @@ class Manifest:
         return self.encryption.recipients if self.encryption else ()
 
 
-def encrypted(manifest: Manifest, encryption: Encryption) -> Manifest:
+def with_encryption(manifest: Manifest, encryption: Encryption) -> Manifest:
     """Return a copy of `manifest` for a snapshot that is stored encrypted."""
     return evolve(manifest, format=ENCRYPTED_FORMAT, encryption=encryption)
 
@@ -260,7 +260,7 @@ class Catalogue:
     read_at: float
     """The Unix time of the listing, by the same clock as the times in the backups' names."""
 
-    def lacks(self, name: str) -> bool:
+    def is_missing(self, name: str) -> bool:
         """Return whether the backup `name` has left no file, and no later backup replaces it.
 
         An unmounted volume, a wrong bucket and an outdated replica can all be listed without an
@@ -301,7 +301,7 @@ def newest_first(backups: Iterable[Manifest]) -> tuple[Manifest, ...]:
     return tuple(manifest for group in (*groups, of_former_members) for manifest in group)
 
 
-def is_blank(manifest: Manifest) -> bool:
+def precedes_first_write(manifest: Manifest) -> bool:
     """Return whether the backup was taken before any write since the bootstrap or reseed."""
     unchanged_since_reseed = bool(manifest.unchanged_from)
     return unchanged_since_reseed or manifest.revision <= 1  # an empty etcd is at revision 1

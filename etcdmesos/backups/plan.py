@@ -15,9 +15,15 @@ from attrs import evolve, field, frozen
 
 from etcdmesos.backups import history
 from etcdmesos.backups.changes import SEGMENT_SUFFIX, Users
-from etcdmesos.backups.latest import contenders
-from etcdmesos.backups.log import Log, LogBroken, Mark
-from etcdmesos.backups.manifest import Manifest, is_blank, is_newer, newest_first, origin_in
+from etcdmesos.backups.latest import origins_with_newest_data
+from etcdmesos.backups.log import Log, LogBroken, LogPoint
+from etcdmesos.backups.manifest import (
+    Manifest,
+    is_newer,
+    newest_first,
+    origin_in,
+    precedes_first_write,
+)
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.repository import NO_SEGMENTS, RepositoryView
 from etcdmesos.backups.source import BROKEN_BACKUP_REASON, DamagedBackup, NoSuchBackup, Source
@@ -132,7 +138,7 @@ def _candidate_origins(repository: RepositoryView, request: Request) -> list[str
     framework_names = {timeline.owner for timeline in timelines if timeline.owner}
     if len(framework_names) > 1:
         raise _ambiguous_error(repository, request, origins)
-    return contenders(repository, origins)
+    return origins_with_newest_data(repository, origins)
 
 
 # Restoring a backup, or the end of its log
@@ -155,11 +161,11 @@ def _newest_backup(repository: RepositoryView, request: Request, with_log: bool)
     Skipping it silently would lose writes, so the request must list it in `refused`.
     """
     origin = latest_origin(repository, request)
-    base = _newest_of_installation(repository, request, origin, with_log)
+    base = _newest_backup_of_origin(repository, request, origin, with_log)
     if base is None and not request.origin:
         # Fall back on the earlier framework IDs that this one was restored from.
         fallbacks = (
-            _newest_of_installation(repository, request, timeline.origin, with_log)
+            _newest_backup_of_origin(repository, request, timeline.origin, with_log)
             for timeline in repository.lineage(origin)
         )
         base = next(filter(None, fallbacks), None)
@@ -175,12 +181,12 @@ def _newest_backup(repository: RepositoryView, request: Request, with_log: bool)
             raise DamagedBackup(name, BROKEN_BACKUP_REASON)
     if base is None:
         raise _no_backup_error(repository, request)
-    if drill := repository.failed.get(base.name):
+    if drill := repository.failed_drills.get(base.name):
         raise DamagedBackup(base.name, drill.result)
     return base
 
 
-def _newest_of_installation(
+def _newest_backup_of_origin(
     repository: RepositoryView, request: Request, origin: str, with_log: bool
 ) -> Manifest | None:
     """Return the backup with the newest data among those of one framework ID, or None.
@@ -188,18 +194,18 @@ def _newest_of_installation(
     `origin` is the hash of that ID.  Each reseed or restore began a new timeline of backups, so
     this compares the newest usable backup of each timeline.
     """
-    backups_by_stand_in: dict[Manifest, Manifest] = {}
+    backups_by_sort_key: dict[Manifest, Manifest] = {}
     for timeline in repository.timelines_of(origin):
         usable = _usable_backups(timeline, request, with_log)
         if not usable:
             continue
         backup = usable[0]
-        stand_in = _stand_in_for_sorting(repository, timeline, backup) if with_log else backup
-        backups_by_stand_in[stand_in] = backup
-    if not backups_by_stand_in:
+        sort_key = _with_log_end_revision(repository, timeline, backup) if with_log else backup
+        backups_by_sort_key[sort_key] = backup
+    if not backups_by_sort_key:
         return None
-    newest_stand_in = newest_first(backups_by_stand_in)[0]
-    return backups_by_stand_in[newest_stand_in]
+    newest_key = newest_first(backups_by_sort_key)[0]
+    return backups_by_sort_key[newest_key]
 
 
 def _usable_backups(timeline: Timeline, request: Request, with_log: bool) -> list[Manifest]:
@@ -212,7 +218,7 @@ def _usable_backups(timeline: Timeline, request: Request, with_log: bool) -> lis
     return not_skipped
 
 
-def _stand_in_for_sorting(
+def _with_log_end_revision(
     repository: RepositoryView, timeline: Timeline, backup: Manifest
 ) -> Manifest:
     """Return a manifest to sort in place of `backup`, so that its change log counts too.
@@ -220,9 +226,9 @@ def _stand_in_for_sorting(
     A backup from before a new cluster's first write sorts as old data.  If its log has writes,
     return a copy with the log's last revision.  Otherwise return `backup` itself.
     """
-    if not is_blank(backup):
+    if not precedes_first_write(backup):
         return backup
-    last_logged_revision = repository.log(timeline).expected_end(backup.revision)
+    last_logged_revision = repository.log(timeline).last_revision_to_replay(backup.revision)
     if last_logged_revision > backup.revision:
         return evolve(backup, revision=last_logged_revision, unchanged_from=0)
     return backup
@@ -248,21 +254,21 @@ def _plan_to_log_end(base: Manifest, log: Log, *, stop_at_damage: bool) -> Plan:
     With `stop_at_damage`, the log is read now, and the plan ends before the first damaged or
     missing segment.
     """
-    last_revision = log.expected_end(base.revision)
+    last_revision = log.last_revision_to_replay(base.revision)
     if stop_at_damage:
         try:
             for _ in log.revisions(base.revision, last_revision):
                 pass  # read only to find damage
         except LogBroken as broken:
-            last_revision = broken.last
-    end_times = (extent.until for extent, _ in log.ending_at(last_revision))
+            last_revision = broken.last_good_revision
+    end_times = (extent.until for extent, _ in log.segments_ending_at(last_revision))
     end_time = max(end_times, default=base.taken_at)
-    closed = log.closed_at(last_revision)
+    closed = log.is_closed_at(last_revision)
     # Without later writes, the snapshot is used as it is.  The exception is a cluster whose writes
     # were stopped for a move (`closed`): the plan must say so, and name its last users.
     if last_revision == base.revision and not closed:
         return Plan(base=base, log=log, at=max(end_time, base.taken_at))
-    end = Mark(last_revision, end_time)
+    end = LogPoint(last_revision, end_time)
     return Plan(
         base=base,
         log=log,
@@ -299,8 +305,8 @@ def _plan_to_moment(repository: RepositoryView, request: Request, moment: Moment
         scopes = [_SearchScope(_log_after(repository, base), [base])]
     else:
         origins = _candidate_origins(repository, request)
-        skipped_or_failed_drill = {*request.refused, *repository.failed}
-        scopes = _shared_scopes(repository, origins, skipped_or_failed_drill)
+        skipped_or_failed_drill = {*request.refused, *repository.failed_drills}
+        scopes = _scopes_of_common_history(repository, origins, skipped_or_failed_drill)
     plan = _plan_to_revision(scopes, moment) if moment.revision else _plan_to_time(scopes, moment)
     if plan is not None:
         return plan
@@ -315,7 +321,9 @@ def _plan_to_moment(repository: RepositoryView, request: Request, moment: Moment
         raise _ambiguous_error(repository, request, [*origins, *origins_of_framework])
     if not scopes:
         raise _no_backup_error(repository, request)
-    refusal = str(not_covered_error(moment, [scope.log for scope in scopes], repository.failed))
+    refusal = str(
+        not_covered_error(moment, [scope.log for scope in scopes], repository.failed_drills)
+    )
     if not moment.revision:
         _require_no_gap(scopes, moment.time, refusal)
     fully_searched = {scope.log.cluster_id for scope in scopes if scope.until == math.inf}
@@ -327,7 +335,7 @@ def _plan_to_moment(repository: RepositoryView, request: Request, moment: Moment
     raise NoSuchBackup(refusal)
 
 
-def _shared_scopes(
+def _scopes_of_common_history(
     repository: RepositoryView, origins: list[str], unusable: set[str]
 ) -> list[_SearchScope]:
     """Return the timelines to search for a moment, newest first, each with its usable backups.
@@ -357,17 +365,17 @@ def _plan_to_time(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | None
     """
     for scope in scopes:
         within_scope = moment.time <= scope.until
-        if within_scope and (mark := scope.log.revision_at(moment.time)):
-            if scope.log.is_ambiguous(moment.time, mark):
+        if within_scope and (point := scope.log.revision_at(moment.time)):
+            if scope.log.is_ambiguous(moment.time, point):
                 raise NoSuchBackup(
                     f"{moment} cannot be restored: the scheduler's clock was changed, so that time "
                     "is ambiguous; specify a revision from `etcd-mesos-ctl changes`"
                 )
-            match = _choose_base([scope], mark.revision)
+            match = _choose_base([scope], point.revision)
             if match is None:
                 return None
             _, backup = match
-            return _exact_plan(backup, scope.log, mark, moment)
+            return _exact_plan(backup, scope.log, point, moment)
     return None
 
 
@@ -377,13 +385,13 @@ def _plan_to_revision(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | 
     if match is None:
         return None
     scope, base = match
-    mark = Mark(moment.revision, moment.time or scope.log.time_of(moment.revision))
+    point = LogPoint(moment.revision, moment.time or scope.log.time_of(moment.revision))
     # The time is 0 if the log lacks the revision.  The backup's date is then used instead.
-    written_at = mark.at or base.taken_at
+    written_at = point.at or base.taken_at
     # `scope.until` is when the requested cluster was restored from this one.  This one may have
     # kept running, but the restored copy never had those later writes.
     written_before_copy = written_at <= scope.until
-    return _exact_plan(base, scope.log, mark, moment) if written_before_copy else None
+    return _exact_plan(base, scope.log, point, moment) if written_before_copy else None
 
 
 def _choose_base(
@@ -413,19 +421,19 @@ def _choose_base(
     return min(fallbacks, key=lambda match: match[1].revision, default=None)
 
 
-def _exact_plan(base: Manifest, log: Log, mark: Mark, moment: Moment) -> Plan:
-    """Return the plan that replays or rewinds the backup `base` to exactly `mark.revision`.
+def _exact_plan(base: Manifest, log: Log, point: LogPoint, moment: Moment) -> Plan:
+    """Return the plan that replays or rewinds the backup `base` to exactly `point.revision`.
 
     `moment` is what the operator asked for.  Its time, if any, selects the etcd users.
     """
     return Plan(
         base=base,
         log=log,
-        revision=mark.revision,
+        revision=point.revision,
         exact=True,
-        at=mark.at,
-        users=log.users_at(Mark(mark.revision, moment.time or mark.at)),
-        time_uncertain=log.is_time_uncertain(mark),
+        at=point.at,
+        users=log.users_at(LogPoint(point.revision, moment.time or point.at)),
+        time_uncertain=log.is_time_uncertain(point),
     )
 
 
@@ -456,7 +464,9 @@ def _require_no_gap(scopes: Sequence[_SearchScope], at: float, refusal: str) -> 
     for log, backups, until in scopes:
         backup = next((backup for backup in backups if backup.taken_at <= at <= until), None)
         if backup is not None:
-            later = [extent for extent, _ in log.by_time(at, at).segments if extent.until >= at]
+            later = [
+                extent for extent, _ in log.list_by_time(at, at).segments if extent.until >= at
+            ]
             # To join those later segments, the log must lead from the backup to this revision.
             needed_revision = max((extent.after for extent in later), default=0)
             reachable_revision = log.last_reachable_revision(backup.revision, needed_revision)
@@ -508,7 +518,9 @@ def _suggest_backups(
     max_revision = moment.revision if moment and moment.revision else math.inf
     by_origin: dict[str, str] = {}
     for timeline in timelines:
-        failed_last = sorted(timeline.backups, key=lambda backup: backup.name in repository.failed)
+        failed_last = sorted(
+            timeline.backups, key=lambda backup: backup.name in repository.failed_drills
+        )
         before = (
             backup
             for backup in failed_last

@@ -20,7 +20,7 @@ BEFORE_RESTORE = "before restore"
 BEFORE_REPEATED_RESTORE = "before repeated restore"
 
 
-def purpose(manifest: Manifest, undo_backups: Collection[str] = ()) -> dict[str, Any]:
+def purpose_json(manifest: Manifest, undo_backups: Collection[str] = ()) -> dict[str, Any]:
     """Return the fields `reason` and `undo` that a list of backups shows for `manifest`.
 
     `undo` says whether the backup has the data that a restore replaced.  Earlier versions stored no

@@ -12,10 +12,10 @@ from functools import cached_property
 
 from etcdmesos.backups.changes import BadSegment, Extent, Segment
 from etcdmesos.backups.history import Window
-from etcdmesos.backups.log import Log, Segments
+from etcdmesos.backups.log import Log, SegmentReader
 from etcdmesos.backups.manifest import Catalogue, generation_in, origin_in
 from etcdmesos.backups.suspect import SuspectLog
-from etcdmesos.backups.timelines import Timeline, timelines
+from etcdmesos.backups.timelines import Timeline, group_into_timelines
 
 
 class _NoSegments:
@@ -31,7 +31,7 @@ class _NoSegments:
         raise BadSegment("is missing")
 
 
-NO_SEGMENTS: Segments = _NoSegments()
+NO_SEGMENTS: SegmentReader = _NoSegments()
 """Use this for decisions that need only the catalogue."""
 
 
@@ -44,7 +44,7 @@ class RepositoryView:
     def __init__(
         self,
         catalogue: Catalogue,
-        segments: Segments = NO_SEGMENTS,
+        segments: SegmentReader = NO_SEGMENTS,
         recent: Segment | None = None,
         suspect: Sequence[SuspectLog] = (),
     ) -> None:
@@ -54,11 +54,13 @@ class RepositoryView:
         range are skipped, because they may be corrupt.
         """
         self.catalogue = catalogue
-        self.timelines = timelines(catalogue)
-        self.failed = {name: drill for name, drill in catalogue.drills.items() if not drill.passed}
+        self.timelines = group_into_timelines(catalogue)
+        self.failed_drills = {
+            name: drill for name, drill in catalogue.drills.items() if not drill.passed
+        }
         """The drills that failed, by backup name."""
         self._segments = segments
-        self._recent = recent
+        self._memory_segment = recent
         self._suspect = suspect
         self._logs: dict[Timeline, Log] = {}
 
@@ -97,13 +99,13 @@ class RepositoryView:
     def log(self, timeline: Timeline) -> Log:
         """Return the change log of one etcd cluster (`timeline`), and cache it."""
         if timeline not in self._logs:
-            orphans = self._orphans.get((timeline.origin, timeline.generation), ())
+            orphans = self._orphaned_log_folders.get((timeline.origin, timeline.generation), ())
             self._logs[timeline] = Log(
                 timeline.cluster_id,
                 timeline.backups,
                 orphans,
                 self._segments,
-                self._recent,
+                self._memory_segment,
                 self._suspect,
             )
         return self._logs[timeline]
@@ -115,7 +117,9 @@ class RepositoryView:
             return self.log(max(matching, key=lambda timeline: timeline.backups[0].revision))
         # No manifest names this cluster, so search the log folders of generations without backups.
         known = {(timeline.origin, timeline.generation) for timeline in self.timelines}
-        without_timeline = (folders for key, folders in self._orphans.items() if key not in known)
+        without_timeline = (
+            folders for key, folders in self._orphaned_log_folders.items() if key not in known
+        )
         orphans = next(
             (
                 folders
@@ -124,14 +128,14 @@ class RepositoryView:
             ),
             [],
         )
-        return Log(cluster_id, (), orphans, self._segments, self._recent, self._suspect)
+        return Log(cluster_id, (), orphans, self._segments, self._memory_segment, self._suspect)
 
     def windows(self, timeline: Timeline) -> tuple[Window, ...]:
         """Return one etcd cluster's restorable periods, oldest first.  This lists its whole log."""
-        return self.log(timeline).windows(self.failed)
+        return self.log(timeline).windows(self.failed_drills)
 
     @cached_property
-    def _orphans(self) -> dict[tuple[str, int], list[str]]:
+    def _orphaned_log_folders(self) -> dict[tuple[str, int], list[str]]:
         """Return the log folders without an intact backup, by framework ID hash and generation."""
         catalogue = self.catalogue
         orphans = dict[tuple[str, int], list[str]]()

@@ -8,7 +8,7 @@ from typing import TypeVar
 from attrs import frozen
 
 from etcdmesos.backups.changes import Extent
-from etcdmesos.backups.history import last_reachable_revision, run_from
+from etcdmesos.backups.history import gapless_extent_at, last_reachable_revision
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.plan import Plan
 
@@ -24,7 +24,7 @@ class Fault:
     """Whether a new backup would fix the fault."""
 
 
-def key_fault(
+def encryption_fault(
     backup: Manifest, recipients: Collection[str], own_keys: Collection[str] | None
 ) -> Fault | None:
     """Return why the encryption of `backup` does not fit the configuration, or None if it does.
@@ -67,7 +67,7 @@ def has_lost_segments(extents: Sequence[Extent], base: Manifest, stored: Extent 
     """
     if stored is None:
         return False
-    run = run_from(extents, base.revision)
+    run = gapless_extent_at(extents, base.revision)
     return run is None or (run.last, run.until) < (stored.last, stored.until)
 
 

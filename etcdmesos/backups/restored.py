@@ -1,7 +1,8 @@
 """The rules for how a restore treats each part of etcd's state.
 
-A watch reports only keys, so every other part needs a rule.  `TABLE` says where each part comes
-from, and which warning the operator gets if it may differ from the cluster at the restored moment.
+A watch reports only keys, so every other part needs a rule.  `RESTORE_RULES` says where each part
+comes from, and which warning the operator gets if it may differ from the cluster at the restored
+moment.
 Buckets that are not in the table come from the backup.
 """
 
@@ -16,7 +17,7 @@ from attrs import frozen
 from etcdmesos.etcd import buckets
 from etcdmesos.etcd.users import Users
 
-UNKNOWN_TTL = 60
+FALLBACK_TTL_SECONDS = 60
 """The seconds that a lease with an unknown TTL gets: enough to reconnect and renew it."""
 MAX_LEASES_NAMED = 10
 """The warning is saved in the record, so it cannot name every lease."""
@@ -31,14 +32,14 @@ class Origin(enum.Enum):
 
 
 @frozen(kw_only=True)
-class Doubts:
+class RestoreCaveats:
     """What a restore could not reproduce for certain."""
 
     guessed_ttls: Mapping[int, int] = {}
     """The seconds that each lease with an unknown TTL got, by lease ID."""
     corrupt_alarm: bool = False
     """Whether the backup was taken during a CORRUPT alarm."""
-    other_users: bool = False
+    users_changed: bool = False
     """Whether users or roles changed between the backup and the restored moment."""
     unknown_users: bool = False
     """Whether such changes could not be detected."""
@@ -46,13 +47,13 @@ class Doubts:
     """Whether the scheduler's clock jumped, which makes the restored time uncertain."""
 
 
-def _lease_warning(doubts: Doubts) -> str:
+def _lease_warning(caveats: RestoreCaveats) -> str:
     """Return the warning about leases whose TTLs were guessed, or ""."""
-    ttls = doubts.guessed_ttls
+    ttls = caveats.guessed_ttls
     if not ttls:
         return ""
     lease_list = ", ".join(
-        f"{lease_id(lease)} ({ttls[lease]} s)" for lease in sorted(ttls)[:MAX_LEASES_NAMED]
+        f"{format_lease_id(lease)} ({ttls[lease]} s)" for lease in sorted(ttls)[:MAX_LEASES_NAMED]
     )
     if len(ttls) > MAX_LEASES_NAMED:
         lease_list += (
@@ -61,33 +62,33 @@ def _lease_warning(doubts: Doubts) -> str:
     return f"the TTLs of these leases are unknown and were guessed: {lease_list}"
 
 
-def lease_id(lease: int) -> str:
+def format_lease_id(lease: int) -> str:
     """Format an unsigned lease ID as etcdctl prints it."""
     return f"{int.from_bytes(lease.to_bytes(8), signed=True):016x}"
 
 
-def _alarm_warning(doubts: Doubts) -> str:
+def _alarm_warning(caveats: RestoreCaveats) -> str:
     """Return the warning about a CORRUPT alarm in the backup, or "".
 
     A restore drops all alarms.  CORRUPT means that members differ, but the restored members all
     start from the same data.  NOSPACE needs no warning, as etcd raises it again if necessary.
     """
     warning = "the backup was taken during a CORRUPT alarm, which is not restored: check the data"
-    return warning if doubts.corrupt_alarm else ""
+    return warning if caveats.corrupt_alarm else ""
 
 
-def _users_warning(doubts: Doubts) -> str:
+def _users_warning(caveats: RestoreCaveats) -> str:
     """Return the warning about users and roles that may be out of date, or ""."""
-    if doubts.other_users:
+    if caveats.users_changed:
         return "users or roles changed after the backup, and those changes are not restored"
     warning = "users and roles are those of the backup, because later changes could not be detected"
-    return warning if doubts.unknown_users else ""
+    return warning if caveats.unknown_users else ""
 
 
-def _time_warning(doubts: Doubts) -> str:
+def _time_warning(caveats: RestoreCaveats) -> str:
     """Return the warning about a jump of the scheduler's clock, or ""."""
     warning = "the time of this revision is uncertain, because the scheduler's clock was changed"
-    return warning if doubts.clock_stepped else ""
+    return warning if caveats.clock_stepped else ""
 
 
 class Rule(NamedTuple):
@@ -95,10 +96,10 @@ class Rule(NamedTuple):
 
     buckets: tuple[bytes, ...]
     origin: Origin
-    warning: Callable[[Doubts], str] | None
+    warning: Callable[[RestoreCaveats], str] | None
 
 
-TABLE = {
+RESTORE_RULES = {
     "keys": Rule((buckets.KEYS, buckets.META), Origin.LOG, None),
     "leases": Rule((buckets.LEASES,), Origin.LOG, _lease_warning),
     "alarms": Rule((buckets.ALARMS,), Origin.NOWHERE, _alarm_warning),
@@ -109,14 +110,14 @@ TABLE = {
 
 def buckets_from(origin: Origin) -> frozenset[bytes]:
     """Return the buckets of etcd's database that a restore takes from `origin`."""
-    rules = (rule for rule in TABLE.values() if rule.origin is origin)
+    rules = (rule for rule in RESTORE_RULES.values() if rule.origin is origin)
     return frozenset(bucket for rule in rules for bucket in rule.buckets)
 
 
-def caveat(doubts: Doubts) -> str:
+def describe_caveats(caveats: RestoreCaveats) -> str:
     """Return all warnings about a restore in one line, or "" if there are none."""
     return "; ".join(
-        filter(None, (rule.warning(doubts) for rule in TABLE.values() if rule.warning))
+        filter(None, (rule.warning(caveats) for rule in RESTORE_RULES.values() if rule.warning))
     )
 
 
@@ -129,7 +130,7 @@ def access_warning(restored: Users, present: Users) -> str:
         disabled = "warning: authentication will be disabled, so anyone can read and write"
         return disabled if present.enabled else ""
     uses_authentication = restored.enabled or present.enabled
-    users_unchanged = restored.known and restored == present
+    users_unchanged = restored.is_known and restored == present
     if not uses_authentication or users_unchanged:
         return ""
     return (

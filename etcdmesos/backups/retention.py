@@ -95,23 +95,23 @@ class Retention:
     interval: float
 
     @property
-    def period(self) -> float:
+    def restorable_seconds(self) -> float:
         """Return for how many seconds every moment stays restorable."""
         intervals_between_backups = (self.keep.count or 1) - 1
         return max(self.keep.seconds or 0, intervals_between_backups * self.interval)
 
-    def covers(self, other: Retention) -> bool:
+    def keeps_as_much_as(self, other: Retention) -> bool:
         """Return whether this policy keeps at least the period and the backups that `other` does.
 
         Backups are compared for each tier: hourly, daily, weekly and monthly.
         """
-        if self.period < other.period:
+        if self.restorable_seconds < other.restorable_seconds:
             return False
         for tier, tier_seconds in _MAX_TIER_SECONDS.items():
             promised = getattr(other.keep, tier) or 0
             kept_by_tier = getattr(self.keep, tier) or 0
             # A period of 7 days, for example, keeps as much as `daily=7`.
-            kept_by_period = self.period // tier_seconds
+            kept_by_period = self.restorable_seconds // tier_seconds
             if max(kept_by_tier, kept_by_period) < promised:
                 return False
         return True
@@ -129,7 +129,7 @@ def _parse_rule(text: str) -> tuple[str, float]:
     raise ValueError(text)
 
 
-def expired(
+def expired_backup_names(
     catalogue: Catalogue, keep: Keep, origin: str, max_gap: float = math.inf, interval: float = 0.0
 ) -> tuple[str, ...]:
     """Return the names of one framework's backups that may be deleted, oldest first.
@@ -154,8 +154,8 @@ def expired(
         backup for backup in backups if backup.name not in drills or drills[backup.name].passed
     )
     kept = (
-        _last_of_generations(backups)
-        | _last_of_generations(usable)
+        _newest_per_generation(backups)
+        | _newest_per_generation(usable)
         | _last_passed_drills(usable, drills)
     )
     kept |= _kept_by_tiers(usable, keep, catalogue.read_at)
@@ -258,7 +258,7 @@ def _expired_of_former_members(backups: tuple[Manifest, ...], read_at: float) ->
     return (backup for backup in old if backup not in newest_by_generation.values())
 
 
-def _last_of_generations(backups: tuple[Manifest, ...]) -> set[str]:
+def _newest_per_generation(backups: tuple[Manifest, ...]) -> set[str]:
     """Return the name of the newest backup of each recent generation.  `backups` are newest first.
 
     Each reseed or restore begins a generation.  A backup that was taken without quorum may lack

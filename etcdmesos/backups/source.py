@@ -50,24 +50,24 @@ class Source:
         return self.name.rpartition("/")[0]
 
     @property
-    def within_folder(self) -> Source:
+    def without_folder(self) -> Source:
         """Return this source relative to its folder: only the backup's name and the moment."""
         [name] = names_from_addresses([self.name or self.path])
         return Source(name="" if name == LATEST else name, at=self.at)
 
     @property
-    def newest(self) -> bool:
+    def is_latest(self) -> bool:
         """Return whether the source is the newest backup, of this cluster or of another.
 
         A path on the scheduler's host may end in `latest`, too.
         """
         if self.path:
             return self.path.rpartition("/")[2] == LATEST
-        names_a_backup = bool(self.within_folder.name)
+        names_a_backup = bool(self.without_folder.name)
         return not names_a_backup
 
     @property
-    def own(self) -> bool:
+    def is_own_latest(self) -> bool:
         """Return whether the source is a plain `latest`, which means this cluster's own backups."""
         return not (self.name or self.path)
 
@@ -154,6 +154,6 @@ BROKEN_BACKUP_REASON = (
 """The reason of DamagedBackup for a backup in `Catalogue.broken`."""
 
 
-def names_from_addresses(refused: Iterable[str]) -> tuple[str, ...]:
-    """Reduce the URLs of the backups or segments to skip (`refused`) to their plain names."""
-    return tuple(address.rpartition("/")[2].removesuffix(SNAPSHOT_SUFFIX) for address in refused)
+def names_from_addresses(addresses: Iterable[str]) -> tuple[str, ...]:
+    """Reduce the URLs of the backups or segments to skip (`addresses`) to their plain names."""
+    return tuple(address.rpartition("/")[2].removesuffix(SNAPSHOT_SUFFIX) for address in addresses)

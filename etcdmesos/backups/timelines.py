@@ -87,7 +87,7 @@ class Timeline:
         return either_name_unknown or owner == self.owner
 
 
-def timelines(catalogue: Catalogue) -> tuple[Timeline, ...]:
+def group_into_timelines(catalogue: Catalogue) -> tuple[Timeline, ...]:
     """Group the backups in `catalogue` into timelines, one for each etcd cluster ID.
 
     The timelines of one framework ID are adjacent, newest first.  Backups of former members
@@ -109,9 +109,11 @@ def timelines(catalogue: Catalogue) -> tuple[Timeline, ...]:
     )
 
 
-def never_ended(catalogue: Catalogue, owner: str) -> tuple[Timeline, ...]:
+def open_timelines(catalogue: Catalogue, owner: str) -> tuple[Timeline, ...]:
     """Return the backup series of the framework name `owner` whose cluster may still be running."""
-    owned = (timeline for timeline in timelines(catalogue) if timeline.may_belong_to(owner))
+    owned = (
+        timeline for timeline in group_into_timelines(catalogue) if timeline.may_belong_to(owner)
+    )
     return tuple(timeline for timeline in owned if timeline.ending is None)
 
 
@@ -129,13 +131,13 @@ def _installation_timelines(origin: str, clusters: Iterable[list[Manifest]]) -> 
             origin=origin,
             cluster_id=backups[0].cluster_id,
             backups=tuple(backups),
-            branch=_branch(backups, oldest=backups is newest_first[-1]),
+            branch=_find_branch_point(backups, oldest=backups is newest_first[-1]),
         )
         for backups in newest_first
     ]
 
 
-def _branch(backups: Sequence[Manifest], *, oldest: bool) -> Branch | None:
+def _find_branch_point(backups: Sequence[Manifest], *, oldest: bool) -> Branch | None:
     """Return the reseed or restore that created the etcd cluster with these backups, if any.
 
     `oldest` says whether this is its framework ID's oldest cluster that still has backups.  If the
@@ -150,7 +152,7 @@ def _branch(backups: Sequence[Manifest], *, oldest: bool) -> Branch | None:
     return branch
 
 
-def _successors(
+def _timelines_restored_from(
     timeline: Timeline, all_timelines: Iterable[Timeline]
 ) -> list[tuple[Timeline, Branch]]:
     """Return the clusters (timelines) that were restored from a backup of `timeline`'s framework.
@@ -180,7 +182,7 @@ def _ending(
     last_backup = timeline.backups[0]
     # A restore under another framework ID replaces the cluster, unless the cluster took more
     # backups after that restore.  Then it was only copied, as in a rehearsal.
-    branches = (branch for _, branch in _successors(timeline, all_timelines))
+    branches = (branch for _, branch in _timelines_restored_from(timeline, all_timelines))
     if any(
         branch.backup == last_backup.name or last_backup.taken_at <= branch.at
         for branch in branches

@@ -13,7 +13,7 @@ MAX_SKEW_SECONDS = 5.0
 """The times in the segments of two schedulers may contradict each other by this many seconds."""
 
 
-def final_extents(extents: Collection[Extent]) -> set[Extent]:
+def extents_without_successor(extents: Collection[Extent]) -> set[Extent]:
     """Return the log segments that no other segment continues, in both revision and time.
 
     The caller looks for jumps of the system clock in them.  No later segment shows whether the
@@ -24,7 +24,7 @@ def final_extents(extents: Collection[Extent]) -> set[Extent]:
     return {extent for extent in extents if (extent.last, extent.until) not in starts}
 
 
-def during_step(final_segments: Iterable[Segment], *times: float) -> bool:
+def is_after_clock_jump(final_segments: Iterable[Segment], *times: float) -> bool:
     """Return whether any of `times` lies after a jump of the system clock that was never undone.
 
     `final_segments` are those that no other segment continues.  The log's timestamps ignore a jump,
@@ -40,7 +40,7 @@ def during_step(final_segments: Iterable[Segment], *times: float) -> bool:
     return False
 
 
-def occurs_twice(extents: Collection[Extent], at: float, revision: int) -> bool:
+def time_occurs_twice(extents: Collection[Extent], at: float, revision: int) -> bool:
     """Return whether the time `at`, which maps to `revision`, also maps to an older revision.
 
     That happens if a clock was set back.  An overlap within the tolerated skew does not count.

@@ -23,7 +23,7 @@ def marker_file_name(files: Iterable[str], origin: str) -> str:
     return last_backup + SUFFIX if last_backup else ""
 
 
-def marked_origins(files: Collection[str]) -> frozenset[str]:
+def uninstalled_origins(files: Collection[str]) -> frozenset[str]:
     """Return the hashes of the framework IDs that `files` mark as uninstalled.
 
     A marker does not count if its framework has taken a backup since, because it is still running.

@@ -166,7 +166,7 @@ def extract_certificates(content: bytes, origin: str) -> bytes:
     """
     encoded = [body for label, body in _pem_blocks(content) if label in _CERTIFICATE_LABELS]
     if not encoded:
-        raise BadUsage(f"{origin}: holds no PEM certificate{_describe_content(content)}")
+        raise BadUsage(f"{origin}: holds no PEM certificate{_content_hint(content)}")
     try:
         bodies = [base64.b64decode("".join(body.split()), validate=True) for body in encoded]
     except ValueError:
@@ -195,7 +195,7 @@ def extract_private_key(content: bytes, origin: str) -> bytes:
     )
     label, body = next(keys, ("", ""))
     if not label:
-        raise BadUsage(f"{origin}: holds no PEM private key{_describe_content(content)}")
+        raise BadUsage(f"{origin}: holds no PEM private key{_content_hint(content)}")
     if "ENCRYPTED" in label or "ENCRYPTED" in body:
         raise BadUsage(f"{origin}: is encrypted: decrypt it first (openssl pkey -in … -out …)")
     try:
@@ -227,7 +227,7 @@ def _pem_blocks(content: bytes) -> list[tuple[str, str]]:
     return _PEM_BLOCK.findall(text)
 
 
-def _describe_content(content: bytes) -> str:
+def _content_hint(content: bytes) -> str:
     """Return what the file contains, to complete an error such as "holds no PEM certificate"."""
     if labels := ", ".join(dict.fromkeys(label for label, _ in _pem_blocks(content))):
         return f" (found: {labels.lower()})"

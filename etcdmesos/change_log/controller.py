@@ -63,16 +63,16 @@ def new_backup_reason(follower: Follower, *, closing: bool = False) -> str:
         return ""
     if follower.needs_new_base:
         return "a part of it is suspect"
-    if tail.stored > follower.end:  # the next segment would begin after a gap
-        return f"the revisions after {follower.end} could not be stored"
+    if tail.stored > follower.restorable_revision:  # the next segment would begin after a gap
+        return f"the revisions after {follower.restorable_revision} could not be stored"
     # The log has only keys, so a change of etcd's users can be restored only from a new backup.
     base_users = follower.base_users
     users = tail.users
     if base_users is not None and users is not None and users.differs_from(base_users):
         return "users or roles have changed"
-    closing = closing or bool(follower.situation.closed_at)
+    closing = closing or bool(follower.cluster.closed_revision)
     users_became_known = (
-        base_users is not None and users is not None and users.known and not base_users.known
+        base_users is not None and users is not None and users.is_known and not base_users.is_known
     )
     if users_became_known or (closing and follower.base.users is None):
         return "the users in the last backup are not known"
@@ -87,20 +87,22 @@ def is_marked_closed(follower: Follower, revision: int) -> bool:
     A cluster is closed to writes before it moves to another data centre.  The newest backup and its
     log then restore it exactly, including its users.
     """
-    stored_segments = follower.run
+    stored_segments = follower.gapless_extent
     tail = follower.tail
-    follows_newest_backup = follower.base == follower.situation.base
+    follows_newest_backup = follower.base == follower.cluster.newest_backup
     if stored_segments is None or tail is None or not follows_newest_backup:
         return False
     # `marked` is None while it is unknown whether the last change of the mark reached the target.
     mark_stored = (
-        follower.marked is True and stored_segments.closed and stored_segments.last == revision
+        follower.closed_mark_stored is True
+        and stored_segments.closed
+        and stored_segments.last == revision
     )
     users_read_after_closing = follower.read_closed_at == revision
     return mark_stored and users_read_after_closing and _should_mark_closed(follower, tail)
 
 
-def expire_reads(follower: Follower) -> Follower:
+def require_fresh_users_read(follower: Follower) -> Follower:
     """Forget the reads of etcd's users since writes were stopped for a move, to force a new one.
 
     Users can still change while writes are stopped, so an earlier read may be out of date.
@@ -114,14 +116,14 @@ def closed_mark_removed(follower: Follower) -> bool:
     That mark is set for a move to another data centre.  The result is False while an upload with
     the mark may still arrive at the target.
     """
-    situation = follower.situation
-    follows_newest_backup = follower.base is not None and follower.base == situation.base
-    still_closed = bool(situation.closed_at)
+    cluster = follower.cluster
+    follows_newest_backup = follower.base is not None and follower.base == cluster.newest_backup
+    still_closed = bool(cluster.closed_revision)
     if not follows_newest_backup or still_closed:
         return False
     # `marked` is None while it is unknown whether the last change of the mark reached the target.
     runs = follower.runs
-    return follower.marked is False and bool(runs) and not runs[-1].closed
+    return follower.closed_mark_stored is False and bool(runs) and not runs[-1].closed
 
 
 def _should_mark_closed(model: Follower, tail: TailState) -> bool:
@@ -131,11 +133,11 @@ def _should_mark_closed(model: Follower, tail: TailState) -> bool:
     lease TTLs must have been read.  A mark that an earlier scheduler stored is kept, even if no
     member answers this scheduler.
     """
-    final_revision = model.situation.closed_at  # 0 if the cluster is open
+    final_revision = model.cluster.closed_revision  # 0 if the cluster is open
     if not final_revision or tail.last != final_revision or new_backup_reason(model):
         return False
     read_after_closing = model.read_closed_at == final_revision
-    stored_segments = model.run
+    stored_segments = model.gapless_extent
     already_marked = stored_segments is not None and stored_segments.closed
     return (read_after_closing and not tail.awaits_ttls) or already_marked
 
@@ -145,12 +147,12 @@ def _should_mark_closed(model: Follower, tail: TailState) -> bool:
 
 def cluster_known(context: Context) -> bool:
     """Return whether the scheduler has a cluster to follow."""
-    return bool(context.model.situation.cluster_id)
+    return bool(context.model.cluster.cluster_id)
 
 
 def cluster_replaced(context: Context) -> bool:
     """Return whether a reseed or restore has replaced the cluster that is being followed."""
-    return context.model.situation.cluster_id != context.model.cluster_id
+    return context.model.cluster.cluster_id != context.model.cluster_id
 
 
 def former_log_finished(context: Context) -> bool:
@@ -167,18 +169,18 @@ def tail_is_suspect(context: Context) -> bool:
 
     The scheduler lists the suspect ranges of the log.  Memory must be emptied once for each range.
     """
-    new_suspect_ranges = set(context.model.situation.suspect) - set(context.model.discarded)
+    new_suspect_ranges = set(context.model.cluster.suspect) - set(context.model.discarded)
     return bool(new_suspect_ranges)
 
 
 def tail_discarded(context: Context) -> bool:
     """Return whether the revisions in memory are dropped, and none is being sent to the target."""
-    return context.model.emptied and not context.model.under_way(OpenLog, StoreSegment)
+    return context.model.tail_dropped and not context.model.under_way(OpenLog, StoreSegment)
 
 
 def has_newer_backup(context: Context) -> bool:
     """Return whether new segments still go to the folder of a backup that is not the newest."""
-    newest_backup = context.model.situation.base
+    newest_backup = context.model.cluster.newest_backup
     return newest_backup is not None and newest_backup != context.model.base
 
 
@@ -214,7 +216,7 @@ def is_about_former_cluster(context: Context) -> bool:
 
 def _has_unstored_changes(model: Follower) -> bool:
     """Return whether revisions or TTLs in memory are waiting to be stored."""
-    return model.tail is not None and model.tail.unstored
+    return model.tail is not None and model.tail.has_unstored_changes
 
 
 # Actions that apply an event to the model
@@ -230,11 +232,11 @@ def start_following(context: Context) -> Context:
     fresh = Follower(
         phase=old.phase,
         commands_asked=old.commands_asked,
-        situation=old.situation,
-        cluster_id=old.situation.cluster_id,
-        older={} if old.situation.suspect else old.logs,
-        discarded=old.situation.suspect,
-        needs_new_base=bool(old.situation.suspect),
+        cluster=old.cluster,
+        cluster_id=old.cluster.cluster_id,
+        older={} if old.cluster.suspect else old.logs,
+        discarded=old.cluster.suspect,
+        needs_new_base=bool(old.cluster.suspect),
         complete_at=context.now,
     )
     return context.update(**vars(fresh))
@@ -246,19 +248,22 @@ def handle_changes_read(context: Context) -> Context:
     # If writes are stopped for a move, only a read that began afterwards has the final users.
     closed_revision_at_start = context.model.reading_closed_at
     return context.update(
-        read_at=context.now, missed=False, read_failure="", read_closed_at=closed_revision_at_start
+        read_at=context.now,
+        history_compacted=False,
+        read_failure="",
+        read_closed_at=closed_revision_at_start,
     )
 
 
 def handle_changes_discarded(context: Context) -> Context:
     """Record that no revisions are left in memory."""
-    return context.update(emptied=True, tail=None)
+    return context.update(tail_dropped=True, tail=None)
 
 
 def handle_changes_missed(context: Context) -> Context:
     """Record that the member has compacted the next revision, so the watch must skip ahead."""
     context = _with_tail(context, event_of(context, ChangesMissed).tail)
-    return context.update(read_at=context.now, missed=True)
+    return context.update(read_at=context.now, history_compacted=True)
 
 
 def handle_read_failure(context: Context) -> Context:
@@ -278,11 +283,11 @@ def _with_tail(context: Context, tail: TailState) -> Context:
     unstored_since = context.now if model.unstored_since is None else model.unstored_since
     context = context.update(
         tail=tail,
-        unstored_since=unstored_since if tail.unstored else None,
+        unstored_since=unstored_since if tail.has_unstored_changes else None,
         # If the backup's manifest lacks etcd's users, assume the first ones that the watch reports.
         base_users=model.base_users or tail.users,
     )
-    everything_stored = model.base is not None and tail.last <= model.end
+    everything_stored = model.base is not None and tail.last <= model.restorable_revision
     if everything_stored and tail.until > model.complete_until:
         return context.update(complete_at=context.now, complete_until=tail.until)
     return context
@@ -323,9 +328,9 @@ def handle_segment_stored(context: Context) -> Context:
         unstored_since=model.store_requested_at,
         stored_users=event.tail.users,
         stored_until=event.extent.until,
-        marked=event.extent.closed,
+        closed_mark_stored=event.extent.closed,
     )
-    no_gap_before_segment = event.extent.last <= context.model.end
+    no_gap_before_segment = event.extent.last <= context.model.restorable_revision
     has_backlog = event.tail.unstored_bytes >= SEGMENT_BYTES
     if no_gap_before_segment and not has_backlog:
         context = context.update(
@@ -349,7 +354,7 @@ def read_changes(context: Context) -> Context:
     revision if it cannot continue.
     """
     model = context.model
-    member = model.situation.member
+    member = model.cluster.member
     if member is None or model.under_way(ReadChanges):
         return context
     if context.now < model.read_at + READ_INTERVAL_SECONDS:
@@ -362,14 +367,14 @@ def read_changes(context: Context) -> Context:
         cluster_id=model.cluster_id,
         client_url=member.client_url,
         outside=member.outside,
-        restart_at=model.end if refill else restart_at,
+        restart_at=model.restorable_revision if refill else restart_at,
     )
     # Remember which revisions may come from this member, in case it turns out to be corrupt.
     if model.tail is None:
         context = context.update(first_watched_revision=member.revision)
     last_read_revision = model.tail.last if model.tail else 0
     context = context.update(
-        reading_closed_at=model.situation.closed_at,
+        reading_closed_at=model.cluster.closed_revision,
         sources={**model.sources, member.name: max(member.revision, last_read_revision)},
     )
     return context.update(refill_tried=model.refill_tried or refill).ask(command)
@@ -384,7 +389,7 @@ def _restart_revision(model: Follower, member_revision: int) -> int:
     if model.tail is None:
         return member_revision
     backlog = member_revision - model.tail.last
-    next_revision_compacted = model.missed and backlog > 0
+    next_revision_compacted = model.history_compacted and backlog > 0
     too_far_behind = backlog > MAX_BACKLOG_REVISIONS
     return member_revision if too_far_behind or next_revision_compacted else 0
 
@@ -398,20 +403,20 @@ def _should_refill_gap(model: Follower, member_revision: int) -> bool:
     tail = model.tail
     if model.base is None or tail is None:
         return False
-    has_gap = tail.stored > model.end
+    has_gap = tail.stored > model.restorable_revision
     if not has_gap:
         return False
     memory_is_empty = tail.after == tail.last
-    safe_to_restart = model.situation.serving or memory_is_empty
-    history_compacted = model.missed
+    safe_to_restart = model.cluster.serving or memory_is_empty
+    history_compacted = model.history_compacted
     worth_trying = not (model.store_failure or history_compacted or model.refill_tried)
-    can_catch_up = member_revision - model.end <= MAX_BACKLOG_REVISIONS
+    can_catch_up = member_revision - model.restorable_revision <= MAX_BACKLOG_REVISIONS
     return safe_to_restart and worth_trying and can_catch_up
 
 
 def _watch_is_restarting(model: Follower) -> bool:
     """Return whether the watch is about to restart, which replaces the revisions in memory."""
-    member = model.situation.member
+    member = model.cluster.member
     pending_read = model.under_way(ReadChanges)
     restart_sent = pending_read is not None and bool(pending_read.restart_at)
     # To fill a gap in the log, the next read restarts the watch at an earlier revision.
@@ -421,7 +426,7 @@ def _watch_is_restarting(model: Follower) -> bool:
 def discard_changes(context: Context) -> Context:
     """Drop the revisions in memory, without waiting for the target."""
     model = context.model
-    already_dropped = model.emptied
+    already_dropped = model.tail_dropped
     if already_dropped or model.under_way(ReadChanges):
         return context
     return context.ask(DiscardChanges(cluster_id=model.cluster_id))
@@ -430,18 +435,18 @@ def discard_changes(context: Context) -> Context:
 def open_log(context: Context) -> Context:
     """Open the folder of the newest backup for segments.  After a failure, wait before retrying."""
     model = context.model
-    situation = model.situation
-    if situation.base is None or model.under_way(OpenLog, StoreSegment):
+    cluster = model.cluster
+    if cluster.newest_backup is None or model.under_way(OpenLog, StoreSegment):
         return context
     due_at = model.store_requested_at + STORE_RETRY_SECONDS
     if model.store_failure and context.now < due_at:
         return context.wake_by(due_at)
     command = OpenLog(
         cluster_id=model.cluster_id,
-        base=situation.base,
-        previous=situation.previous,
+        base=cluster.newest_backup,
+        previous=cluster.previous_backup,
         # The log of an encrypted backup is never stored in plaintext.
-        public_keys=situation.public_keys or situation.base.public_keys,
+        public_keys=cluster.public_keys or cluster.newest_backup.public_keys,
     )
     return context.update(store_requested_at=context.now).ask(command)
 
@@ -467,8 +472,10 @@ def store_segment(context: Context) -> Context:
     command = StoreSegment(cluster_id=model.cluster_id, backup=model.base.name, closed=closed)
     # `marked` says whether the stored log has the mark "closed to writes for a move".  A failed
     # upload may still arrive, so a change of the mark is unknown (None) until an upload succeeds.
-    marked_meanwhile = closed if model.marked is closed else None
-    return context.update(store_requested_at=context.now, marked=marked_meanwhile).ask(command)
+    marked_meanwhile = closed if model.closed_mark_stored is closed else None
+    return context.update(store_requested_at=context.now, closed_mark_stored=marked_meanwhile).ask(
+        command
+    )
 
 
 def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) -> float | None:
@@ -477,12 +484,12 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
     `tail` describes the revisions in memory.  `closed` says whether the segment would mark the
     cluster as closed to writes, for a move to another data centre.
     """
-    situation = model.situation
+    cluster = model.cluster
     runs = model.runs
     watch_has_begun = model.first_watched_revision < math.inf
     catching_up = watch_has_begun and tail.last < model.first_watched_revision
     stored_as_closed = bool(runs) and runs[-1].closed
-    if catching_up and not tail.unstored and not stored_as_closed:
+    if catching_up and not tail.has_unstored_changes and not stored_as_closed:
         # An empty segment would wrongly say that the cluster is still at this old revision.
         return None
     folder_is_empty = not runs
@@ -490,20 +497,18 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
     if folder_is_empty or tail.users != model.stored_users or clock_jumped:
         return now
     # Add or remove the closed mark immediately, also if it is unknown whether the target has it.
-    mark_is_correct = stored_as_closed == closed and model.marked == closed
+    mark_is_correct = stored_as_closed == closed and model.closed_mark_stored == closed
     if tail.last >= runs[-1].last and not mark_is_correct:
         return now
-    watch_is_down = (
-        situation.member is None or bool(model.read_failure) or model.phase == "finishing"
-    )
+    watch_is_down = cluster.member is None or bool(model.read_failure) or model.phase == "finishing"
     if model.unstored_since is not None:
         urgent = watch_is_down or tail.unstored_bytes >= SEGMENT_BYTES
-        return now if urgent else model.unstored_since + STORE_DELAY_SHARE * situation.interval
+        return now if urgent else model.unstored_since + STORE_DELAY_SHARE * cluster.interval
     if closed:
         return None
     # An empty segment extends the restorable period of an idle cluster.
     idle_seconds = tail.until - (model.stored_until or runs[-1].until)
-    max_idle_seconds = situation.interval if watch_is_down else IDLE_SEGMENT_SECONDS
+    max_idle_seconds = cluster.interval if watch_is_down else IDLE_SEGMENT_SECONDS
     return now if idle_seconds >= max_idle_seconds else None
 
 
@@ -515,8 +520,8 @@ def request_backup(context: Context) -> Context:
     tried to fill the gap.
     """
     model = context.model
-    cluster_serves = model.situation.member is not None and model.situation.serving
-    if not cluster_serves or model.situation.backing_up:
+    cluster_serves = model.cluster.member is not None and model.cluster.serving
+    if not cluster_serves or model.cluster.backing_up:
         return context
     if model.store_failure or _watch_is_restarting(model):
         return context
@@ -525,7 +530,7 @@ def request_backup(context: Context) -> Context:
     requests = model.requests if requested_recently else 0
     # The delay does not grow while writes are stopped for a move, because clients are waiting.
     max_delay = (
-        MIN_REQUEST_DELAY_SECONDS if model.situation.closed_at else MAX_REQUEST_DELAY_SECONDS
+        MIN_REQUEST_DELAY_SECONDS if model.cluster.closed_revision else MAX_REQUEST_DELAY_SECONDS
     )
     due_at = model.requested_at + exponential_backoff(
         MIN_REQUEST_DELAY_SECONDS, max_delay, requests

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping
 from attrs import evolve, frozen
 
 from etcdmesos.backups.changes import Extent, Users
-from etcdmesos.backups.history import merge_extents, run_from
+from etcdmesos.backups.history import gapless_extent_at, merge_extents
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.statemachine.context import Stateful, with_fields
@@ -31,7 +31,7 @@ class MemberToWatch:
 
 
 @frozen(kw_only=True)
-class Situation:
+class ClusterFacts:
     """The facts about the cluster that the scheduler passes to the follower."""
 
     interval: float = 10.0
@@ -40,16 +40,16 @@ class Situation:
     member: MemberToWatch | None = None
     """The member to watch; None if no member answers."""
     serving: bool = False
-    base: Manifest | None = None
+    newest_backup: Manifest | None = None
     """This cluster's newest backup, which new segments follow; None while the log is suspect."""
-    previous: Manifest | None = None
-    """This cluster's backup before `base`."""
+    previous_backup: Manifest | None = None
+    """This cluster's backup before `newest_backup`."""
     suspect: tuple[SuspectLog, ...] = ()
     """The suspect parts of this cluster's log that have yet to be marked at the target."""
     public_keys: tuple[str, ...] = ()
     backing_up: bool = False
     """Whether a backup is requested, is in progress, or has failed and will be retried."""
-    closed_at: int = 0
+    closed_revision: int = 0
     """The cluster's last revision if it is closed, or else 0."""
 
 
@@ -76,7 +76,7 @@ class TailState:
     """Whether a step of the system clock has begun or ended since the last segment."""
 
     @property
-    def unstored(self) -> bool:
+    def has_unstored_changes(self) -> bool:
         """Return whether revisions or TTLs are waiting to be stored."""
         return self.last > self.stored or self.unstored_ttls
 
@@ -208,13 +208,13 @@ class Follower(Stateful):
     """
 
     phase: str = "waiting"
-    situation: Situation = Situation()
+    cluster: ClusterFacts = ClusterFacts()
     cluster_id: str = ""
     """The cluster that is followed."""
 
     tail: TailState | None = None
     read_at: float = -math.inf
-    missed: bool = False
+    history_compacted: bool = False
     """Whether the watch cannot continue from the tail's last revision, due to a compaction."""
     read_failure: str = ""
 
@@ -224,7 +224,7 @@ class Follower(Stateful):
     """The revision at which each member was last watched, by member name."""
     discarded: tuple[SuspectLog, ...] = ()
     """The suspect parts whose revisions are no longer in memory or being sent to the target."""
-    emptied: bool = False
+    tail_dropped: bool = False
     """Whether DiscardChanges has completed."""
     needs_new_base: bool = False
     """Whether no backup was taken since a part of the log became suspect."""
@@ -253,10 +253,10 @@ class Follower(Stateful):
     complete_until: float = 0.0
     """The Unix time up to which every revision is known to be restorable."""
 
-    marked: bool | None = None
+    closed_mark_stored: bool | None = None
     """Whether the last segment that this follower stored is marked as closed; None if unknown."""
     reading_closed_at: int = 0
-    """The value of `situation.closed_at` when the last read began."""
+    """The value of `cluster.closed_revision` when the last read began."""
     read_closed_at: int = 0
     """The same for the last successful read.  Only a read that began after the cluster was closed
     shows its final users."""
@@ -312,15 +312,15 @@ class Follower(Stateful):
         )
 
     @property
-    def run(self) -> Extent | None:
+    def gapless_extent(self) -> Extent | None:
         """Return the stored segments that continue the backup `base` without a gap, or None."""
         base = self.base
-        return None if base is None else run_from(self.runs, base.revision)
+        return None if base is None else gapless_extent_at(self.runs, base.revision)
 
     @property
-    def end(self) -> int:
+    def restorable_revision(self) -> int:
         """Return the newest revision that the backup `base` and its segments can restore, or 0."""
         if self.base is None:
             return 0
-        segments = self.run
+        segments = self.gapless_extent
         return self.base.revision if segments is None else segments.last

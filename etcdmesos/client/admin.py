@@ -89,21 +89,25 @@ class Client:
 
     def backup(self) -> Operation:
         """Take a backup now."""
-        return self._start("backup", {}, outcomes.backed_up(self._before()), outcomes.backup_steps)
+        return self._start(
+            "backup", {}, outcomes.backup_outcome(self._status_before()), outcomes.backup_steps
+        )
 
     def resize(self, size: int) -> Operation:
         """Add or remove members, one at a time, until the cluster has `size` members."""
-        return self._start("resize", {"size": size}, outcomes.resized(size), outcomes.current_step)
+        return self._start(
+            "resize", {"size": size}, outcomes.resize_outcome(size), outcomes.current_step
+        )
 
     def replace(self, member: str, *, undo: bool = False) -> Operation:
         """Add a new member and then remove `member`.  With `undo`, cancel that replacement."""
         fields = {"member": member, "undo": undo}
-        outcome = None if undo else outcomes.replaced(member)
+        outcome = None if undo else outcomes.replace_outcome(member)
         return self._start("replace", fields, outcome, outcomes.current_step)
 
     def restart(self, member: str) -> Operation:
         """Restart a member with its data."""
-        outcome = outcomes.restarted(self._before(), member)
+        outcome = outcomes.restart_outcome(self._status_before(), member)
         return self._start("restart", {"member": member}, outcome)
 
     def rollout(
@@ -116,24 +120,26 @@ class Client:
         # Send `without_backup` only if it is set, because older schedulers do not know it.
         fields = {"action": action, **({"without_backup": True} if without_backup else {})}
         # A new rollout would be accepted only if some members still differ from the flags.
-        finished = outcomes.rolled_out(lambda: not self.dry_run.rollout().refused)
-        by_action = {"start": finished, "resume": finished, "undo": outcomes.rolled_back}
+        finished = outcomes.rollout_outcome(lambda: not self.dry_run.rollout().refused)
+        by_action = {"start": finished, "resume": finished, "undo": outcomes.rollout_undo_outcome}
         return self._start("rollout", fields, by_action.get(action), outcomes.rollout_steps)
 
     def move_leader(self, member: str = "") -> Operation:
         """Transfer etcd's leadership, by default to the member with the newest data."""
-        return self._start("move-leader", {"member": member}, outcomes.leader_moved(self._before()))
+        return self._start(
+            "move-leader", {"member": member}, outcomes.move_leader_outcome(self._status_before())
+        )
 
     def defrag(self) -> Operation:
         """Compact all history, and defragment the members."""
-        outcome = outcomes.defragmented(self._before())
+        outcome = outcomes.defrag_outcome(self._status_before())
         return self._start("defrag", {}, outcome, outcomes.defrag_steps)
 
     def pause(self, seconds: float = 0, *, reason: str = "") -> Operation:
         """Stop the scheduler from changing the cluster.  0 seconds means until `resume`."""
         seconds = math.ceil(seconds)
         fields = {"seconds": seconds, "reason": reason}
-        return self._start("pause", fields, outcomes.paused(seconds), by_history=False)
+        return self._start("pause", fields, outcomes.pause_outcome(seconds), by_history=False)
 
     def resume(self) -> Operation:
         """End a pause, or continue the stopped takeover of an external cluster (-adopt)."""
@@ -143,7 +149,10 @@ class Client:
 
     def reseed(self, member: str = "") -> Operation:
         """Start a new cluster from a survivor, by default the one with the newest data."""
-        outcome, steps = outcomes.reseeded(self._before()), outcomes.steps_during("reseeding")
+        outcome, steps = (
+            outcomes.reseed_outcome(self._status_before()),
+            outcomes.steps_during("reseeding"),
+        )
         return self._start("reseed", {"member": member}, outcome, steps)
 
     def restore(
@@ -187,7 +196,7 @@ class Client:
 
     def move_in(self) -> Operation:
         """Replace all external members with members on Mesos."""
-        return self._start("move-in", {}, outcomes.moved_in, outcomes.current_step)
+        return self._start("move-in", {}, outcomes.move_in_outcome, outcomes.current_step)
 
     def move_out(self, member: str = "") -> Operation:
         """Move the cluster off Mesos by one step: add the external member NAME=PEER_URL.
@@ -195,7 +204,7 @@ class Client:
         The operation's result is the command line that starts that member.
         """
         name = member.partition("=")[0]
-        outcome = outcomes.external_member_added(name) if name else None
+        outcome = outcomes.move_out_outcome(name) if name else None
         return self._start("move-out", {"member": member}, outcome, by_history=False)
 
     def close_cluster(self, *, retry_for: float = 30.0) -> closure.Closing:
@@ -212,19 +221,21 @@ class Client:
         OperationFailed once a step has failed for `retry_for` seconds.
         """
         accepted = self.connection.submit("reopen", {"force": force})
-        wait = partial(closure.await_reopened, self.connection, accepted.order, retry_for)
+        wait = partial(closure.await_reopened, self.connection, accepted.request_id, retry_for)
         return Operation(accepted.message, wait)
 
     def uninstall(self, cluster_name: str) -> Operation:
         """Stop all members and remove the framework.  The cluster's name is a safeguard."""
         steps = outcomes.steps_during("uninstalling")
-        return self._start("uninstall", {"cluster": cluster_name}, outcomes.uninstalled, steps)
+        return self._start(
+            "uninstall", {"cluster": cluster_name}, outcomes.uninstall_outcome, steps
+        )
 
     def forget(self, cluster_name: str) -> Operation:
         """Archive the scheduler's saved state of a cluster whose framework Mesos has removed."""
         return self._start("forget", {"cluster": cluster_name})
 
-    def _before(self) -> Document:
+    def _status_before(self) -> Document:
         """Return the status before an operation, which is needed to recognize its result."""
         self.connection.require_token()
         return self.status().document
@@ -247,7 +258,7 @@ class Client:
         accepted = self.connection.submit(operation, fields)
         if outcome is None:
             return Operation(accepted.message)
-        request_id = accepted.order if by_history else ""
+        request_id = accepted.request_id if by_history else ""
         wait = partial(await_outcome, self.connection, outcome, steps, order=request_id)
         return Operation(accepted.message, wait)
 

@@ -11,19 +11,19 @@ from typing import Any
 
 from attrs import asdict, frozen
 
-from etcdmesos.adapters.backups.drill import Rehearsal, Tools, rehearse, try_snapshot
+from etcdmesos.adapters.backups.drill import Tools, TrialResult, trial_restore, try_snapshot
 from etcdmesos.adapters.backups.rebuild import Rebuilt
 from etcdmesos.adapters.processes import programs
 from etcdmesos.backups.drill import Drill, NotRestorable, drill_json
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.plan import Request, latest_origin
-from etcdmesos.backups.purpose import purpose
+from etcdmesos.backups.purpose import purpose_json
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import NoSuchBackup
 from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import NoBackup
 from etcdmesos.client.location import NO_TARGET, RepositoryConfig
-from etcdmesos.client.log_tail import log_of
+from etcdmesos.client.log_tail import change_log_status
 from etcdmesos.client.repository import Selection, backup_errors, open_repository, scratch_file
 from etcdmesos.client.status import Document
 from etcdmesos.errors import BadUsage
@@ -53,7 +53,7 @@ def _list_of_scheduler(connection: Connection) -> dict[str, Any]:
         raise NoBackup(
             f"the scheduler has not read {listing['target']} yet: try again, or set -backup-url"
         )
-    log = log_of(status)
+    log = change_log_status(status)
     return {**listing, "windows": log["windows"] if log else []}
 
 
@@ -66,7 +66,9 @@ def _list_at_target(config: RepositoryConfig) -> dict[str, Any]:
             f"found no backups of cluster {config.cluster_name} at {url}: use the "
             "scheduler's -backup-url and -cluster-name"
         )
-    backups = [_entry(backup, catalogue.drills.get(backup.name)) for backup in catalogue.backups]
+    backups = [
+        _backup_json(backup, catalogue.drills.get(backup.name)) for backup in catalogue.backups
+    ]
     view, origin = RepositoryView(catalogue, repository.log), ""
     timelines = {timeline: timeline.to_json(view.windows(timeline)) for timeline in view.timelines}
     # `windows` has the restorable periods for `latest`, and is empty if that is ambiguous.
@@ -84,12 +86,12 @@ def _list_at_target(config: RepositoryConfig) -> dict[str, Any]:
     }
 
 
-def _entry(manifest: Manifest, drill: Drill | None) -> dict[str, Any]:
+def _backup_json(manifest: Manifest, drill: Drill | None) -> dict[str, Any]:
     """Return one backup's entry in the list, with the result of its trial restore (`drill`)."""
     keys = {"recipients": list(manifest.encryption.recipients)} if manifest.encryption else {}
     return {
         **asdict(manifest),
-        **purpose(manifest),
+        **purpose_json(manifest),
         "taken_at": iso(manifest.taken_at),
         "drill": drill_json(drill),
         **keys,
@@ -121,11 +123,13 @@ def verify_snapshot(selection: Selection) -> tuple[float, Drill | None]:
 
 
 @backup_errors()
-def verify_restore(selection: Selection, etcd: EtcdPrograms) -> Rehearsal:
+def verify_restore(selection: Selection, etcd: EtcdPrograms) -> TrialResult:
     """Restore the snapshot, start etcd on it, and compare its hash."""
     repository, manifest = selection.folder.repository, selection.plan.base
-    with _tools(selection, etcd) as tools:
-        result = rehearse(repository, manifest, tools, threading.Event(), selection.config.seconds)
+    with _restore_tools(selection, etcd) as tools:
+        result = trial_restore(
+            repository, manifest, tools, threading.Event(), selection.config.seconds
+        )
     if result.log_matches is False:
         raise NoBackup(f"{manifest.name} restores, but {result.log_failure}: take a new backup")
     return result
@@ -150,13 +154,13 @@ def verify_moment(selection: Selection, etcd: EtcdPrograms | None) -> Rebuilt:
         if etcd is not None:
             log = selection.folder.repository.log
             agreed_hash = log.newest_hash(selection.plan.base.name, snapshot.revision)
-            with _tools(selection, etcd) as tools, path.open("rb") as content:
+            with _restore_tools(selection, etcd) as tools, path.open("rb") as content:
                 try_snapshot(content, snapshot.size, tools, threading.Event(), agreed_hash)
     return snapshot
 
 
 @contextmanager
-def _tools(selection: Selection, paths: EtcdPrograms) -> Iterator[Tools]:
+def _restore_tools(selection: Selection, paths: EtcdPrograms) -> Iterator[Tools]:
     """Yield the tools for a test restore, and add the backup's name to its failure."""
     etcd = programs.find_binary("etcd-bin", paths.etcd_bin, "etcd", Path())
     version = programs.etcd_version(etcd)

@@ -7,8 +7,15 @@ from collections.abc import Iterator, Sequence
 
 from attrs import frozen
 
-from etcdmesos.adapters.etcd_files.database import entry_in
-from etcdmesos.backups.browsing import Excerpt, Gap, Period, Start, browse, excerpts_for_period
+from etcdmesos.adapters.etcd_files.database import decode_entry
+from etcdmesos.backups.browsing import (
+    Excerpt,
+    Gap,
+    LogStart,
+    Period,
+    excerpts_for_period,
+    read_excerpt,
+)
 from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.keys import Entry
 from etcdmesos.backups.log import Log
@@ -39,19 +46,19 @@ class History:
     period: Period
     excerpts: Sequence[Excerpt]
 
-    def changes(self, prefix: bytes) -> Iterator[Change | Gap | Start]:
+    def changes(self, prefix: bytes) -> Iterator[Change | Gap | LogStart]:
         """Yield the changes to keys with `prefix`, and the log's gaps and starts, oldest first."""
         for excerpt in self.excerpts:
-            for item in browse(excerpt, self.period, first=excerpt is self.excerpts[0]):
+            for item in read_excerpt(excerpt, self.period, is_oldest=excerpt is self.excerpts[0]):
                 if not isinstance(item, Revision):
                     yield item
                     continue
                 for deleted, stored in item.changes:
                     # Searching the bytes is much faster than decoding them.
-                    if prefix in stored and (entry := entry_in(stored)).key.startswith(prefix):
+                    if prefix in stored and (entry := decode_entry(stored)).key.startswith(prefix):
                         yield Change(item, deleted, entry, excerpt)
 
-    def before(self, change: Change) -> tuple[str, int]:
+    def restore_point_before(self, change: Change) -> tuple[str, int]:
         """Return the backup and the revision that restore the state just before `change`.
 
         The backup's name is "" if the revision alone is unambiguous: only one cluster had it, and

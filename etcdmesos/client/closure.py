@@ -9,12 +9,12 @@ from attrs import frozen
 
 from etcdmesos.client.connection import Accepted, Connection
 from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused
-from etcdmesos.client.operation import Operation, poll_order, timed_out
+from etcdmesos.client.operation import Operation, poll_request, timeout_error
 from etcdmesos.client.status import Document
 
 POLL_SECONDS = 0.25
 _S3_SETTINGS = ("endpoint", "region", "addressing")
-_REOPENING = ("unmarking", "resuming")
+_REOPENING_STAGES = ("unmarking", "resuming")
 
 
 @frozen(kw_only=True)
@@ -32,7 +32,7 @@ class Closing(Operation):
     def __init__(self, connection: Connection, accepted: Accepted, retry_for: float) -> None:
         """Track the `accepted` request to stop writes.  A step may fail for `retry_for` seconds."""
         super().__init__(accepted.message, self._await_closed)
-        self._order = accepted.order
+        self._request_id = accepted.request_id
         self._connection, self._retry_for = connection, retry_for
         self._status: Document = {}
 
@@ -51,22 +51,24 @@ class Closing(Operation):
     def _await_closed(self, deadline: float) -> str:
         """Wait until writes are stopped and all are at the backup target.  Return a summary."""
         advice = "the cluster is not safe to move yet: run close again to keep waiting, or reopen"
-        self._status = _await(
-            self._connection, self._order, is_closed, self._retry_for, advice, deadline
+        self._status = _poll_until_done(
+            self._connection, self._request_id, is_closed, self._retry_for, advice, deadline
         )
         # The request has succeeded, but the cluster may have changed since.  In that case wait
         # again, judging by the status alone (no request ID).
         if not is_closed(self._status):
-            self._status = _await(
+            self._status = _poll_until_done(
                 self._connection, "", is_closed, self._retry_for, advice, deadline
             )
         return str(self._status["closure"]["text"])
 
 
-def await_reopened(connection: Connection, order: str, retry_for: float, deadline: float) -> str:
+def await_reopened(
+    connection: Connection, request_id: str, retry_for: float, deadline: float
+) -> str:
     """Wait until a cluster whose writes were stopped accepts them again.  Return a summary."""
     advice = "writes are still stopped, and the scheduler keeps trying"
-    _await(connection, order, _is_reopened, retry_for, advice, deadline)
+    _poll_until_done(connection, request_id, _is_reopened, retry_for, advice, deadline)
     return "the cluster is open"
 
 
@@ -76,7 +78,7 @@ def is_closed(status: Document) -> bool:
     Raises OperationFailed if the request to close the cluster was cancelled.
     """
     closure = status["closure"]
-    if closure is None or closure["stage"] in _REOPENING:
+    if closure is None or closure["stage"] in _REOPENING_STAGES:
         raise OperationFailed(
             "the cluster was not closed: it was reopened, or etcd did not let the scheduler's user "
             "raise an alarm; etcd-mesos-ctl events -type=closure shows which"
@@ -91,14 +93,14 @@ def _is_reopened(status: Document) -> bool:
     Raises OperationFailed if they are stopped again.
     """
     closure = status["closure"]
-    if closure is not None and closure["stage"] not in _REOPENING:
+    if closure is not None and closure["stage"] not in _REOPENING_STAGES:
         raise OperationFailed("the cluster was closed again")
     return closure is None
 
 
-def _await(
+def _poll_until_done(
     connection: Connection,
-    order: str,
+    request_id: str,
     done: Callable[[Document], bool],
     retry_for: float,
     advice: str,
@@ -116,7 +118,9 @@ def _await(
         report: Callable[[str], None]
         try:
             # An outcome of None means "not yet", and any text means success.
-            status, outcome = poll_order(connection, order, lambda s: "" if done(s) else None)
+            status, outcome = poll_request(
+                connection, request_id, lambda s: "" if done(s) else None
+            )
         except (NoAnswer, Refused) as error:
             text, report = f"{error}: trying again", connection.reporter.warning
         else:
@@ -133,7 +137,7 @@ def _await(
         if failing_since is not None and now - failing_since >= retry_for:
             raise OperationFailed(f"{text}; {advice}")
         if now >= deadline:
-            raise timed_out(text)
+            raise timeout_error(text)
         if text != reported:
             reported = text
             report(text)

@@ -11,7 +11,7 @@ from etcdmesos.adapters.mesos.http import MasterAddress, https_hint
 from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
 from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, Unreadable
 from etcdmesos.client.admin import Client
-from etcdmesos.client.connection import Connection, addresses
+from etcdmesos.client.connection import Connection, normalize_addresses
 from etcdmesos.client.zookeeper import ZooKeeperSchedulers
 from etcdmesos.cluster.status.entry import phase_and_why
 from etcdmesos.cluster.tasks.labels import CLUSTER
@@ -45,7 +45,7 @@ def in_zookeeper(client: Client) -> Iterator[ClusterSummary]:
     with closing(ZooKeeperSchedulers(client.config.admin, files)) as parent:
         for framework, url in parent.clusters().items():
             with closing(ZooKeeperSchedulers(url, files)) as schedulers:
-                yield _summary(client.connection.to_cluster(schedulers), framework)
+                yield _summary(client.connection.for_other_cluster(schedulers), framework)
 
 
 def master_of(client: Client) -> str:
@@ -61,13 +61,13 @@ def on_mesos(client: Client, config: MasterConfig, *, try_https: bool) -> Iterat
     for framework in _frameworks(config, try_https=try_https):
         name, cluster, url = framework.name, framework.value, framework.webui_url
         try:
-            schedulers = addresses(url)
+            schedulers = normalize_addresses(url)
         except ValueError:
             if cluster:
                 why = "-framework-weburi is not a scheduler's address: set -admin to query it"
                 yield ClusterSummary(name=name, cluster_name=cluster, dashboard=url, why=why)
             continue
-        summary = _summary(client.connection.to_cluster(schedulers), name, cluster)
+        summary = _summary(client.connection.for_other_cluster(schedulers), name, cluster)
         # With neither a scheduler's response nor a cluster label, this may be another framework.
         if summary.phase or cluster:
             yield summary
@@ -87,8 +87,8 @@ def _frameworks(config: MasterConfig, *, try_https: bool) -> tuple[MatchedFramew
 def _read_frameworks(config: MasterConfig) -> tuple[MatchedFramework, ...]:
     """Ask the leading master for frameworks with a cluster label or the default name prefix."""
     access = MasterAccess.read(config)
-    with closing(access.sessions()) as sessions:
-        detector = access.detector(sessions)
+    with closing(access.new_sessions()) as sessions:
+        detector = access.start_detector(sessions)
         if isinstance(detector, ZooKeeperMaster):
             detector.wait(ZOOKEEPER_SECONDS)
         reader = MasterReader(
@@ -100,7 +100,7 @@ def _read_frameworks(config: MasterConfig) -> tuple[MatchedFramework, ...]:
 def _summary(connection: Connection, framework: str, cluster: str = "") -> ClusterSummary:
     """Query a cluster's scheduler.  `cluster` is the name to use if no scheduler responds."""
     try:
-        status, dashboard = connection.get("status"), connection.dashboard()
+        status, dashboard = connection.get("status"), connection.dashboard_url()
     except EtcdMesosError as error:
         return ClusterSummary(name=framework, cluster_name=cluster, why=str(error))
     voters = [member for member in status["members"] if member["role"] == "voter"]

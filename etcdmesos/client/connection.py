@@ -21,7 +21,7 @@ from etcdmesos.adapters.http.client import (
     Limits,
     NotConnected,
     RequestFailed,
-    connected,
+    open_connection,
     request,
 )
 from etcdmesos.client.errors import NoAnswer, Refused
@@ -32,7 +32,7 @@ from etcdmesos.locator.holder import leader_admin_address
 
 SECONDS = 15.0
 """The timeout for one response.  It is a little longer than a scheduler may take for a POST."""
-SILENCE = 15.0
+STREAM_IDLE_SECONDS = 15.0
 """How long a stream may be silent.  Schedulers send something every 5 seconds."""
 RETRY_SECONDS = 1.0
 """The delay before the client looks for the leader again, after its stream has ended."""
@@ -45,24 +45,24 @@ LEADER_SECONDS = 3.0
 """The timeout for the leader that a standby names, which may be unreachable from here."""
 
 Schedulers = str | Callable[[], Sequence[str]]
-"""The result of `addresses`, or a function that returns the current addresses."""
+"""The result of `normalize_addresses`, or a function that returns the current addresses."""
 
 
 def admin_address(text: str) -> str:
     """Normalize a zk:// URL or a list of schedulers.  Raises ValueError."""
     scheme, mark, rest = text.strip().partition("://")
-    return f"zk://{rest}" if mark and scheme.lower() == "zk" else addresses(text)
+    return f"zk://{rest}" if mark and scheme.lower() == "zk" else normalize_addresses(text)
 
 
-def addresses(text: str) -> str:
+def normalize_addresses(text: str) -> str:
     """Normalize a comma-separated list to host:port or https://host:port.  Raises ValueError.
 
     People write spaces after commas, and copy the dashboard's URL.
     """
-    return ",".join(_address(part.strip()) for part in text.split(","))
+    return ",".join(_normalize_address(part.strip()) for part in text.split(","))
 
 
-def _address(text: str) -> str:
+def _normalize_address(text: str) -> str:
     """Normalize one address to host:port or https://host:port.  Raises ValueError."""
     scheme, _, rest = text.rpartition("://")
     host, _, port = rest.rstrip("/").rpartition(":")
@@ -89,7 +89,7 @@ class Accepted:
     """A scheduler's response to a request that it has accepted."""
 
     message: str
-    order: str = ""
+    request_id: str = ""
     """The request's ID in the history.  Older schedulers return none."""
 
 
@@ -100,7 +100,7 @@ class Token:
     text: str = field(default="", repr=False)
     origin: str = ""
     """The setting that the token came from."""
-    missing: str = "this request needs the token: set token or token_file in ClientConfig"
+    missing_error: str = "this request needs the token: set token or token_file in ClientConfig"
     """The error for a request that needs the token and has none."""
 
     def headers(self) -> dict[str, str]:
@@ -127,11 +127,11 @@ class Connection:
         self._addresses = schedulers if callable(schedulers) else partial(schedulers.split, ",")
         self._token = token
 
-    def to_cluster(self, schedulers: Schedulers) -> Connection:
+    def for_other_cluster(self, schedulers: Schedulers) -> Connection:
         """Return a connection to another cluster, which never receives the token."""
         return Connection(schedulers, NO_TOKEN, self._tls_identity, self.reporter)
 
-    def dashboard(self) -> str:
+    def dashboard_url(self) -> str:
         """Return the URL of the leader's dashboard, or of a standby's."""
         address, _ = self._find_scheduler()
         return f"{self._url(address)}/"
@@ -149,9 +149,9 @@ class Connection:
 
     def dry_run(self, operation: str, fields: Document) -> Document:
         """Return what the scheduler would do.  It ignores fields that it does not know."""
-        return dict(self.get(f"operations/{operation}/dry-run?{query(fields)}"))
+        return dict(self.get(f"operations/{operation}/dry-run?{query_string(fields)}"))
 
-    def accepts(self, operation: str, field_name: str) -> bool:
+    def supports_field(self, operation: str, field_name: str) -> bool:
         """Return whether the scheduler knows this field of an operation."""
         return any(
             entry["name"] == operation and field_name in entry["parameters"]["properties"]
@@ -161,7 +161,7 @@ class Connection:
     def require_token(self) -> None:
         """Raise BadUsage if there is no token."""
         if not self._token.text:
-            raise BadUsage(self._token.missing)
+            raise BadUsage(self._token.missing_error)
 
     def download(self, path: str, seconds: float) -> Iterator[bytes]:
         """Yield the blocks of a file below /v1.  Raises BadUsage without a token."""
@@ -218,7 +218,8 @@ class Connection:
             address, stats = scheduler
             is_leader = stats["role"] == LEADER
             fields = {"only": only, "after": last["id"]}
-            url = f"{self._url(address)}/v1/watch?{query({k: v for k, v in fields.items() if v})}"
+            query = query_string({name: value for name, value in fields.items() if value})
+            url = f"{self._url(address)}/v1/watch?{query}"
             # Even at the deadline, leave time for the first message.
             remaining = max(deadline - time.monotonic(), RETRY_SECONDS)
             seconds = remaining if is_leader else min(remaining, STANDBY_SECONDS)
@@ -250,11 +251,14 @@ class Connection:
     def _stream(self, url: str, seconds: float) -> Iterator[Message]:
         """Yield server-sent events.  Raises RequestFailed when the stream ends."""
         with request(
-            "GET", url, limits=Limits(total=seconds, idle=SILENCE), tls_identity=self._tls_identity
+            "GET",
+            url,
+            limits=Limits(total=seconds, idle=STREAM_IDLE_SECONDS),
+            tls_identity=self._tls_identity,
         ) as response:
             if response.status != http.client.OK:
                 raise Refused(
-                    _detail(response.body(MAX_RESPONSE_BYTES)) or f"status {response.status}"
+                    _error_detail(response.body(MAX_RESPONSE_BYTES)) or f"status {response.status}"
                 )
             kind = ""
             for line in _lines(response.blocks()):
@@ -279,17 +283,19 @@ class Connection:
             standbys.append((address, stats))
         if not standbys:
             raise NoAnswer("; ".join(failures))
-        return self._named_by(*standbys[0]) or standbys[0]
+        return self._leader_via_standby(*standbys[0]) or standbys[0]
 
-    def _named_by(self, standby: str, its_stats: Document) -> tuple[str, dict[str, Any]] | None:
+    def _leader_via_standby(
+        self, standby: str, standby_stats: Document
+    ) -> tuple[str, dict[str, Any]] | None:
         """Return the address and /stats of the leading scheduler that a standby points to, or None.
 
         The leader may be sent the admin token: an attacker who can fake a standby or the
         schedulers' saved state could also fake the leader.
         """
-        leader_address = leader_admin_address(its_stats.get("holder"))
+        leader_address = leader_admin_address(standby_stats.get("holder"))
         try:
-            leader = addresses(leader_address) if leader_address else ""
+            leader = normalize_addresses(leader_address) if leader_address else ""
             if not leader:
                 return None
             if standby.startswith(HTTPS):
@@ -316,7 +322,7 @@ class Connection:
                 f"the token is wrong: {self._token.origin} does not match the "
                 "-admin-token-file of the scheduler"
             )
-        if detail := _detail(body):
+        if detail := _error_detail(body):
             # After its own timeout, the scheduler may still accept the request.
             raise (NoAnswer if status == http.client.GATEWAY_TIMEOUT else Refused)(detail)
         try:
@@ -373,7 +379,7 @@ def _speaks_tls(url: str) -> bool:
     """Return whether the server at the http:// `url` uses HTTPS, with any certificate."""
     unverified = Identity(authorities=b"", local=True)
     try:
-        with connected(
+        with open_connection(
             f"{HTTPS}{url.removeprefix('http')}",
             limits=Limits(total=LEADER_SECONDS),
             tls_identity=lambda: unverified,
@@ -383,7 +389,7 @@ def _speaks_tls(url: str) -> bool:
         return False
 
 
-def _detail(body: bytes) -> str:
+def _error_detail(body: bytes) -> str:
     """Return the `detail` of a JSON error response, or "" if `body` is something else."""
     try:
         problem = json.loads(body)
@@ -392,7 +398,7 @@ def _detail(body: bytes) -> str:
         return ""
 
 
-def query(fields: Document) -> str:
+def query_string(fields: Document) -> str:
     """Encode `fields` as a query string of the admin API."""
     texts = {name: str(v).lower() if isinstance(v, bool) else v for name, v in fields.items()}
     # A file's name may contain bytes that are not UTF-8.

@@ -21,14 +21,14 @@ from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import KeyRestoreFailed
 from etcdmesos.client.key_restore_journal import Journal
 from etcdmesos.client.keys import (
-    REPEAT,
+    RETRY_ADVICE,
     KeyChanges,
     KeysConfig,
     OnProgress,
-    cluster_keys,
-    comparing,
     key_changes,
-    notifier,
+    key_client,
+    open_snapshot,
+    progress_callback,
 )
 from etcdmesos.client.repository import At, parse_moment
 from etcdmesos.client.snapshots import source_snapshot
@@ -71,7 +71,7 @@ def plan_key_restore(
         raise BadUsage("no keys are selected: set key or prefix")
     if skip_leased and overwrite_leased:
         raise BadUsage("set only one of -skip-leased and -overwrite-leased")
-    wanted = KeyRestoreOptions(
+    options = KeyRestoreOptions(
         prefix=os.fsencode(key or prefix),
         exact=bool(key),
         delete_newer=delete_newer,
@@ -79,9 +79,9 @@ def plan_key_restore(
         skip_leased=skip_leased,
     )
     config, moment = config or KeysConfig(), parse_moment(at)
-    keys = cluster_keys(client.status(), config)
+    keys = key_client(client.status(), config)
     with source_snapshot(client.connection, config, source, moment) as snapshot:
-        yield KeyRestorePlan(client.connection, keys, source, snapshot, wanted)
+        yield KeyRestorePlan(client.connection, keys, source, snapshot, options)
 
 
 class KeyRestorePlan:
@@ -93,16 +93,16 @@ class KeyRestorePlan:
         keys: KeyClient,
         source: str,
         snapshot: Path,
-        wanted: KeyRestoreOptions,
+        options: KeyRestoreOptions,
     ) -> None:
         """`keys` accesses the cluster, and `snapshot` is a local copy of the backup `source`."""
         self._connection, self._keys = connection, keys
-        self._source, self._snapshot, self._wanted = source, snapshot, wanted
+        self._source, self._snapshot, self._options = source, snapshot, options
 
     def dry_run(self, *, on_progress: OnProgress | None = None) -> RestoredKeys:
         """Return what `apply` would do now.  Raises KeyRestoreFailed."""
-        with comparing(self._snapshot, str(self._snapshot), REPEAT) as database:
-            return self._put_back(database, evolve(self._wanted, dry_run=True), on_progress)
+        with open_snapshot(self._snapshot, str(self._snapshot), RETRY_ADVICE) as database:
+            return self._restore_keys(database, evolve(self._options, dry_run=True), on_progress)
 
     def apply(
         self, *, without_backup: bool = False, on_progress: OnProgress | None = None
@@ -111,34 +111,36 @@ class KeyRestorePlan:
 
         A key that a client changes during the call is skipped.
         """
-        with comparing(self._snapshot, str(self._snapshot), REPEAT) as database:
+        with open_snapshot(self._snapshot, str(self._snapshot), RETRY_ADVICE) as database:
             revision = database.facts.revision
             journal = Journal(
                 self._connection,
-                self._wanted,
+                self._options,
                 self._source,
                 revision,
                 without_backup=without_backup,
             )
             with journal:
-                result = self._put_back(database, self._wanted, on_progress, journal.begin)
+                result = self._restore_keys(database, self._options, on_progress, journal.begin)
                 journal.finish(result)
         return evolve(result, backup_before=journal.backup)
 
-    def _put_back(
+    def _restore_keys(
         self,
         database: Database,
-        wanted: KeyRestoreOptions,
+        options: KeyRestoreOptions,
         on_progress: OnProgress | None,
         before_writing: Callable[[int], None] = lambda _: None,
     ) -> RestoredKeys:
         """Restore the selected keys from the snapshot `database`, and summarize the changes."""
-        entries = database.newest(wanted.prefix)
-        progress = put_back(entries, self._keys, wanted, notifier(on_progress), before_writing)
+        entries = database.newest(options.prefix)
+        progress = put_back(
+            entries, self._keys, options, progress_callback(on_progress), before_writing
+        )
         # A single key was requested (`exact`), but neither side has it.
-        if wanted.exact and not progress.seen:
+        if options.exact and not progress.handled_count:
             raise KeyRestoreFailed(
-                f"{key_text(wanted.prefix)} is in neither the backup nor the cluster: check the "
+                f"{key_text(options.prefix)} is in neither the backup nor the cluster: check the "
                 "key, or choose another moment with -at"
             )
         changes = key_changes(progress)

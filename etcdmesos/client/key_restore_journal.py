@@ -14,13 +14,13 @@ from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import KeyRestoreFailed, NoAnswer, OperationFailed, Refused
 from etcdmesos.client.keys import KeyChanges
 from etcdmesos.client.location import NO_TARGET
-from etcdmesos.client.operation import poll_order
-from etcdmesos.client.outcomes import backed_up
+from etcdmesos.client.operation import poll_request
+from etcdmesos.client.outcomes import backup_outcome
 from etcdmesos.client.status import LEADER, Document
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import counted
 
-STARTS_WITHIN = 120.0
+BACKUP_START_SECONDS = 120.0
 """Seconds to wait for a backup to start.  The scheduler limits the time of one in progress."""
 POLL_SECONDS = 0.25
 ATTEMPTS = 3
@@ -36,7 +36,7 @@ class Journal:
     def __init__(
         self,
         connection: Connection,
-        wanted: KeyRestoreOptions,
+        options: KeyRestoreOptions,
         source: str,
         revision: int,
         *,
@@ -46,17 +46,17 @@ class Journal:
         self._connection = connection
         self._reporter = connection.reporter
         self._without_backup = without_backup
-        # `_silent` is set once a report to the scheduler fails, and `_begun` once one succeeds.
-        # `_order` is the request ID of the last accepted report.
-        self._silent = False
-        self._begun = False
-        self._order = ""
-        self._exact = wanted.exact
+        # `_report_failed` is set once a report to the scheduler fails, and `_announced` once one
+        # succeeds.  `_request_id` identifies the last accepted report.
+        self._report_failed = False
+        self._announced = False
+        self._request_id = ""
+        self._is_single_key = options.exact
         self._fields = {
-            "prefix": key_text(wanted.prefix),
+            "prefix": key_text(options.prefix),
             "source": source,
             "revision": revision,
-            "delete_newer": wanted.delete_newer,
+            "delete_newer": options.delete_newer,
         }
         self.backup: str | None = None
         """The name of the backup that was taken first."""
@@ -65,7 +65,7 @@ class Journal:
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
-        if error is not None and self._begun:
+        if error is not None and self._announced:
             self._report(result=f"failed: {str(error) or 'interrupted'}")
 
     def begin(self, revision: int) -> None:
@@ -91,7 +91,7 @@ class Journal:
             self._report(without_backup=True)
             return
         status = self._connection.get("status")
-        if blocker := _blocker(status):
+        if blocker := _backup_blocker(status):
             self._reporter.warning(f"warning: no backup is taken first: {blocker}")
             self._report(without_backup=True)
             return
@@ -111,41 +111,43 @@ class Journal:
 
     def _await_backup(self, before: Document) -> Document:
         """Return the status once the backup for the last request is complete."""
-        fallback, deadline = backed_up(before), time.monotonic() + STARTS_WITHIN
+        fallback, deadline = backup_outcome(before), time.monotonic() + BACKUP_START_SECONDS
         while True:
-            status, outcome = poll_order(self._connection, self._order, fallback)
+            status, outcome = poll_request(self._connection, self._request_id, fallback)
             if status["role"] != LEADER:
                 raise OperationFailed("no scheduler is active")
             if outcome(status) is not None:
                 return status
             if status["backups"]["under_way"] is not None:
-                deadline = time.monotonic() + STARTS_WITHIN
+                deadline = time.monotonic() + BACKUP_START_SECONDS
             elif time.monotonic() > deadline:
                 why = status["backups"]["failure"] or status["why"]
-                raise OperationFailed(f"no backup started within {STARTS_WITHIN:g} s: {why}")
+                raise OperationFailed(f"no backup started within {BACKUP_START_SECONDS:g} s: {why}")
             time.sleep(POLL_SECONDS)
 
-    def _report(self, consequence: str = "no event is recorded", **more: Any) -> bool:
+    def _report(self, consequence: str = "no event is recorded", **extra_fields: Any) -> bool:
         """Send the key restore's details to the scheduler, and return whether it accepted them.
 
         The first failure is a warning that names the `consequence`.  Nothing is sent after it.
         """
-        if self._silent:
+        if self._report_failed:
             return False
         try:
             # An older scheduler would reject the field `exact`, and take no backup.
-            if self._exact and self._connection.accepts("restore-keys", "exact"):
-                more["exact"] = True
-            self._order = self._connection.submit("restore-keys", {**self._fields, **more}).order
+            if self._is_single_key and self._connection.supports_field("restore-keys", "exact"):
+                extra_fields["exact"] = True
+            self._request_id = self._connection.submit(
+                "restore-keys", {**self._fields, **extra_fields}
+            ).request_id
         except (BadUsage, NoAnswer, Refused) as error:
             self._reporter.warning(f"warning: {consequence}: {error}")
-            self._silent = True
+            self._report_failed = True
             return False
-        self._begun = True
+        self._announced = True
         return True
 
 
-def _blocker(status: Document) -> str:
+def _backup_blocker(status: Document) -> str:
     """Return why this cluster cannot be backed up at all, or "" if it can."""
     if not status.get("backups"):
         return NO_TARGET

@@ -19,7 +19,7 @@ from etcdmesos.adapters.etcd.keys import KeyClient
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd_files.database import Database, NotReadable
 from etcdmesos.adapters.secret_file import read_user
-from etcdmesos.backups.keys import Kind, Names, Progress
+from etcdmesos.backups.keys import KeySample, Kind, Progress
 from etcdmesos.certificates.contents import DAY, client_contents
 from etcdmesos.client.errors import KeyRestoreFailed
 from etcdmesos.client.location import RepositoryConfig
@@ -28,7 +28,7 @@ from etcdmesos.errors import BadUsage
 
 REQUEST_SECONDS = 10.0
 """The timeout for one page of keys, or one transaction."""
-REPEAT = "; repeat the command for the remaining keys"
+RETRY_ADVICE = "; repeat the command for the remaining keys"
 
 OnProgress = Callable[[int, int], None]
 """Called after each transaction, with the numbers of keys compared and written so far."""
@@ -56,7 +56,7 @@ class KeyNames:
         return self.count > 0
 
     @classmethod
-    def of(cls, names: Names) -> Self:
+    def of(cls, names: KeySample) -> Self:
         """Return an immutable copy of the key count and the first keys in `names`."""
         return cls(names.count, tuple(names.first))
 
@@ -94,18 +94,18 @@ def key_changes(progress: Progress) -> dict[str, KeyNames]:
     }
 
 
-def notifier(on_progress: OnProgress | None) -> Callable[[Progress], None]:
+def progress_callback(on_progress: OnProgress | None) -> Callable[[Progress], None]:
     """Adapt the caller's callback to the one that the etcd adapter takes."""
 
     def notify(progress: Progress) -> None:
         if on_progress is not None:
-            on_progress(progress.seen, progress.done.total())
+            on_progress(progress.handled_count, progress.written_counts.total())
 
     return notify
 
 
 @contextmanager
-def comparing(snapshot: Path, name: str, advice: str = "") -> Iterator[Database]:
+def open_snapshot(snapshot: Path, name: str, advice: str = "") -> Iterator[Database]:
     """Open a snapshot to compare it with the cluster.  Errors of both become KeyRestoreFailed.
 
     The snapshot's errors begin with `name`, and etcd's errors end with `advice`.
@@ -123,7 +123,7 @@ def comparing(snapshot: Path, name: str, advice: str = "") -> Iterator[Database]
         raise KeyRestoreFailed(f"etcd: {error}{advice}") from None
 
 
-def cluster_keys(status: Status, config: KeysConfig) -> KeyClient:
+def key_client(status: Status, config: KeysConfig) -> KeyClient:
     """Return access to the keys through the serving members.  Raises BadUsage and NotServing."""
     urls, tls_identity = status.endpoints(), _tls_identity(config)
     if tls_identity is None and urls[0].startswith("https:"):

@@ -123,7 +123,7 @@ def locate_source(
         return Location(config), name
     # `latest` depends on whose backups are meant, so ask the scheduler for its framework.
     status = connection.get("status")
-    request = own_backups(status)
+    request = own_backups_request(status)
     own_folder = (status["backups"] or {}).get("target"), status["cluster_name"]
     if folder or (config.backup_url.rstrip("/"), config.cluster_name) != own_folder:
         # Outside the cluster's own folder, another framework's backups may be used too.
@@ -139,7 +139,7 @@ def split_url(url: str) -> tuple[str, str]:
     return folder, name
 
 
-def own_backups(status: Document) -> Request:
+def own_backups_request(status: Document) -> Request:
     """Return a restore request that selects only the backups of the framework in `status`."""
     # Without a cluster yet, any framework ID with the same name will do.
     origin = origin_of(status["framework_id"]) if status["cluster_id"] else ""

@@ -9,14 +9,14 @@ from etcdmesos.backups.moment import Moment
 from etcdmesos.client.connection import Connection
 from etcdmesos.client.status import Document
 
-LOG_WAIT = 20.0
+LOG_WAIT_SECONDS = 20.0
 """Seconds to wait for the newest writes to be stored: twice the default -change-log-interval."""
 POLL_SECONDS = 0.25
-QUIET_WAIT = 3.0
+REPORT_AFTER_SECONDS = 3.0
 """Seconds after which the wait is reported."""
 
 
-def log_of(status: Document) -> Document | None:
+def change_log_status(status: Document) -> Document | None:
     """Return the state of the change log, or None if the scheduler keeps none."""
     log: Document | None = (status.get("backups") or {}).get("change_log")
     return log
@@ -30,31 +30,31 @@ def window_end(window: Document) -> float:
 def await_log(connection: Connection, at: Moment) -> Document:
     """Wait until the change log is stored up to `at`, and return the scheduler's status.
 
-    Stop waiting after `LOG_WAIT`, or if the scheduler is not about to store more.
+    Stop waiting after `LOG_WAIT_SECONDS`, or if the scheduler is not about to store more.
     """
     began, reported = time.monotonic(), False
     now = time.time()  # noqa: TID251
-    while _is_pending(status := connection.get("status"), at, now):
+    while _should_wait_for_log(status := connection.get("status"), at, now):
         waited = time.monotonic() - began
-        if waited > LOG_WAIT:
+        if waited > LOG_WAIT_SECONDS:
             break
-        if waited > QUIET_WAIT and not reported:
+        if waited > REPORT_AFTER_SECONDS and not reported:
             connection.reporter.info("waiting for the newest writes to be stored in the change log")
             reported = True
         time.sleep(POLL_SECONDS)
     return dict(status)
 
 
-def _is_pending(status: Document, at: Moment, now: float) -> bool:
+def _should_wait_for_log(status: Document, at: Moment, now: float) -> bool:
     """Return whether the stored change log ends before `at`, and waiting could change that."""
-    log = log_of(status)
+    log = change_log_status(status)
     if log is None or log["failure"] or not log["windows"] or at.time > now:
         return False
     # The stored log can grow only while the cluster serves, or writes await their upload.
-    return bool(status["serving"] or log["unstored_seconds"]) and not reaches(log, at, now)
+    return bool(status["serving"] or log["unstored_seconds"]) and not log_reaches(log, at, now)
 
 
-def reaches(log: Document, at: Moment, now: float) -> bool:
+def log_reaches(log: Document, at: Moment, now: float) -> bool:
     """Return whether the stored log's newest period reaches the revision or the time of `at`.
 
     If `at` has no time, or one in the future, `now` is used.

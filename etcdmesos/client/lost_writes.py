@@ -17,20 +17,20 @@ from attrs import field, frozen
 from etcdmesos.adapters.etcd.keys import KeyClient, write_differences
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups import lost_writes as comparison
-from etcdmesos.backups.keys import Difference, Names, Progress, key_text
+from etcdmesos.backups.keys import Difference, KeySample, Progress, key_text
 from etcdmesos.client.admin import Client
-from etcdmesos.client.connection import Connection, query
+from etcdmesos.client.connection import Connection, query_string
 from etcdmesos.client.errors import KeyRestoreFailed, NoLostWrites
 from etcdmesos.client.keys import (
-    REPEAT,
+    RETRY_ADVICE,
     KeyChanges,
     KeyNames,
     KeysConfig,
     OnProgress,
-    cluster_keys,
-    comparing,
     key_changes,
-    notifier,
+    key_client,
+    open_snapshot,
+    progress_callback,
 )
 from etcdmesos.client.reporter import Reporter
 from etcdmesos.client.snapshots import check_snapshot, local_snapshot, source_snapshot
@@ -83,8 +83,8 @@ def plan_lost_writes(
     if snapshot and not member:
         raise BadUsage("-snapshot requires the name of the member that it came from")
     config, status = config or KeysConfig(), client.status()
-    leftover = _choose_leftover(status.document.get("leftovers", []), member)
-    cluster = cluster_keys(status, config)
+    leftover = _choose_former_member(status.document.get("leftovers", []), member)
+    cluster = key_client(status, config)
     with (
         local_snapshot(Path(snapshot), config)
         if snapshot
@@ -121,8 +121,8 @@ class LostWritesPlan:
 
     def writes(self) -> list[LostWrite]:
         """Return the selected writes that the cluster lacks, sorted by key."""
-        with comparing(self._snapshot, f"the snapshot of {self.member}") as database:
-            return [_summary(lost) for lost in self._selected(database)]
+        with open_snapshot(self._snapshot, f"the snapshot of {self.member}") as database:
+            return [_to_lost_write(lost) for lost in self._selected_writes(database)]
 
     def dry_run(self, *, on_progress: OnProgress | None = None) -> RecoveredWrites:
         """Return what `apply` would do now."""
@@ -149,37 +149,47 @@ class LostWritesPlan:
         dry_run: bool,
     ) -> RecoveredWrites:
         """Write the lost writes to the cluster, after showing them to `before_writing`, if set."""
-        progress, changed = Progress(), Names()
-        with comparing(self._snapshot, f"the snapshot of {self.member}", REPEAT) as database:
-            to_write: Iterable[Difference] = self._due(database, changed, progress.skipped)
+        progress, changed = Progress(), KeySample()
+        with open_snapshot(
+            self._snapshot, f"the snapshot of {self.member}", RETRY_ADVICE
+        ) as database:
+            to_write: Iterable[Difference] = self._keys_to_write(
+                database, changed, progress.skipped
+            )
             if before_writing is not None and (to_write := list(to_write)):
                 preview = write_differences(
-                    to_write, self._cluster, deepcopy(progress), notifier(None), dry_run=True
+                    to_write,
+                    self._cluster,
+                    deepcopy(progress),
+                    progress_callback(None),
+                    dry_run=True,
                 )
                 before_writing(KeyChanges(**key_changes(preview)))
             write_differences(
-                to_write, self._cluster, progress, notifier(on_progress), dry_run=dry_run
+                to_write, self._cluster, progress, progress_callback(on_progress), dry_run=dry_run
             )
         return RecoveredWrites(**key_changes(progress), changed_since=KeyNames.of(changed))
 
-    def _due(self, database: Database, changed: Names, leased: Names) -> Iterator[Difference]:
+    def _keys_to_write(
+        self, database: Database, changed: KeySample, leased: KeySample
+    ) -> Iterator[Difference]:
         """Yield the keys to write, and add the skipped keys to `changed` or `leased`."""
-        for lost in self._selected(database):
+        for lost in self._selected_writes(database):
             if lost.changed and not self._overwrite:
                 changed.add(lost.difference.key)
-            elif self._skip_leased and lost.difference.leased:
+            elif self._skip_leased and lost.difference.involves_lease:
                 leased.add(lost.difference.key)
             else:
                 yield lost.difference
 
-    def _selected(self, database: Database) -> Iterator[comparison.LostWrite]:
+    def _selected_writes(self, database: Database) -> Iterator[comparison.LostWrite]:
         """Yield the lost writes in `database` to the chosen keys, or else to the chosen prefix."""
         if self._keys is None:
-            yield from self._with_prefix(database, self._prefix)
+            yield from self._writes_with_prefix(database, self._prefix)
             return
         for key in sorted(self._keys):
             # A key sorts before all other keys that begin with it.
-            first = next(self._with_prefix(database, key), None)
+            first = next(self._writes_with_prefix(database, key), None)
             if first is not None and first.difference.key == key:
                 yield first
             else:
@@ -187,7 +197,9 @@ class LostWritesPlan:
                     f"{self.member} has no write to {key_text(key)} that this cluster lacks"
                 )
 
-    def _with_prefix(self, database: Database, prefix: bytes) -> Iterator[comparison.LostWrite]:
+    def _writes_with_prefix(
+        self, database: Database, prefix: bytes
+    ) -> Iterator[comparison.LostWrite]:
         """Return the former member's writes to keys with `prefix` that the cluster lacks."""
         # The member has nothing newer than the cluster's starting point.  Keys that it lacks came
         # from the change log, and must not be mistaken for deletions.
@@ -197,7 +209,7 @@ class LostWritesPlan:
         return comparison.lost_writes(former, current, self.base_revision)
 
 
-def _summary(lost: comparison.LostWrite) -> LostWrite:
+def _to_lost_write(lost: comparison.LostWrite) -> LostWrite:
     """Convert a lost write to its public form.  `in_backup` is the former member's entry."""
     entry = lost.difference.in_backup
     return LostWrite(
@@ -209,7 +221,7 @@ def _summary(lost: comparison.LostWrite) -> LostWrite:
     )
 
 
-def _choose_leftover(leftovers: Sequence[Document], member: str) -> Document:
+def _choose_former_member(leftovers: Sequence[Document], member: str) -> Document:
     """Pick `member` from the former members (`leftovers`), or else the one with the newest data."""
     if not member:
         if with_revision := [former for former in leftovers if former["revision"]]:
@@ -243,7 +255,7 @@ def _fetch(connection: Connection, leftover: Document, config: KeysConfig) -> It
 
 def _download(connection: Connection, member: str, config: KeysConfig, stack: ExitStack) -> Path:
     """Download a former member's snapshot via the scheduler, to a file that `stack` deletes."""
-    route = f"leftovers/snapshot?{query({'member': member})}"
+    route = f"leftovers/snapshot?{query_string({'member': member})}"
     try:
         folder = tempfile.TemporaryDirectory(prefix="etcd-mesos-", dir=config.work_dir or None)
         path = Path(stack.enter_context(folder)) / "snapshot.db"

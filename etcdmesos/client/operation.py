@@ -53,12 +53,14 @@ def _deadline(timeout: float | None) -> float:
     return math.inf if timeout is None else time.monotonic() + timeout
 
 
-def timed_out(state: str) -> WaitTimeout:
+def timeout_error(state: str) -> WaitTimeout:
     """Return the error for an operation that was still in `state` at the deadline."""
     return WaitTimeout(f"timed out while waiting for the operation, which continues: {state}")
 
 
-def poll_order(connection: Connection, order: str, fallback: Outcome) -> tuple[Document, Outcome]:
+def poll_request(
+    connection: Connection, request_id: str, fallback: Outcome
+) -> tuple[Document, Outcome]:
     """Return the current status, and a function that gives the request's result.
 
     Normally that function reads the request's entry in the scheduler's history.  But an older
@@ -67,9 +69,9 @@ def poll_order(connection: Connection, order: str, fallback: Outcome) -> tuple[D
     """
     # Read the status last, so that it shows everything that happened before the request ended.
     entry = None
-    if order:
+    if request_id:
         with suppress(Refused):  # the history does not have it
-            entry = connection.get(f"orders/{order}")
+            entry = connection.get(f"orders/{request_id}")
     status = connection.get("status")
     outcome: Outcome = fallback if entry is None else lambda _: _result_in_history(entry)
     return status, outcome
@@ -93,7 +95,7 @@ def await_outcome(
     reported, state = set[str](), ""
     while True:
         try:
-            status, outcome = poll_order(connection, order, fallback)
+            status, outcome = poll_request(connection, order, fallback)
         except (NoAnswer, Refused) as error:
             if not state:  # this is the first poll
                 raise
@@ -111,7 +113,7 @@ def await_outcome(
                 if (result := outcome(status)) is not None:
                     return result
         if time.monotonic() >= deadline:
-            raise timed_out(state)
+            raise timeout_error(state)
         time.sleep(ORDER_POLL_SECONDS)
 
 

@@ -1,6 +1,6 @@
 """Recognizes the progress and the end of each operation in the statuses that follow its request.
 
-Normally the scheduler's history decides when an operation has ended (see `operation.poll_order`).
+Normally the scheduler's history decides when an operation has ended (see `operation.poll_request`).
 The outcomes here are for a scheduler that is older or has lost the request.  Only those of pause
 and move-out always apply, because they wait for something other than the end.
 
@@ -68,7 +68,7 @@ def defrag_steps(status: Document) -> list[str]:
 # Outcomes
 
 
-def backed_up(before: Document) -> Outcome:
+def backup_outcome(before: Document) -> Outcome:
     """Return a status check that waits for one more complete or failed backup than `before` has."""
     backups_before = before["backups"]
 
@@ -85,7 +85,7 @@ def backed_up(before: Document) -> Outcome:
     return outcome
 
 
-def resized(size: int) -> Outcome:
+def resize_outcome(size: int) -> Outcome:
     """Return a status check that waits until the cluster is healthy with `size` members."""
 
     def outcome(status: Document) -> str | None:
@@ -97,7 +97,7 @@ def resized(size: int) -> Outcome:
     return outcome
 
 
-def replaced(name: str) -> Outcome:
+def replace_outcome(name: str) -> Outcome:
     """Return a status check that waits until the cluster is healthy without the member `name`."""
 
     def outcome(status: Document) -> str | None:
@@ -111,7 +111,7 @@ def replaced(name: str) -> Outcome:
     return outcome
 
 
-def restarted(before: Document, name: str) -> Outcome:
+def restart_outcome(before: Document, name: str) -> Outcome:
     """Return a status check that waits for a healthy cluster with a new task for member `name`."""
 
     def task_of(status: Document) -> str:
@@ -126,7 +126,7 @@ def restarted(before: Document, name: str) -> Outcome:
     return outcome
 
 
-def rolled_out(members_differ: Callable[[], bool]) -> Outcome:
+def rollout_outcome(members_differ: Callable[[], bool]) -> Outcome:
     """Return a status check that waits for a rollout's end, and fails if members still differ."""
 
     def outcome(status: Document) -> str | None:
@@ -141,7 +141,7 @@ def rolled_out(members_differ: Callable[[], bool]) -> Outcome:
     return outcome
 
 
-def rolled_back(status: Document) -> str | None:
+def rollout_undo_outcome(status: Document) -> str | None:
     """Return a success message once the undo of a rollout has ended, or None until then."""
     return "all members have been rolled back" if _rollout_ended(status) else None
 
@@ -154,7 +154,7 @@ def _rollout_ended(status: Document) -> bool:
     return status["phase"] == "healthy" and not codes.keys() & {"rolling", "rollout_paused"}
 
 
-def leader_moved(before: Document) -> Outcome:
+def move_leader_outcome(before: Document) -> Outcome:
     """Return a status check that waits until etcd's leader differs from the one in `before`."""
     deadline = time.monotonic() + TRANSFER_SECONDS
 
@@ -167,7 +167,7 @@ def leader_moved(before: Document) -> Outcome:
     return outcome
 
 
-def defragmented(before: Document) -> Outcome:
+def defrag_outcome(before: Document) -> Outcome:
     """Return a status check that waits for a finished defragmentation that `before` lacks."""
 
     def outcome(status: Document) -> str | None:
@@ -182,7 +182,7 @@ def defragmented(before: Document) -> Outcome:
     return outcome
 
 
-def paused(seconds: float) -> Outcome:
+def pause_outcome(seconds: float) -> Outcome:
     """Return a status check that waits until a pause of `seconds` (0: unlimited) has begun.
 
     It begins when the operation in progress has finished.
@@ -201,7 +201,7 @@ def paused(seconds: float) -> Outcome:
     return outcome
 
 
-def reseeded(before: Document) -> Outcome:
+def reseed_outcome(before: Document) -> Outcome:
     """Return a status check that waits for a completed reseed that the status `before` lacks."""
     seen_in_progress = False
 
@@ -211,7 +211,7 @@ def reseeded(before: Document) -> Outcome:
             return str(status["reseeds"][-1]["text"])
         if status["reseed"] is not None:
             seen_in_progress = True
-        elif seen_in_progress or _taken_over(before, status):
+        elif seen_in_progress or _scheduler_changed(before, status):
             # The reseed has vanished without completing, or a new scheduler does not have it.
             raise OperationFailed(f"the reseed was abandoned: {status['why']}")
         return None
@@ -225,7 +225,7 @@ def restore_in_progress(status: Document) -> Document | None:
     return None if restore is None or restore["stage"] == "failed" else restore
 
 
-def restored(before: Document) -> Outcome:
+def restore_outcome(before: Document) -> Outcome:
     """Return a status check that waits for a completed restore that the status `before` lacks.
 
     The restore may already be in progress in `before`.
@@ -247,7 +247,7 @@ def restored(before: Document) -> Outcome:
             seen_in_progress = True
             if restore["stage"] == "failed":
                 raise OperationFailed(f"the restore failed: {restore['failure']}")
-        elif seen_in_progress or _taken_over(before, status):
+        elif seen_in_progress or _scheduler_changed(before, status):
             why = f" ({abandon_reasons[-1]})" if abandon_reasons else ""
             raise OperationFailed(
                 f"the restore was abandoned{why}; the cluster is {status['phase']}"
@@ -257,7 +257,7 @@ def restored(before: Document) -> Outcome:
     return outcome
 
 
-def moved_in(status: Document) -> str | None:
+def move_in_outcome(status: Document) -> str | None:
     """Return a success message once the cluster is healthy with all members on Mesos, else None."""
     migration = status["outside"]
     if migration is not None and migration["stage"] == "out":
@@ -269,7 +269,7 @@ def moved_in(status: Document) -> str | None:
     return f"all members run on Mesos{advice}"
 
 
-def external_member_added(name: str) -> Outcome:
+def move_out_outcome(name: str) -> Outcome:
     """Return a status check that waits for the command that starts the external member `name`."""
     seen = set[str]()
 
@@ -286,17 +286,17 @@ def external_member_added(name: str) -> Outcome:
     return outcome
 
 
-def uninstalled(status: Document) -> str | None:
+def uninstall_outcome(status: Document) -> str | None:
     """Return the scheduler's message once the cluster is uninstalled, or None until then."""
     return str(status["why"]) if status["reasons"][0]["reason"] == "uninstalled" else None
 
 
-def _taken_over(before: Document, status: Document) -> bool:
+def _scheduler_changed(before: Document, status: Document) -> bool:
     """Return whether another scheduler has become active since the status `before`."""
     return bool(status["epoch"] != before["epoch"])
 
 
 def _require_same_scheduler(before: Document, status: Document) -> None:
     """Raise OperationFailed after a scheduler failover, which drops operations kept in memory."""
-    if _taken_over(before, status):
+    if _scheduler_changed(before, status):
         raise OperationFailed("another scheduler has taken over: run the command again")

@@ -23,8 +23,8 @@ from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import LATEST, DamagedBackup, NoSuchBackup, Source
 from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import NoBackup
-from etcdmesos.client.location import Location, RepositoryConfig, own_backups, with_target
-from etcdmesos.client.log_tail import await_log, log_of, reaches, window_end
+from etcdmesos.client.location import Location, RepositoryConfig, own_backups_request, with_target
+from etcdmesos.client.log_tail import await_log, change_log_status, log_reaches, window_end
 from etcdmesos.client.reporter import Reporter
 from etcdmesos.client.status import Document
 from etcdmesos.config.target import private_keys, target_access
@@ -58,7 +58,7 @@ def backup_errors() -> Iterator[None]:
     try:
         yield
     except LogBroken as error:
-        raise NoBackup(str(error), error.last) from None
+        raise NoBackup(str(error), error.last_good_revision) from None
     except DamagedBackup as error:
         raise NoBackup(f"{error}: name the backup that you want") from None
     except NoSuchBackup as error:
@@ -73,17 +73,22 @@ class Folder:
     view: RepositoryView
     request: Request
     """Selects the owner of the backups."""
-    behind: bool = False
+    has_unstored_writes: bool = False
     """Whether the scheduler has writes up to the wanted moment that it could not store yet."""
 
-    def plan(self, source: Source, *, snapshot_alone: bool = False, living: bool = False) -> Plan:
+    def plan(
+        self, source: Source, *, snapshot_alone: bool = False, into_running: bool = False
+    ) -> Plan:
         """Plan the restore of `source`.  Raises NoSuchBackup and DamagedBackup.
 
         Without a moment or `snapshot_alone`, the whole change log is replayed onto the newest
-        backup.  `living` means that the restore goes into a running cluster.
+        backup.  `into_running` means that the restore goes into a running cluster.
         """
         request = evolve(
-            self.request, source=source, with_log=not snapshot_alone, into_running_cluster=living
+            self.request,
+            source=source,
+            with_log=not snapshot_alone,
+            into_running_cluster=into_running,
         )
         return plan_restore(self.view, request)
 
@@ -110,25 +115,25 @@ def open_folder(connection: Connection, location: Location, at: Moment | None) -
     request = location.request or Request(owner=config.framework_name)
     if not location.config.backup_url:
         status = connection.get("status") if at is None else await_log(connection, at)
-        request = own_backups(status)
+        request = own_backups_request(status)
     repository = open_repository(config)
     view = RepositoryView(repository.catalogue(), repository.log)
     if not (view.catalogue.backups or view.catalogue.broken):
         raise NoBackup(f"there is no backup of {config.cluster_name} at {config.backup_url}")
     behind = False
-    if at is not None and (log := log_of(status)) is not None:
+    if at is not None and (log := change_log_status(status)) is not None:
         # An idle cluster rarely stores a segment, so take the log's end from the scheduler.
         for window in log["windows"][-1:]:
             stored = view.log_of_cluster(window["cluster_id"])
             stored.extend_idle_period(window["last_revision"], window_end(window))
-        behind = log["unstored_seconds"] > 0 and at.time <= now and not reaches(log, at, now)
+        behind = log["unstored_seconds"] > 0 and at.time <= now and not log_reaches(log, at, now)
         if behind:
             why = f": {log['failure']}" if log["failure"] else ""
             seconds = log["unstored_seconds"]
             connection.reporter.caveat(
                 f"the last {seconds:.0f} s of writes are not stored yet{why}"
             )
-    return Folder(repository=repository, view=view, request=request, behind=behind)
+    return Folder(repository=repository, view=view, request=request, has_unstored_writes=behind)
 
 
 def source_named(name: str, at: Moment | None) -> Source:
@@ -138,7 +143,7 @@ def source_named(name: str, at: Moment | None) -> Source:
     return Source(name="" if name == LATEST else name, at=at)
 
 
-def describe(plan: Plan, at: Moment | None) -> str:
+def describe_plan(plan: Plan, at: Moment | None) -> str:
     """Say which revision and backup the restore `plan` uses for the requested moment `at`."""
     base = plan.base
     if not plan.revision:
@@ -180,17 +185,17 @@ def select(
     at: moments.ParsedMoment | None,
     *,
     snapshot_alone: bool = False,
-    living: bool = False,
+    into_running: bool = False,
 ) -> Selection:
     """Find the backup `name` at the moment `at`, and report the choice.  Raises EtcdMesosError.
 
-    `snapshot_alone` skips the change log unless `at` is set.  `living` means that the
+    `snapshot_alone` skips the change log unless `at` is set.  `into_running` means that the
     restore goes into a running cluster.
     """
     source = source_named(name, report_moment(connection.reporter, at))
     folder = open_folder(connection, location, source.at)
-    plan = folder.plan(source, snapshot_alone=snapshot_alone, living=living)
-    connection.reporter.info(describe(plan, source.at))
+    plan = folder.plan(source, snapshot_alone=snapshot_alone, into_running=into_running)
+    connection.reporter.info(describe_plan(plan, source.at))
     return Selection(folder, plan, location.config, connection.reporter)
 
 

@@ -14,7 +14,7 @@ from etcdmesos.backups.manifest import is_backup_name
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import LATEST, DamagedBackup, NoSuchBackup
 from etcdmesos.client import outcomes, repository
-from etcdmesos.client.connection import Accepted, Connection, query
+from etcdmesos.client.connection import Accepted, Connection, query_string
 from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused
 from etcdmesos.client.location import RepositoryConfig, locate_source, split_url
 from etcdmesos.client.log_tail import await_log
@@ -53,9 +53,9 @@ class RestoreRequest:
 
 def require_support(connection: Connection, request: RestoreRequest) -> None:
     """Raise Refused if the scheduler is too old for an option, which its dry run would ignore."""
-    if request.without_leased and not connection.accepts("restore", "without_leased"):
+    if request.without_leased and not connection.supports_field("restore", "without_leased"):
         raise Refused("this scheduler is too old for -without-leased: upgrade it")
-    if request.at and not connection.accepts("restore", "at"):
+    if request.at and not connection.supports_field("restore", "at"):
         raise Refused(
             "this scheduler is too old for -at: upgrade it, or write a snapshot with `backup fetch "
             "-at` and restore that file"
@@ -66,7 +66,7 @@ def require_support(connection: Connection, request: RestoreRequest) -> None:
 
 
 @frozen
-class Choice:
+class ChosenRevision:
     """The revision and the backup that the scheduler has chosen for a moment."""
 
     revision: int
@@ -86,39 +86,43 @@ class Restore(Operation):
     ) -> None:
         """`before` is the status before the request, and `at` the moment to restore, if any."""
         super().__init__(accepted.message, self._await_end)
-        self._order = accepted.order
+        self._request_id = accepted.request_id
         self._connection, self._before, self._at = connection, before, at
-        self._restored = outcomes.restored(before)
-        self._choice: Choice | None = None
+        self._restore_outcome = outcomes.restore_outcome(before)
+        self._choice: ChosenRevision | None = None
 
-    def await_choice(self, deadline: float = math.inf) -> Choice:
+    def await_chosen_revision(self, deadline: float = math.inf) -> ChosenRevision:
         """Wait until the scheduler has chosen the revision for the requested moment."""
         if self._choice is None:
-            await_outcome(self._connection, self._chosen, _failed_attempts, deadline)
+            await_outcome(self._connection, self._read_chosen_revision, _failed_attempts, deadline)
         assert self._choice is not None
         return self._choice
 
     def _await_end(self, deadline: float) -> str:
         """Wait for the scheduler to choose a revision, if needed, and to finish the restore."""
         if self._at is not None:
-            self.await_choice(deadline)
+            self.await_chosen_revision(deadline)
         return await_outcome(
-            self._connection, self._restored, outcomes.current_step, deadline, self._order
+            self._connection,
+            self._restore_outcome,
+            outcomes.current_step,
+            deadline,
+            self._request_id,
         )
 
-    def _chosen(self, status: Document) -> str | None:
+    def _read_chosen_revision(self, status: Document) -> str | None:
         """Save and describe the revision that the scheduler chose.  Return None until it has."""
         restore = status["restore"] or {}
         if restore.get("stage") == "failed" and restore["source"].endswith(f" at {self._at}"):
             raise OperationFailed(restore["failure"])
-        if self._restored(status) is not None:
+        if self._restore_outcome(status) is not None:
             # The restore has finished already, so take the choice from the list of past ones.
             last = status["restores"][-1]
             restore = {**last, "backup": last["source"], "as_of": last["taken_at"]}
         elif not restore.get("revision") or restore == self._before["restore"]:
             return None
         texts = (restore.get(name, "") for name in ("backup", "as_of", "caveat"))
-        self._choice = Choice(restore["revision"], *texts)
+        self._choice = ChosenRevision(restore["revision"], *texts)
         return str(self._choice)
 
 
@@ -140,7 +144,7 @@ def start(connection: Connection, request: RestoreRequest) -> Restore:
     return Restore(connection, connection.submit("restore", request.fields()), before, at)
 
 
-def in_progress(connection: Connection, request: RestoreRequest) -> Restore | None:
+def find_running_restore(connection: Connection, request: RestoreRequest) -> Restore | None:
     """Return the restore in progress, if any.  Raises Refused if it differs from `request`."""
     status = connection.get("status")
     if (running := outcomes.restore_in_progress(status)) is None:
@@ -167,10 +171,10 @@ def _matches(request: RestoreRequest, running: Document) -> bool:
             return False
         source = source.removesuffix(f" at {at}")
     names = ("", LATEST, source, running.get("backup", ""))
-    return _canonical(request.source) in map(_canonical, names)
+    return _canonical_source(request.source) in map(_canonical_source, names)
 
 
-def _canonical(source: str) -> str:
+def _canonical_source(source: str) -> str:
     """Return the same text for the different ways to name one backup or file."""
     _, name = split_url(source)
     return name if is_backup_name(name) else source.removeprefix("file://")
@@ -191,7 +195,7 @@ def dry_run(connection: Connection, request: RestoreRequest) -> Document:
             raise Refused("this scheduler is too old: upgrade it")
         connection.require_token()
         connection.reporter.busy("comparing the leased keys of the backup and the cluster")
-        path = f"operations/restore/leased-keys?{query(request.fields())}"
+        path = f"operations/restore/leased-keys?{query_string(request.fields())}"
         leased = connection.get(path, with_token=True, seconds=COMPARISON_SECONDS)
         lines = leased.pop("lines")
     except (BadUsage, NoAnswer, Refused) as error:
@@ -222,9 +226,13 @@ def with_revision(
         plan = folder.plan(repository.source_named(name, at))
     except EtcdMesosError as error:
         # The scheduler has its own credentials and keys, and the newest writes in its memory.
-        if isinstance(error, NoSuchBackup | DamagedBackup) and folder and not folder.behind:
+        if (
+            isinstance(error, NoSuchBackup | DamagedBackup)
+            and folder
+            and not folder.has_unstored_writes
+        ):
             raise
         line = f"the scheduler will choose the revision; this machine cannot: {error}"
         return {**result, "lines": [line, *result["lines"]]}
     choice = {"backup": plan.base.name, "revision": plan.revision or plan.base.revision}
-    return {**result, **choice, "lines": [repository.describe(plan, at), *result["lines"]]}
+    return {**result, **choice, "lines": [repository.describe_plan(plan, at), *result["lines"]]}

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from etcdmesos.adapters.backups.age import NotDecrypted
+from etcdmesos.adapters.backups.age import DecryptionFailed
 from etcdmesos.adapters.backups.decrypted_file import in_plaintext
 from etcdmesos.adapters.backups.rebuild import NotInSnapshot, rewind_snapshot
 from etcdmesos.adapters.backups.repository import file_url_path
@@ -57,7 +57,7 @@ def _fetch(
 ) -> Path:
     """Download the backup `source`, as of `at` if set, to a file that `cleanup` deletes."""
     location, name = locate_source(connection, config, source)
-    selection = select(connection, location, name, at, snapshot_alone=True, living=True)
+    selection = select(connection, location, name, at, snapshot_alone=True, into_running=True)
     plan = selection.plan
     with backup_errors(), scratch_file(config, cleanup) as path:
         if name == LATEST and at is None and plan.log.end().revision > plan.base.revision:
@@ -87,7 +87,7 @@ def local_snapshot(path: Path, config: RepositoryConfig) -> Iterator[Path]:
     with ExitStack() as stack:
         try:
             plain = stack.enter_context(in_plaintext(path, keys, work_dir=config.work_dir))
-        except NotDecrypted as error:
+        except DecryptionFailed as error:
             raise BadUsage(f"file://{path}: {error}") from None
         except OSError as error:
             raise BadUsage(f"file://{error.filename or path}: {error.strerror}") from None

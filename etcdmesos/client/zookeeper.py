@@ -11,7 +11,7 @@ import json
 from kazoo.exceptions import KazooException, NoNodeError
 
 from etcdmesos.adapters.certificates.identity import identity_from_files
-from etcdmesos.adapters.http.client import Limits, RequestFailed, connected, reason_of
+from etcdmesos.adapters.http.client import Limits, RequestFailed, open_connection, reason_of
 from etcdmesos.adapters.zookeeper.client import (
     AnswerLost,
     NotConnected,
@@ -20,14 +20,14 @@ from etcdmesos.adapters.zookeeper.client import (
     ZooKeeperUrl,
     describe_zk_error,
 )
-from etcdmesos.client.connection import addresses
+from etcdmesos.client.connection import normalize_addresses
 from etcdmesos.client.errors import NoAnswer
 from etcdmesos.errors import BadUsage
 
 CONNECT_SECONDS = 10.0
 TLS_PROBE_SECONDS = 2.0
-ELECTION = "election"
-MASTER = "json.info_"
+ELECTION_ZNODE = "election"
+MASTER_ZNODE_PREFIX = "json.info_"
 LOGIN_ADVICE = "use zk://USER:PASSWORD@…, preferably in ETCD_MESOS_ADMIN"
 
 
@@ -36,14 +36,14 @@ class ZooKeeperSchedulers:
 
     def __init__(self, url: str, files: tuple[str, str, str] | None = None) -> None:
         """`files` are the CA, the certificate and the key for TLS.  Raises BadUsage."""
-        self._url, self._text = ZooKeeperUrl.parse(url), url
-        self._files = files
+        self._url, self._url_text = ZooKeeperUrl.parse(url), url
+        self._tls_files = files
         self._session: ZooKeeperSession | None = None
 
     def __call__(self) -> list[str]:
         """Return the admin addresses, the leader's first.  Raises NoAnswer and BadUsage."""
         try:
-            return self._read()
+            return self._read_addresses()
         except NotConnected as error:
             raise NoAnswer(f"{self._url}: {error}{self._tls_failure()}") from None
         except (AnswerLost, KazooException) as error:
@@ -55,12 +55,14 @@ class ZooKeeperSchedulers:
         try:
             names = self._children(path)
             # A cluster's znode has a child for its schedulers' leader election.
-            if ELECTION in names:
-                return {path.rpartition("/")[2]: self._text}
-            below = [name for name in sorted(names) if ELECTION in self._children(f"{path}/{name}")]
+            if ELECTION_ZNODE in names:
+                return {path.rpartition("/")[2]: self._url_text}
+            below = [
+                name for name in sorted(names) if ELECTION_ZNODE in self._children(f"{path}/{name}")
+            ]
         except (NotConnected, AnswerLost, KazooException) as error:
             raise NoAnswer(f"{self._url}: {describe_zk_error(error, LOGIN_ADVICE)}") from None
-        return {name: f"{self._text.rstrip('/')}/{name}" for name in below}
+        return {name: f"{self._url_text.rstrip('/')}/{name}" for name in below}
 
     def __str__(self) -> str:
         return str(self._url)
@@ -71,12 +73,12 @@ class ZooKeeperSchedulers:
 
     def _tls_failure(self) -> str:
         """Return the reason if a certificate was rejected, because kazoo does not report it."""
-        if self._files is None:
+        if self._tls_files is None:
             return ""
         url, limits = f"https://{self._url.hosts[0]}", Limits(total=TLS_PROBE_SECONDS)
         try:
-            with connected(
-                url, limits=limits, tls_identity=identity_from_files(*self._files)
+            with open_connection(
+                url, limits=limits, tls_identity=identity_from_files(*self._tls_files)
             ) as connection:
                 # A client certificate is checked after the handshake; if it is accepted, the server
                 # waits for us.
@@ -90,30 +92,32 @@ class ZooKeeperSchedulers:
             return f": {error}"
         return ""
 
-    def _read(self) -> list[str]:
+    def _read_addresses(self) -> list[str]:
         """Return the admin addresses in the schedulers' election znodes, the leader's first."""
-        folder = f"{self._folder()}/{ELECTION}"
+        folder = f"{self._cluster_znode()}/{ELECTION_ZNODE}"
         nodes = sorted(self._children(folder), key=lambda name: name.rpartition("-")[2])
         registered = [address for node in nodes if (address := self._address(f"{folder}/{node}"))]
         if not registered:
             raise NoAnswer(f"no scheduler is running: none is registered at {self._url}")
         return registered
 
-    def _folder(self) -> str:
+    def _cluster_znode(self) -> str:
         """Return the znode of the only cluster at or below the URL, or else the URL's own path.
 
         Raises BadUsage if the URL has several clusters, or Mesos masters.
         """
         path = self._url.path
         names = self._children(path)
-        if any(name.startswith(MASTER) for name in names):
+        if any(name.startswith(MASTER_ZNODE_PREFIX) for name in names):
             raise BadUsage(
                 f"-admin={self._url}: Mesos masters are registered there, not schedulers; use the "
                 "value of -zk-framework-persist"
             )
-        if ELECTION in names:
+        if ELECTION_ZNODE in names:
             return path
-        clusters = [name for name in sorted(names) if ELECTION in self._children(f"{path}/{name}")]
+        clusters = [
+            name for name in sorted(names) if ELECTION_ZNODE in self._children(f"{path}/{name}")
+        ]
         if len(clusters) > 1:
             several = ", ".join(clusters)
             raise BadUsage(
@@ -124,10 +128,10 @@ class ZooKeeperSchedulers:
     def _children(self, path: str) -> list[str]:
         """Return the children of `path`, or an empty list if it does not exist."""
         if self._session is None:
-            tls = ZooKeeperTls(*self._files) if self._files is not None else None
+            tls = ZooKeeperTls(*self._tls_files) if self._tls_files is not None else None
             self._session = ZooKeeperSession(self._url, tls=tls)
         try:
-            names: list[str] = self._session.ask(
+            names: list[str] = self._session.send_request(
                 lambda client: client.get_children_async(path), wait_seconds=CONNECT_SECONDS
             )
         except NoNodeError:
@@ -138,7 +142,7 @@ class ZooKeeperSchedulers:
         """Return the address of the scheduler registered at `node`, or "" if there is none."""
         assert self._session is not None
         try:
-            data, _ = self._session.ask(lambda client: client.get_async(node))
-            return addresses(json.loads(data)["admin"])
+            data, _ = self._session.send_request(lambda client: client.get_async(node))
+            return normalize_addresses(json.loads(data)["admin"])
         except (NoNodeError, ValueError, TypeError, KeyError, AttributeError, RecursionError):
             return ""

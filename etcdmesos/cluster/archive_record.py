@@ -5,7 +5,7 @@ The record is renamed, not deleted, and only at the operator's request.
 
 from __future__ import annotations
 
-from etcdmesos.cluster.backups.endings import end_own_timeline
+from etcdmesos.cluster.backups.endings import mark_backups_uninstalled
 from etcdmesos.cluster.state.commands import PutRecordAside
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.settings import RunMode
@@ -29,7 +29,7 @@ def plan_record_archiving(context: Context) -> Context:
     if framework_gone:
         # First note at the backup target that this cluster is gone.  Otherwise the next cluster of
         # this name would find its backups, and refuse to start empty.
-        context, must_wait = end_own_timeline(context)
+        context, must_wait = mark_backups_uninstalled(context)
         if must_wait:
             return context
     return context.ask(PutRecordAside())

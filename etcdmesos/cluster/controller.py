@@ -52,9 +52,9 @@ from etcdmesos.cluster.migration import stages as migration
 from etcdmesos.cluster.observe import copies, election, etcd, mesos, reports, store, tasks
 from etcdmesos.cluster.observe import expiry as expiry_reports
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.members import all_ended
+from etcdmesos.cluster.queries.members import all_members_exited
 from etcdmesos.cluster.queries.missing_data import is_searching_for_data
-from etcdmesos.cluster.queries.own_data import members_awaited
+from etcdmesos.cluster.queries.own_data import members_expected_back
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.requests import handlers
@@ -154,13 +154,13 @@ def all_members_lost(context: Context) -> bool:
             for m in model.record.members
             if is_searching_for_data(model, m) and len(m.tasks) == 1
         ]
-    if not model.record.served or not all_ended(model, searching):
+    if not model.record.served or not all_members_exited(model, searching):
         return False
     if seed_of(model.record) is not None:
         return False  # A member has been chosen to start a new cluster.
     restart = next_restart(model, now)
     # Wait for absent members, unless a restore was postponed: they had their time before that.
-    if model.record.deferred_restore is None and members_awaited(model, now):
+    if model.record.deferred_restore is None and members_expected_back(model, now):
         return False
     can_restart_with_data = restart is not None and not restart.member.data_gone
     return not can_restart_with_data

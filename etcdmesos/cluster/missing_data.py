@@ -12,8 +12,8 @@ from collections.abc import Callable, Collection, Iterator
 from attrs import evolve
 
 from etcdmesos.cluster.queries.missing_data import (
-    FIRST_PAUSE_SECONDS,
-    VALID_SECONDS,
+    MIN_SEARCH_GAP_SECONDS,
+    SEARCH_VALID_SECONDS,
     data_search_of,
 )
 from etcdmesos.cluster.reason import Code, Reason
@@ -37,7 +37,7 @@ def record_data_not_found(context: Context, member: Member) -> Context:
     missing_since = data_search_of(model, member).since if member.data_gone else now
     still_member = model.record.member(member.name) is not None
     max_pause = model.settings.retry_most if still_member else FORMER_MEMBER_MAX_PAUSE_SECONDS
-    pause = max(FIRST_PAUSE_SECONDS, min((now - missing_since) / 4, max_pause))
+    pause = max(MIN_SEARCH_GAP_SECONDS, min((now - missing_since) / 4, max_pause))
     searches = {
         other.name: data_search_of(model, other) for other in _members_with_missing_data(model)
     }
@@ -46,7 +46,7 @@ def record_data_not_found(context: Context, member: Member) -> Context:
         # they were still valid when this search began.  Otherwise, on slow agents, the first result
         # would always expire before the last one arrives, and the data would never count as lost.
         for name, search in searches.items():
-            valid_until = search.missed_at + VALID_SECONDS
+            valid_until = search.missed_at + SEARCH_VALID_SECONDS
             if model.record.member(name) and valid_until > restart.restarted_at:
                 searches[name] = evolve(search, missed_at=now)
     searches[member.name] = DataSearch(since=missing_since, missed_at=now, due_at=now + pause)
@@ -56,10 +56,12 @@ def record_data_not_found(context: Context, member: Member) -> Context:
 def record_data_reappeared(context: Context) -> Context:
     """Record that a member's missing data has reappeared, and check the others' disks again now."""
     names = [member.name for member in context.model.record.members]
-    return _look_now(context, names).update(member_returned_at=context.now)
+    return _search_disks_now(context, names).update(member_returned_at=context.now)
 
 
-def look_again_after_agent_change(context: Context, affected: Callable[[Member], bool]) -> Context:
+def search_again_after_agent_change(
+    context: Context, affected: Callable[[Member], bool]
+) -> Context:
     """Search again for the missing data of the `affected` members, whose agent left or restarted.
 
     A search launches a task there.  The restart backoff is reset, so the next offer is used.
@@ -69,30 +71,32 @@ def look_again_after_agent_change(context: Context, affected: Callable[[Member],
     ]
     if not names:
         return context
-    return _look_now(context, names).update(restarts=without(context.model.restarts, *names))
+    return _search_disks_now(context, names).update(
+        restarts=without(context.model.restarts, *names)
+    )
 
 
-def look_for_data_if_awaited(context: Context, blocker: Reason | None) -> Context:
+def search_for_data_if_awaited(context: Context, blocker: Reason | None) -> Context:
     """If `blocker` says that a recovery waits for members' missing data, check their disks now."""
     if blocker is None or blocker.code is not Code.LOOKING_FOR_DATA:
         return context
-    return _look_now(context, blocker.about["members"])
+    return _search_disks_now(context, blocker.about["members"])
 
 
-def _look_now(context: Context, names: Collection[str]) -> Context:
+def _search_disks_now(context: Context, names: Collection[str]) -> Context:
     """Check the disks of the members `names` for their missing data again, at once."""
-    return _reschedule_looks(context, names, context.now)
+    return _reschedule_searches(context, names, context.now)
 
 
 def stop_waiting_for_data(context: Context, names: Collection[str]) -> Context:
     """Keep looking for the data of members that were declared dead, but do not wait for it."""
     # A due time of -inf means that recovery need not wait for the next search of their disks.
-    context = _reschedule_looks(context, names, due_by=-math.inf)
+    context = _reschedule_searches(context, names, due_by=-math.inf)
     # Also end the wait that starts whenever another member's data turns up.
     return context.update(member_returned_at=-math.inf)
 
 
-def _reschedule_looks(context: Context, names: Collection[str], due_by: float) -> Context:
+def _reschedule_searches(context: Context, names: Collection[str], due_by: float) -> Context:
     """Check the disks of the members `names` for their missing data again by the time `due_by`.
 
     The last "not found" result no longer counts.

@@ -110,7 +110,7 @@ def _record_unusable_agents(context: Context, placing: bool, staying: list[Membe
     `placing` says whether a new member needs an offer.  `staying` are the members not being
     replaced.
     """
-    crowded = _crowded_agents(context.model) if placing else {}
+    crowded = _agents_filled_by_former_members(context.model) if placing else {}
     ruled_out = _ruled_out_agents(context, staying, crowded) if placing else {}
     search = context.model.offer_search
     if (ruled_out, crowded) != (search.ruled_out, search.blocked_by_former_members):
@@ -211,7 +211,7 @@ def _staying_members(context: Context) -> list[Member]:
     ]
 
 
-def _crowded_agents(model: Model) -> Mapping[str, tuple[str, ...]]:
+def _agents_filled_by_former_members(model: Model) -> Mapping[str, tuple[str, ...]]:
     """Map each agent's ID to the former members whose data leaves no room for a new member."""
     offers = [held.offer for held in model.offers.values()]
     # Keep the earlier results of agents that make no offer now.

@@ -268,7 +268,7 @@ def _handle_membership_change_result(context: Context, _command: c.Command) -> C
     settings = context.model.settings
     if _rejected_as_too_early(context):
         # This is normal after a member has started, so for a while it does not count as a failure.
-        rejected_since = context.now if view.unsettled_since is None else view.unsettled_since
+        rejected_since = context.now if view.too_early_since is None else view.too_early_since
         tolerated_until = rejected_since + settings.unsettled_limit
         retry_delay = settings.unsettled_again
         if context.now < tolerated_until:
@@ -276,7 +276,7 @@ def _handle_membership_change_result(context: Context, _command: c.Command) -> C
                 view,
                 member_list=None,
                 failure=_error_message(context),
-                unsettled_since=rejected_since,
+                too_early_since=rejected_since,
                 next_request_at=context.now + retry_delay,
             )
             return context.update(membership=waiting_view)

@@ -19,13 +19,13 @@ REFUSE = "refuse"
 """The name of the chart's action in the transitions that refuse a request."""
 
 
-def accepted(context: Context, text: str) -> Context:
+def reply_accepted(context: Context, text: str) -> Context:
     """Answer that the request is accepted.  The answer is sent after the record is saved."""
     number = event_of(context, OperatorAsked).number
     return context.emit(AnswerOperator(number=number, accepted=True, text=text))
 
 
-def refused(context: Context, blocker: Reason) -> Context:
+def reply_refused(context: Context, blocker: Reason) -> Context:
     """Answer that the request is refused because of `blocker`."""
     number = event_of(context, OperatorAsked).number
     return context.emit(AnswerOperator(number=number, accepted=False, text=str(blocker)))
@@ -36,7 +36,7 @@ def refuse(context: Context) -> Context:
     model = context.model
     request = event_of(context, OperatorAsked)
     blocker = request_blocker(model) or phase_blocker(model.phase, type(request))
-    return refused(context, blocker or refusal(f"not now: the phase is {model.phase}"))
+    return reply_refused(context, blocker or refusal(f"not now: the phase is {model.phase}"))
 
 
 def refused_dry_run(blocker: Reason, *lines: str) -> dict[str, Any]:

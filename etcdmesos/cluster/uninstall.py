@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from attrs import evolve
 
-from etcdmesos.cluster.backups.endings import end_own_timeline
+from etcdmesos.cluster.backups.endings import mark_backups_uninstalled
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.snapshot_download import revoke_download_url
@@ -39,7 +39,7 @@ def plan_uninstall(context: Context) -> Context:
         return context.wake_by(context.now + NEXT_STEP_DELAY)
     # Note at the backup target that this cluster is uninstalled.  Otherwise the next cluster of
     # this name would find its backups, and refuse to start empty.
-    context, marking_backups = end_own_timeline(context)
+    context, marking_backups = mark_backups_uninstalled(context)
     if model.framework_uninstalled:
         if marking_backups or model.settings.run_mode is not RunMode.UNINSTALL:
             return context

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.stale_record import is_newer
+from etcdmesos.cluster.queries.stale_record import is_newer_than_record
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.commands import Reconcile
@@ -63,7 +63,11 @@ def retire_volumes(
         # and are kept for reading when an agent offers them.
         and not member.agent_id.startswith(UNKNOWN_AGENT_PREFIX)
     ]
-    return context.update(record=_with_left_volumes(record, unneeded)) if unneeded else context
+    return (
+        context.update(record=_with_former_member_volumes(record, unneeded))
+        if unneeded
+        else context
+    )
 
 
 def _volume_of(record: Record, member: Member, since: float) -> FormerMemberVolume:
@@ -102,7 +106,9 @@ def save_unknown_volumes(context: Context, offers: Sequence[Offer]) -> Context:
     if updated is record:
         return context
     newer_members = {
-        volume.member for volume in updated.volumes_left if is_newer(record, volume.member)
+        volume.member
+        for volume in updated.volumes_left
+        if is_newer_than_record(record, volume.member)
     }
     if newer_members and not record.uninstalling:
         return context.update(newer_than_record=model.newer_than_record | newer_members)
@@ -143,10 +149,10 @@ def with_unknown_volumes(
                     until=unix_now + keep if is_volume else 0.0,
                     started=is_volume,
                 )
-    return _with_left_volumes(record, discovered.values())
+    return _with_former_member_volumes(record, discovered.values())
 
 
-def _with_left_volumes(record: Record, added: Iterable[FormerMemberVolume]) -> Record:
+def _with_former_member_volumes(record: Record, added: Iterable[FormerMemberVolume]) -> Record:
     """Return `record` with more volumes of former members.  The oldest go if there are too many."""
     volumes = (*record.volumes_left, *added)[-MAX_REMEMBERED_VOLUMES:]
     return record if volumes == record.volumes_left else evolve(record, volumes_left=volumes)

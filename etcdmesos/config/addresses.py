@@ -15,7 +15,7 @@ from etcdmesos.loggers import get_logger
 
 log = get_logger("etcdmesos.scheduler")
 
-FIRST_MASTER = 5.0
+MASTER_WAIT_SECONDS = 5.0
 """Seconds to wait at the start for ZooKeeper to name the leading master."""
 
 
@@ -63,7 +63,7 @@ def loopback_warnings(configured: str, address: str, resolved: str) -> list[str]
 def _own_address(config: SchedulerConfig, detector: MasterDetector) -> str:
     """Return the local address that routes to the Mesos master or, without one, to ZooKeeper."""
     if not isinstance(detector, ZooKeeperMaster):
-        return address_towards(str(detector.leading()))
-    if master := detector.wait(FIRST_MASTER):
+        return address_towards(str(detector.leader_address()))
+    if master := detector.wait(MASTER_WAIT_SECONDS):
         return address_towards(master)
     return address_towards_any(ZooKeeperUrl.parse(config.master).hosts)

@@ -32,7 +32,7 @@ OpenTarget = Callable[[], Target]
 CUSTOM_TARGET = "custom"
 """What the status shows as the URL of a target that has none."""
 PUBLIC_KEY = "backup-public-key"
-_PROXIES = ("HTTPS_PROXY", "NO_PROXY")
+_PROXY_VARIABLES = ("HTTPS_PROXY", "NO_PROXY")
 
 
 @frozen(kw_only=True)
@@ -59,14 +59,20 @@ class BackupSetup:
                 evolve(access, members_user=task_user), config.cluster_name
             )
         public, private = _public_keys(config), private_keys(config)
-        if config.restore_policy == "auto" and public and not _decrypts(private.read(), public):
+        if (
+            config.restore_policy == "auto"
+            and public
+            and not _has_matching_key(private.read(), public)
+        ):
             raise BadUsage(
                 f"-restore-policy=auto needs a -{PRIVATE_KEY_FILE} with the private key of a "
                 f"-{PUBLIC_KEY}"
             )
         return cls(
             open_target=open_target,
-            settings=backup_settings(config, url, public, _proxies(os.environ)) if url else None,
+            settings=backup_settings(config, url, public, _proxy_environment(os.environ))
+            if url
+            else None,
             restore=restore_settings(config, url),
             public_keys=public,
             # etcd-mesos-ctl shows this advice, so it must say that the flag is the scheduler's.
@@ -76,7 +82,7 @@ class BackupSetup:
     def warnings(self) -> list[str]:
         """Return a warning if the private keys do not match the public keys."""
         private = self.private_keys.read()
-        if not (private and self.settings) or _decrypts(private, self.public_keys):
+        if not (private and self.settings) or _has_matching_key(private, self.public_keys):
             return []
         file = f"-{PRIVATE_KEY_FILE}"
         if not self.public_keys:
@@ -95,7 +101,7 @@ def _public_keys(config: SchedulerConfig) -> tuple[str, ...]:
     return tuple(dict.fromkeys(keys))
 
 
-def _decrypts(private: Sequence[str], public: Sequence[str]) -> bool:
+def _has_matching_key(private: Sequence[str], public: Sequence[str]) -> bool:
     """Return whether one of the `private` keys belongs to one of the `public` keys."""
     return any(age.public_key_of(key) in public for key in private)
 
@@ -120,12 +126,14 @@ def backup_settings(
     )
 
 
-def _proxies(environment: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+def _proxy_environment(environment: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
     """Return the variables for this machine's HTTPS proxy, which agents need as well.
 
     A proxy with a password is omitted, because a task's environment is public.
     """
-    variables = {name: environment.get(name) or environment.get(name.lower()) for name in _PROXIES}
+    variables = {
+        name: environment.get(name) or environment.get(name.lower()) for name in _PROXY_VARIABLES
+    }
     public = {name: value for name, value in variables.items() if value and "@" not in value}
     return tuple(public.items()) if "HTTPS_PROXY" in public else ()
 
@@ -152,10 +160,10 @@ def restore_settings(config: SchedulerConfig, target: str) -> RestoreSettings:
         older=config.restore_older,
         **s3,
     )
-    return _at_moment(restore, config.restore_at)
+    return _with_restore_at(restore, config.restore_at)
 
 
-def _at_moment(restore: RestoreSettings, text: str) -> RestoreSettings:
+def _with_restore_at(restore: RestoreSettings, text: str) -> RestoreSettings:
     """Return `restore` with the moment of -restore-at, which is resolved now.  Raises BadUsage."""
     if not text or restore.source is None:
         return restore

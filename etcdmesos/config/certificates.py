@@ -15,7 +15,7 @@ from attrs import evolve, frozen
 from etcdmesos.adapters.certificates.identity import (
     Identity,
     IdentityProvider,
-    TrialMember,
+    TrialIdentityIssuer,
     identity_from_files,
 )
 from etcdmesos.certificates.contents import (
@@ -44,7 +44,7 @@ class Certificates:
     """For connections to the cluster's own members."""
     external_tls_identity: IdentityProvider | None = None
     """For connections to external members."""
-    trial_member: TrialMember | None = None
+    trial_member: TrialIdentityIssuer | None = None
     """Creates certificates like those of new members, to test them on external members."""
 
     @classmethod
@@ -68,7 +68,7 @@ class Certificates:
             authority=authority,
             tls_identity=tls_identity,
             external_tls_identity=_external_identity(config, tls_identity),
-            trial_member=ca.trial_member(authority, config.framework),
+            trial_member=ca.trial_identity_issuer(authority, config.framework),
         )
 
 

@@ -13,9 +13,9 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.executor.settings import Settings
 from etcdmesos.protocol.orders import TOOL_VARIABLE, Tool
 
-_IDENTITY = ("MESOS_FRAMEWORK_ID", "MESOS_EXECUTOR_ID", "MESOS_DIRECTORY")
-_REQUIRED = ("MESOS_AGENT_ENDPOINT", *_IDENTITY)
-_DURATIONS = {
+_IDENTITY_VARIABLES = ("MESOS_FRAMEWORK_ID", "MESOS_EXECUTOR_ID", "MESOS_DIRECTORY")
+_REQUIRED_VARIABLES = ("MESOS_AGENT_ENDPOINT", *_IDENTITY_VARIABLES)
+_DURATION_VARIABLES = {
     "recovery_timeout": "MESOS_RECOVERY_TIMEOUT",
     "backoff_max": "MESOS_SUBSCRIPTION_BACKOFF_MAX",
     "shutdown_grace": "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD",
@@ -37,18 +37,18 @@ class ExecutorConfig:
 
 def read_settings(config: ExecutorConfig, environment: Mapping[str, str]) -> Settings:
     """Return the controller's settings.  Raises BadUsage if a variable is missing or invalid."""
-    if missing := ", ".join(name for name in _REQUIRED if not environment.get(name)):
+    if missing := ", ".join(name for name in _REQUIRED_VARIABLES if not environment.get(name)):
         raise BadUsage(f"not started by a Mesos agent: {missing} missing in the environment")
     try:
         durations: dict[str, Any] = {
             field: units.seconds(environment[variable])
-            for field, variable in _DURATIONS.items()
+            for field, variable in _DURATION_VARIABLES.items()
             if environment.get(variable)
         }
     except ValueError as error:
         raise BadUsage(f"invalid value in the agent's environment: {error}") from None
     return Settings(
-        identity="/".join(environment[name] for name in _IDENTITY),
+        identity="/".join(environment[name] for name in _IDENTITY_VARIABLES),
         sandbox=environment["MESOS_DIRECTORY"],
         etcd_binary=config.etcd_bin,
         checkpoint=environment.get("MESOS_CHECKPOINT") == "1",

@@ -20,7 +20,7 @@ from etcdmesos.config.tls import tls_files
 from etcdmesos.errors import BadUsage
 
 NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_.-]*[A-Za-z0-9])?")
-LONGEST_NAME = 200
+MAX_NAME_CHARS = 200
 """In characters.  A framework's name becomes part of a file name, which may have 255."""
 
 
@@ -93,9 +93,9 @@ def framework_name(cluster_name: str, chosen: str = "") -> str:
 def _check_name(flag: str, name: str) -> None:
     """Raise BadUsage unless `name` is safe to use in paths, addresses and etcd's flags."""
     if not NAME.fullmatch(name):
-        raise BadUsage(f"-{flag}={name[:LONGEST_NAME]}: use letters, digits, '.', '-' and '_'")
-    if len(name) > LONGEST_NAME:
-        raise BadUsage(f"-{flag}: has {len(name)} characters, but the limit is {LONGEST_NAME}")
+        raise BadUsage(f"-{flag}={name[:MAX_NAME_CHARS]}: use letters, digits, '.', '-' and '_'")
+    if len(name) > MAX_NAME_CHARS:
+        raise BadUsage(f"-{flag}: has {len(name)} characters, but the limit is {MAX_NAME_CHARS}")
 
 
 def zookeeper_url(
@@ -155,11 +155,11 @@ class MasterAccess:
             session_timeout=config.zk_session_timeout_seconds,
         )
 
-    def sessions(self) -> ZooKeeperSessions:
+    def new_sessions(self) -> ZooKeeperSessions:
         """Return a new set of ZooKeeper sessions, which the caller must close."""
         return ZooKeeperSessions(self.session_timeout, self.zookeeper_tls)
 
-    def detector(self, sessions: ZooKeeperSessions) -> MasterDetector:
+    def start_detector(self, sessions: ZooKeeperSessions) -> MasterDetector:
         """Start to look for the leading master.  The caller must close the result."""
         secure = self.tls_identity is not None
         if self.zookeeper is None:

@@ -10,10 +10,10 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.disk_budget import MEBIBYTE, NEW_LOG_BYTES, PROGRAMS_BYTES, DiskBudget
 from etcdmesos.etcd.members import ETCD_DEFAULT_QUOTA
 
-_SMALLEST_SANDBOX = PROGRAMS_BYTES + NEW_LOG_BYTES + 6 * MEBIBYTE
-_SMALLEST_VOLUME = NEW_LOG_BYTES + 30 * MEBIBYTE
+_MIN_SANDBOX_BYTES = PROGRAMS_BYTES + NEW_LOG_BYTES + 6 * MEBIBYTE
+_MIN_VOLUME_BYTES = NEW_LOG_BYTES + 30 * MEBIBYTE
 """An empty member, and a small database."""
-_SMALL_QUOTA = 20 * MEBIBYTE
+_SMALL_QUOTA_BYTES = 20 * MEBIBYTE
 """The default quota is not lowered below this to make room for a reseed."""
 
 
@@ -42,15 +42,17 @@ def quota(sandbox: float, volume: float, chosen: str | None, options: Sequence[s
     `chosen` is the value of quota-backend-bytes, and `options` are etcd's other options.  Raises
     BadUsage.
     """
-    _check("-sandbox-disk-limit", sandbox, PROGRAMS_BYTES if volume else _SMALLEST_SANDBOX)
+    _require_disk_size(
+        "-sandbox-disk-limit", sandbox, PROGRAMS_BYTES if volume else _MIN_SANDBOX_BYTES
+    )
     if volume:
-        _check("-volume-size", volume, _SMALLEST_VOLUME)
+        _require_disk_size("-volume-size", volume, _MIN_VOLUME_BYTES)
     disk = DiskBudget.of(sandbox, volume, options)
     if chosen is not None:
         return Quota(disk, _parse_quota(chosen, disk.size // 4, disk.flag))
     # By default, leave room for a reseed, but never exceed the default of earlier releases.
     earlier = _earlier_default(disk)
-    return Quota(disk, min(earlier, max(disk.largest_database, _SMALL_QUOTA)), earlier)
+    return Quota(disk, min(earlier, max(disk.largest_database, _SMALL_QUOTA_BYTES)), earlier)
 
 
 def _earlier_default(disk: DiskBudget) -> int:
@@ -59,24 +61,25 @@ def _earlier_default(disk: DiskBudget) -> int:
     return min(ETCD_DEFAULT_QUOTA, disk.size // 4, (disk.size - empty_member_bytes) // 3)
 
 
-def _check(flag: str, mebibytes: float, needed: int) -> None:
-    """Raise BadUsage if the disk size in `flag` is less than `needed` bytes."""
-    if mebibytes < (least := needed // MEBIBYTE):
+def _require_disk_size(flag: str, mebibytes: float, needed_bytes: int) -> None:
+    """Raise BadUsage if the disk size in `flag` is less than `needed_bytes` bytes."""
+    if mebibytes < (least := needed_bytes // MEBIBYTE):
         raise BadUsage(
             f"{flag}={mebibytes:g}MB is too small for an empty member: set at least {least}MB"
         )
 
 
-def _parse_quota(value: str, most: int, flag: str) -> int:
-    """Parse etcd's quota, up to `most` bytes.  `flag` sets the disk size that limits it."""
+def _parse_quota(value: str, max_bytes: int, flag: str) -> int:
+    """Parse etcd's quota, up to `max_bytes` bytes.  `flag` sets the disk size that limits it."""
     try:
         chosen = units.size(value, "b")
     except ValueError:
         chosen = 0
-    if not 0 < chosen <= most or chosen != int(chosen):
+    if not 0 < chosen <= max_bytes or chosen != int(chosen):
         raise BadUsage(
-            f"-etcd-option=quota-backend-bytes={value}: must be 1 to {most} bytes (a size such as "
-            f"512MB also works).  The limit is a quarter of {flag}, because a reseed needs space "
+            f"-etcd-option=quota-backend-bytes={value}: must be 1 to {max_bytes} bytes "
+            "(a size such as 512MB also works).  "
+            f"The limit is a quarter of {flag}, because a reseed needs space "
             "for copies of the data"
         )
     return int(chosen)

@@ -57,17 +57,17 @@ def find_programs(config: SchedulerConfig, certificates: Certificates) -> Progra
     # pip installs the executor beside Python.
     python_folder = Path(sys.executable).parent
     executor = programs.find_binary(
-        "executor-bin", config.executor_bin, EXECUTOR, own_folder(), python_folder
+        "executor-bin", config.executor_bin, EXECUTOR, program_folder(), python_folder
     )
     return ProgramSet(executor=executor, etcd=etcd, etcd_version=version, restorer=restorer)
 
 
 def find_etcd(path: str) -> Path:
     """Return the etcd at `path`, or else the default one.  Raises BadUsage."""
-    return programs.find_binary("etcd-bin", path, "etcd", own_folder())
+    return programs.find_binary("etcd-bin", path, "etcd", program_folder())
 
 
-def own_folder() -> Path:
+def program_folder() -> Path:
     """Return the folder of the running program."""
     return Path(sys.argv[0]).resolve().parent
 
@@ -77,15 +77,15 @@ def _try_etcd(
 ) -> None:
     """Test on this machine that etcd accepts the members' options, and log any warnings."""
     options = etcd_options(config)
-    derived = etcd_trial.MemberSettings(
+    member = etcd_trial.MemberSettings(
         memory=int(config.sandbox_mem_limit * MEBIBYTE),
         disk=options.quota.disk.size,
         quota_bytes=options.quota.size,
         auto_compaction=options.auto_compaction or AUTO_COMPACTION,
         plain_metrics=config.plain_metrics,
     )
-    etcd_trial.check_options(etcd, version, options.arguments, derived)
+    etcd_trial.check_options(etcd, version, options.arguments, member)
     if run_mode(config) is RunMode.RUN:
-        etcd_trial.check_member(etcd, version, options.arguments, derived, certificates.authority)
+        etcd_trial.check_member(etcd, version, options.arguments, member, certificates.authority)
     for warning in (*etcd_trial.warnings(options.arguments), *warnings_about_etcd(version, config)):
         log.warning(warning)

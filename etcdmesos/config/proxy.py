@@ -18,7 +18,7 @@ from etcdmesos.certificates.contents import etcd_can_read_pem, members_name
 from etcdmesos.config.master import MasterAccess, MasterConfig
 from etcdmesos.config.secrets import permission_warnings
 from etcdmesos.errors import BadUsage
-from etcdmesos.locator.finder import Wanted
+from etcdmesos.locator.finder import LookupTarget
 from etcdmesos.proxy.model import FrontKind
 
 
@@ -109,19 +109,19 @@ def read_tls_files(config: ProxyConfig) -> ClientFiles | None:
         return ClientFiles(config.ca_cert_file, "", "") if config.ca_cert_file else None
     if config.front_kind is not FrontKind.TCP:
         for flag, path in files.items():
-            _check_for_etcd(flag, path)
+            _check_etcd_can_read(flag, path)
     return ClientFiles(
         config.ca_cert_file, config.cert_file, config.key_file, members_name(config.framework)
     )
 
 
-def _check_for_etcd(flag: str, path: str) -> None:
+def _check_etcd_can_read(flag: str, path: str) -> None:
     """Raise BadUsage for a file that would make etcd's proxy crash at every start."""
     try:
-        plain = etcd_can_read_pem(Path(path).read_bytes(), authorities=flag == "ca-cert")
+        is_readable = etcd_can_read_pem(Path(path).read_bytes(), authorities=flag == "ca-cert")
     except OSError as error:
         raise BadUsage(f"-{flag}-file={path}: {error.strerror}") from None
-    if not plain:
+    if not is_readable:
         advice = ", and include only certificates" if flag == "ca-cert" else ""
         raise BadUsage(
             f"-{flag}-file={path}: etcd cannot read it: save it as plain text, without a "
@@ -133,9 +133,9 @@ def find_etcd(config: ProxyConfig) -> Path | None:
     """Return the etcd binary to run as a proxy, or None to forward plain TCP.  Raises BadUsage."""
     if config.front_kind is FrontKind.TCP:
         return None
-    beside = Path(sys.argv[0]).resolve().parent
+    program_folder = Path(sys.argv[0]).resolve().parent
     try:
-        return programs.find_binary("etcd-bin", config.etcd_bin, "etcd", beside).absolute()
+        return programs.find_binary("etcd-bin", config.etcd_bin, "etcd", program_folder).absolute()
     except BadUsage as error:
         # Fall back on TCP forwarding only if no flag has asked for etcd.
         if config.front or config.etcd_bin:
@@ -162,7 +162,7 @@ def cluster_finder(
     `etcd` is the binary that serves clients, or None if the proxy forwards TCP itself.
     """
     return ClusterFinder(
-        Wanted(
+        LookupTarget(
             cluster_name=config.cluster_name,
             framework_name=config.framework,
             admin_urls=config.admin_urls,

@@ -22,9 +22,9 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.mesos.containers import validate_image_name
 
 DEFAULT_SIZE = 3
-TAKEOVER = 60.0
+TAKEOVER_SECONDS = 60.0
 """How long a restarted scheduler, or a new leader, may take to subscribe."""
-ELECTIONS = 5
+ELECTIONS_BEFORE_RESEED = 5
 """Election time-outs that a lost quorum must last: a vote that nobody wins is repeated after up to
 two of them."""
 
@@ -165,7 +165,9 @@ def failover_timeout(config: SchedulerConfig) -> float:
     A lower setting is raised, not rejected.  Otherwise an upgraded scheduler would refuse to start,
     and Mesos would kill the cluster.
     """
-    return max(config.failover_timeout_seconds, config.zk_session_timeout_seconds + TAKEOVER)
+    return max(
+        config.failover_timeout_seconds, config.zk_session_timeout_seconds + TAKEOVER_SECONDS
+    )
 
 
 def certificate_lifetime(config: SchedulerConfig) -> float:
@@ -182,7 +184,7 @@ def reseed_timeout(config: SchedulerConfig) -> float:
     election_seconds = (
         etcd_trial.int_option(etcd_options(config).arguments, "election-timeout") / 1000
     )
-    return max(config.reseed_timeout, ELECTIONS * election_seconds)
+    return max(config.reseed_timeout, ELECTIONS_BEFORE_RESEED * election_seconds)
 
 
 # Checks, which raise BadUsage

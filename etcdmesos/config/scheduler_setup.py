@@ -104,7 +104,7 @@ class SchedulerSetup:
         settings = settings_without_files(self.config)
         tls, authority = settings.tls, self.certificates.authority
         if tls is not None and authority is not None:
-            tls = evolve(tls, authorities=authority.names, until=authority.chain_until)
+            tls = evolve(tls, authorities=authority.fingerprints, until=authority.chain_until)
         return evolve(
             settings,
             artifacts=artifacts,

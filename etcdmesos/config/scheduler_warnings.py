@@ -19,15 +19,15 @@ from etcdmesos.config.secrets import permission_warnings
 def warnings(config: SchedulerConfig, *, custom_store: bool = False) -> list[str]:
     """Return the warnings that follow from `config` alone."""
     return [
-        *_about_size(config.cluster_size),
-        *_about_raised_values(config),
+        *_even_size_warnings(config.cluster_size),
+        *_raised_value_warnings(config),
         *etcd_options(config).quota.warnings(),
         *permission_warnings(config),
-        *(() if custom_store else _about_record(config)),
+        *(() if custom_store else _record_warnings(config)),
     ]
 
 
-def _about_size(size: int | None) -> Iterator[str]:
+def _even_size_warnings(size: int | None) -> Iterator[str]:
     if size is not None and size % 2 == 0:
         yield (
             f"-cluster-size={size} is even: it survives no more failures than "
@@ -35,7 +35,7 @@ def _about_size(size: int | None) -> Iterator[str]:
         )
 
 
-def _about_raised_values(config: SchedulerConfig) -> Iterator[str]:
+def _raised_value_warnings(config: SchedulerConfig) -> Iterator[str]:
     """Yield a warning for each duration that is raised to its safe minimum."""
     chosen, used = config.failover_timeout_seconds, failover_timeout(config)
     if chosen < used:
@@ -63,7 +63,7 @@ def _about_raised_values(config: SchedulerConfig) -> Iterator[str]:
         )
 
 
-def _about_record(config: SchedulerConfig) -> Iterator[str]:
+def _record_warnings(config: SchedulerConfig) -> Iterator[str]:
     """Yield a warning if the scheduler's state (the record) is unprotected or only in memory."""
     url = zookeeper_url("zk-framework-persist", config.zk_framework_persist)
     if url is not None and not (url.user or config.zk_authentication_file):

@@ -9,7 +9,7 @@ from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.secrets import masked
 
-_LOCAL = ("address", "_port", "_dir", "_bin", "_weburi", "master", "_persist")
+_PER_MACHINE_SUFFIXES = ("address", "_port", "_dir", "_bin", "_weburi", "master", "_persist")
 """How the names of fields end that may differ between machines."""
 
 
@@ -21,7 +21,7 @@ def shared_settings(config: SchedulerConfig, settings: Settings) -> dict[str, st
     values = {
         name: "(set)" if value and name.endswith("_file") else value
         for name, value in asdict(config, recurse=False).items()
-        if not name.endswith(_LOCAL)
+        if not name.endswith(_PER_MACHINE_SUFFIXES)
     }
     values["restore_from"] = redact_source(config.restore_from)
     values["adopt"] = tuple(map(masked, config.adopt))

@@ -17,8 +17,8 @@ from etcdmesos.mesos.roles import role_error
 
 _LABEL = "[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 DOMAIN = re.compile(rf"(?=.{{1,240}}$){_LABEL}(\.{_LABEL})*")
-_AS_ETCD_READS_IT = re.compile(r"[0-9]+|([0-9]+(\.[0-9]+)?(ms|h|m|s))+")
-_LONGEST = 2**63 / 1e9
+_ETCD_RETENTION_SYNTAX = re.compile(r"[0-9]+|([0-9]+(\.[0-9]+)?(ms|h|m|s))+")
+_MAX_GO_DURATION_SECONDS = 2**63 / 1e9
 """Seconds; more does not fit into a duration of Go."""
 
 
@@ -27,12 +27,12 @@ def auto_compaction(text: str) -> str:
     if not text:
         return ""
     try:
-        seconds = units.seconds(text, bare="h")
+        seconds = units.seconds(text, default_unit="h")
     except ValueError:
         seconds = -1.0
-    if not (seconds == 0 or 1 <= seconds < _LONGEST):
+    if not (seconds == 0 or 1 <= seconds < _MAX_GO_DURATION_SECONDS):
         raise ValueError(f"'{text:.40}' is neither 0 nor a time such as 30m, 12h, 1h30m or 7d")
-    if _AS_ETCD_READS_IT.fullmatch(text) and seconds:
+    if _ETCD_RETENTION_SYNTAX.fullmatch(text) and seconds:
         return text
     return f"{seconds:.0f}s" if seconds else "0"
 

@@ -16,10 +16,10 @@ from etcdmesos.adapters.secret_file import read_secret
 from etcdmesos.config.secrets import masked_repr
 from etcdmesos.errors import BadUsage
 
-Side = Literal["backup", "restore"]
+FlagPrefix = Literal["backup", "restore"]
 """The cluster's own target, or a backup that is given by its URL.  It begins the flags' names."""
 PRIVATE_KEY_FILE = "backup-private-key-file"
-_HEADER = re.compile("^authorization: *", re.IGNORECASE)
+_AUTHORIZATION_PREFIX = re.compile("^authorization: *", re.IGNORECASE)
 """Some people put the header's name into the file, too."""
 
 
@@ -58,7 +58,7 @@ def target_url(config: TargetConfig) -> TargetUrl | None:
 def target_access(config: TargetConfig) -> Access | None:
     """Read the credentials for the cluster's own target, if it has one.  Raises BadUsage."""
     url = target_url(config)
-    return _access(config, url, "backup", credentials="backup") if url else None
+    return _read_access(config, url, "backup", credentials="backup") if url else None
 
 
 def source_access(config: TargetConfig, folder: str) -> tuple[Access, str]:
@@ -69,30 +69,30 @@ def source_access(config: TargetConfig, folder: str) -> tuple[Access, str]:
     parent, _, cluster = folder.rpartition("/")
     url, own_url = TargetUrl.parse(parent), target_url(config)
     # Choose which credentials file to use.  That for backups is never sent to another host.
-    credentials: Side | None = None
+    credentials: FlagPrefix | None = None
     if config.restore_credentials_file:
         credentials = "restore"
     elif own_url is None or own_url.may_share_credentials(url):
         credentials = "backup"
         url = evolve(url, user=url.user or (own_url.user if own_url else ""))
-    return _access(config, url, "restore", credentials), unquote(cluster)
+    return _read_access(config, url, "restore", credentials), unquote(cluster)
 
 
-def s3_settings(config: TargetConfig, side: Side) -> S3Settings:
+def s3_settings(config: TargetConfig, prefix: FlagPrefix) -> S3Settings:
     """Return the S3 settings.  Those for restores default to those for backups.
 
     Raises BadUsage.
     """
-    overrides = config if side == "restore" else TargetConfig()
+    overrides = config if prefix == "restore" else TargetConfig()
     endpoint = overrides.restore_s3_endpoint or config.backup_s3_endpoint
     region = overrides.restore_s3_region or config.backup_s3_region
     addressing = overrides.restore_s3_addressing or config.backup_s3_addressing
     if addressing not in ("", "path", VIRTUAL):
-        raise BadUsage(f"-{side}-s3-addressing: '{addressing:.80}' is not one of path, {VIRTUAL}")
+        raise BadUsage(f"-{prefix}-s3-addressing: '{addressing:.80}' is not one of path, {VIRTUAL}")
     flag = "-restore-s3-endpoint" if overrides.restore_s3_endpoint else "-backup-s3-endpoint"
     host = _host_of(endpoint, flag) if endpoint else ""
     if addressing == VIRTUAL and re.fullmatch(r"[\d.]+|.*:.*", host):
-        raise BadUsage(f"{flag} is an IP address: use a host name, or -{side}-s3-addressing=path")
+        raise BadUsage(f"{flag} is an IP address: use a host name, or -{prefix}-s3-addressing=path")
     return S3Settings(s3_endpoint=endpoint, s3_region=region, s3_addressing=addressing)
 
 
@@ -105,23 +105,27 @@ def _host_of(endpoint: str, flag: str) -> str:
     raise BadUsage(f"{flag}: must be http(s)://host:port")
 
 
-def _access(config: TargetConfig, url: TargetUrl, side: Side, credentials: Side | None) -> Access:
+def _read_access(
+    config: TargetConfig, url: TargetUrl, prefix: FlagPrefix, credentials: FlagPrefix | None
+) -> Access:
     """Read the credentials and S3 settings for the backups at `url`.  Raises BadUsage.
 
-    `side` selects the -backup-… or -restore-… flags for S3, and `credentials` for the file.
+    `prefix` selects the -backup-… or -restore-… flags for S3, and `credentials` for the file.
     """
-    s3 = s3_settings(config, side)
+    s3 = s3_settings(config, prefix)
     virtual = url.scheme == "s3" and s3["s3_addressing"] == VIRTUAL
     if virtual and not re.fullmatch(r"[a-z0-9][a-z0-9.-]*", url.host):
         raise BadUsage(
-            f"the bucket {url.host} is not a valid host name: set -{side}-s3-addressing=path"
+            f"the bucket {url.host} is not a valid host name: set -{prefix}-s3-addressing=path"
         )
     files = {"backup": config.backup_credentials_file, "restore": config.restore_credentials_file}
     flag, path = f"{credentials}-credentials-file", files[credentials] if credentials else ""
 
     def read() -> tuple[str, ...]:
         lines = [line.strip() for line in read_secret(flag, path).splitlines()]
-        return _aws_profile(lines) or tuple(_HEADER.sub("", line) for line in lines if line)
+        return _aws_profile(lines) or tuple(
+            _AUTHORIZATION_PREFIX.sub("", line) for line in lines if line
+        )
 
     secrets = read() if path else ()
     try:

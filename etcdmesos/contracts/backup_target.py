@@ -18,7 +18,7 @@ OpenTarget = Callable[[], Target]
 
 _BACKUP = "20261122T204500Z-0123abcd-g1-e1"
 SNAPSHOT, LOG, OTHER_LOG = f"{_BACKUP}.db", f"{_BACKUP}.log", f"{_BACKUP}2.log"
-_SECONDS = 60.0
+_TIMEOUT_SECONDS = 60.0
 
 
 class BackupTargetContract:
@@ -65,7 +65,7 @@ class BackupTargetContract:
     def test_an_executor_uploads_a_snapshot(self, open_target: OpenTarget, size: int) -> None:
         """The snapshot may be smaller than the estimate, or twice as large."""
         target, snapshot = open_target(), _content(size)
-        upload = target.prepare_upload(SNAPSHOT, size=300_000, seconds=_SECONDS)
+        upload = target.prepare_upload(SNAPSHOT, size=300_000, seconds=_TIMEOUT_SECONDS)
         target.finish(SNAPSHOT, upload, _send(upload, snapshot))
         for reader in (target, open_target()):
             assert reader.files() == (SNAPSHOT,)
@@ -74,7 +74,7 @@ class BackupTargetContract:
     @pytest.mark.parametrize("sent", [False, True], ids=["unused", "sent"])
     def test_an_abandoned_upload_leaves_no_file(self, open_target: OpenTarget, sent: bool) -> None:
         target = open_target()
-        upload = target.prepare_upload(SNAPSHOT, size=1000, seconds=_SECONDS)
+        upload = target.prepare_upload(SNAPSHOT, size=1000, seconds=_TIMEOUT_SECONDS)
         if sent:
             _send(upload, _content(1000))
         for _ in range(2):
@@ -89,7 +89,7 @@ class BackupTargetContract:
         """An executor may upload after its scheduler has crashed or abandoned the backup.  If that
         creates a file, the next scheduler must find it in the listing."""
         target, successor = open_target(), open_target()
-        upload = target.prepare_upload(SNAPSHOT, size=1000, seconds=_SECONDS)
+        upload = target.prepare_upload(SNAPSHOT, size=1000, seconds=_TIMEOUT_SECONDS)
         if abandoned:
             target.abandon(SNAPSHOT, upload)
         with suppress(UploadFailed):
@@ -172,10 +172,12 @@ def _summary(content: bytes) -> str:
 
 
 def _read(target: Target, file: str) -> bytes:
-    with target.read(file, seconds=_SECONDS) as blocks:
+    with target.read(file, seconds=_TIMEOUT_SECONDS) as blocks:
         return b"".join(blocks)
 
 
 def _send(upload: UploadTarget, content: bytes) -> tuple[str, ...]:
     """Upload `content` with the executor's own code, and return the ETags."""
-    return send(iter([content]), len(content), upload, Limits(idle=_SECONDS, total=_SECONDS))
+    return send(
+        iter([content]), len(content), upload, Limits(idle=_TIMEOUT_SECONDS, total=_TIMEOUT_SECONDS)
+    )

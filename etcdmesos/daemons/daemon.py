@@ -25,7 +25,7 @@ class Daemon(ABC):
     """
 
     def __init__(self) -> None:
-        self._used = threading.Lock()
+        self._start_once = threading.Lock()
         self._runtime: Runtime[Any, Any] | None = None
         self._stop_events = deque[Event]()
         self._started = Future[None]()
@@ -57,7 +57,7 @@ class Daemon(ABC):
         A scheduler or proxy calls `on_ready` once, when its start has succeeded.
         Raises BadUsage if the settings are wrong, and another EtcdMesosError for a failure.
         """
-        self._claim()
+        self._mark_started()
         self._on_ready = on_ready
         self._run()
         return self.wait()
@@ -83,7 +83,7 @@ class Daemon(ABC):
 
     def __enter__(self) -> Self:
         """Start on a new thread, and wait until the ports are open.  Raises as `run` does."""
-        self._claim()
+        self._mark_started()
         threading.Thread(target=self._run, name=type(self).__name__, daemon=True).start()
         milestones: list[Future[Any]] = [self._started, self._outcome]
         try:
@@ -102,9 +102,9 @@ class Daemon(ABC):
         if failure is not None and error_class is None:
             raise failure
 
-    def _claim(self) -> None:
+    def _mark_started(self) -> None:
         """Mark the daemon as started.  Raise if it already was, because it can run only once."""
-        if not self._used.acquire(blocking=False):
+        if not self._start_once.acquire(blocking=False):
             raise RuntimeError(f"this {type(self).__name__} was already started: create a new one")
 
     def _run(self) -> None:

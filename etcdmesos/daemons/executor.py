@@ -78,7 +78,7 @@ class Executor(Daemon):
         member = MemberIdentity(post, sandbox=sandbox, at_once=self._config.tls)
         resources.callback(member.forget_key)
         runtime.attach(member)
-        identity, inherited = member.tls_identity, member.inherited
+        identity, inherited = member.tls_identity, member.inherited_fds
         etcd = EtcdProcess(
             post, sandbox=sandbox, binary=binary, tls_identity=identity, inherited=inherited
         )

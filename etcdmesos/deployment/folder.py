@@ -46,36 +46,38 @@ class ClusterFolder:
     proxy_valid_until: float
 
 
-def create(folder: Path, chosen: FlagTexts, account: Account, parse: Parse) -> ClusterFolder:
+def create(folder: Path, user_flags: FlagTexts, account: Account, parse: Parse) -> ClusterFolder:
     """Write a new cluster's configs, secrets and systemd units into `folder`, all or nothing.
 
-    `chosen` has the flags that the operator has set, with absolute paths.  Raises BadUsage.
+    `user_flags` has the flags that the operator has set, with absolute paths.  Raises BadUsage.
     """
     folder, now = Path(os.path.abspath(folder)), datetime.now(UTC).timestamp()
     if not str(folder).isprintable():
         raise BadUsage(f"{str(folder)!r} has characters that systemd rejects: choose another name")
-    planned = plan(folder, chosen, parse(with_defaults(chosen)), account, now)
-    with all_or_nothing(account) as new:
-        new.folder(folder)
-        setup = _write_secrets(new, folder, planned, chosen, parse)
+    planned = plan(folder, user_flags, parse(with_defaults(user_flags)), account, now)
+    with all_or_nothing(account) as new_files:
+        new_files.create_folder(folder)
+        setup = _write_secrets(new_files, folder, planned, user_flags, parse)
         name, authority = setup.config.cluster_name, setup.certificates.authority
         assert authority is not None
         issued = authority.issue(client_contents("proxy", now, CLIENT_LIFETIME))
-        new.file(folder / "proxy.crt", issued.certificate)
-        new.file(folder / "proxy.key", issued.key, private=True)
+        new_files.create_file(folder / "proxy.crt", issued.certificate)
+        new_files.create_file(folder / "proxy.key", issued.key, private=True)
 
-        proxy_settings = _proxy_settings(planned, chosen)
+        proxy_settings = _proxy_settings(planned, user_flags)
         proxy = Service.of_proxy(folder, name, proxy_settings)
-        new.file(proxy.unit, proxy.unit_text(account.name).encode())
-        new.file(proxy.config, config_text(proxy.program.name, PROXY, proxy_settings).encode())
+        new_files.create_file(proxy.unit_path, proxy.unit_text(account.name).encode())
+        new_files.create_file(
+            proxy.config_path, config_text(proxy.program.name, PROXY, proxy_settings).encode()
+        )
 
         settings = {**planned.settings, "backup-public-key": _public_keys(setup)}
         scheduler = Service.of_scheduler(folder, setup.config, settings)
-        new.file(scheduler.unit, scheduler.unit_text(account.name).encode())
+        new_files.create_file(scheduler.unit_path, scheduler.unit_text(account.name).encode())
         # This file is the last, so that no scheduler can start from an unfinished folder.
         text = config_text(scheduler.program.name, SCHEDULER, settings)
-        new.file(scheduler.config, text.encode())
-        _give_access(new, account, scheduler)
+        new_files.create_file(scheduler.config_path, text.encode())
+        _give_access(new_files, account, scheduler)
     proxy_files = (str(value) for flag, value in proxy_settings.items() if flag.endswith("-file"))
     return ClusterFolder(
         path=folder,
@@ -83,9 +85,11 @@ def create(folder: Path, chosen: FlagTexts, account: Account, parse: Parse) -> C
         proxy=proxy,
         record_url=setup.config.zk_framework_persist,
         members_user=setup.task_user,
-        files=tuple(sorted(path.name for path in new.files)),
-        proxy_files=(proxy.config.name, *proxy_files, proxy.unit.name),
-        copies={file_name(flag): str(chosen[flag]) for flag in planned.files if flag in chosen},
+        files=tuple(sorted(path.name for path in new_files.files)),
+        proxy_files=(proxy.config_path.name, *proxy_files, proxy.unit_path.name),
+        copies={
+            file_name(flag): str(user_flags[flag]) for flag in planned.files if flag in user_flags
+        },
         restore_also_needs=_restore_also_needs(setup.config),
         proxy_valid_until=min(now + CLIENT_LIFETIME, authority.chain_until),
     )
@@ -103,22 +107,22 @@ def _restore_also_needs(config: SchedulerConfig) -> str:
 
 
 def _write_secrets(
-    new: NewFiles, folder: Path, planned: Plan, chosen: FlagTexts, parse: Parse
+    new_files: NewFiles, folder: Path, planned: Plan, user_flags: FlagTexts, parse: Parse
 ) -> SchedulerSetup:
     """Write the token, keys and certificates, and read them back as the scheduler will."""
     paths = {flag: str(folder / file_name(flag)) for flag in planned.files}
     for flag, content in planned.files.items():
         # The file with an operator's certificate may also contain its key.
-        public = flag == "ca-cert-file" and flag not in chosen
-        new.file(Path(paths[flag]), content, private=not public)
+        public = flag == "ca-cert-file" and flag not in user_flags
+        new_files.create_file(Path(paths[flag]), content, private=not public)
     try:
         # The key that -restore-policy=auto requires is added later, by `_public_keys`.
         return SchedulerSetup.read(parse({**planned.settings, **paths, "restore-policy": "manual"}))
     except BadUsage as error:
         message = str(error)
         # Name the operator's file: our copy is removed.
-        for flag in paths.keys() & chosen.keys():
-            message = message.replace(paths[flag], str(chosen[flag]))
+        for flag in paths.keys() & user_flags.keys():
+            message = message.replace(paths[flag], str(user_flags[flag]))
         raise BadUsage(message) from None
 
 
@@ -137,13 +141,13 @@ def _public_keys(setup: SchedulerSetup) -> tuple[str, ...]:
     )
 
 
-def _proxy_settings(planned: Plan, chosen: FlagTexts) -> FlagTexts:
+def _proxy_settings(planned: Plan, user_flags: FlagTexts) -> FlagTexts:
     """Return the settings for proxy.yaml.
 
     The proxy shares the operator's flags for reaching Mesos.  It does not get the ZooKeeper
     password that was generated for the scheduler's record.
     """
-    shared = [flag for flag in chosen if flag.replace("-", "_") in fields_dict(MasterConfig)]
+    shared = [flag for flag in user_flags if flag.replace("-", "_") in fields_dict(MasterConfig)]
     return {
         **{flag: planned.settings[flag] for flag in ("cluster-name", "ca-cert-file", *shared)},
         "front": "tcp",
@@ -154,7 +158,7 @@ def _proxy_settings(planned: Plan, chosen: FlagTexts) -> FlagTexts:
     }
 
 
-def _give_access(new: NewFiles, account: Account, scheduler: Service) -> None:
+def _give_access(new_files: NewFiles, account: Account, scheduler: Service) -> None:
     """Ensure that `account` can run the scheduler, read its config and write to its folders.
 
     Folders that the account could not create itself are created for it.  Raises BadUsage.
@@ -169,9 +173,9 @@ def _give_access(new: NewFiles, account: Account, scheduler: Service) -> None:
                 "access to it and its parents, choose another path, or set -service-user"
             )
 
-    require("read", scheduler.config)
+    require("read", scheduler.config_path)
     require("run", scheduler.program)
-    for folder in scheduler.written:
+    for folder in scheduler.writable_folders:
         if not account.can("write", nearest_existing(folder)):
-            new.folder(folder, private=True)
+            new_files.create_folder(folder, private=True)
             require("write", folder)

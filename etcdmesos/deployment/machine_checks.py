@@ -10,8 +10,12 @@ from pathlib import Path
 
 from etcdmesos.adapters.backups.scratch_etcd import private_folder
 from etcdmesos.adapters.backups.targets.directory import nearest_existing
-from etcdmesos.adapters.certificates.client_files import RENEW
-from etcdmesos.adapters.certificates.identity import certificates_in, identity_from_files, validity
+from etcdmesos.adapters.certificates.client_files import RENEW_ADVICE
+from etcdmesos.adapters.certificates.identity import (
+    identity_from_files,
+    read_certificates,
+    validity,
+)
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.backups.drill import NotTried
@@ -24,7 +28,7 @@ from etcdmesos.config.scheduler_setup import read_admin_tokens, read_etcd_user
 from etcdmesos.deployment.results import Problem
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.disk_budget import MEBIBYTE
-from etcdmesos.etcd.members import bracketed
+from etcdmesos.etcd.members import bracket_ipv6
 from etcdmesos.etcd.versions import format_version
 from etcdmesos.loggers import get_logger
 from etcdmesos.units import iso
@@ -52,7 +56,7 @@ def check_client_certificates(folder: Path, certificates: Certificates, now: flo
     expiries: dict[Path, float] = {}
     for path in sorted(folder.glob("*.crt")):
         try:
-            pem = certificates_in(str(path))
+            pem = read_certificates(str(path))
         except BadUsage as error:
             log.warning("%s", error)
             continue
@@ -60,12 +64,12 @@ def check_client_certificates(folder: Path, certificates: Certificates, now: flo
             _, not_after = validity(pem)
             expiries[path] = not_after
         elif path.name == "proxy.crt":  # other certificates may be for Mesos or ZooKeeper
-            log.warning("%s is not from this cluster's CA: %s", path, RENEW)
+            log.warning("%s is not from this cluster's CA: %s", path, RENEW_ADVICE)
     if expired := [f"{path} expired at {iso(at)}" for path, at in expiries.items() if at <= now]:
-        raise Problem("; ".join(expired), f"{RENEW}, or delete it if no client uses it")
+        raise Problem("; ".join(expired), f"{RENEW_ADVICE}, or delete it if no client uses it")
     for path, until in expiries.items():
         if until < now + CLIENT_WARNING_SECONDS:
-            log.warning("%s expires at %s: %s", path, iso(until), RENEW)
+            log.warning("%s expires at %s: %s", path, iso(until), RENEW_ADVICE)
     valid = (f"{path.name} is valid until {iso(until)}" for path, until in expiries.items())
     return "; ".join(valid) or f"{folder} has no client certificates"
 
@@ -126,7 +130,7 @@ def check_ports(config: SchedulerConfig, addresses: Addresses, certificates: Cer
     if config.admin_tls and certificates.authority:
         # Only test that the admin port's certificate can be issued.
         admin_identity(certificates.authority, addresses.listen, addresses.advertised)
-    host = bracketed(addresses.advertised)
+    host = bracket_ipv6(addresses.advertised)
     try:
         with ExitStack() as sockets:
             for port in (config.admin_port, config.artifact_port):
@@ -145,7 +149,7 @@ def _scheduler_runs(config: SchedulerConfig, addresses: Addresses) -> bool:
     """
     if not config.admin_port:
         return False
-    address = f"{bracketed(addresses.listen)}:{config.admin_port}"
+    address = f"{bracket_ipv6(addresses.listen)}:{config.admin_port}"
     for scheme in ("https", "http"):
         with suppress(EtcdMesosError, KeyError, TypeError, ValueError):
             ca_file = config.ca_cert_file if scheme == "https" else ""

@@ -18,31 +18,31 @@ class NewFiles:
         self._account, self._undo = account, undo
         self.files: list[Path] = []
 
-    def folder(self, path: Path, *, private: bool = False) -> None:
+    def create_folder(self, path: Path, *, private: bool = False) -> None:
         """Create `path` and its parents.  A `private` folder belongs to the account."""
         if path.is_dir():
             return
-        self.folder(path.parent)
+        self.create_folder(path.parent)
         path.mkdir(mode=0o700)
         self._undo.callback(_remove, path.rmdir)
         path.chmod(0o700 if private else 0o755)
         if private:
-            self._hand_over(path)
+            self._chown_to_account(path)
 
-    def file(self, path: Path, content: bytes, *, private: bool = False) -> None:
+    def create_file(self, path: Path, content: bytes, *, private: bool = False) -> None:
         """Create a file.  Only the account can read a `private` one."""
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         self._undo.callback(_remove, path.unlink)
         with open(descriptor, "wb") as file:
             os.fchmod(descriptor, 0o600 if private else 0o644)
             if private:
-                self._hand_over(path)
+                self._chown_to_account(path)
             file.write(content)
             file.flush()
             os.fsync(descriptor)
         self.files.append(path)
 
-    def _hand_over(self, path: Path) -> None:
+    def _chown_to_account(self, path: Path) -> None:
         """Make the services' user account the owner of `path`."""
         if not self._account.is_current:
             os.lchown(path, self._account.uid, self._account.gid)

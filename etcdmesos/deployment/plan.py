@@ -27,7 +27,7 @@ _REQUIRED = {
     "backup-url": "an s3://, hdfs://, https:// or file:// URL",
 }
 _LOOPBACK = re.compile(r"(localhost|127[\d.]+|\[::1\]):\d+")
-_ONE_TIME = ("uninstall", "forget-cluster", "rebuild-record", "adopt-dry-run")
+_ONE_TIME_FLAGS = ("uninstall", "forget-cluster", "rebuild-record", "adopt-dry-run")
 _FILE_NAMES = {
     "admin-token-file": "token",
     "ca-cert-file": "ca.crt",
@@ -50,36 +50,36 @@ class Plan:
     """By flag."""
 
 
-def with_defaults(chosen: FlagTexts) -> FlagTexts:
-    """Validate the operator's flags, `chosen`, and add a new cluster's defaults.
+def with_defaults(user_flags: FlagTexts) -> FlagTexts:
+    """Validate the operator's flags, `user_flags`, and add a new cluster's defaults.
 
     Raises BadUsage.
     """
     for flag, value in _REQUIRED.items():
-        if not chosen.get(flag):
+        if not user_flags.get(flag):
             raise BadUsage(f"-{flag} is missing: set it to {value}")
-    if flag := next((flag for flag in _ONE_TIME if flag in chosen), ""):
+    if flag := next((flag for flag in _ONE_TIME_FLAGS if flag in user_flags), ""):
         raise BadUsage(f"-{flag} would apply to every start: pass it to the scheduler instead")
-    if ("ca-cert-file" in chosen) != ("ca-key-file" in chosen):
+    if ("ca-cert-file" in user_flags) != ("ca-key-file" in user_flags):
         raise BadUsage("-ca-cert-file and -ca-key-file must be set together")
     defaults = {"admin-tls": "true", **_FILE_NAMES}
-    if chosen.get("mesos-role", "*") != "*" and "volume-size" not in chosen:
+    if user_flags.get("mesos-role", "*") != "*" and "volume-size" not in user_flags:
         defaults["volume-size"] = "4GB"
     with suppress(BadUsage):  # `check` reports that etcd is missing
         defaults["etcd-bin"] = os.path.abspath(find_etcd(""))  # systemd has another PATH
-    # `chosen` comes first to keep the order of its keys, and last so that its values win.
-    return {**chosen, **defaults, **chosen}
+    # `user_flags` comes first to keep the order of its keys, and last so that its values win.
+    return {**user_flags, **defaults, **user_flags}
 
 
 def plan(
-    folder: Path, chosen: FlagTexts, config: SchedulerConfig, account: Account, now: float
+    folder: Path, user_flags: FlagTexts, config: SchedulerConfig, account: Account, now: float
 ) -> Plan:
     """Return all settings of a new cluster, with its generated secrets.  Raises BadUsage.
 
     `config` is the operator's flags, parsed after `with_defaults`.
     """
     _reject_passwords(config)
-    settings = {"cluster-name": config.cluster_name, **with_defaults(chosen)}
+    settings = {"cluster-name": config.cluster_name, **with_defaults(user_flags)}
     authority = new_authority(now - CLOCK_SKEW_SECONDS, now + CA_LIFETIME)
     files = {
         "admin-token-file": f"{new_token()}\n".encode(),
@@ -95,7 +95,7 @@ def plan(
         # A path that the operator chose may be shared, and a new password would lock others out.
         if url.startswith("zk://"):
             files["zk-authentication-file"] = f"etcd-mesos:{new_token()}\n".encode()
-    files |= _copies(chosen)
+    files |= _read_user_files(user_flags)
     return Plan(settings=settings | {flag: file_name(flag) for flag in files}, files=files)
 
 
@@ -130,12 +130,12 @@ def _reject_passwords(config: SchedulerConfig) -> None:
             )
 
 
-def _copies(chosen: FlagTexts) -> Iterator[tuple[str, bytes]]:
+def _read_user_files(user_flags: FlagTexts) -> Iterator[tuple[str, bytes]]:
     """Yield each `-…-file` flag that the operator has set, with the content of its file.
 
     The files are copied into the cluster's folder, so that a standby scheduler needs nothing else.
     """
-    for flag, path in chosen.items():
+    for flag, path in user_flags.items():
         if flag.endswith("-file") and isinstance(path, str):
             reject_private_key(flag, path, "use the path of a file that contains it")
             try:

@@ -26,14 +26,14 @@ from etcdmesos.adapters.mesos.master_reading import (
 )
 from etcdmesos.adapters.stores.file import FileStore, directory_of
 from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
-from etcdmesos.backups.timelines import never_ended
+from etcdmesos.backups.timelines import open_timelines
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.membership.target_size import with_cluster_size_flag
 from etcdmesos.cluster.queries.new_cluster import (
-    awaits,
+    awaits_origin,
     empty_bootstrap_blocker,
     is_new,
-    namesake_blocker,
+    name_conflict_blocker,
 )
 from etcdmesos.cluster.queries.protections import weaker_protections_warning
 from etcdmesos.cluster.reason import Code, Reason
@@ -60,23 +60,23 @@ from etcdmesos.units import iso
 
 log = get_logger(__name__)
 
-_REMOTE = ("master", "record", "agents", "backups", "cluster")
-_CORRECT = "correct the setting"
-_READABLE = "correct the file, and make it readable for the scheduler's user"
+_REMOTE_CHECKS = ("master", "record", "agents", "backups", "cluster")
+_FIX_SETTING = "correct the setting"
+_FIX_FILE = "correct the file, and make it readable for the scheduler's user"
 _REMEDIES = {
-    "settings": _CORRECT,
-    "secrets": _READABLE,
+    "settings": _FIX_SETTING,
+    "secrets": _FIX_FILE,
     "certificates": "use the CA files of the other schedulers; etcd-mesos-ctl ca init creates a CA",
-    "clients": _READABLE,
+    "clients": _FIX_FILE,
     "etcd": "check -etcd-bin (3.4 or newer), -etcd-option and -executor-bin",
     "disks": "set -scratch-dir to a folder in which the scheduler's user can write",
-    "credentials": _READABLE,
+    "credentials": _FIX_FILE,
     "master": "check -master and its credentials, and that this machine can reach it",
     "record": "check -zk-framework-persist, and that this machine can reach it",
     "agents": "check that the master is running, and that its ACLs allow this request",
     "ports": "check -address, -admin-port and -artifact-port",
     "backups": "check -backup-url, its credentials and keys, and that this user can write there",
-    "cluster": _CORRECT,
+    "cluster": _FIX_SETTING,
 }
 
 
@@ -94,7 +94,7 @@ def preflight(
     try:
         config, size_error = _config(values)
     except BadUsage as error:
-        yield Result("settings", Outcome.FAILED, str(error), f"{_CORRECT}; all checks need it")
+        yield Result("settings", Outcome.FAILED, str(error), f"{_FIX_SETTING}; all checks need it")
         return
     with ExitStack() as resources:
         run = _Preflight(config, resources, size_error, values["log_dir"], flag_warnings(config))
@@ -132,7 +132,7 @@ class _Preflight:
         self._certificates = Certificates()
         self._policy = MasterPolicy()
         self._record: Record | None = None
-        self._unended: list[str] = []
+        self._earlier_cluster_backups: list[str] = []
         """The newest backup of each cluster of this name that was never uninstalled."""
 
     def checks(self, folder: Path) -> list[Check]:
@@ -141,7 +141,9 @@ class _Preflight:
         def check(name: str, run: Callable[[], str], *needs: str, after: str = "") -> Check:
             """Define a check that waits for `after`, and is skipped if any of `needs` fails."""
             waits_for = (after,) if after else ()
-            return Check(name, run, _REMEDIES[name], needs, waits_for, local=name not in _REMOTE)
+            return Check(
+                name, run, _REMEDIES[name], needs, waits_for, local=name not in _REMOTE_CHECKS
+            )
 
         # With invalid disk sizes, the agents' capacity cannot be judged.
         sizes = ("disks",) if self._size_error else ()
@@ -196,8 +198,8 @@ class _Preflight:
         """Read the logins for Mesos and ZooKeeper, and create the clients that later checks use."""
         self._master = master = MasterAccess.read(self._config)
         close_later = self._resources.enter_context
-        self._sessions = close_later(closing(master.sessions()))
-        self._detector = close_later(closing(master.detector(self._sessions)))
+        self._sessions = close_later(closing(master.new_sessions()))
+        self._detector = close_later(closing(master.start_detector(self._sessions)))
         reader = MasterReader(
             self._detector, credentials=master.credentials, tls_identity=master.tls_identity
         )
@@ -215,8 +217,8 @@ class _Preflight:
         config, master, detector = self._config, self._master, self._detector
         if isinstance(detector, ZooKeeperMaster):
             detector.wait(master.session_timeout)
-        if (leader := detector.leading()) is None:
-            raise Unreadable(detector.why_none())
+        if (leader := detector.leader_address()) is None:
+            raise Unreadable(detector.no_leader_reason())
         self._state: MasterState = self._reader.state(config.framework, config.mesos_role)
         try_credentials(MasterAddress.parse(leader), master.credentials, master.tls_identity)
         with suppress(Unreadable):  # the scheduler needs no permission to read the flags
@@ -262,7 +264,7 @@ class _Preflight:
         with suppress(Unreadable):  # the scheduler also works without it
             schedule = self._reader.read(SCHEDULE_PATHS, ScheduleParser())
         model = self._model(placement_settings(self._config))
-        return room.check_room(model, agents, self._policy, schedule, self._now)
+        return room.check_capacity(model, agents, self._policy, schedule, self._now)
 
     def _check_ports(self) -> str:
         addresses = choose_addresses(self._config, self._detector)
@@ -282,8 +284,8 @@ class _Preflight:
         try_writing(access, name)
         catalogue = CatalogueReader(backups.open_target(), name, CatalogueCache()).read(self._now)
         # `_check_cluster` needs the newest backup of each earlier cluster that may still run.
-        self._unended = [
-            timeline.backups[0].name for timeline in never_ended(catalogue, config.framework)
+        self._earlier_cluster_backups = [
+            timeline.backups[0].name for timeline in open_timelines(catalogue, config.framework)
         ]
         encrypted = "encrypted" if backups.public_keys else "not encrypted"
         return f"wrote, read and deleted a test file for {access.url}; backups are {encrypted}"
@@ -312,15 +314,17 @@ class _Preflight:
             return f"{config.cluster_name} exists, and this scheduler would use its record"
         if config.rebuild_record:
             return "this scheduler would rebuild the record"
-        if blocker := namesake_blocker(model):
+        if blocker := name_conflict_blocker(model):
             raise Problem(str(blocker))
         if config.adopt or config.restore_from:
             flag = "-adopt" if config.adopt else "-restore-from"
             return f"{config.cluster_name} would start from {flag}, which was not tested"
-        if not awaits(model.record, Origin.EMPTY):
+        if not awaits_origin(model.record, Origin.EMPTY):
             raise Problem(str(empty_bootstrap_blocker(model.record)))
         # Backups of an earlier cluster cause only a warning: the scheduler may know that it was
         # uninstalled, even if the backup target does not show that.
-        if backups := ",".join(name for name in self._unended if name not in config.start_empty):
+        if backups := ",".join(
+            name for name in self._earlier_cluster_backups if name not in config.start_empty
+        ):
             log.warning(Reason(Code.EARLIER_CLUSTER_HAS_BACKUPS, backups=backups, flag=""))
         return f"{config.cluster_name} is new, and would start empty"

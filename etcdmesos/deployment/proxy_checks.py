@@ -10,7 +10,7 @@ from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime
 
 from etcdmesos.adapters.certificates.chain import client_expiry
-from etcdmesos.adapters.certificates.client_files import RENEW
+from etcdmesos.adapters.certificates.client_files import RENEW_ADVICE
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.locator.cluster_finder import SUMMARY_PATHS
@@ -23,7 +23,7 @@ from etcdmesos.config.proxy import ProxyConfig, cluster_finder, find_etcd, read_
 from etcdmesos.deployment.results import Check, Problem, Result, run_checks
 from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
 from etcdmesos.etcd.disk_budget import MEBIBYTE
-from etcdmesos.etcd.members import bracketed
+from etcdmesos.etcd.members import bracket_ipv6
 from etcdmesos.locator.choice import cluster_errors
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.master_state import StateParser
@@ -34,7 +34,7 @@ from etcdmesos.units import iso
 
 log = get_logger(__name__)
 
-_READABLE = "correct the file, and make it readable for the proxy's user"
+_FIX_FILE = "correct the file, and make it readable for the proxy's user"
 _REACH_MASTER = "check -master and its credentials, and that this machine can reach it"
 _REACH_SCHEDULER = "start a scheduler, let this machine reach its admin port, or set -admin-urls"
 _REACH_MEMBERS = "check etcd-mesos-ctl status, and that this machine can reach the agents' ports"
@@ -65,7 +65,7 @@ class _ProxyChecks:
         return [
             Check("settings", self._check_settings, "correct the setting", local=True),
             Check("certificates", self._check_certificates, "", local=True),
-            Check("credentials", self._check_credentials, _READABLE, local=True),
+            Check("credentials", self._check_credentials, _FIX_FILE, local=True),
             Check("master", self._check_master, _REACH_MASTER, ("credentials",)),
             Check("scheduler", self._check_scheduler, _REACH_SCHEDULER, needs, ("master",)),
             Check("members", self._check_members, _REACH_MEMBERS, needs, ("scheduler",)),
@@ -90,14 +90,14 @@ class _ProxyChecks:
         path = self._config.cert_file or self._config.ca_cert_file
         until = client_expiry(files.identity())
         if until < now + CLIENT_WARNING_SECONDS:
-            log.warning("%s or its CA expires at %s: %s", path, iso(until), RENEW)
+            log.warning("%s or its CA expires at %s: %s", path, iso(until), RENEW_ADVICE)
         return f"{path} is valid until {iso(until)}"
 
     def _check_credentials(self) -> str:
         """Read the login for Mesos, and create the master detector that later checks use."""
         self._access = access = MasterAccess.read(self._config)
-        sessions = self._resources.enter_context(closing(access.sessions()))
-        self._detector = self._resources.enter_context(closing(access.detector(sessions)))
+        sessions = self._resources.enter_context(closing(access.new_sessions()))
+        self._detector = self._resources.enter_context(closing(access.start_detector(sessions)))
         return f"login for Mesos: {access.credentials.principal if access.credentials else 'none'}"
 
     def _check_master(self) -> str:
@@ -113,11 +113,11 @@ class _ProxyChecks:
         self._resources.callback(reader.close)
         if not reader.read((*SUMMARY_PATHS, *STATE_PATHS), StateParser(name)).frameworks:
             remedy = "start the scheduler, or check -cluster-name and -framework-name"
-            message = f"{detector.leading()} has no framework {name}"
+            message = f"{detector.leader_address()} has no framework {name}"
             if not self._config.admin_urls:
                 raise Problem(message, remedy)
             log.warning("%s: %s", message, remedy)
-        return f"{detector.leading()} has the framework {name}"
+        return f"{detector.leader_address()} has the framework {name}"
 
     def _check_scheduler(self) -> str:
         """Check that the active scheduler responds, and keep the result for `_check_members`."""
@@ -184,7 +184,7 @@ def _listen_error(address: tuple[str, int]) -> str:
 
 def _proxy_runs(metrics_address: tuple[str, int], framework: str) -> bool:
     host, port = metrics_address
-    url = f"http://{bracketed(host)}:{port}/metrics"
+    url = f"http://{bracket_ipv6(host)}:{port}/metrics"
     with suppress(EtcdMesosError), request("GET", url, limits=Limits(total=10.0)) as response:
         return f'framework="{framework}"'.encode() in response.body(MEBIBYTE)
     return False

@@ -21,7 +21,7 @@ log = get_logger(__name__)
 REMEDY = "add agents, lower the -sandbox-…-limit flags or -volume-size, or relax -constraints"
 
 
-def check_room(
+def check_capacity(
     model: Model,
     agents: Sequence[Offer],
     policy: MasterPolicy,
@@ -34,7 +34,7 @@ def check_room(
     """
     settings, size, state = model.settings, model.record.target_size, model.mesos.master_state
     assert state is not None
-    placed = _placed(model, state, agents)
+    placed = _placed_members(model, state, agents)
     missing = max(0, size - len(placed))
     # Collect the agents that cannot get a member, each with the reason.  An agent with GPUs is
     # unusable only if the master keeps such agents for GPU frameworks.
@@ -48,7 +48,7 @@ def check_room(
         if policy.is_remote(agent) and not is_region_aware(settings.constraints):
             unusable[agent.agent_id] = "their remote region"
     offers = [agent for agent in agents if agent.agent_id not in unusable]
-    room = places.count_placements(offers, missing + 1, settings, placed)
+    free_slots = places.count_placements(offers, missing + 1, settings, placed)
     unusable |= places.shortages_by_agent(offers, settings)
     unusable |= places.excluded_by_constraints(offers, missing + 1, settings, placed)
     # Do not report an agent as unusable if it already has its one member.
@@ -59,17 +59,17 @@ def check_room(
     details = f"agents: {len(agents)}"
     details += f"; members that already have one: {len(placed)}" if placed else ""
     details += f"; {describe_exclusions(unusable)}" if unusable else ""
-    if room < missing:
-        capacity = len(placed) + room
+    if free_slots < missing:
+        capacity = len(placed) + free_slots
         raise Problem(f"room for only {capacity} of {size} members ({details})", REMEDY)
     _check_quota(model, state.quota_left, offers, missing, bootstrap=not placed)
     fits = f"room for {size} of {size} members"
-    if room == missing:
+    if free_slots == missing:
         log.warning("%s, but none for a spare (%s): add an agent", fits, details)
     return f"{fits}, and for a spare ({details})"
 
 
-def _placed(model: Model, state: MasterState, agents: Sequence[Offer]) -> Sequence[Placed]:
+def _placed_members(model: Model, state: MasterState, agents: Sequence[Offer]) -> Sequence[Placed]:
     """Return the members that have an agent.  Without a record, the framework's tasks show them."""
     by_id = {agent.agent_id: agent for agent in agents}
     if model.record.members:
@@ -79,27 +79,32 @@ def _placed(model: Model, state: MasterState, agents: Sequence[Offer]) -> Sequen
 
 
 def _check_quota(
-    model: Model, left: Mapping[str, float], offers: Sequence[Offer], count: int, *, bootstrap: bool
+    model: Model,
+    quota_left: Mapping[str, float],
+    offers: Sequence[Offer],
+    count: int,
+    *,
+    bootstrap: bool,
 ) -> None:
     """Raise Problem unless the role's remaining Mesos quota allows `count` more members."""
     settings = model.settings
     disk = settings.disk + (settings.volumes.size if settings.volumes else 0.0)
     fitting = [offer for offer in offers if places.member_fits_offer(offer, settings)]
     for name, per_member in {"cpus": settings.cpus, "mem": settings.memory, "disk": disk}.items():
-        if name not in left or not count:
+        if name not in quota_left or not count:
             continue
-        quota = f"role {settings.role} has {name} {left[name]:g} left in its quota"
-        if round(left[name] - count * per_member, 3) < 0:
+        quota = f"role {settings.role} has {name} {quota_left[name]:g} left in its quota"
+        if round(quota_left[name] - count * per_member, 3) < 0:
             raise Problem(
                 f"{quota}, but the members need {count * per_member:g}", "raise the quota"
             )
         # To bootstrap, the scheduler holds an offer for every member at once.  Each offer has all
         # free resources of its agent, so the first ones may use up the quota.
         free = sorted((scalar_total(offer.resources, name) for offer in fitting), reverse=True)
-        if bootstrap and left[name] < (enough := sum(free[: count - 1]) + per_member):
+        if bootstrap and quota_left[name] < (enough := sum(free[: count - 1]) + per_member):
             log.warning(
                 "%s, which Mesos may offer on too few agents: raise it by %g, or start with "
                 "-cluster-size=1 and resize",
                 quota,
-                enough - left[name],
+                enough - quota_left[name],
             )

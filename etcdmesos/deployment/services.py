@@ -12,7 +12,7 @@ from typing import Literal, Self
 from attrs import frozen
 
 from etcdmesos.adapters.stores.file import directory_of
-from etcdmesos.config.programs import own_folder
+from etcdmesos.config.programs import program_folder
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.target import target_url
 from etcdmesos.deployment import systemd
@@ -29,7 +29,7 @@ class Service:
     folder: Path
     cluster: str
     settings: FlagTexts
-    written: tuple[Path, ...]
+    writable_folders: tuple[Path, ...]
     """The folders that the settings make the daemon write to."""
 
     @classmethod
@@ -45,25 +45,25 @@ class Service:
 
     @property
     def program(self) -> Path:
-        return own_folder() / f"etcd-mesos-{self.daemon}"
+        return program_folder() / f"etcd-mesos-{self.daemon}"
 
     @property
-    def config(self) -> Path:
+    def config_path(self) -> Path:
         return self.folder / f"{self.daemon}.yaml"
 
     @property
-    def unit(self) -> Path:
+    def unit_path(self) -> Path:
         return self.folder / f"etcd-mesos-{self.daemon}-{self.cluster}.service"
 
     @property
     def command(self) -> tuple[str, str]:
-        return str(self.program), f"-config={self.config}"
+        return str(self.program), f"-config={self.config_path}"
 
     def unit_text(self, user: str) -> str:
         """Return the unit that runs the daemon as `user`."""
         command = systemd.command_line(*self.command)
         # systemd does not follow links when it looks for a folder's mounts.
-        written = [Path(os.path.realpath(folder)) for folder in self.written]
+        written = [Path(os.path.realpath(folder)) for folder in self.writable_folders]
         if self.daemon == "proxy":
             return systemd.proxy_unit(command, cluster=self.cluster, user=user, written=written)
         return systemd.scheduler_unit(
@@ -73,19 +73,19 @@ class Service:
     def update_unit(self) -> Literal["created", "updated", "unchanged"]:
         """Write the unit, and keep a different previous one as UNIT.old.  Raises BadUsage."""
         try:
-            previous = self.unit.read_text(errors="replace") if self.unit.exists() else ""
+            previous = self.unit_path.read_text(errors="replace") if self.unit_path.exists() else ""
             users = re.findall(r"^User=(\S+)", previous, re.MULTILINE)
             text = self.unit_text(users[-1] if users else Account.for_services().name)
             if text == previous:
                 return "unchanged"
             if previous:
-                shutil.copy(self.unit, f"{self.unit}.old")
-            draft = Path(f"{self.unit}.new")
+                shutil.copy(self.unit_path, f"{self.unit_path}.old")
+            draft = Path(f"{self.unit_path}.new")
             draft.write_text(text)
             draft.chmod(0o644)
-            draft.replace(self.unit)
+            draft.replace(self.unit_path)
         except OSError as error:
-            raise BadUsage(f"cannot write {self.unit}: {error.strerror}") from None
+            raise BadUsage(f"cannot write {self.unit_path}: {error.strerror}") from None
         return "updated" if previous else "created"
 
 

@@ -35,7 +35,7 @@ NUMBER = struct.Struct(">Q")
 """The format of a lease's name, and of the auth revision."""
 
 
-def first_name(revision: int) -> bytes:
+def first_key_of_revision(revision: int) -> bytes:
     """Return the lowest bbolt key that a change at `revision` can have in etcd's "key" bucket."""
     position_in_revision = 0
     return NAME.pack(revision, SEPARATOR, position_in_revision)

@@ -68,7 +68,7 @@ class DiskBudget:
         return "-volume-size" if self.is_volume else "-sandbox-disk-limit"
 
     @property
-    def log_files(self) -> int:
+    def kept_log_files(self) -> int:
         """Return how many log files etcd keeps, besides the one that it allocates in advance."""
         if self.max_wals:
             return self.max_wals

@@ -20,7 +20,7 @@ class DataHash:
     value: int
 
     @property
-    def scope(self) -> tuple[int, int]:
+    def revision_range(self) -> tuple[int, int]:
         """Return the range of revisions that was hashed.  Only equal ranges can be compared."""
         return self.revision, self.compact_revision
 
@@ -63,12 +63,12 @@ class Comparison:
     """The members that differ from a majority."""
 
     @property
-    def agreed(self) -> DataHash | None:
+    def majority_hash(self) -> DataHash | None:
         """Return the hash of the agreeing majority, or None if there is no such majority."""
         return self.hashes[min(self.agreeing)] if self.agreeing else None
 
     @property
-    def disputed(self) -> frozenset[str]:
+    def suspect_members(self) -> frozenset[str]:
         """Return the members that differ from a majority, or else the members in any conflict."""
         if self.differing:
             return self.differing
@@ -76,12 +76,12 @@ class Comparison:
         return in_any_conflict - self.agreeing
 
     @property
-    def split(self) -> bool:
+    def differs_without_majority(self) -> bool:
         """Return whether members differ, and no majority shows which of them are right."""
         return bool(self.conflicts) and not (self.agreeing or self.differing)
 
     @property
-    def conclusive(self) -> bool:
+    def is_conclusive(self) -> bool:
         """Return whether the comparison found either an agreeing majority or a difference."""
         return bool(self.agreeing or self.conflicts)
 
@@ -96,9 +96,9 @@ def compare(
     writes has the right hash at its own revision.  `positions` reveal such a member, because they
     bound each member's revision at one common raft index.
     """
-    scope_counts = Counter(sorted(digest.scope for digest in hashes.values()))
+    scope_counts = Counter(sorted(digest.revision_range for digest in hashes.values()))
     scope = max(scope_counts, key=scope_counts.__getitem__, default=None)
-    hashes = {name: digest for name, digest in hashes.items() if digest.scope == scope}
+    hashes = {name: digest for name, digest in hashes.items() if digest.revision_range == scope}
     position_conflicts = [
         (a, b) for a, b in combinations(positions, 2) if positions[a].contradicts(positions[b])
     ]

@@ -65,7 +65,7 @@ class MemberHealth:
     """
 
     @property
-    def serving_voter(self) -> bool:
+    def is_serving_voter(self) -> bool:
         """Return whether the member is a voter that knows a leader.
 
         `/health` cannot replace this test, because it also succeeds on a learner.
@@ -124,7 +124,7 @@ class MemberList:
         return next((entry for entry in self.members if entry.id == member_id), None)
 
     @property
-    def voters(self) -> int:
+    def voter_count(self) -> int:
         """Return the number of voters in the list."""
         return sum(not entry.learner for entry in self.members)
 
@@ -222,7 +222,7 @@ class FoundCluster:
         return any(self.option(name) for name in names)
 
     @property
-    def compaction(self) -> str:
+    def compaction_retention(self) -> str:
         """Return how long the members keep their history, as a duration.
 
         The result is "0" if they keep it forever, or compact by a number of revisions.
@@ -247,7 +247,7 @@ def parse_etcd_url(url: str) -> tuple[str, str, int]:
     return scheme, host.strip("[]"), int(port)
 
 
-def bracketed(host: str) -> str:
+def bracket_ipv6(host: str) -> str:
     """Return `host` for use in HOST:PORT, with brackets if it is an IPv6 address."""
     return f"[{host}]" if ":" in host else host
 
@@ -281,7 +281,7 @@ def remote_client_url(url: str, peer_url: str) -> str:
         return url
     scheme, _, port = parse_etcd_url(url)
     _, peer_host, _ = parse_etcd_url(peer_url)
-    return f"{scheme}://{bracketed(peer_host)}:{port}"
+    return f"{scheme}://{bracket_ipv6(peer_host)}:{port}"
 
 
 def etcd_tls_options(

@@ -13,7 +13,7 @@ class Users(NamedTuple):
     """Whether authentication is enabled; None if that is unknown."""
 
     @property
-    def known(self) -> bool:
+    def is_known(self) -> bool:
         """Return whether both the auth revision and the state of authentication are known."""
         return self.revision > 0 and self.enabled is not None
 

@@ -19,7 +19,7 @@ from etcdmesos.executor.settings import (
     BACKOFF_FIRST,
     FINAL_UPDATE_TIMEOUT,
     FIRST_SUBSCRIBE_TIMEOUT,
-    UNHEALTHY_AFTER,
+    UNHEALTHY_AFTER_SECONDS,
     UPDATE_RESEND_SECONDS,
     Settings,
 )
@@ -54,7 +54,7 @@ def _subscribe_deadline(model: Model) -> float:
     return link.down_since + FIRST_SUBSCRIBE_TIMEOUT
 
 
-def pause_before_subscribing(settings: Settings, failures: int) -> float:
+def subscribe_retry_delay(settings: Settings, failures: int) -> float:
     """Return the seconds to wait after `failures` failed subscriptions: a backoff with jitter.
 
     A restarted agent kills every executor that is not back within `backoff_max`.  The pause is at
@@ -102,7 +102,7 @@ def plan_status_update(context: Context) -> Context:
     healthy = _health_to_report(context)
     if healthy and model.etcd.not_serving_since is not None:
         # etcd has only just stopped serving.  Wake up when it must be reported as unhealthy.
-        context = context.wake_by(model.etcd.not_serving_since + UNHEALTHY_AFTER)
+        context = context.wake_by(model.etcd.not_serving_since + UNHEALTHY_AFTER_SECONDS)
     status = ReportedStatus(
         state=state,
         healthy=healthy,
@@ -134,7 +134,10 @@ def _health_to_report(context: Context) -> bool | None:
         return True
     # Compare with the exact time for which the wake-up timer is set.  A subtraction could round to
     # just below the limit when the timer fires, and the same timer would then be set forever.
-    if etcd.not_serving_since is None or context.now >= etcd.not_serving_since + UNHEALTHY_AFTER:
+    if (
+        etcd.not_serving_since is None
+        or context.now >= etcd.not_serving_since + UNHEALTHY_AFTER_SECONDS
+    ):
         return False
     # A lost leader is usually replaced within an election or two, so keep the reported health.
     reported = model.last_reported_status

@@ -26,9 +26,9 @@ from etcdmesos.protocol.orders import (
 )
 from etcdmesos.statemachine.context import event_of
 
-FOLDER = "tls"
-CERTIFICATE = f"{FOLDER}/member.crt"
-AUTHORITIES = f"{FOLDER}/ca.crt"
+TLS_FOLDER = "tls"
+CERTIFICATE_FILE = f"{TLS_FOLDER}/member.crt"
+CA_FILE = f"{TLS_FOLDER}/ca.crt"
 
 RENEWAL_RETRY_SHARE = 0.05
 """An unanswered renewal is repeated after this share of `renew_after`, within these limits."""
@@ -89,9 +89,9 @@ def plan_certificate(context: Context) -> Context:
     if state.to_install is not None:
         install = InstallCertificate(
             certificate=state.to_install.certificate,
-            certificate_file=CERTIFICATE,
+            certificate_file=CERTIFICATE_FILE,
             authorities=state.to_install.authorities,
-            authorities_file=AUTHORITIES,
+            authorities_file=CA_FILE,
             server_name=model.spec.members_name,
         )
         return context.ask(install)

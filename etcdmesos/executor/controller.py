@@ -36,7 +36,7 @@ from etcdmesos.executor.commands import (
     StartEtcd,
     WriteExtended,
 )
-from etcdmesos.executor.crashes import REMOVED, count_crash, holds_data
+from etcdmesos.executor.crashes import MEMBER_REMOVED_MESSAGE, count_crash, holds_data
 from etcdmesos.executor.events import CommandFailed, EtcdExited, KillAsked, SaveFailed
 from etcdmesos.executor.holding import etcd_must_not_run
 from etcdmesos.executor.model import Context, ExecutorRecord, Link, Model, Process
@@ -87,7 +87,9 @@ def preparation_failed(context: Context) -> bool:
 
 def logged_own_removal(context: Context) -> bool:
     """Return whether etcd logged before its exit that the member was removed from the cluster."""
-    return isinstance(context.event, EtcdExited) and REMOVED in context.event.log_tail
+    return (
+        isinstance(context.event, EtcdExited) and MEMBER_REMOVED_MESSAGE in context.event.log_tail
+    )
 
 
 def data_gone(context: Context) -> bool:
@@ -114,7 +116,7 @@ def serving(context: Context) -> bool:
 
 def must_stay_down(context: Context) -> bool:
     """Return whether etcd must never restart: the member was removed, or its raft log is gone."""
-    return context.model.outage is not None and context.model.outage.final
+    return context.model.outage is not None and context.model.outage.is_permanent
 
 
 def restart_due(context: Context) -> bool:
@@ -155,7 +157,7 @@ def hold_complete(context: Context) -> bool:
     """Return whether etcd is stopped for a reseed, on its own data, and its raft log was read."""
     model = context.model
     is_held = model.record.held is not None
-    must_move_data_back = model.reseed.undo
+    must_move_data_back = model.reseed.must_undo_seed
     log_was_read = model.reseed.log_end is not None
     return (
         is_held and etcd_stopped_and_data_idle(context) and not must_move_data_back and log_was_read
@@ -165,7 +167,7 @@ def hold_complete(context: Context) -> bool:
 def snapshot_work_requested(context: Context) -> bool:
     """Return whether the scheduler wants a snapshot from a member that is stopped for a reseed."""
     reseed = context.model.reseed
-    from_data_or_backup = reseed.measuring
+    from_data_or_backup = reseed.making_snapshot
     from_change_log = reseed.extend is not None
     return from_data_or_backup or from_change_log
 
@@ -234,7 +236,7 @@ def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
     next_run = model.etcd.last_reaped_run + 1
     if starts and (starts[0].run != next_run or len(starts) > 1):
         raise InvariantBroken("a second etcd would be started while the first is running")
-    must_never_restart = model.outage is not None and model.outage.final
+    must_never_restart = model.outage is not None and model.outage.is_permanent
     if starts and (must_never_restart or model.final_status is not None):
         raise InvariantBroken("etcd would be restarted after it was removed or asked to stop")
     data_in_use = model.etcd.process is not Process.NONE or model.under_way(*DATA_OPERATIONS)
@@ -257,7 +259,7 @@ def _check_hold(step: Step[Model, ExecutorRecord], starts_etcd: bool) -> None:
     model = step.model
     if starts_etcd and model.record.held is not None:
         raise InvariantBroken("etcd would be started while the member is held")
-    if starts_etcd and (model.reseed.undo or model.under_way(*DATA_OPERATIONS)):
+    if starts_etcd and (model.reseed.must_undo_seed or model.under_way(*DATA_OPERATIONS)):
         raise InvariantBroken("etcd would be started on data that another operation is using")
     if starts_etcd and model.spec is not None and model.spec.restores:
         raise InvariantBroken("etcd would be started empty instead of from the backup")

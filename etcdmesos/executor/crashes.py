@@ -27,10 +27,10 @@ from etcdmesos.protocol.member_spec import Down
 from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.context import event_of
 
-REMOVED = "the member has been permanently removed from the cluster"
+MEMBER_REMOVED_MESSAGE = "the member has been permanently removed from the cluster"
 """The message of etcd 3.4 and 3.5.  A member logs it only about its own removal."""
 _NO_SPACE_ERRORS = ("no space left on device", "disk quota exceeded")
-DATA_GONE = "the member's data is gone"
+DATA_GONE_MESSAGE = "the member's data is gone"
 
 
 def holds_data(context: Context) -> bool:
@@ -96,7 +96,7 @@ def retire_member_without_data(context: Context) -> Context:
     A member that started without its log would have forgotten its raft votes, and could vote twice
     in one term.
     """
-    return _keep_down_permanently(context, Down.DATA_GONE, DATA_GONE)
+    return _keep_down_permanently(context, Down.DATA_GONE, DATA_GONE_MESSAGE)
 
 
 def _keep_down_permanently(context: Context, down: Down, reason: str) -> Context:

@@ -28,15 +28,15 @@ from etcdmesos.executor.events import KeptRemoved, LogRead
 from etcdmesos.executor.model import NOT_SEEDED, Context, Crashes, LogEnd, Model, Process
 from etcdmesos.executor.plans import plan_stop
 from etcdmesos.executor.settings import FAILED_SEEDS_KEPT, SPACE_CHECK_INTERVAL
-from etcdmesos.protocol.member_spec import generation_of, oldest_to_keep
+from etcdmesos.protocol.member_spec import generation_of, oldest_generation_to_keep
 from etcdmesos.protocol.orders import BackupKept, Discard
 from etcdmesos.protocol.sandbox import ASIDE
 from etcdmesos.statemachine.context import event_of
 
-FOLDER = "reseed"
+SNAPSHOT_FOLDER = "reseed"
 
 
-def aside_path(model: Model, generation: int) -> str:
+def original_data_path(model: Model, generation: int) -> str:
     """Return the folder to which the reseed `generation` moves the member's original data."""
     assert model.spec is not None
     return f"{ASIDE}/{model.spec.name}-{generation}"
@@ -48,7 +48,7 @@ def aside_path(model: Model, generation: int) -> str:
 def etcd_must_not_run(model: Model) -> bool:
     """Return whether etcd must stay stopped for a reseed, its rollback, or a pending restore."""
     awaits_restore = model.spec is not None and model.spec.restores
-    return model.record.held is not None or model.reseed.undo or awaits_restore
+    return model.record.held is not None or model.reseed.must_undo_seed or awaits_restore
 
 
 def begin_holding(context: Context) -> Context:
@@ -66,7 +66,7 @@ def begin_holding(context: Context) -> Context:
     reseed = model.reseed
     assert model.spec is not None
     reason = str(model.record.held) if model.record.held else "the seed is being undone"
-    kill_at_once = reseed.snapshot is not None or reseed.undo or reseed.at_once
+    kill_at_once = reseed.snapshot is not None or reseed.must_undo_seed or reseed.at_once
     grace = 0.0 if kill_at_once else model.spec.grace_seconds
     return context.with_reseed(snapshot_wanted=False).update(
         kill_at=context.now + grace, log_message=f"stopping etcd: {reason}"
@@ -115,7 +115,7 @@ def handle_seed_undone(context: Context, command: PutBack) -> Context:
         ).with_reseed(snapshot=reseed.original.snapshot)
     return (
         context.with_record(seeded=NOT_SEEDED)
-        .with_reseed(original=None, undo=False, etcd_ran_on_seed=False, kept=tuple(kept))
+        .with_reseed(original=None, must_undo_seed=False, etcd_ran_on_seed=False, kept=tuple(kept))
         .update(log_message="moved the member's original data back")
     )
 
@@ -139,11 +139,11 @@ def end_hold(context: Context) -> Context:
     # ends if saving it to disk failed.  The reseed then continues, and keeps its snapshot.
     snapshot = None if reseed.released else reseed.snapshot
     # A member that was removed or has lost its log must still never restart.
-    permanent_outage = outage if outage and outage.final else None
+    permanent_outage = outage if outage and outage.is_permanent else None
     return context.with_reseed(
         snapshot=snapshot,
         log_end=None,
-        measuring=False,
+        making_snapshot=False,
         extend=None,
         seed=None,
     ).update(
@@ -165,7 +165,7 @@ def plan_hold(context: Context) -> Context:
         return plan_stop(context)
     if model.under_way(*DATA_OPERATIONS):
         return context
-    if reseed.undo:
+    if reseed.must_undo_seed:
         if reseed.undo_failed:
             return context  # the scheduler's next command causes a retry
         return context.ask(_undo_seed_command(model))
@@ -192,7 +192,7 @@ def _undo_seed_command(model: Model) -> PutBack:
     excess = max(0, len(failed_seeds) + 1 - FAILED_SEEDS_KEPT)  # this undo adds one
     return PutBack(
         data_directory=model.data_directory,
-        aside=aside_path(model, reseed.original.generation),
+        aside=original_data_path(model, reseed.original.generation),
         failed=f"{ASIDE}/failed-{reseed.original.generation}",
         remove=tuple(failed_seeds[:excess]),
     )
@@ -224,8 +224,10 @@ def handle_discard(context: Context, command: Discard) -> Context:
 def discard_old_snapshots(context: Context) -> Context:
     """Mark the snapshots of all but the most recent reseeds for deletion."""
     model = context.model
-    snapshots = [path for path in model.reseed.kept if path.startswith(f"{FOLDER}/")]
-    old_paths = _unused_paths(model, snapshots, below_generation=oldest_to_keep(snapshots))
+    snapshots = [path for path in model.reseed.kept if path.startswith(f"{SNAPSHOT_FOLDER}/")]
+    old_paths = _unused_paths(
+        model, snapshots, below_generation=oldest_generation_to_keep(snapshots)
+    )
     return _mark_for_deletion(context, old_paths)
 
 
@@ -263,13 +265,13 @@ def reclaimable_space(model: Model) -> Room:
     backup = model.backup.command
     needed = {backup.kept.path} if isinstance(backup, BackupKept) else set()
     if reseed.original is not None:
-        needed.add(aside_path(model, reseed.original.generation))
+        needed.add(original_data_path(model, reseed.original.generation))
     unused = _unused_paths(model, reseed.kept, below_generation=model.record.generation + 1)
     deletable = [path for path in unused if path not in needed]
     deletable.sort(key=generation_of)
     return Room(
         limit=model.task.disk_bytes,
-        spare=tuple(path for path in deletable if path.startswith(f"{FOLDER}/")),
+        spare=tuple(path for path in deletable if path.startswith(f"{SNAPSHOT_FOLDER}/")),
         set_aside=tuple(path for path in deletable if path.startswith(f"{ASIDE}/")),
     )
 

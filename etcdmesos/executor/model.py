@@ -131,7 +131,7 @@ class Outage:
     reason: str
 
     @property
-    def final(self) -> bool:
+    def is_permanent(self) -> bool:
         """Return whether etcd must never be started on this data again."""
         return self.down in (Down.REMOVED, Down.DATA_GONE)
 
@@ -256,10 +256,10 @@ class Reseed:
     """The etcd user's token with which to take that snapshot."""
     log_end: LogEnd | None = None
     """None while the member runs, and until its log was read."""
-    measuring: bool = False
+    making_snapshot: bool = False
     """Whether running a copy of the data, or downloading a backup, is requested or in progress."""
     fetch: FetchBackup | None = None
-    """The download that is requested or in progress.  None if `measuring` is about a copy."""
+    """The download that is requested or in progress.  None if `making_snapshot` is about a copy."""
     extend: ExtendSnapshot | None = None
     """The extension of the snapshot that is requested or in progress."""
     extended: SavedSnapshot | None = None
@@ -272,7 +272,7 @@ class Reseed:
     """Whether etcd was started on the restored data."""
     original: OriginalMember | None = None
     """The member before it was seeded.  None while its own data is in place."""
-    undo: bool = False
+    must_undo_seed: bool = False
     """Whether the seed's data must be set aside, and the member's original data moved back."""
     undo_failed: bool = False
     """Whether that has failed.  The next reseed command causes a retry."""

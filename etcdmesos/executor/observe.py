@@ -7,7 +7,7 @@ import json
 from attrs import evolve
 
 from etcdmesos.etcd.errors import is_auth_or_tls_error
-from etcdmesos.executor.agent import pause_before_subscribing
+from etcdmesos.executor.agent import subscribe_retry_delay
 from etcdmesos.executor.backups import handle_upload_failure
 from etcdmesos.executor.certificates import handle_install_result
 from etcdmesos.executor.commands import (
@@ -101,7 +101,7 @@ def handle_disconnected(context: Context) -> Context:
     event = event_of(context, Disconnected)
     link = context.model.link
     reason = event.reason
-    pause = pause_before_subscribing(context.model.settings, link.failed_attempts + 1)
+    pause = subscribe_retry_delay(context.model.settings, link.failed_attempts + 1)
     return context.with_link(
         subscribed=False,
         reason=reason,
@@ -243,7 +243,7 @@ def handle_member_probed(context: Context) -> Context:
     context = context.update(
         cluster_id=health.cluster_id, member_id=health.member_id, had_data=True, outage=None
     )
-    if health.serving_voter:
+    if health.is_serving_voter:
         since = context.now if etcd.serving_since is None else etcd.serving_since
         context = context.with_etcd(serving_since=since, not_serving_since=None).update(
             served_at=context.now

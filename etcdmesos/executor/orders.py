@@ -136,7 +136,7 @@ def _handle_reseed_command(context: Context, command: ReseedOrder) -> Context:
         message = f"ignored {kind} of generation {command.generation}: superseded by {generation}"
         return context.update(log_message=message)
     if command.generation > generation:
-        context = _begin_attempt(context, command.generation)
+        context = _begin_reseed_attempt(context, command.generation)
     context = context.update(
         log_message=f"received command {kind}, generation {command.generation}"
     )
@@ -161,7 +161,7 @@ def _handle_reseed_command(context: Context, command: ReseedOrder) -> Context:
             return context
 
 
-def _begin_attempt(context: Context, generation: int) -> Context:
+def _begin_reseed_attempt(context: Context, generation: int) -> Context:
     """Switch to the reseed numbered `generation`, and forget the results of the previous one.
 
     A member that is still held (kept stopped) keeps its snapshot, because its data has not changed.
@@ -194,8 +194,8 @@ def _handle_take_snapshot(context: Context, command: TakeSnapshot) -> Context:
     (Hold), or starting the new cluster (Seed).
     """
     model = context.model
-    overtaken = model.record.held is not None or _seed_was_accepted(model)
-    if overtaken or model.reseed.snapshot is not None:
+    arrived_late = model.record.held is not None or _seed_was_accepted(model)
+    if arrived_late or model.reseed.snapshot is not None:
         return context
     if model.etcd.process is not Process.ALIVE:
         return fail_command(context, TakeSnapshot, "etcd is not running")
@@ -229,10 +229,10 @@ def _handle_measure_copy(context: Context) -> Context:
         return context  # late: this member was already told to start the new cluster
     if model.record.held is None:
         return fail_command(context, MeasureCopy, "not held")
-    already_in_progress = reseed.measuring
+    already_in_progress = reseed.making_snapshot
     if already_in_progress or _has_complete_snapshot(reseed):
         return context
-    return _clear_failure(context, MeasureCopy).with_reseed(measuring=True, extend=None)
+    return _clear_failure(context, MeasureCopy).with_reseed(making_snapshot=True, extend=None)
 
 
 def _handle_fetch_backup(context: Context, command: FetchBackup) -> Context:
@@ -249,7 +249,7 @@ def _handle_fetch_backup(context: Context, command: FetchBackup) -> Context:
         return context  # in progress
     # `measuring` stands for any work that produces the member's snapshot, including a download.
     return _clear_failure(context, FetchBackup).with_reseed(
-        measuring=True, fetch=command, extend=None
+        making_snapshot=True, fetch=command, extend=None
     )
 
 
@@ -261,7 +261,7 @@ def _handle_extend_snapshot(context: Context, command: ExtendSnapshot) -> Contex
         return context  # late: this member was already told to start the new cluster
     if model.record.held is None:
         return fail_command(context, ExtendSnapshot, "not held")
-    snapshot_is_being_replaced = reseed.measuring
+    snapshot_is_being_replaced = reseed.making_snapshot
     data_is_set_aside = reseed.original is not None  # by an earlier reseed
     if reseed.snapshot is None or snapshot_is_being_replaced or data_is_set_aside:
         return fail_command(context, ExtendSnapshot, "there is no snapshot to extend")
@@ -298,7 +298,7 @@ def _handle_seed(context: Context, command: Seed) -> Context:
         return fail_command(context, Seed, "not held")
     if reseed.original is not None:
         return fail_command(context, Seed, "an earlier seed is being undone")
-    if reseed.measuring:
+    if reseed.making_snapshot:
         return fail_command(context, Seed, "a new snapshot is being made from a copy")
     if reseed.find_snapshot(command.snapshot_sha256) is None:
         return fail_command(context, Seed, "the chosen snapshot is missing")
@@ -327,7 +327,7 @@ def _confirm_or_undo_seed(context: Context, cluster_generation: int) -> Context:
     if seed_generation != NOT_SEEDED and seed_generation <= cluster_generation:
         return context.with_record(seeded=NOT_SEEDED).with_reseed(original=None, seed=None)
     data_is_set_aside = context.model.reseed.original is not None
-    return context.with_reseed(seed=None, undo=data_is_set_aside)
+    return context.with_reseed(seed=None, must_undo_seed=data_is_set_aside)
 
 
 def _clear_failure(context: Context, kind: type[Order]) -> Context:
@@ -397,7 +397,7 @@ def _executor_state(model: Model) -> ExecutorState:
     """
     if model.phase in _STATE_BY_PHASE:
         return _STATE_BY_PHASE[model.phase]
-    if model.record.held is not None or model.reseed.undo:
+    if model.record.held is not None or model.reseed.must_undo_seed:
         return ExecutorState.HOLDING
     if model.record.seeded:
         # Seeding is complete once etcd has started on the restored data, even if it crashes.

@@ -12,7 +12,7 @@ from itertools import takewhile
 from etcdmesos.etcd.disk_budget import DEFAULT_KEPT_LOG_FILES, RECENT_LOG_SHARE, DiskBudget
 from etcdmesos.etcd.members import etcd_tls_options
 from etcdmesos.etcd.versions import option_arguments, option_name
-from etcdmesos.executor.certificates import AUTHORITIES, CERTIFICATE, lacks_certificate
+from etcdmesos.executor.certificates import CA_FILE, CERTIFICATE_FILE, lacks_certificate
 from etcdmesos.executor.commands import (
     AwaitedPeer,
     FetchTool,
@@ -23,7 +23,7 @@ from etcdmesos.executor.commands import (
     StartEtcd,
 )
 from etcdmesos.executor.model import Context, Process
-from etcdmesos.executor.settings import BOOTSTRAP_WAIT
+from etcdmesos.executor.settings import PEER_WAIT_SECONDS
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.statemachine.step import Exit
 
@@ -39,12 +39,12 @@ def plan_preparation(context: Context) -> Context:
             host=spec.host,
             ports=(spec.peer_port, spec.client_port),
             room_bytes=spec.quota_bytes,
-            own_data=earlier_data(spec, context.model.settings.sandbox),
+            own_data=earlier_data_location(spec, context.model.settings.sandbox),
         )
     )
 
 
-def earlier_data(spec: MemberSpec, sandbox: str) -> OwnData | None:
+def earlier_data_location(spec: MemberSpec, sandbox: str) -> OwnData | None:
     """Return where the member's earlier task left its data, or None for a new member."""
     if not spec.data_from:
         return None
@@ -93,7 +93,7 @@ def _peer_to_wait_for(spec: MemberSpec) -> AwaitedPeer | None:
     if not earlier_urls:
         return None
     # Later members wait longer, so they still start one by one if the first is missing.
-    return AwaitedPeer(url=earlier_urls[-1], seconds=BOOTSTRAP_WAIT * len(earlier_urls))
+    return AwaitedPeer(url=earlier_urls[-1], seconds=PEER_WAIT_SECONDS * len(earlier_urls))
 
 
 def plan_probe(context: Context) -> Context:
@@ -185,7 +185,7 @@ def command_line(
     set_by_operator = set(map(option_name, spec.options))
     log_limits = [
         argument
-        for argument in log_arguments(memory, disk, version)
+        for argument in raft_log_arguments(memory, disk, version)
         if option_name(argument) not in set_by_operator
     ]
     return (
@@ -230,7 +230,7 @@ def member_arguments(spec: MemberSpec, data_directory: str) -> tuple[str, ...]:
     return (*(f"--{name}={value}" for name, value in basic_options.items()), *options)
 
 
-def log_arguments(memory: int, disk: int, version: str) -> tuple[str, ...]:
+def raft_log_arguments(memory: int, disk: int, version: str) -> tuple[str, ...]:
     """Return the options that fit etcd's raft log into the container's memory and disk.
 
     Both limits are in bytes, and 0 means unlimited or unknown.  By default, etcd keeps 5,000 to
@@ -254,7 +254,7 @@ def log_arguments(memory: int, disk: int, version: str) -> tuple[str, ...]:
         # Versions of etcd that lack this option always keep 5,000 such entries.
         catch_up_entries = min(max(entries_in_memory - snapshot_count, 20), 5_000)
         options += option_arguments("snapshot-catchup-entries", catch_up_entries, version)
-    if disk and (wal_files := DiskBudget(size=disk).log_files) < DEFAULT_KEPT_LOG_FILES:
+    if disk and (wal_files := DiskBudget(size=disk).kept_log_files) < DEFAULT_KEPT_LOG_FILES:
         options.append(f"--max-wals={wal_files}")
     return tuple(options)
 
@@ -264,9 +264,9 @@ def tls_arguments(spec: MemberSpec, key_file: str, version: str) -> tuple[str, .
     if not spec.needs_certificate:
         return ()
     return etcd_tls_options(
-        certificate=CERTIFICATE,
+        certificate=CERTIFICATE_FILE,
         key=key_file,
-        authorities=AUTHORITIES,
+        authorities=CA_FILE,
         # Peers normally need `members_name` in their certificates, but external members lack it.
         members_name="" if spec.any_peer else spec.members_name,
         version=version,

@@ -67,7 +67,7 @@ TOOL_FETCH_DELAY = 5.0
 TOOL_RETRY_SECONDS = 60.0
 """The pause after a failed download of the restore tool."""
 
-BOOTSTRAP_WAIT = 0.5
+PEER_WAIT_SECONDS = 0.5
 """How long a member of a new cluster waits at most, for each member that is listed before it.  The
 limits differ, so members still start one by one if the first is missing."""
 
@@ -80,7 +80,7 @@ LONG_OUTAGE_PROBE_INTERVAL = 5.0
 LONG_OUTAGE_SECONDS = 60.0
 """After this long without serving, a delay of a few seconds hardly matters, so probes slow down."""
 
-UNHEALTHY_AFTER = 5.0
+UNHEALTHY_AFTER_SECONDS = 5.0
 """A running member is reported as unhealthy after this long without being a serving voter."""
 
 RESTART_PAUSE_FIRST = 1.0

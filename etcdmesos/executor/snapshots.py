@@ -22,10 +22,10 @@ from etcdmesos.executor.commands import (
 )
 from etcdmesos.executor.events import CommandFailed, SeedRestored, SnapshotExtended, SnapshotSaved
 from etcdmesos.executor.holding import (
-    FOLDER,
-    aside_path,
+    SNAPSHOT_FOLDER,
     cancel_data_operation,
     discard_old_snapshots,
+    original_data_path,
     reclaimable_space,
 )
 from etcdmesos.executor.model import Context, Crashes, LogEnd, OriginalMember, Process
@@ -56,9 +56,9 @@ def handle_snapshot_saved(context: Context) -> Context:
     context = context.with_reseed(kept=kept).update(log_message=message)
     from_running_etcd = not event.of_copy  # otherwise from a copy of the data, or from a backup
     if not from_running_etcd:
-        if not reseed.measuring:
+        if not reseed.making_snapshot:
             return context  # the scheduler no longer wants it
-        context = context.with_reseed(measuring=False, fetch=None)
+        context = context.with_reseed(making_snapshot=False, fetch=None)
     # A snapshot for an earlier reseed attempt is valid only while etcd is kept stopped.
     outdated = event.generation != model.record.generation and model.record.held is None
     redundant = reseed.snapshot is not None and from_running_etcd
@@ -109,7 +109,7 @@ def handle_snapshot_failure(context: Context, generation: int, reason: str) -> C
 
 def handle_copy_failure(context: Context, reason: str) -> Context:
     """Report that a snapshot of the stopped member's data failed.  The data is unchanged."""
-    return fail_command(context.with_reseed(measuring=False), MeasureCopy, reason)
+    return fail_command(context.with_reseed(making_snapshot=False), MeasureCopy, reason)
 
 
 def handle_fetch_failure(context: Context, url: str, reason: str) -> Context:
@@ -117,7 +117,7 @@ def handle_fetch_failure(context: Context, url: str, reason: str) -> Context:
     requested = context.model.reseed.fetch
     if requested is None or requested.url != url:
         return context
-    return fail_command(context.with_reseed(measuring=False, fetch=None), FetchBackup, reason)
+    return fail_command(context.with_reseed(making_snapshot=False, fetch=None), FetchBackup, reason)
 
 
 def plan_snapshot(context: Context) -> Context:
@@ -132,7 +132,7 @@ def plan_snapshot(context: Context) -> Context:
         SaveSnapshot(
             generation=model.record.generation,
             client_url=model.spec.client_url,
-            path=f"{FOLDER}/{model.record.generation}/snapshot.db",
+            path=f"{SNAPSHOT_FOLDER}/{model.record.generation}/snapshot.db",
             data_directory=model.data_directory,
             room=reclaimable_space(model),
             user_token=reseed.user_token,
@@ -156,7 +156,7 @@ def plan_snapshot_work(context: Context) -> Context:
         still_wanted = operation.order == reseed.extend
         return context if still_wanted else cancel_data_operation(context)
     if reseed.extend is not None:
-        return context if operation else _start_extension(context, reseed.extend)
+        return context if operation else _start_log_replay(context, reseed.extend)
     if reseed.fetch is not None:
         return _plan_fetch(context, reseed.fetch)
     # Otherwise, run etcd on a copy of the data.  That etcd needs the member's certificate, too.
@@ -168,11 +168,11 @@ def plan_snapshot_work(context: Context) -> Context:
         RunCopy(
             generation=generation,
             data_directory=model.data_directory,
-            copy_directory=f"{FOLDER}/{generation}/copy",
+            copy_directory=f"{SNAPSHOT_FOLDER}/{generation}/copy",
             name=model.spec.name,
             applied_index=max(log_end.commit_index, log_end.last_index),
             tail=_unconfirmed_tail(log_end, reseed.snapshot),
-            path=f"{FOLDER}/{generation}/copy.db",
+            path=f"{SNAPSHOT_FOLDER}/{generation}/copy.db",
             ports=(model.spec.client_port, model.spec.peer_port),
             tls=tls_arguments(model.spec, model.certificate.key_file, model.etcd_version),
             room=reclaimable_space(model),
@@ -198,16 +198,16 @@ def _unconfirmed_tail(log_end: LogEnd, live_snapshot: SavedSnapshot | None) -> T
     )
 
 
-def _start_extension(context: Context, command: ExtendSnapshot) -> Context:
+def _start_log_replay(context: Context, command: ExtendSnapshot) -> Context:
     """Start to replay the change log onto a copy of the snapshot, to recover newer writes."""
     model = context.model
     reseed = model.reseed
     assert reseed.snapshot is not None
     assert model.spec is not None
-    path = f"{FOLDER}/{command.generation}/extended.db"
+    path = f"{SNAPSHOT_FOLDER}/{command.generation}/extended.db"
     # Do not overwrite the previous result, which the scheduler may still choose.
     if reseed.extended is not None and reseed.extended.path == path:
-        path = f"{FOLDER}/{command.generation}/extended-again.db"
+        path = f"{SNAPSHOT_FOLDER}/{command.generation}/extended-again.db"
     write = WriteExtended(
         order=command,
         snapshot=reseed.snapshot,
@@ -235,7 +235,7 @@ def _plan_fetch(context: Context, command: FetchBackup) -> Context:
             size=command.size,
             sha256=command.sha256,
             revision=command.revision,
-            path=f"{FOLDER}/{generation}/backup.db",
+            path=f"{SNAPSHOT_FOLDER}/{generation}/backup.db",
             seconds=command.seconds,
             idle_seconds=command.idle_seconds,
             room=reclaimable_space(context.model),
@@ -281,7 +281,7 @@ def log_unneeded_seed(context: Context) -> Context:
 def fail_seed(context: Context) -> Context:
     """Record that restoring the new cluster's snapshot failed, and request a rollback."""
     reason = event_of(context, CommandFailed).reason
-    return context.with_reseed(seed=None, undo=True, failed="seed", reason=reason).update(
+    return context.with_reseed(seed=None, must_undo_seed=True, failed="seed", reason=reason).update(
         log_message=f"seeding failed: {reason}"
     )
 
@@ -315,7 +315,7 @@ def plan_restore(context: Context) -> Context:
         snapshot=reseed.snapshot,
         outage=model.outage,
     )
-    aside = aside_path(model, seed.generation)
+    aside = original_data_path(model, seed.generation)
     return (
         context.with_record(seeded=seed.generation)
         .with_reseed(etcd_ran_on_seed=False, original=original, kept=(*reseed.kept, aside))

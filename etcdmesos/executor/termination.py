@@ -9,7 +9,12 @@ from attrs import evolve
 
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.agent import queue_update
-from etcdmesos.executor.crashes import DATA_GONE, describe_crash, describe_exit, mark_etcd_exited
+from etcdmesos.executor.crashes import (
+    DATA_GONE_MESSAGE,
+    describe_crash,
+    describe_exit,
+    mark_etcd_exited,
+)
 from etcdmesos.executor.events import (
     CommandFailed,
     DataMissing,
@@ -25,7 +30,7 @@ from etcdmesos.statemachine.context import event_of
 
 FAILED = "TASK_FAILED"
 KILLED = "TASK_KILLED"
-INVALID = "REASON_TASK_INVALID"
+REASON_TASK_INVALID = "REASON_TASK_INVALID"
 
 
 def launch_blocker(context: Context) -> str:
@@ -48,7 +53,7 @@ def refuse_task(context: Context) -> Context:
     return _fail_task(
         context.update(task=Task(id=event.task_id, info=event.task_info)),
         message=launch_blocker(context),
-        reason=INVALID,
+        reason=REASON_TASK_INVALID,
     )
 
 
@@ -64,7 +69,7 @@ def refuse_second_task(context: Context) -> Context:
     context = context.update(log_message=f"refused task {event.task_id}: {message}")
     return queue_update(
         context,
-        StatusContent(state=FAILED, message=message, reason=INVALID),
+        StatusContent(state=FAILED, message=message, reason=REASON_TASK_INVALID),
         task_id=event.task_id,
         last=False,  # the executor keeps running for its first task
     )
@@ -82,7 +87,7 @@ def fail_data_gone(context: Context) -> Context:
     A member never starts empty under its old name.  It would have forgotten its raft votes, and
     could vote twice in one term.
     """
-    return _fail_task(mark_etcd_exited(context), DATA_GONE, for_good=True)
+    return _fail_task(mark_etcd_exited(context), DATA_GONE_MESSAGE, data_is_gone=True)
 
 
 def fail_data_missing(context: Context) -> Context:
@@ -92,7 +97,7 @@ def fail_data_missing(context: Context) -> Context:
     could vote twice in one term.
     """
     reason = event_of(context, DataMissing).reason
-    return _fail_task(context, f"{DATA_GONE}: {reason}", for_good=True)
+    return _fail_task(context, f"{DATA_GONE_MESSAGE}: {reason}", data_is_gone=True)
 
 
 def fail_after_crashes(context: Context) -> Context:
@@ -153,10 +158,10 @@ def ignore_unknown_kill(context: Context) -> Context:
 
 
 def _fail_task(
-    context: Context, message: str, reason: str = "", *, for_good: bool = False
+    context: Context, message: str, reason: str = "", *, data_is_gone: bool = False
 ) -> Context:
-    """Set the final status to TASK_FAILED.  `for_good` means that the member's data is gone."""
-    status = StatusContent(state=FAILED, message=message, reason=reason, data_is_gone=for_good)
+    """Set the final status to TASK_FAILED.  `data_is_gone` means that the member's data is gone."""
+    status = StatusContent(state=FAILED, message=message, reason=reason, data_is_gone=data_is_gone)
     return context.update(final_status=status, log_message=message)
 
 

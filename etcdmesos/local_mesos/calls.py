@@ -56,10 +56,10 @@ def read(body: bytes, message: str) -> Json:
     try:
         return convert(message, parse(body))
     except NotAMessage as error:
-        raise convert_error(str(error)) from error
+        raise conversion_error(str(error)) from error
 
 
-def convert_error(text: str) -> Refused:
+def conversion_error(text: str) -> Refused:
     """Return the error for JSON that does not match the protobuf type."""
     return Refused(400, f"Failed to convert JSON into Call protobuf: {text}")
 
@@ -85,7 +85,7 @@ def parse(body: bytes) -> Json:
         reason = f"Parsed JSON included non-whitespace trailing characters: {text[end:]}"
         raise Refused(400, f"Failed to parse body into JSON: {reason}")
     if not isinstance(value, dict):
-        raise convert_error("Expecting a JSON object")
+        raise conversion_error("Expecting a JSON object")
     return value
 
 
@@ -132,12 +132,12 @@ def has_field(call: Json, path: str) -> bool:
     return True
 
 
-def valid_uuid(text: str) -> bool:
+def is_valid_uuid(text: str) -> bool:
     """Return whether `text` is the base64 encoding of a UUID that Mesos accepts."""
     return is_update_uuid(base64.b64decode(text))
 
 
-def identifier(value: Json | None) -> str:
+def id_value(value: Json | None) -> str:
     """Return the text of an ID like `{"value": text}`, or "" if it is missing."""
     return str((value or {}).get("value", ""))
 
@@ -177,15 +177,15 @@ def validate_scheduler_call(call: Json) -> None:
     field = _REQUIRED_FIELDS[kind]
     if field is not None and field not in call:
         raise _invalid_scheduler_call(f"Expecting '{field}' to be present")
-    if kind == "ACKNOWLEDGE" and not valid_uuid(call["acknowledge"]["uuid"]):
+    if kind == "ACKNOWLEDGE" and not is_valid_uuid(call["acknowledge"]["uuid"]):
         raise _invalid_scheduler_call("Not a valid UUID")
 
 
 def _validate_subscribe(call: Json) -> None:
     if "subscribe" not in call:
         raise _invalid_scheduler_call("Expecting 'subscribe' to be present")
-    id_in_info = identifier(call["subscribe"]["framework_info"].get("id"))
-    if id_in_info != identifier(call.get("framework_id")):
+    id_in_info = id_value(call["subscribe"]["framework_info"].get("id"))
+    if id_in_info != id_value(call.get("framework_id")):
         raise _invalid_scheduler_call("'framework_id' differs from 'subscribe.framework_info.id'")
 
 
@@ -210,9 +210,9 @@ def _validate_update(call: Json) -> None:
     framework_id = call["framework_id"]["value"]
     if "uuid" not in status:
         raise _invalid_executor_call("Expecting 'uuid' to be present")
-    if not valid_uuid(status["uuid"]):
+    if not is_valid_uuid(status["uuid"]):
         raise _invalid_executor_call("Not a valid UUID")
-    other = identifier(status.get("executor_id", call["executor_id"]))
+    other = id_value(status.get("executor_id", call["executor_id"]))
     if other != executor_id:
         text = f"ExecutorID in Call: {executor_id} does not match ExecutorID in TaskStatus: {other}"
         raise _invalid_executor_call(text)

@@ -36,7 +36,7 @@ _MAX_RECONNECT_DELAY_SECONDS = 1.0
 """The longest pause between two attempts to reach ZooKeeper.  kazoo's default is a minute."""
 
 
-class _Contender:
+class _MasterCandidate:
     """One master: its port, its session, and its listener while it does not lead."""
 
     def __init__(self, url: str, leader: Callable[[], str], version: str) -> None:
@@ -167,7 +167,7 @@ def _close_client(client: KazooClient) -> None:
     client.close()
 
 
-class Contenders:
+class MasterElection:
     """All masters of one embedded Mesos, the leading one first."""
 
     def __init__(
@@ -178,7 +178,7 @@ class Contenders:
         version: str = VERSION["version"],
     ) -> None:
         """Create `count` masters to elect at `url`.  `leader` returns the leader's host:port."""
-        self._queue = [_Contender(url, leader, version) for _ in range(count)]
+        self._queue = [_MasterCandidate(url, leader, version) for _ in range(count)]
 
     async def start(self, leading_port: int) -> None:
         """Register all masters, starting with the leader, which listens on `leading_port`.
@@ -194,7 +194,7 @@ class Contenders:
         for contender in self._queue:
             await contender.join_election()
 
-    async def hand_over(self) -> int:
+    async def elect_next_master(self) -> int:
         """Remove the leading master's znode.  Free the next master's port, and return that port."""
         await self._queue[0].leave_election()
         self._queue.append(self._queue.pop(0))

@@ -12,7 +12,7 @@ from typing import Any
 
 from etcdmesos.local_mesos.model import offers, resources
 from etcdmesos.local_mesos.model.process import AgentSettings, MasterSettings
-from etcdmesos.local_mesos.model.resources import Resources, duration
+from etcdmesos.local_mesos.model.resources import Resources, format_duration
 
 AGENTS_MAX = 200
 MASTERS_MAX = 5
@@ -119,7 +119,7 @@ class Options:
         info: Json = {
             "hostname": f"127.0.0.{10 + number}",
             "port": self.agent_port,
-            "resources": resources.render(self.total(number)),
+            "resources": resources.render(self.agent_resources(number)),
         }
         if self.attributes:
             text = self.attributes[(number - 1) % len(self.attributes)]
@@ -129,7 +129,7 @@ class Options:
         domain = self.domain(number)
         return {**info, "domain": domain} if domain else info
 
-    def total(self, number: int) -> Resources:
+    def agent_resources(self, number: int) -> Resources:
         """Return the resources of agent `number`: scalars in thousandths, and its own ports."""
         first = self.first_port + (number - 1) * PORTS_PER_AGENT
         amounts = {"cpus": self.cpus, "mem": self.mem, "disk": self.disk}
@@ -166,9 +166,9 @@ def master_flags(
         sorted(
             {
                 **_COMMON_FLAGS,
-                "agent_ping_timeout": duration(ping),
+                "agent_ping_timeout": format_duration(ping),
                 "agent_reregister_timeout": "10mins",
-                "allocation_interval": duration(allocation),
+                "allocation_interval": format_duration(allocation),
                 "allocator": "hierarchical",
                 "authenticate_agents": "false",
                 "authenticate_frameworks": "false",
@@ -229,7 +229,7 @@ def agent_flags(
                 "strict": "true",
                 "switch_user": "false",
                 "work_dir": work_dir,
-                **{name: duration(seconds) for name, seconds in durations.items()},
+                **{name: format_duration(seconds) for name, seconds in durations.items()},
             }.items()
         )
     )

@@ -39,18 +39,18 @@ def _processes() -> dict[int, tuple[int, int, int]]:
     return {pid: stat for pid in pids if (stat := _stat(pid))}
 
 
-def container_pids(leaders: set[int], marks: tuple[str, ...] = ()) -> set[int]:
+def container_pids(leaders: set[int], directories: tuple[str, ...] = ()) -> set[int]:
     """Return the live processes of the containers whose first processes are or were `leaders`.
 
-    `marks` are directories.  A process is also included if one of its MESOS_* variables, such as
-    its sandbox, is a path under one of them.  This finds orphans that started their own session.
+    A process is also included if one of its MESOS_* variables, such as its sandbox, is a path under
+    one of `directories`.  This finds orphans that started their own session.
     """
     table = _processes()
     protected = {os.getpid(), 0, 1}
     pids = {pid for pid in leaders if pid in table}
     sessions, groups = set(leaders), set(leaders)
     for pid in table:
-        if marks and _has_mesos_path_under(pid, marks):
+        if directories and _has_mesos_path_under(pid, directories):
             pids.add(pid)
     # Add children, and processes in the same group or session, until no more are found.
     while True:
@@ -91,10 +91,10 @@ def _is_mesos_variable(name: bytes) -> bool:
     return name.startswith(b"MESOS_")
 
 
-def kill(leaders: set[int], marks: tuple[str, ...] = ()) -> None:
+def kill(leaders: set[int], directories: tuple[str, ...] = ()) -> None:
     """Kill containers with SIGKILL, and wait until their processes have exited.
 
-    `leaders` are their first processes' PIDs, and `marks` are directories that hold their
+    `leaders` are their first processes' PIDs, and `directories` are directories that hold their
     sandboxes.
     """
     deadline = time.monotonic() + _KILL_TIMEOUT_SECONDS
@@ -102,7 +102,7 @@ def kill(leaders: set[int], marks: tuple[str, ...] = ()) -> None:
     while time.monotonic() < deadline:
         # Search again, because a process may have forked.  Follow the killed ones by PID: an
         # exiting process loses the environment that identifies it before it closes its ports.
-        remaining = container_pids(leaders | remaining, marks)
+        remaining = container_pids(leaders | remaining, directories)
         if not remaining:
             return
         for pid in remaining:
@@ -117,7 +117,7 @@ def watch(pipe_fd: int) -> None:
     The lines are `+pid` (started), `-pid` (exited) and `=directory` (contains the sandboxes).
     """
     leaders: set[int] = set()
-    marks: set[str] = set()
+    directories: set[str] = set()
     with os.fdopen(pipe_fd) as pipe:
         for line in pipe:
             sign, rest = line[0], line[1:].rstrip("\n")
@@ -126,8 +126,8 @@ def watch(pipe_fd: int) -> None:
             elif sign == "-":
                 leaders.discard(int(rest))
             elif sign == "=":
-                marks.add(rest)
-    kill(leaders, tuple(marks))
+                directories.add(rest)
+    kill(leaders, tuple(directories))
 
 
 class Watchdog:
@@ -157,11 +157,11 @@ class Watchdog:
         if self._pipe >= 0:
             os.write(self._pipe, line.encode() + b"\n")
 
-    def started(self, pid: int) -> None:
+    def add_container(self, pid: int) -> None:
         """Tell the watchdog that `pid` is the first process of a new container."""
         self._send(f"+{pid}")
 
-    def ended(self, pid: int) -> None:
+    def remove_container(self, pid: int) -> None:
         """Tell the watchdog that the container of `pid` has exited."""
         self._send(f"-{pid}")
 

@@ -20,7 +20,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from etcdmesos.mesos import json_text
-from etcdmesos.uvicorn_end import cut_connections, stop_accepting
+from etcdmesos.uvicorn_end import abort_connections, stop_accepting
 
 Json = dict[str, Any]
 Message = MutableMapping[str, Any]
@@ -89,7 +89,7 @@ class EventStream(Response):
     def send(self, event: Json) -> None:
         """Send one event; after the end it is dropped."""
         if not self.closed:
-            self._pending_records.append(json_text.encode(to_json(event)))
+            self._pending_records.append(json_text.encode_record(to_json(event)))
             self._wake.set()
 
     def close(self) -> None:
@@ -239,7 +239,7 @@ class Listener:
         await stop_accepting(server)
         for socket_server in server.servers:
             socket_server.close()
-        cut_connections(server)
+        abort_connections(server)
         self.application.dead = True
         self.application.unpaused.set()
         server.force_exit = True

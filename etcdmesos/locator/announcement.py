@@ -44,7 +44,7 @@ class Announcement:
     """The client URLs of all members."""
     client_url_by_id: Mapping[str, str] = {}
     """The client URLs by etcd's member ID, for the members whose ID is known."""
-    corrupt: frozenset[str] = frozenset()
+    corrupt_member_ids: frozenset[str] = frozenset()
     """The ids of members that clients must not use."""
     voters: tuple[Voter, ...] = ()
     """The voters, for a proxy that cannot ask the members itself."""
@@ -52,7 +52,7 @@ class Announcement:
     reseeding: bool = False
     """Whether a reseed or restore is in progress.  The members are then being stopped, or one of
     them runs as a seed that may still be abandoned."""
-    why: str = ""
+    status_message: str = ""
     """The scheduler's description of what it is waiting for."""
 
 
@@ -84,13 +84,13 @@ def parse_announcement(stats: Any, cluster_name: str) -> Announcement | None:
                 for member in stats["members"]
                 if member.get("id") and member["clientURL"]
             },
-            corrupt=frozenset(
+            corrupt_member_ids=frozenset(
                 str(member["id"]) for member in stats["members"] if member.get("corrupt")
             ),
             voters=_parse_voters(members_by_id),
             advice=_parse_advice(members_by_id),
             reseeding=stats["phase"] in SEEDING_PHASES,
-            why=str(stats["why"]),
+            status_message=str(stats["why"]),
         )
         return announcement if stats["role"] == "leader" else None
     except (KeyError, TypeError, AttributeError) as error:

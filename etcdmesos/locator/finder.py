@@ -26,7 +26,7 @@ from etcdmesos.locator.choice import (
     choose_cluster,
     merge_partial_lists,
 )
-from etcdmesos.locator.hints import Hints, current_cluster_id, hints_from_frameworks
+from etcdmesos.locator.hints import MasterView, build_master_view, current_cluster_id
 from etcdmesos.locator.holder import leader_admin_address
 from etcdmesos.mesos.master_state import ListedFramework
 
@@ -38,7 +38,7 @@ MAX_MASTER_INTERVAL_WITHOUT_CLUSTER = 10.0
 
 
 @frozen(kw_only=True)
-class Wanted:
+class LookupTarget:
     """The cluster to look for."""
 
     cluster_name: str
@@ -68,14 +68,14 @@ class Finder:
 
     def __init__(
         self,
-        wanted: Wanted,
+        target: LookupTarget,
         sources: Sources,
         *,
         clock: Callable[[], float],
         server_name: str = "",
         tls_passthrough: bool = False,
     ) -> None:
-        """Prepare to look up the `wanted` cluster.  `sources` sends the requests.
+        """Prepare to look up the `target` cluster.  `sources` sends the requests.
 
         `server_name` is the host name in the members' certificates.  With `tls_passthrough`, only
         the clients have certificates, so the list of TLS members comes from the scheduler.
@@ -84,7 +84,7 @@ class Finder:
         """The scheduler's advice in the last lookup.  It is empty if there was no announcement."""
         self.scheduler_failure = ""
         """Why the last lookup did not reach the cluster's active scheduler, or "" if it did."""
-        self._wanted = wanted
+        self._target = target
         self._sources = sources
         self._clock = clock
         self._server_name = server_name
@@ -92,12 +92,12 @@ class Finder:
 
         self._current = Announcement(cluster_id="")
         """The current cluster, as last announced or inferred."""
-        self._found: Cluster | None = None
+        self._last_found: Cluster | None = None
         self._last_member_url = ""
         self._scheduler_errors: dict[str, str] = {}
 
-        self._hints = Hints()
-        self._why_no_members = ""
+        self._master_view = MasterView()
+        self._no_members_reason = ""
         self._master_interval = 0.0
         self._read_master_at = -math.inf
         self._responding_ids: frozenset[str] = frozenset()
@@ -112,45 +112,47 @@ class Finder:
         self._scheduler_errors = {}
         # The first lookup learns the framework's ID, so that it can recognize the scheduler.
         is_first_lookup = self._read_master_at == -math.inf
-        hints_are_fresh = is_first_lookup and self._read_master()
-        announcement = self._ask_schedulers(hints_are_fresh)
-        if announcement is not None and self._believes(announcement):
+        master_just_read = is_first_lookup and self._read_master()
+        announcement = self._ask_schedulers(master_just_read)
+        if announcement is not None and self._is_trusted(announcement):
             self._master_interval = 0.0
         elif self._clock() >= self._read_master_at and self._read_master():
-            hints_are_fresh = True
-            announcement = self._ask_schedulers(hints_are_fresh)
+            master_just_read = True
+            announcement = self._ask_schedulers(master_just_read)
         errors = "; ".join(self._scheduler_errors.values()) or "its address is unknown"
         self.scheduler_failure = "" if announcement else errors
 
-        if announcement is not None and self._believes(announcement):
+        if announcement is not None and self._is_trusted(announcement):
             self.advice = announcement.advice
             cluster = self._announced_cluster(announcement)
         else:
             self.advice = Advice()
-            if announcement is not None and self._found is None:
+            if announcement is not None and self._last_found is None:
                 # The remembered cluster came from a scheduler that is no longer trusted.
                 self._current = Announcement(cluster_id="")
-            cluster = self._unannounced_cluster(hints_are_fresh)
-        cluster = cluster.reached_at(self._current.client_url_by_id).without(self._current.corrupt)
-        self._found = evolve(cluster, server_name=self._server_name)
-        return self._found
+            cluster = self._find_without_scheduler(master_just_read)
+        cluster = cluster.reached_at(self._current.client_url_by_id).without(
+            self._current.corrupt_member_ids
+        )
+        self._last_found = evolve(cluster, server_name=self._server_name)
+        return self._last_found
 
     # With a scheduler
 
-    def _ask_schedulers(self, hints_are_fresh: bool) -> Announcement | None:
+    def _ask_schedulers(self, master_just_read: bool) -> Announcement | None:
         """Return what the active scheduler reports about its cluster, or None if none responds.
 
         A report that may be outdated is returned only if there is no trusted one.
-        `hints_are_fresh` says whether the Mesos master was read during this lookup.
+        `master_just_read` says whether the Mesos master was read during this lookup.
         """
-        doubtful = None
-        urls = list(dict.fromkeys((*self._wanted.admin_urls, *self._hints.admin_urls)))
+        untrusted = None
+        urls = list(dict.fromkeys((*self._target.admin_urls, *self._master_view.admin_urls)))
         for url in urls:
             try:
                 stats = self._sources.scheduler_stats(url)
-                announcement = parse_announcement(stats, self._wanted.cluster_name)
+                announcement = parse_announcement(stats, self._target.cluster_name)
                 if announcement is not None:
-                    self._check_framework(announcement, hints_are_fresh)
+                    self._check_framework(announcement, master_just_read)
             except Unavailable as error:
                 self._scheduler_errors[url] = str(error)
                 continue
@@ -165,36 +167,36 @@ class Finder:
                 leader_url = f"{scheme}://{leader}"
                 if leader and leader_url not in urls:
                     urls.append(leader_url)
-            elif self._believes(announcement):
+            elif self._is_trusted(announcement):
                 return announcement
             else:
-                self._scheduler_errors[url] = announcement.why
-                doubtful = announcement
-        return doubtful
+                self._scheduler_errors[url] = announcement.status_message
+                untrusted = announcement
+        return untrusted
 
-    def _check_framework(self, announcement: Announcement, hints_are_fresh: bool) -> None:
+    def _check_framework(self, announcement: Announcement, master_just_read: bool) -> None:
         """Raise ValueError if the announcement is from another framework's scheduler.
 
         Restarted schedulers can swap addresses.  The name alone does not identify a framework,
         because older schedulers do not report it, and another Mesos may have the same one.
-        `hints_are_fresh` says whether the Mesos master was read during this lookup.
+        `master_just_read` says whether the Mesos master was read during this lookup.
         """
-        wanted = self._wanted
+        target = self._target
         name = announcement.framework_name
         framework_id = announcement.generation.framework_id
-        own_ids = {*self._hints.framework_ids, self._current.generation.framework_id} - {""}
-        has_default_name = wanted.framework_name == f"etcd-{wanted.cluster_name}"
-        may_rename = has_default_name and hints_are_fresh and not own_ids
-        has_other_name = name not in ("", wanted.framework_name)
-        if may_rename and has_other_name and self._is_listed(announcement):
+        own_ids = {*self._master_view.framework_ids, self._current.generation.framework_id} - {""}
+        has_default_name = target.framework_name == f"etcd-{target.cluster_name}"
+        may_rename = has_default_name and master_just_read and not own_ids
+        has_other_name = name not in ("", target.framework_name)
+        if may_rename and has_other_name and self._master_lists_framework(announcement):
             # No framework has the default name, so -admin-urls alone selects the framework.
-            self._wanted = evolve(wanted, framework_name=name)
+            self._target = evolve(target, framework_name=name)
         elif has_other_name:
             raise ValueError(f"is the scheduler of framework {name!r:.100}")
         elif framework_id and own_ids and framework_id not in own_ids:
             raise ValueError(f"is the scheduler of the framework with ID {framework_id!r:.100}")
 
-    def _is_listed(self, announcement: Announcement) -> bool:
+    def _master_lists_framework(self, announcement: Announcement) -> bool:
         """Return whether the master lists the scheduler's framework.  Raises Unavailable.
 
         A new master lists no frameworks at first, so the wanted one's absence alone proves nothing.
@@ -202,7 +204,7 @@ class Finder:
         listed = self._sources.frameworks(announcement.framework_name)
         return any(framework.id == announcement.generation.framework_id for framework in listed)
 
-    def _believes(self, announcement: Announcement) -> bool:
+    def _is_trusted(self, announcement: Announcement) -> bool:
         """Return whether the scheduler can be trusted to know which cluster is current.
 
         A scheduler with outdated saved state announces a cluster that a reseed has replaced.  Such
@@ -218,7 +220,7 @@ class Finder:
 
     def _announced_cluster(self, announcement: Announcement) -> Cluster:
         """Return the cluster that the scheduler announces.  Raises NotFound."""
-        why = announcement.why
+        why = announcement.status_message
         self._responding_since = self._clock()
         if not announcement.cluster_id:
             raise NotFound(f"the scheduler has no cluster to announce yet: {why}")
@@ -230,7 +232,9 @@ class Finder:
         # Without a certificate the members cannot be asked, so use the scheduler's list.
         if self._lacks_certificate(announcement.client_urls) and announcement.voters:
             return Cluster(cluster_id=announcement.cluster_id, voters=announcement.voters)
-        return self._choose(*self._ask_members(announcement.client_urls, announcement.cluster_id))
+        return self._choose_cluster(
+            *self._ask_members(announcement.client_urls, announcement.cluster_id)
+        )
 
     # Without a scheduler
 
@@ -239,11 +243,11 @@ class Finder:
 
         Return True on success.
         """
-        name = self._wanted.framework_name
+        name = self._target.framework_name
         try:
             frameworks = self._sources.frameworks(name)
         except Unavailable as error:
-            self._why_no_members = str(error)
+            self._no_members_reason = str(error)
             return False
         finally:
             # Double the delay before the next read, because every proxy polls the master.
@@ -251,34 +255,34 @@ class Finder:
             longest = MAX_MASTER_INTERVAL if has_cluster else MAX_MASTER_INTERVAL_WITHOUT_CLUSTER
             self._master_interval = min(2 * self._master_interval or FIRST_MASTER_INTERVAL, longest)
             self._read_master_at = self._clock() + self._master_interval
-        self._hints = hints_from_frameworks(frameworks, self._wanted.cluster_name)
+        self._master_view = build_master_view(frameworks, self._target.cluster_name)
         master = self._sources.master_address()
-        self._why_no_members = (
+        self._no_members_reason = (
             f"framework {name} at the Mesos master {master} has no running member yet"
             if frameworks
             else f"the Mesos master {master} has no framework {name}"
         )
         return True
 
-    def _unannounced_cluster(self, hints_are_fresh: bool) -> Cluster:
+    def _find_without_scheduler(self, master_just_read: bool) -> Cluster:
         """Find the cluster without a scheduler, from the master and the members.
 
         Raises NotFound.
         """
-        last_known_urls = self._found.client_urls if self._found else ()
-        urls = (*last_known_urls, *self._hints.client_urls)
+        last_known_urls = self._last_found.client_urls if self._last_found else ()
+        urls = (*last_known_urls, *self._master_view.client_urls)
         if not urls or self._lacks_certificate(urls):
             errors = (f"its scheduler: {error}" for error in self._scheduler_errors.values())
-            reason = NEEDS_SCHEDULER if urls else self._why_no_members
+            reason = NEEDS_SCHEDULER if urls else self._no_members_reason
             raise NotFound("; ".join((reason, *errors)))
         # Only a fresh list of the master's tasks may select a cluster, because another framework
         # may have the ports in an old list by now.
-        if hints_are_fresh:
+        if master_just_read:
             lists, failures = self._ask_members(urls, stop_at_id="")
             self._infer_current_cluster(lists)
         else:
             lists, failures = self._ask_members(urls, stop_at_id=self._current.cluster_id)
-        cluster = self._choose(lists, failures)
+        cluster = self._choose_cluster(lists, failures)
         if not self._current.cluster_id:
             raise NotFound(f"the Mesos master has not confirmed cluster {cluster.cluster_id} yet")
         return cluster
@@ -290,7 +294,7 @@ class Finder:
         """
         current = self._current
         stable_seconds = self._clock() - self._responding_since
-        proven_id = current_cluster_id(self._hints, lists, current.generation, stable_seconds)
+        proven_id = current_cluster_id(self._master_view, lists, current.generation, stable_seconds)
         only_id = min(self._responding_ids) if len(self._responding_ids) == 1 else ""
         cluster_id = proven_id or current.cluster_id or only_id
         if cluster_id != current.cluster_id:
@@ -298,7 +302,7 @@ class Finder:
         # Remember the highest generation (reseeds raise it), to recognize former clusters later.
         generations = [
             task.generation
-            for task in self._hints.tasks
+            for task in self._master_view.tasks
             if task.client_url in lists and lists[task.client_url].cluster_id == cluster_id
         ]
         newest = max([*generations, current.generation], key=attrgetter("number"))
@@ -330,10 +334,12 @@ class Finder:
                 self._last_member_url = url
                 if lists[url].whole:
                     break
-        self._note_responding(frozenset(listing.cluster_id for listing in lists.values()))
+        self._record_responding_clusters(
+            frozenset(listing.cluster_id for listing in lists.values())
+        )
         return lists, failures
 
-    def _note_responding(self, cluster_ids: frozenset[str]) -> None:
+    def _record_responding_clusters(self, cluster_ids: frozenset[str]) -> None:
         """Store which clusters respond.  Read the master soon if ours may have been replaced."""
         if cluster_ids == self._responding_ids:
             return
@@ -343,13 +349,15 @@ class Finder:
             self._master_interval = 0.0
             self._read_master_at = min(self._read_master_at, self._clock() + FIRST_MASTER_INTERVAL)
 
-    def _choose(self, by_url: Mapping[str, MemberList], failures: Mapping[str, str]) -> Cluster:
+    def _choose_cluster(
+        self, by_url: Mapping[str, MemberList], failures: Mapping[str, str]
+    ) -> Cluster:
         """Return the current cluster from the members' responses.  Raises NotFound."""
         lists: Sequence[MemberList] = tuple(by_url.values())
         if not all(listing.whole for listing in lists):
-            lists = merge_partial_lists(lists, self._found, failures)
+            lists = merge_partial_lists(lists, self._last_found, failures)
         return choose_cluster(
             MemberResponses(lists=lists, failures=tuple(failures.values())),
             current_id=self._current.cluster_id,
-            last_found_id=self._found.cluster_id if self._found else "",
+            last_found_id=self._last_found.cluster_id if self._last_found else "",
         )

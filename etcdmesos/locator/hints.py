@@ -43,7 +43,7 @@ class MemberTask:
 
 
 @frozen(kw_only=True)
-class Hints:
+class MasterView:
     """What the master lists for the frameworks that have the wanted name."""
 
     framework_ids: frozenset[str] = frozenset()
@@ -67,7 +67,7 @@ class Hints:
         )
 
 
-def hints_from_frameworks(frameworks: Iterable[ListedFramework], cluster_name: str) -> Hints:
+def build_master_view(frameworks: Iterable[ListedFramework], cluster_name: str) -> MasterView:
     """Collect the scheduler URLs and member tasks of `frameworks`, which all have the same name.
 
     Inactive frameworks count if no active one has a member.  A cluster keeps serving while its
@@ -76,7 +76,7 @@ def hints_from_frameworks(frameworks: Iterable[ListedFramework], cluster_name: s
     listed = tuple(frameworks)
     active = tuple(framework for framework in listed if framework.active)
     active_tasks = _member_tasks(active, cluster_name)
-    return Hints(
+    return MasterView(
         framework_ids=frozenset(framework.id for framework in listed),
         scheduler_connected=bool(active_tasks),
         admin_urls=tuple(
@@ -106,7 +106,10 @@ def _member_tasks(
 
 
 def current_cluster_id(
-    hints: Hints, lists_by_url: Mapping[str, MemberList], known: Generation, stable_seconds: float
+    master_view: MasterView,
+    lists_by_url: Mapping[str, MemberList],
+    known: Generation,
+    stable_seconds: float,
 ) -> str:
     """Return the ID of the current cluster, or "" if the master's tasks leave doubt.
 
@@ -115,7 +118,7 @@ def current_cluster_id(
     one-member cluster that a reseed starts) must not get clients early, because it may still be
     abandoned.
     """
-    newest = hints.newest_tasks
+    newest = master_view.newest_tasks
     responding = [task for task in newest if task.running and task.client_url in lists_by_url]
     cluster_ids = {lists_by_url[task.client_url].cluster_id for task in responding}
     if len(cluster_ids) != 1:
@@ -131,5 +134,5 @@ def current_cluster_id(
 
     # Until a seed is verified, the other survivors keep their tasks, but do not respond.
     has_no_rival = len(responding) == len(newest) and len(lists) == len(lists_by_url)
-    is_verified = hints.scheduler_connected and stable_seconds >= SEED_WAIT_SECONDS
+    is_verified = master_view.scheduler_connected and stable_seconds >= SEED_WAIT_SECONDS
     return cluster_id if has_no_rival and is_verified else ""

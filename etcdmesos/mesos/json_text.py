@@ -118,7 +118,7 @@ class JsonStreamParser:
         """
         self._append(self._utf8.decode(data))
         if len(self._text) >= self._parse_at_length:
-            self._parse_buffer(last=False)
+            self._parse_buffer(at_eof=False)
             unparsed = len(self._text) - self._position
             if unparsed > PIECE_CHARACTERS_MAX:
                 raise ValueError(f"a value has more than {PIECE_CHARACTERS_MAX} characters")
@@ -128,7 +128,7 @@ class JsonStreamParser:
     def finish(self) -> None:
         """Parse the rest of the document.  Raises ValueError or RecursionError if it is invalid."""
         self._append(self._utf8.decode(b"", final=True))
-        self._parse_buffer(last=True)
+        self._parse_buffer(at_eof=True)
         if not self._complete or self._position < len(self._text):
             raise ValueError("the document ends early")
 
@@ -143,8 +143,8 @@ class JsonStreamParser:
         value, end = _DECODER.raw_decode(self._text, self._position)
         return (replace_surrogates(value) if self._may_have_surrogates else value), end
 
-    def _parse_buffer(self, *, last: bool) -> None:
-        """Parse as much of the buffer as possible.  `last` means that no more text will come."""
+    def _parse_buffer(self, *, at_eof: bool) -> None:
+        """Parse as much of the buffer as possible.  `at_eof` means that no more text will come."""
         while True:
             # This always matches, possibly the empty string.
             space = _SPACE.match(self._text, self._position)
@@ -153,13 +153,13 @@ class JsonStreamParser:
                 return
             if self._complete:
                 raise ValueError("unexpected data after the document")
-            if not self._parse_next(self._text[self._position], last):
+            if not self._parse_next(self._text[self._position], at_eof):
                 return
 
     # The parser's states.  Each method gets the next character, and whether the input is complete.
     # It consumes one item and returns True, or returns False if it needs more text.
 
-    def _parse_value(self, char: str, last: bool) -> bool:
+    def _parse_value(self, char: str, at_eof: bool) -> bool:
         """Enter a container, or decode a value whole.  Return False if more text is needed."""
         path = tuple(container.key for container in self._containers)
         if char in "{[" and len(path) < self._piece_depth(path):
@@ -171,12 +171,12 @@ class JsonStreamParser:
         try:
             value, end = self._decode()
         except json.JSONDecodeError:
-            if last:
+            if at_eof:
                 raise
             return False
         ends_with_bracket_or_quote = char in '{["'
         followed_by_delimiter = self._text[end : end + 1] in _DELIMITERS
-        if not (last or ends_with_bracket_or_quote or followed_by_delimiter):
+        if not (at_eof or ends_with_bracket_or_quote or followed_by_delimiter):
             return False  # a number may continue in the next bytes
         self._position = end
         self._on_piece(path, value)
@@ -190,32 +190,32 @@ class JsonStreamParser:
         root_key = str(path[0])
         return self._depths.get(root_key, self._depth)
 
-    def _parse_first_element(self, char: str, last: bool) -> bool:
+    def _parse_first_element(self, char: str, at_eof: bool) -> bool:
         """Parse what follows a `[`: the end of an empty array, or its first element."""
-        return self._close_container() if char == "]" else self._parse_element(char, last)
+        return self._close_container() if char == "]" else self._parse_element(char, at_eof)
 
-    def _parse_element(self, char: str, last: bool) -> bool:
+    def _parse_element(self, char: str, at_eof: bool) -> bool:
         """Parse the next element of an array.  Return False if more text is needed."""
         array = self._containers[-1]
         previous_index = array.key
         array.key = int(previous_index) + 1
-        if self._parse_value(char, last):
+        if self._parse_value(char, at_eof):
             return True
         array.key = previous_index  # this element is parsed again when more text has arrived
         return False
 
-    def _parse_first_key(self, char: str, last: bool) -> bool:
+    def _parse_first_key(self, char: str, at_eof: bool) -> bool:
         """Parse what follows a `{`: the end of an empty object, or its first key."""
-        return self._close_container() if char == "}" else self._parse_key(char, last)
+        return self._close_container() if char == "}" else self._parse_key(char, at_eof)
 
-    def _parse_key(self, char: str, last: bool) -> bool:
+    def _parse_key(self, char: str, at_eof: bool) -> bool:
         """Parse an object's key and the colon after it.  Return False if more text is needed."""
         if char != '"':
             raise ValueError(f"a key was expected, not {char!r}")
         try:
             key, end = self._decode()
         except json.JSONDecodeError:
-            if last:
+            if at_eof:
                 raise
             return False
         space = _SPACE.match(self._text, end)
@@ -229,7 +229,7 @@ class JsonStreamParser:
         self._parse_next = self._parse_value
         return True
 
-    def _parse_comma_or_end(self, char: str, _last: bool) -> bool:
+    def _parse_comma_or_end(self, char: str, _at_eof: bool) -> bool:
         """Consume the comma or the closing bracket that follows a value."""
         container = self._containers[-1]
         if char == ("}" if container.is_object else "]"):
@@ -263,7 +263,7 @@ RECORD_BYTES_MAX = 256 * 1024 * 1024
 _LENGTH_DIGITS_MAX = 20
 
 
-def encode(record: bytes) -> bytes:
+def encode_record(record: bytes) -> bytes:
     """Return `record` with its RecordIO length prefix."""
     return b"%d\n%b" % (len(record), record)
 

@@ -222,7 +222,7 @@ def generation_of(path: str) -> int:
     return int(numbers[-1]) if numbers else 0
 
 
-def oldest_to_keep(paths: Iterable[str]) -> int:
+def oldest_generation_to_keep(paths: Iterable[str]) -> int:
     """Return the number (generation) of the oldest reseed whose files must stay, or 0 for all.
 
     `paths` are files that reseeds left.  The newest GENERATIONS_KEPT generations keep their files.

@@ -32,7 +32,7 @@ class ProxyReport:
     """A Unix time, or None if the proxy has no certificates."""
 
 
-def as_word(text: str) -> str:
+def sanitize_header_field(text: str) -> str:
     """Return `text` as one short word of visible ASCII, as a proxy's report header requires."""
     return _NOT_VISIBLE_ASCII.sub("?", text[:MAX_WORD_LENGTH]) or "?"
 
@@ -55,7 +55,9 @@ def decode(header: str) -> ProxyReport | None:
     except (ValueError, KeyError, TypeError, RecursionError):
         return None
     words = (report.host, report.listen, report.version)
-    words_valid = all(isinstance(word, str) and word == as_word(word) for word in words)
+    words_valid = all(
+        isinstance(word, str) and word == sanitize_header_field(word) for word in words
+    )
     expiry = report.certificate_expiry
     expiry_valid = expiry is None or (type(expiry) in (int, float) and 0 <= expiry < YEAR_10000)
     return report if isinstance(report.framework, str) and words_valid and expiry_valid else None

@@ -252,7 +252,7 @@ def _members_to_omit(model: Model, cluster: Cluster) -> frozenset[str]:
     undetected_conditions = {Condition.NO_LEADER}
     if model.settings.front.kind_for(cluster) is not proxy.FrontKind.GRPC_PROXY:
         undetected_conditions.add(Condition.UNRESPONSIVE)
-    return _slow_members_to_abandon(model) | frozenset(
+    return _persistently_slow_members(model) | frozenset(
         endpoint.member_id
         for endpoint, health in model.checks.items()
         if health.condition in undetected_conditions
@@ -260,7 +260,7 @@ def _members_to_omit(model: Model, cluster: Cluster) -> frozenset[str]:
     )
 
 
-def _slow_members_to_abandon(model: Model) -> frozenset[str]:
+def _persistently_slow_members(model: Model) -> frozenset[str]:
     """Return the IDs of members that have been slow for so long that clients must leave them.
 
     There are none unless a healthy member that is not being drained can take those clients.
@@ -365,11 +365,11 @@ def set_routes(context: Context) -> Context:
     avoided = model.advice.not_serving | model.advice.leaving
     # A member that fails while it is drained loses its clients like any other.
     draining = model.advice.draining - model.advice.not_serving
-    abandoned = _slow_members_to_abandon(model)
+    too_slow = _persistently_slow_members(model)
     checks = {
         endpoint: health
         for endpoint, health in model.checks.items()
-        if endpoint.member_id not in abandoned
+        if endpoint.member_id not in too_slow
     }
     routes = routing.routes(checks, avoided, draining)
     if routes == model.routes or model.under_way(proxy.SetRoutes):

@@ -17,7 +17,7 @@ class Status:
     certificate_problem: str = ""
 
     @property
-    def usable_members(self) -> int:
+    def usable_member_count(self) -> int:
         """Return how many members pass the checks, or 0 if the server for clients is down."""
         if not self._front_works:
             return 0
@@ -27,7 +27,7 @@ class Status:
     @property
     def outage_reason(self) -> str:
         """Return why the proxy has no member to use, or "" if it has one."""
-        if self.usable_members:
+        if self.usable_member_count:
             return ""
         symptom = "no member passes its checks" if self._front_works else "the front is not serving"
         return self.certificate_problem or self.model.lookup_failure or symptom

@@ -169,12 +169,12 @@ def settle(world: World, within: float = SETTLE_TIMEOUT_SECONDS) -> None:
                 break
         world.run(POLL_SECONDS)
     world.check()
-    settled = world.observer.settled()
+    settled = world.observer.final_state()
     if world.trace.on and settled.model is not None:
         world.say("at rest", f"{settled.model.phase}: {why(settled.model, settled.now)}")
-    world.see(world.observer.data_at_rest())
+    world.see(world.observer.final_data())
     world.see(settled)
-    if (log := world.observer.log.at_rest()) is not None:
+    if (log := world.observer.log.final_state()) is not None:
         world.see(log)
         _fetch_restore_points(world)
 
@@ -184,7 +184,7 @@ def _fetch_restore_points(world: World) -> None:
     world.operator.fetch()
     for _ in range(RESTORE_POINTS_TO_FETCH if world.ledger.acknowledged else 0):
         pick = world.observer.log.random.randrange(PICK_RANGE)
-        world.operator.fetch(world.operator.moment(pick))
+        world.operator.fetch(world.operator.choose_restore_moment(pick))
 
 
 def _finish_migration(world: World) -> None:
@@ -206,7 +206,7 @@ def uninstall(world: World) -> None:
         scheduler.supervised = False  # there is nothing left to uninstall
     world.run(STABLE_SECONDS)
     world.check()
-    world.see(world.observer.uninstalled())
+    world.see(world.observer.state_after_uninstall())
 
 
 def _is_settled(world: World) -> bool:
@@ -219,14 +219,14 @@ def _is_settled(world: World) -> bool:
         return False
     if world.proxy is not None and world.proxy.application.is_waiting():
         return False
-    settled = world.observer.settled()
+    settled = world.observer.final_state()
     if liveness_problem(settled, model) or corruption_problem(settled, model):
         return False
     if settled.lost_majority and external_members(model.record):
         return False  # the operator may declare them dead shortly after they have exited
     if settled.leaders != 1 or model.record.closure is not None:
         return False
-    log = world.observer.log.at_rest()
+    log = world.observer.log.final_state()
     if log is not None and unrestorable_problem(world.ledger, log):
         return False
     no_stray_tasks = all(

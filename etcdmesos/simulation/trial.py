@@ -198,7 +198,7 @@ class Trial(VirtualWorld):
         if not (undisturbed and self.program.has_changed_state):
             self._inject_timed_faults(self.apart("swarm"))
         self.run(max(0.0, self.program.last_request_at - self.clock.now))
-        self._wait(lambda: not events.possible(), JOB_TIMEOUT_SECONDS)
+        self._wait(lambda: not events.allowed_names(), JOB_TIMEOUT_SECONDS)
         if random.random() < 0.7:  # the other runs test `settles_within` on an unfinished job
             self._wait(self._has_settled, JOB_TIMEOUT_SECONDS)
             self._wake_with_faults(events, undisturbed=undisturbed)
@@ -295,7 +295,11 @@ class Trial(VirtualWorld):
         It must not end while the controller has done nothing, because the controller may be waiting
         to retry its first command.
         """
-        return not self.program.busy and not self.program.idle and self._has_settled()
+        return (
+            not self.program.has_pending_work
+            and not self.program.has_done_nothing
+            and self._has_settled()
+        )
 
     def _has_settled(self) -> bool:
         return self.model is not None and self.settled()
@@ -329,14 +333,16 @@ class _OutsideEvents:
         self._timers: tuple[Timer, ...] = ()
         self.start()
 
-    def possible(self) -> list[str]:
+    def allowed_names(self) -> list[str]:
         """Return the names of the `@happens` methods that may be called now.
 
         Methods that this run omits are included while the controller is idle, because any of them
         may give it work.
         """
         names = allowed_happenings(self._program.environment, self._remaining_calls)
-        return [name for name in names if name not in self._omitted or self._program.idle]
+        return [
+            name for name in names if name not in self._omitted or self._program.has_done_nothing
+        ]
 
     def _on_new_state(self) -> None:
         """Schedule some outside events at once, so that they race with the new state's commands."""
@@ -362,7 +368,7 @@ class _OutsideEvents:
 
     def _trigger_one(self, candidates: Collection[str]) -> None:
         """Call one allowed `@happens` method from `candidates`, and deliver its events."""
-        names = [name for name in self.possible() if name in candidates]
+        names = [name for name in self.allowed_names() if name in candidates]
         if names and self._program.running and not self._world.healed:
             self._remaining_calls[name := self._random.choice(names)] -= 1
             self._world.say("environment", name.replace("_", " "))
@@ -422,7 +428,7 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> IdleSeeds:
         checks.update(world.checks)
         injected.update(world.faults_injected)
         skipped.update(world.faults_skipped)
-        if world.program.idle:
+        if world.program.has_done_nothing:
             idle_seeds.append(seed)
             lost_events += world.program.lost_events
     if postponed:

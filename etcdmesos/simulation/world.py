@@ -30,7 +30,7 @@ from etcdmesos.simulation.simulated.executor.host import ExecutorHosts
 from etcdmesos.simulation.simulated.external_members import ExternalMembers
 from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo, MesosOptions
 from etcdmesos.simulation.simulated.mesos.world import SimulatedMesos
-from etcdmesos.simulation.simulated.operator import Neighbour, Operator, Workload
+from etcdmesos.simulation.simulated.operator import Operator, SameNameFramework, Workload
 from etcdmesos.simulation.simulated.proxy.host import ProxyHost
 from etcdmesos.simulation.simulated.scheduler.host import SchedulerHost
 from etcdmesos.simulation.simulated.zookeeper.client import Client
@@ -109,10 +109,12 @@ class World(VirtualWorld):
         self.mesos.registry.frameworks_hidden = options.neighbour and options.frameworks_hidden
         for disk in self.mesos.disks.values():
             disk.host.disk.on_delete = partial(self.observer.copies.on_deleted, disk.host)
-            disk.delete = self.executors.collect
+            disk.delete = self.executors.delete_sandbox
         self.mesos.on_gone = self.observer.copies.on_agent_gone
         self.records = RecordHistory(self)
-        self.zookeeper = ZooKeeper(self.network, self.apart("zookeeper"), self.records.written)
+        self.zookeeper = ZooKeeper(
+            self.network, self.apart("zookeeper"), self.records.on_znode_written
+        )
         self._connections = Channels(self.network)
         folder = f"/{self.settings.framework_name}"
         self.record_path = f"{folder}/record"
@@ -122,7 +124,7 @@ class World(VirtualWorld):
         self.schedulers = [SchedulerHost(self, self.hosts.add(name)) for name in SCHEDULER_HOSTS]
         self.schedulers[1].supervised = self.settings.elected
         self.workload = Workload(self, options.write_pause)
-        self.neighbour = Neighbour(self) if options.neighbour else None
+        self.neighbour = SameNameFramework(self) if options.neighbour else None
         self.outsiders = ExternalMembers(self, options.outsiders) if options.outsiders else None
         self.proxy = ProxyHost(self) if options.proxy else None
 
@@ -135,7 +137,7 @@ class World(VirtualWorld):
             self.network,
             self.apart("backups"),
             self.observer,
-            inherited=self.options.restore_from,
+            from_earlier_cluster=self.options.restore_from,
             keeps_partial=self.options.backup_partial,
         )
 
@@ -181,7 +183,7 @@ class World(VirtualWorld):
             self.ledger.settings, reseed_policy=self.settings.reseed_policy
         )
         if self.settings.restore.source is not None:
-            self.ledger.restores.later_flags.add(self.settings.restore.source)
+            self.ledger.restores.later_restore_sources.add(self.settings.restore.source)
         for scheduler in self.schedulers:
             scheduler.kill()
 
@@ -203,7 +205,7 @@ class World(VirtualWorld):
     @property
     def scheduler(self) -> SchedulerHost:
         """The active scheduler: of those that run, the one that took over last."""
-        return max(self.schedulers, key=lambda host: (host.running, host.epoch, host.rebuilds))
+        return max(self.schedulers, key=lambda host: (host.running, host.epoch, host.is_rebuilding))
 
     def mesos_ports(
         self, party: str, post: Post[Event], admin_url: str = ""
@@ -228,8 +230,8 @@ class World(VirtualWorld):
         self.healed_at = self.clock.now
         self._end_faults()
         self.zookeeper.start_servers()
-        self.zookeeper.fate = None
-        self.zookeeper.stall = 0.0
+        self.zookeeper.write_fault = None
+        self.zookeeper.stall_seconds = 0.0
         if self.storage is not None:
             self.storage.heal()
             self.storage.refusing = self.options.backups_lost

@@ -69,8 +69,8 @@ class AsyncRuntime(BaseRuntime[M, R]):
     async def _next_event(self, posted: asyncio.Event) -> Event | None:
         """Wait for the next event.  Return TimerFired if the timer expires, or None to stop."""
         await asyncio.sleep(0)  # a full queue must not starve other tasks
-        if self._loop.urgent:
-            return self._loop.urgent.popleft()
+        if self._loop.urgent_events:
+            return self._loop.urgent_events.popleft()
         wake_at = self._loop.wake_at
         with suppress(TimeoutError):
             async with asyncio.timeout(None if wake_at is None else wake_at - self._clock()):

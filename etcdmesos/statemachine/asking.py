@@ -99,11 +99,11 @@ def request_completed_by(asked: Iterable[Asked], event: Event) -> Asked | None:
     # mistake would release its key while the command can still take effect.
     any_is_ordered = any(request.command.order_key is not None for request in candidates)
     if len(candidates) > 1 or any_is_ordered:
-        candidates = [request for request in candidates if _matches_observation(request, event)]
+        candidates = [request for request in candidates if _could_be_completed_by(request, event)]
     return candidates[0] if candidates else None
 
 
-def _matches_observation(request: Asked, event: Event) -> bool:
+def _could_be_completed_by(request: Asked, event: Event) -> bool:
     """Return whether `event` can be the result of the request's command.
 
     `event.ends` must name the command's class, and fields with the same name must be equal.
@@ -141,7 +141,9 @@ def with_request_completed(
     if isinstance(event, CommandFailed | CommandUnknown):
         return (*others, evolve(completed, failures=known.failures + 1, reason=event.reason))
     also_matching = [
-        request for request in others if request.under_way and _matches_observation(request, event)
+        request
+        for request in others
+        if request.under_way and _could_be_completed_by(request, event)
     ]
     if also_matching:
         others = tuple(

@@ -111,16 +111,16 @@ class Chart(Generic[C]):
             raise IllegalEvent(f"the chart has no state {state}")
         if event not in self.definition.events:
             raise IllegalEvent(f"the chart does not handle {event} in state {state}")
-        cursor = _Cursor(state, context)  # `transitions` updates this object in place
+        model = _MachineModel(state, context)  # `transitions` updates this object in place
         # The controller's own triggers, automatic and reconcile, need no entry for every state.
         if (state, event) in self._handled:
-            self._machine.events[event].trigger(cursor)
-        if self.on_transition and cursor.last_transition:
-            self.on_transition(cursor.last_transition)
-        return Fired(state=cursor.state, context=cursor.context, transition=cursor.last_transition)
+            self._machine.events[event].trigger(model)
+        if self.on_transition and model.last_transition:
+            self.on_transition(model.last_transition)
+        return Fired(state=model.state, context=model.context, transition=model.last_transition)
 
 
-class _Cursor(Generic[C]):
+class _MachineModel(Generic[C]):
     """The object that `transitions` uses as its model while it processes one event."""
 
     def __init__(self, state: str, context: C) -> None:

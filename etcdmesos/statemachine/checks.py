@@ -24,7 +24,7 @@ class Broken(AssertionError):
 
 
 @lru_cache
-def _record_text(model_class: Any, commands: tuple[type[Command], ...]) -> RecordText | None:
+def _record_codec(model_class: Any, commands: tuple[type[Command], ...]) -> RecordText | None:
     """Return the JSON codec for a model class, or None if it is not saved in that format."""
     if not issubclass(model_class, Durable) or model_class.custom_format:
         return None
@@ -36,7 +36,7 @@ def _record_text(model_class: Any, commands: tuple[type[Command], ...]) -> Recor
 
 def reloaded_record(controller: AnyController, model: Any, record: Any) -> Any:
     """Return the record as the next process would load it from a RecordFile.  Raises Broken."""
-    codec = _record_text(model.__class__, controller.commands)
+    codec = _record_codec(model.__class__, controller.commands)
     if codec is None or not isinstance(record, Saved):
         return record
     try:
@@ -51,7 +51,7 @@ def pure_step(controller: AnyController, model: Any, event: Event, now: float) -
     The controller saves only if the new record differs from the old one.  A change in place shows
     in both, so it would never be saved.
     """
-    uses_record_text = _record_text(model.__class__, controller.commands) is not None
+    uses_record_text = _record_codec(model.__class__, controller.commands) is not None
     saved_names = model.on_record if uses_record_text else ()
     before = {name: deepcopy(getattr(model, name, None)) for name in saved_names}
     step = controller.step(model, event, now)

@@ -95,7 +95,7 @@ class Controller(Generic[C, M, R]):
         if functions is not None:
             if events is None:
                 events = _event_classes(definition, functions)
-            commands = commands or _own_subclasses(Command, functions)
+            commands = commands or _user_subclasses(Command, functions)
             condition_names = (name for t in definition.transitions for name in t.conditions)
             action_names = (name for t in definition.transitions for name in t.before)
             conditions = _pick_functions(condition_names, functions)
@@ -279,12 +279,12 @@ def _event_classes(definition: Definition, namespace: Mapping[str, Any]) -> list
     """
     return [
         cls
-        for cls in _own_subclasses(Event, namespace)
+        for cls in _user_subclasses(Event, namespace)
         if not cls.__subclasses__() or event_name(cls) in definition.events
     ]
 
 
-def _own_subclasses(base: type[K], namespace: Mapping[str, Any]) -> tuple[type[K], ...]:
+def _user_subclasses(base: type[K], namespace: Mapping[str, Any]) -> tuple[type[K], ...]:
     """Return the subclasses of `base` in `namespace`, except the library's built-in ones."""
     subclasses = (
         value for value in namespace.values() if isinstance(value, type) and issubclass(value, base)

@@ -51,22 +51,22 @@ class Coverage:
     ) -> Step[Any, Any]:
         """Run the controller on `event`, and mark the states, transitions and outcome as tested."""
         if self.transitions:  # some transitions are still untested
-            controller = self._watched(controller)
+            controller = self._with_transition_tracking(controller)
         step = pure_step(controller, model, event, now)
-        _cross_off(self.states, model.phase, step.model.phase)
+        _remove_covered(self.states, model.phase, step.model.phase)
         if self.outcomes and (command := completed_by(model, event)):
             outcome = type(event) if isinstance(event, OUTCOMES) else CommandDone
             # The outcome also counts for the base classes of the command.
-            _cross_off(
+            _remove_covered(
                 self.outcomes, *(outcome_name(cls, outcome) for cls in type(command).__mro__)
             )
         return step
 
-    def _watched(self, controller: AnyController) -> AnyController:
+    def _with_transition_tracking(self, controller: AnyController) -> AnyController:
         """Return a copy of `controller` that marks each transition that it takes as tested."""
         watched = copy(controller)
         watched.chart = copy(controller.chart)
-        watched.chart.on_transition = lambda entry: _cross_off(self.transitions, _label(entry))
+        watched.chart.on_transition = lambda entry: _remove_covered(self.transitions, _label(entry))
         return watched
 
     def __str__(self) -> str:
@@ -90,7 +90,7 @@ def _label(entry: Transition) -> str:
     return f"{entry.trigger} in {', '.join(entry.source)} ({entry.place})"
 
 
-def _cross_off(missing: list[str], *names: str) -> None:
+def _remove_covered(missing: list[str], *names: str) -> None:
     """Remove `names` from the list `missing`, if they are in it."""
     for name in names:
         if name in missing:

@@ -118,40 +118,42 @@ def read(name: str) -> Definition:
 def parse(text: str, origin: str) -> Definition:
     """Parse and validate the chart in `text`.  `origin` names it in errors.  Raises BadChart."""
     reader = _Reader(origin)
-    sections = reader.keys(
+    sections = reader.read_mapping(
         load(text, origin),
         "the chart",
         required={"name", "about", "initial", "states", "events", "transitions"},
         optional={"automatic", "reconcile", "reviews"}
         | {"invariants", "final", "ignored", "impossible"},
     )
-    states = reader.under(sections, "states").texts(sections["states"], "states")
-    events = reader.under(sections, "events").texts(sections["events"], "events")
+    states = reader.at_key(sections, "states").read_descriptions(sections["states"], "states")
+    events = reader.at_key(sections, "events").read_descriptions(sections["events"], "events")
     # The first release's charts list the controller's triggers under `reviews`, by their old names.
-    old_triggers = reader.texts(sections.get("reviews") or {}, "reviews")
+    old_triggers = reader.read_descriptions(sections.get("reviews") or {}, "reviews")
     if old_triggers:
         automatic = {OLD_TRIGGERS.get(name, name): text for name, text in old_triggers.items()}
         reader = evolve(reader, renamed_triggers=OLD_TRIGGERS)
     else:
         automatic = FIRED_BY_THE_CONTROLLER
     transitions = (
-        *reader.transitions(sections["transitions"], "transitions", states),
-        *reader.transitions(sections.get("automatic"), "automatic", states, AUTOMATIC),
-        *reader.reconcile_entries(sections.get("reconcile"), "reconcile", states),
+        *reader.read_transitions(sections["transitions"], "transitions", states),
+        *reader.read_transitions(sections.get("automatic"), "automatic", states, AUTOMATIC),
+        *reader.read_reconcile_entries(sections.get("reconcile"), "reconcile", states),
     )
-    ignored = reader.no_transitions(sections.get("ignored"), "ignored", states)
-    impossible = reader.no_transitions(sections.get("impossible"), "impossible", states)
+    ignored = reader.read_no_transitions(sections.get("ignored"), "ignored", states)
+    impossible = reader.read_no_transitions(sections.get("impossible"), "impossible", states)
     entries: tuple[Transition | NoTransition, ...] = (*transitions, *ignored, *impossible)
     covered = {(state, entry.trigger) for entry in entries for state in entry.source}
     definition = Definition(
         name=str(sections["name"]),
         about=str(sections["about"]).strip(),
         initial=str(sections["initial"]),
-        invariants=reader.under(sections, "invariants").names(
+        invariants=reader.at_key(sections, "invariants").read_names(
             sections.get("invariants"), "invariants"
         ),
         states=states,
-        final=frozenset(reader.under(sections, "final").names(sections.get("final"), "final")),
+        final=frozenset(
+            reader.at_key(sections, "final").read_names(sections.get("final"), "final")
+        ),
         events={**events, **automatic},
         automatic=frozenset(automatic),
         transitions=transitions,
@@ -159,9 +161,9 @@ def parse(text: str, origin: str) -> Definition:
         impossible=tuple(_expand_elsewhere(entry, states, covered) for entry in impossible),
         origin=origin,
         places={
-            **{(key, ""): reader.under(sections, key).origin for key in sections},
-            **{("states", name): reader.under(sections["states"], name).origin for name in states},
-            **{("events", name): reader.under(sections["events"], name).origin for name in events},
+            **{(key, ""): reader.at_key(sections, key).origin for key in sections},
+            **{("states", name): reader.at_key(sections["states"], name).origin for name in states},
+            **{("events", name): reader.at_key(sections["events"], name).origin for name in events},
         },
     )
     _validate(definition)
@@ -201,11 +203,11 @@ class _Reader:
         """Return "file:line", or only the file if the line is unknown."""
         return f"{self.file}:{self.line}" if self.line else self.file
 
-    def under(self, data: Any, key: str) -> _Reader:
+    def at_key(self, data: Any, key: str) -> _Reader:
         """Return a reader for the line of `key` in the mapping `data`."""
         return evolve(self, line=getattr(data, "lines", {}).get(key, self.line))
 
-    def keys(
+    def read_mapping(
         self, data: Any, label: str, required: set[str], optional: set[str]
     ) -> Mapping[str, Any]:
         """Check the keys of the mapping `data`, and return it with old key names translated."""
@@ -221,7 +223,7 @@ class _Reader:
         lines = getattr(data, "lines", {})
         return Located(keys, lines={OLD_KEYS.get(k, k): line for k, line in lines.items()})
 
-    def entries(self, data: Any, label: str) -> Iterable[tuple[_Reader, str, Any]]:
+    def read_entries(self, data: Any, label: str) -> Iterable[tuple[_Reader, str, Any]]:
         """Return a reader, a label and the data for each entry of the list `data`."""
         if data is not None and not isinstance(data, list):
             raise BadChart(f"{self.origin}: {label} is not a list")
@@ -230,13 +232,13 @@ class _Reader:
             for n, entry in enumerate(data or [], 1)
         ]
 
-    def texts(self, data: Any, label: str) -> Mapping[str, str]:
+    def read_descriptions(self, data: Any, label: str) -> Mapping[str, str]:
         """Read a mapping from names to descriptions."""
         if not isinstance(data, dict) or not all(isinstance(v, str) for v in data.values()):
             raise BadChart(f"{self.origin}: {label} must map names to descriptions")
         return {str(k): v.strip() for k, v in data.items()}
 
-    def transitions(
+    def read_transitions(
         self, data: Any, label: str, states: Iterable[str], trigger: str | None = None
     ) -> Iterable[Transition]:
         """Yield a transition for each trigger of each entry in `data`.
@@ -244,78 +246,84 @@ class _Reader:
         If `trigger` is given, it applies to every entry, and the entries must not name a trigger.
         """
         required = {"source", "why"} if trigger else {"trigger", "source", "why"}
-        for reader, entry_label, entry in self.entries(data, label):
-            keys = reader.keys(
+        for reader, entry_label, entry in self.read_entries(data, label):
+            keys = reader.read_mapping(
                 entry, entry_label, required, optional={"dest", "conditions", "before", "late"}
             )
             if keys.get("late", False) not in (True, False):
                 raise BadChart(f"{reader.origin}: {entry_label}: late must be true or false")
-            triggers = (trigger,) if trigger else reader._triggers(keys["trigger"], entry_label)
+            triggers = (
+                (trigger,) if trigger else reader._read_triggers(keys["trigger"], entry_label)
+            )
             for entry_trigger in triggers:
                 yield Transition(
                     trigger=entry_trigger,
-                    source=reader._source(keys["source"], entry_label, states),
+                    source=reader._read_source(keys["source"], entry_label, states),
                     dest=None if keys.get("dest") is None else str(keys["dest"]),
-                    conditions=reader.names(keys.get("conditions"), entry_label),
-                    before=reader.names(keys.get("before"), entry_label),
+                    conditions=reader.read_names(keys.get("conditions"), entry_label),
+                    before=reader.read_names(keys.get("before"), entry_label),
                     late=keys.get("late", False),
-                    why=reader._why(keys["why"], entry_label),
+                    why=reader._read_reason(keys["why"], entry_label),
                     place=reader.origin,
                 )
 
-    def reconcile_entries(
+    def read_reconcile_entries(
         self, data: Any, label: str, states: Iterable[str]
     ) -> Iterable[Transition]:
         """Yield each `reconcile` entry as a transition that runs actions and keeps the state."""
-        for reader, entry_label, entry in self.entries(data, label):
-            keys = reader.keys(entry, entry_label, {"source", "actions", "why"}, optional=set())
+        for reader, entry_label, entry in self.read_entries(data, label):
+            keys = reader.read_mapping(
+                entry, entry_label, {"source", "actions", "why"}, optional=set()
+            )
             yield Transition(
                 trigger=RECONCILE,
-                source=reader._source(keys["source"], entry_label, states),
+                source=reader._read_source(keys["source"], entry_label, states),
                 dest=None,
                 conditions=(),
-                before=reader.names(keys["actions"], entry_label),
-                why=reader._why(keys["why"], entry_label),
+                before=reader.read_names(keys["actions"], entry_label),
+                why=reader._read_reason(keys["why"], entry_label),
                 place=reader.origin,
             )
 
-    def no_transitions(
+    def read_no_transitions(
         self, data: Any, label: str, states: Iterable[str]
     ) -> tuple[NoTransition, ...]:
         """Read the entries under `ignored` or `impossible`, as one NoTransition per trigger."""
         results = []
-        for reader, entry_label, entry in self.entries(data, label):
-            keys = reader.keys(entry, entry_label, {"trigger", "source", "why"}, optional=set())
-            for trigger in reader._triggers(keys["trigger"], entry_label):
+        for reader, entry_label, entry in self.read_entries(data, label):
+            keys = reader.read_mapping(
+                entry, entry_label, {"trigger", "source", "why"}, optional=set()
+            )
+            for trigger in reader._read_triggers(keys["trigger"], entry_label):
                 results.append(
                     NoTransition(
                         trigger=trigger,
-                        source=reader._source(keys["source"], entry_label, states),
-                        why=reader._why(keys["why"], entry_label),
+                        source=reader._read_source(keys["source"], entry_label, states),
+                        why=reader._read_reason(keys["why"], entry_label),
                         place=reader.origin,
                     )
                 )
         return tuple(results)
 
-    def _source(self, data: Any, label: str, states: Iterable[str]) -> tuple[str, ...]:
+    def _read_source(self, data: Any, label: str, states: Iterable[str]) -> tuple[str, ...]:
         """Read an entry's source states.  `*` and `any` mean all states."""
-        source = tuple(states) if data in (ANY, "any") else self.names(data, label)
+        source = tuple(states) if data in (ANY, "any") else self.read_names(data, label)
         if not source:
             raise BadChart(f"{self.origin}: {label} names no state")
         return source
 
-    def _triggers(self, data: Any, label: str) -> Iterable[str]:
+    def _read_triggers(self, data: Any, label: str) -> Iterable[str]:
         """Read an entry's triggers, and translate the old names."""
-        return (self.renamed_triggers.get(name, name) for name in self.names(data, label))
+        return (self.renamed_triggers.get(name, name) for name in self.read_names(data, label))
 
-    def names(self, data: Any, label: str) -> tuple[str, ...]:
+    def read_names(self, data: Any, label: str) -> tuple[str, ...]:
         """Read a name or a list of names."""
         names = [data] if isinstance(data, str) else (data or [])
         if not isinstance(names, list) or not all(isinstance(n, str) for n in names):
             raise BadChart(f"{self.origin}: {label}: expected a name or a list of names")
         return tuple(names)
 
-    def _why(self, data: Any, label: str) -> str:
+    def _read_reason(self, data: Any, label: str) -> str:
         """Read an entry's reason, which must not be empty."""
         if not isinstance(data, str) or not data.strip():
             raise BadChart(f"{self.origin}: {label} gives no reason (why)")
@@ -330,7 +338,7 @@ def _validate(definition: Definition) -> None:
     """Raise BadChart for the first mistake that can be found without the chart's functions."""
     problems = (
         *_unknown_names(definition),
-        *_cell_problems(definition),
+        *_state_event_problems(definition),
         *_graph_problems(definition),
     )
     if problems:
@@ -361,7 +369,7 @@ def _unknown_names(definition: Definition) -> Iterable[Problem]:
                 yield entry.place, f"{entry.trigger}: unknown state {state}"
 
 
-def _cell_problems(definition: Definition) -> Iterable[Problem]:
+def _state_event_problems(definition: Definition) -> Iterable[Problem]:
     """Yield a problem for each (state, event) pair that is not defined exactly once.
 
     Each pair must have transitions, be ignored, or be impossible.

@@ -115,8 +115,8 @@ def explore(
 
     Process.configure(controller, start, settled, answers, environment)
     bounds = _Bounds(
-        faults=1 if faults is None else faults,
-        failed_retry=faults is None,
+        max_faults=1 if faults is None else faults,
+        allow_failed_retry=faults is None,
         crashes=crashes,
         seconds=seconds,
     )
@@ -129,7 +129,7 @@ def explore(
         counterexample=counterexample,
         complete=counterexample is None and search.exhausted,
         states=search.largest_round,
-        faults=bounds.faults,
+        faults=bounds.max_faults,
         seconds=seconds,
         unreached=tuple(coverage.states),
         coverage=coverage,
@@ -140,9 +140,9 @@ def explore(
 class _Bounds:
     """The limits of a search, from the arguments of `explore`."""
 
-    faults: int
-    failed_retry: bool
-    """Whether the command after a lost response may fail in addition to `faults`."""
+    max_faults: int
+    allow_failed_retry: bool
+    """Whether the command after a lost response may fail in addition to `max_faults`."""
     crashes: bool
     seconds: float
 
@@ -163,13 +163,13 @@ class _Move:
     method: Callable[..., None]
     arguments: tuple[Any, ...] = ()
     fault: CallFault | None = None
-    saves: tuple[CallFault | None, ...] = ()
+    save_faults: tuple[CallFault | None, ...] = ()
     """The faults of the step's first saves."""
 
     @property
     def faults(self) -> tuple[CallFault, ...]:
         """Return all faults that this move injects."""
-        return tuple(filter(None, (self.fault, *self.saves)))
+        return tuple(filter(None, (self.fault, *self.save_faults)))
 
 
 class _Process(VirtualProcess):
@@ -183,7 +183,7 @@ class _Process(VirtualProcess):
         self.faults: tuple[CallFault, ...] = ()
         self.retry_may_fail = False
         """Whether the next command may fail without counting against the limit of faults."""
-        self.saves = 0
+        self.save_count = 0
         """The number of saves that the last move attempted."""
         self._planned_save_faults: Iterator[CallFault | None] = iter(())
 
@@ -201,7 +201,7 @@ class _Process(VirtualProcess):
             other.loop.store = copy(self.loop.store)
         return other
 
-    def identity(self, number: Numbering) -> int:
+    def state_id(self, intern: Numbering) -> int:
         """Return a number that is equal for equal process states, to detect visited ones.
 
         Two processes with the same identity and the same number of faults have the same future.
@@ -210,22 +210,30 @@ class _Process(VirtualProcess):
         # The search tries the items of these lists in every order, so their order does not count.
         unordered = (
             commands_with_state,
-            self._responses,
-            self._delayed,
+            self._held_responses,
+            self._lost_commands,
             self.failed,
             self.events_left,
         )
         process_state = (self.loop.model, self.loop.wake_at, self.record, self.unsaved)
-        record_is_confirmed = bool(self.loop.store.known)
-        world_state = (self.now, self.wakes_at_once, self._environment, self._happenings)
-        sorted_item_ids = (sorted(map(number, values)) for values in unordered)
-        return number((*process_state, record_is_confirmed, *world_state, *sorted_item_ids))
+        record_is_confirmed = bool(self.loop.store.confirmed)
+        world_state = (
+            self.now,
+            self.wakes_at_once,
+            self._environment,
+            self._environment_calls_left,
+        )
+        sorted_item_ids = (sorted(map(intern, values)) for values in unordered)
+        return intern((*process_state, record_is_confirmed, *world_state, *sorted_item_ids))
 
-    def moves(self) -> Iterator[_Move]:
+    def possible_moves(self) -> Iterator[_Move]:
         """Yield all that can happen next: a command's result, an event, the timer, or a fault."""
         for command in self.under_way:
             yield _Move(_Process.end, (command, "done"))
-        yield from (_Move(_Process._happen, (name,)) for name in self._possible_happenings())
+        yield from (
+            _Move(_Process._fire_environment_event, (name,))
+            for name in self._enabled_environment_events()
+        )
         yield from (
             _Move(_Process._deliver_outside_event, (n,)) for n in range(len(self.events_left))
         )
@@ -233,23 +241,25 @@ class _Process(VirtualProcess):
         if wake_at is not None and wake_at <= self.bounds.seconds:
             yield _Move(_Process.wake, (wake_at,))
         for command in filter(self._can_respond_late, self.under_way):
-            yield _Move(_Process._take_effect, (command,))
-        yield from (_Move(_Process._take_effect_late, (n,)) for n in range(len(self._delayed)))
-        if self.retry_may_fail or len(self.faults) < self.bounds.faults:
+            yield _Move(_Process._apply_without_response, (command,))
+        yield from (
+            _Move(_Process._apply_lost_command, (n,)) for n in range(len(self._lost_commands))
+        )
+        if self.retry_may_fail or len(self.faults) < self.bounds.max_faults:
             yield from self._faulty_moves()
 
     def _faulty_moves(self) -> Iterator[_Move]:
         """Yield the moves that inject a fault into a command, or crash the process."""
         for command in self.under_way:
-            for fault in self._faults_of(command):
+            for fault in self._possible_faults(command):
                 # The retry after a lost response may fail even if the limit of faults is reached.
                 is_failed_retry = (
                     fault == FAILS and self.retry_may_fail and self._handles_failure(command)
                 )
-                if is_failed_retry or (self.allows(fault) and fault not in CRASHES_BEFORE):
-                    yield _Move(_Process._inject, (command, fault), fault)
+                if is_failed_retry or (self.allows_fault(fault) and fault not in CRASHES_BEFORE):
+                    yield _Move(_Process._inject_fault, (command, fault), fault)
         # A crash before any command takes effect is the same for all of them, so try it only once.
-        for fault in filter(self.allows, CRASHES_BEFORE):
+        for fault in filter(self.allows_fault, CRASHES_BEFORE):
             yield _Move(_Process._crash, (fault.downtime,), fault)
 
     def _handles_failure(self, command: Command) -> bool:
@@ -260,10 +270,10 @@ class _Process(VirtualProcess):
         chart = self.controller.chart.definition
         return outcome_trigger(chart, command, CommandFailed) in chart.events
 
-    def allows(self, fault: CallFault) -> bool:
+    def allows_fault(self, fault: CallFault) -> bool:
         """Return whether the limits of `explore` allow `fault` to be injected now."""
         bounds = self.bounds
-        if len(self.faults) >= bounds.faults:
+        if len(self.faults) >= bounds.max_faults:
             return False
         if fault.result != "crash":
             return True
@@ -274,15 +284,15 @@ class _Process(VirtualProcess):
         """Make `move` happen, with its faults.  The error of any failed check propagates."""
         # An outage that loses a response often fails the retry, too.  So after such a fault, one
         # failure is allowed beyond the limit, until a command succeeds.
-        if move.fault and self.bounds.failed_retry:
+        if move.fault and self.bounds.allow_failed_retry:
             no_long_downtime = move.fault.downtime <= self.bounds.shortest_downtime
             self.retry_may_fail = move.fault.takes_effect and no_long_downtime
         elif move.method is _Process.end:
             # A command succeeds, so the outage is over.
             self.retry_may_fail = False
         self.faults += move.faults
-        self.saves = 0
-        self._planned_save_faults = iter(move.saves)
+        self.save_count = 0
+        self._planned_save_faults = iter(move.save_faults)
         move.method(self, *move.arguments)
 
     def _deliver_outside_event(self, index: int) -> None:
@@ -293,7 +303,7 @@ class _Process(VirtualProcess):
 
     def _next_save_fault(self) -> CallFault | None:
         """Count a save, and return the fault that the current move has planned for it, if any."""
-        self.saves += 1
+        self.save_count += 1
         return next(self._planned_save_faults, None)
 
 
@@ -304,11 +314,11 @@ class _Path:
     A repeating timer makes paths of thousands of moves, whose copies would take gigabytes.
     """
 
-    last: _Move
+    last_move: _Move
     earlier: _Path | None = None
     length: int = 1
 
-    def then(self, move: _Move) -> _Path:
+    def with_move(self, move: _Move) -> _Path:
         """Return this path with one more move."""
         return _Path(move, self, self.length + 1)
 
@@ -317,7 +327,7 @@ class _Path:
         moves = []
         path: _Path | None = self
         while path is not None:
-            moves.append(path.last)
+            moves.append(path.last_move)
             path = path.earlier
         return moves[::-1]
 
@@ -337,7 +347,7 @@ class _Search:
         self.largest_round = 0
         self._root = root
         self._max_states = max_states
-        self._number = Numbering()
+        self._interner = Numbering()
         self._rounds: dict[tuple[int, float], list[tuple[int, int, _Process, _Path]]] = {}
         """The moves that remain to be tried, by (number of faults, total downtime).  Each heap
         entry has the path's length, a tie breaker, the process before the last move, and the
@@ -367,7 +377,7 @@ class _Search:
 
         `before` is the process before the path's last move.
         """
-        faults = (*before.faults, *path.last.faults)
+        faults = (*before.faults, *path.last_move.faults)
         faults_and_downtime = (len(faults), sum(fault.downtime for fault in faults))
         entry = (path.length, next(self._tie_breaker), before, path)
         heapq.heappush(self._rounds.setdefault(faults_and_downtime, []), entry)
@@ -382,14 +392,14 @@ class _Search:
             _, _, before, path = heapq.heappop(heap)
             after = before.fork()
             try:
-                after.apply(path.last)
+                after.apply(path.last_move)
             except Exception as error:
                 return self._replay(path, error)
             self._enqueue_save_faults(before, after, path)
-            identity = after.identity(self._number)
-            if identity in self._visited:
+            state_id = after.state_id(self._interner)
+            if state_id in self._visited:
                 # Visit a state again only if it has a new move now: the failure of a retry.
-                visited_with_failing_retry = self._visited[identity]
+                visited_with_failing_retry = self._visited[state_id]
                 if visited_with_failing_retry or not after.retry_may_fail:
                     continue
             if len(states) >= self._max_states:
@@ -401,11 +411,11 @@ class _Search:
                 counterexample = _Search(self._root, QUICK_SEARCH_STATES).run()
                 if counterexample is not None:
                     return counterexample
-            self._visited[identity] = after.retry_may_fail
-            states.setdefault(identity, (after, path))
+            self._visited[state_id] = after.retry_may_fail
+            states.setdefault(state_id, (after, path))
             self.largest_round = max(self.largest_round, len(states))
-            for move in after.moves():
-                self._enqueue(after, path.then(move))
+            for move in after.possible_moves():
+                self._enqueue(after, path.with_move(move))
         return self._check_states(states)
 
     def _enqueue_save_faults(self, before: _Process, after: _Process, path: _Path) -> None:
@@ -413,26 +423,26 @@ class _Search:
 
         `before` and `after` are the process before and after that move.
         """
-        move = path.last
+        move = path.last_move
         # `move.saves` plans the fault of each of the move's first saves, with None for a success.
-        unplanned_saves = after.saves - len(move.saves)
+        unplanned_saves = after.save_count - len(move.save_faults)
         for successful_saves in range(unplanned_saves):
-            for fault in filter(after.allows, SAVE_FAULTS):
-                saves = (*move.saves, *[None] * successful_saves, fault)
-                self._enqueue(before, evolve(path, last=evolve(move, saves=saves)))
+            for fault in filter(after.allows_fault, SAVE_FAULTS):
+                saves = (*move.save_faults, *[None] * successful_saves, fault)
+                self._enqueue(before, evolve(path, last_move=evolve(move, save_faults=saves)))
 
     def _check_states(self, states: dict[int, tuple[_Process, _Path]]) -> Counterexample | None:
         """Check that no state was mutated, and that the controller can finish its job from each."""
-        for identity, (process, path) in states.items():
+        for state_id, (process, path) in states.items():
             # Forks share the model.  If the identity differs now, a fork has changed that model.
-            if process.identity(self._number) != identity:
+            if process.state_id(self._interner) != state_id:
                 message = "a later step changes the model in place: use `context.update`"
                 return self._replay(path, Broken(message))
             try:
-                if identity not in self._known_to_settle:
+                if state_id not in self._known_to_settle:
                     self._settle(process.fork())
             except Exception as error:
-                return self._replay(path.then(_Move(_Process._settle)), error)
+                return self._replay(path.with_move(_Move(_Process._settle)), error)
         return None
 
     def _settle(self, process: _Process) -> None:
@@ -443,7 +453,7 @@ class _Search:
         visited = set()
 
         def visit_and_check() -> bool:
-            visited.add(identity := process.identity(self._number))
+            visited.add(identity := process.state_id(self._interner))
             return identity in self._known_to_settle
 
         # This run ignores the search's limits and tries only one order, so discard its coverage.

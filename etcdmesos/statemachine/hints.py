@@ -13,8 +13,8 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 # Since Python 3.14, `signature` evaluates annotations unless it gets annotationlib's FORWARDREF.
-_LAZY = "annotation_format" in inspect.signature(inspect.signature).parameters
-_UNEVALUATED: dict[str, Any] = {"annotation_format": 3} if _LAZY else {}
+_HAS_LAZY_ANNOTATIONS = "annotation_format" in inspect.signature(inspect.signature).parameters
+_UNEVALUATED: dict[str, Any] = {"annotation_format": 3} if _HAS_LAZY_ANNOTATIONS else {}
 
 
 def parameters(function: Callable[..., Any]) -> list[inspect.Parameter]:

@@ -81,10 +81,10 @@ class Loop(Generic[M, R]):
         stays true if the process exits now."""
         self.wake_at: float | None = None
         """When to deliver TimerFired, unless another event arrives first."""
-        self.urgent: deque[Event] = deque()
+        self.urgent_events: deque[Event] = deque()
         """The events that the driver must deliver before any other."""
         self.store: StoreView[R] = StoreView()
-        self._latest = model
+        self._working_model = model
         """The model that the core gets next.  It may contain decisions that are not saved yet."""
         self._step = step
         self._on_step = on_step
@@ -95,17 +95,17 @@ class Loop(Generic[M, R]):
 
         The record is saved first.  The commands follow only if that save succeeds.
         """
-        before = self._latest
+        before = self._working_model
         try:
             step = self._with_missing_save(self._step(before, event, now))
         except Exception as error:
             # One bad event must not stop the loop, so keep the previous model.  If the event
             # completed a command, record that, or the command would stay in progress forever.
-            self._latest = _with_unknown_outcome(before, event, now)
+            self._working_model = _with_unknown_outcome(before, event, now)
             self.wake_at = now + PAUSE_AFTER_ERROR
             self._on_error(event, error)
             return
-        self._latest = step.model
+        self._working_model = step.model
         self.wake_at = step.wake_at
         failure = None
         if step.save is not None:
@@ -149,7 +149,7 @@ class Loop(Generic[M, R]):
         """
         if not isinstance(answer, StoreError):
             self.store.confirm(None, erased=True)
-        self.urgent.append(_erase_outcome(command, answer))
+        self.urgent_events.append(_erase_outcome(command, answer))
 
     def _report_failed_save(self, commands: tuple[Command, ...], failure: StoreError) -> None:
         """Queue SaveFailed for the controller, followed by a failure for each unsent command.
@@ -157,14 +157,14 @@ class Loop(Generic[M, R]):
         These events are urgent, because the controller must not decide anything more on the
         assumption that its record was saved.
         """
-        self.urgent.append(
+        self.urgent_events.append(
             SaveFailed(
                 reason=str(failure),
                 conflict=isinstance(failure, SaveConflict),
                 forbidden=isinstance(failure, StoreForbidden),
             )
         )
-        self.urgent.extend(
+        self.urgent_events.extend(
             CommandFailed(command=command, reason="the record was not saved")
             for command in commands
         )

@@ -87,10 +87,10 @@ def _automatic_section(definition: Definition) -> Iterable[str]:
         yield from ("After every event, these are tried in order until none applies.", "")
         yield from ("| from | to | conditions | actions | reason |", "|---|---|---|---|---|")
         for row in rows:
-            source = _states(definition, row.source)
-            actions = _code(row.before)
+            source = _format_states(definition, row.source)
+            actions = _format_names(row.before)
             to = f"**{row.dest}**" if row.dest else "same state"
-            yield f"| {source} | {to} | {_code(row.conditions)} | {actions} | {row.why} |"
+            yield f"| {source} | {to} | {_format_names(row.conditions)} | {actions} | {row.why} |"
         yield ""
 
 
@@ -101,7 +101,8 @@ def _reconcile_section(definition: Definition) -> Iterable[str]:
         yield from ("## Reconcile actions by state", "")
         yield from ("| state | actions | purpose |", "|---|---|---|")
         for row in rows:
-            yield f"| {_states(definition, row.source)} | {_code(row.before)} | {row.why} |"
+            sources = _format_states(definition, row.source)
+            yield f"| {sources} | {_format_names(row.before)} | {row.why} |"
         yield ""
 
 
@@ -114,14 +115,15 @@ def _events_section(definition: Definition) -> Iterable[str]:
         yield f"- `{event}`: {definition.events[event]}"
         for row in definition.transitions:
             if row.trigger == event:
-                yield f"  - {_states(definition, row.source)}: {_effect(row)}; {row.why}"
+                sources = _format_states(definition, row.source)
+                yield f"  - {sources}: {_format_transition(row)}; {row.why}"
         for label, entries in (
             ("ignored", definition.ignored),
             ("impossible", definition.impossible),
         ):
             for entry in entries:
                 if entry.trigger == event:
-                    yield f"  - {_states(definition, entry.source)}: {label}; {entry.why}"
+                    yield f"  - {_format_states(definition, entry.source)}: {label}; {entry.why}"
     yield from ("", "## Every state and event", "")
     yield f"| event | {' | '.join(definition.states)} |"
     yield "|---" * (len(definition.states) + 1) + "|"
@@ -137,7 +139,7 @@ def cell(definition: Definition, state: str, event: str) -> str:
     `-` means that the event is ignored, and `!` that it is impossible.
     """
     if rows := definition.transitions_of(state, event):
-        return "<br>".join(_effect(row) for row in rows)
+        return "<br>".join(_format_transition(row) for row in rows)
     return "-" if _covers(definition.ignored, state, event) else "!"
 
 
@@ -146,7 +148,7 @@ def _covers(entries: Iterable[NoTransition], state: str, event: str) -> bool:
     return any(entry.trigger == event and state in entry.source for entry in entries)
 
 
-def _effect(row: Transition) -> str:
+def _format_transition(row: Transition) -> str:
     """Format a transition as `[conditions] actions → next state`."""
     conditions = f"[{', '.join(row.conditions)}] " if row.conditions else ""
     dest = f" → **{row.dest}**" if row.dest else ""
@@ -154,11 +156,11 @@ def _effect(row: Transition) -> str:
     return f"{conditions}{actions}{dest}"
 
 
-def _states(definition: Definition, states: tuple[str, ...]) -> str:
+def _format_states(definition: Definition, states: tuple[str, ...]) -> str:
     """Format a list of states, or "any state" if it has all states of the chart."""
     return "any state" if states == tuple(definition.states) else ", ".join(states)
 
 
-def _code(names: tuple[str, ...]) -> str:
+def _format_names(names: tuple[str, ...]) -> str:
     """Format names as Markdown code, or as "-" if there are none."""
     return ", ".join(f"`{name}`" for name in names) or "-"

@@ -59,7 +59,7 @@ def from_json_data(kind: Any, data: Any, where: str = "") -> Any:
         pairs = _require_type(dict, data, where).items()
         return {key: from_json_data(arguments[1], item, where) for key, item in pairs}
     if attrs.has(kind):
-        return _structured_fields(kind, _require_type(dict, data, where), where)
+        return _build_attrs_instance(kind, _require_type(dict, data, where), where)
     if issubclass(kind, enum.Enum):
         return kind(data)
     if kind is float:
@@ -68,7 +68,7 @@ def from_json_data(kind: Any, data: Any, where: str = "") -> Any:
     return _require_type(kind, data, where)
 
 
-def _structured_fields(kind: Any, data: dict[str, Any], where: str) -> Any:
+def _build_attrs_instance(kind: Any, data: dict[str, Any], where: str) -> Any:
     """Build the attrs class `kind` from `data`.  Raises ValueError if the fields do not fit."""
     field_types = _field_types(kind)
     unknown = sorted(set(data) - set(field_types))

@@ -229,8 +229,8 @@ class Runtime(BaseRuntime[M, R]):
 
     def _next_event(self) -> Event | None:
         """Wait for the next event.  Return TimerFired if the timer expires, or None to stop."""
-        if self._loop.urgent:
-            return self._loop.urgent.popleft()
+        if self._loop.urgent_events:
+            return self._loop.urgent_events.popleft()
         wake_at = math.inf if self._loop.wake_at is None else self._loop.wake_at
         while True:
             remaining = max(0.0, wake_at - self._clock())

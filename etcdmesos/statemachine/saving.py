@@ -29,10 +29,10 @@ class StoreView(Generic[R]):
     """The records that the store may hold, unless another process has written to it."""
 
     def __init__(self) -> None:
-        self.known: tuple[R | None, ...] = ()
+        self.confirmed: tuple[R | None, ...] = ()
         """The last confirmed record, which is None for an empty store.  The tuple is empty at
         first, because the program loads the record before it creates the loop."""
-        self._uncertain: tuple[R, ...] = ()
+        self._unconfirmed: tuple[R, ...] = ()
         """The records of later saves whose response was lost."""
         self._must_read = False
         """Whether the store must be read before the next save, because a response was lost."""
@@ -45,20 +45,20 @@ class StoreView(Generic[R]):
         """Return whether `record` has to be saved, because the store may hold something else."""
         if self._erased:
             return False  # the record was removed on purpose, and a save would recreate it
-        has_unconfirmed_saves = bool(self._uncertain)
-        return record not in self.known or has_unconfirmed_saves
+        has_unconfirmed_saves = bool(self._unconfirmed)
+        return record not in self.confirmed or has_unconfirmed_saves
 
     def confirm(self, record: R | None, *, erased: bool = False) -> None:
         """Remember that the store holds `record`.  `erased` means a deliberate removal."""
-        self.known = (record,)
-        self._uncertain = ()
+        self.confirmed = (record,)
+        self._unconfirmed = ()
         self._must_read = False
         self._erased = erased
 
     def save(self, record: R) -> Generator[Save[R] | Read, Any, StoreError | None]:
         """Save `record`, and return the error if that fails."""
         error = yield from self._try_save(record)
-        if isinstance(error, SaveConflict) and self._uncertain and not self._must_read:
+        if isinstance(error, SaveConflict) and self._unconfirmed and not self._must_read:
             # The conflict may be with an earlier save of ours, whose response was lost and which
             # has arrived since the last read.  Read the store to find out, and try again.
             self._must_read = True
@@ -78,18 +78,18 @@ class StoreView(Generic[R]):
                 return stored
             # The store compares versions, and the read has just updated the one it expects.  Our
             # save would now overwrite another process's record unnoticed, so compare the contents.
-            if not any(_same_record(stored, own) for own in (*self.known, *self._uncertain)):
+            if not any(_same_record(stored, own) for own in (*self.confirmed, *self._unconfirmed)):
                 return SaveConflict("another process has changed the record: restart this one")
             self._must_read = False
         error: StoreError | None = yield Save(record)
         if error is None:
             self.confirm(record)
         elif isinstance(error, SaveUnknown):
-            self._uncertain = (*(other for other in self._uncertain if other != record), record)
+            self._unconfirmed = (*(other for other in self._unconfirmed if other != record), record)
             # Read before the next save, unless no record is confirmed yet.  The store may then
             # still hold the record from before our start, which would look like another process's
             # write.  In that case `save` reads only after a conflict, when the old record is gone.
-            self._must_read = bool(self.known)
+            self._must_read = bool(self.confirmed)
         return error
 
 

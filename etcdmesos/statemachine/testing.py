@@ -78,7 +78,7 @@ def faulty_world(
         @precondition(lambda self: self.under_way)
         @rule(event=st.one_of(*events))
         def an_event_overtakes_commands(self: World, event: Event) -> None:
-            self._overtake(lambda: self.hear(event))
+            self._reorder_completions_after(lambda: self.hear(event))
 
         # hypothesis looks for rules among the attributes of the class.
         FaultyWorld.something_happens = something_happens
@@ -158,10 +158,12 @@ class World(VirtualProcess, RuleBasedStateMachine):
         """
         super().take(event)
         for command, state in list(zip(self.under_way, self.asked_while, strict=True)):
-            faults = self._faults_of(command)
+            faults = self._possible_faults(command)
             for fault in (FAILS, REQUEST_LOST):
-                if fault in faults and self._would_mistake(fault.outcome(command), command, state):
-                    self._inject(command, fault)
+                if fault in faults and self._would_misattribute(
+                    fault.outcome(command), command, state
+                ):
+                    self._inject_fault(command, fault)
 
     def _next_save_fault(self) -> CallFault | None:
         """Return the fault that the test has scheduled for this save, or a random one, or None."""
@@ -179,11 +181,11 @@ class World(VirtualProcess, RuleBasedStateMachine):
         First call `forget` for the command, and pass the state that it returns as `asked_while`.
         """
         if isinstance(event, OUTCOMES):
-            self._deliver(event, event.command, asked_while)
+            self._deliver_outcome(event, event.command, asked_while)
         else:
             self.take(event)
 
-    def _would_mistake(self, outcome: Event, command: Command, requested_in: str) -> bool:
+    def _would_misattribute(self, outcome: Event, command: Command, requested_in: str) -> bool:
         """Return whether the controller would take `outcome` for that of another command."""
         try:
             check_outcome(
@@ -221,7 +223,7 @@ class World(VirtualProcess, RuleBasedStateMachine):
         end_time = self.now + seconds
         while self.loop.wake_at is not None and self.loop.wake_at <= end_time:
             self.wake(self.loop.wake_at)
-        self._advance(end_time)
+        self._advance_clock(end_time)
 
     @precondition(lambda self: self.under_way)
     @rule(which=WHICH, how=st.sampled_from(("done", "failed", "lost")))
@@ -242,26 +244,26 @@ class World(VirtualProcess, RuleBasedStateMachine):
     def a_response_is_delayed(self, which: int) -> None:
         """Let the command that `which` picks take effect now, and hold back its response."""
         commands = list(filter(self._can_respond_late, self.under_way))
-        self._take_effect(commands[which % len(commands)])
+        self._apply_without_response(commands[which % len(commands)])
 
-    @precondition(lambda self: self._delayed)
+    @precondition(lambda self: self._lost_commands)
     @rule(which=WHICH)
     def a_lost_command_takes_effect(self, which: int) -> None:
         """Let a command take effect after its timeout or a crash.  `which` picks the command."""
-        self._take_effect_late(which % len(self._delayed))
+        self._apply_lost_command(which % len(self._lost_commands))
 
-    @precondition(lambda self: self._possible_happenings())
+    @precondition(lambda self: self._enabled_environment_events())
     @rule(which=WHICH)
     def the_environment_acts(self, which: int) -> None:
         """Cause the outside event (a `@happens` method of the environment) that `which` picks."""
-        names = self._possible_happenings()
-        self._happen(names[which % len(names)])
+        names = self._enabled_environment_events()
+        self._fire_environment_event(names[which % len(names)])
 
-    @precondition(lambda self: self.under_way and self._possible_happenings())
+    @precondition(lambda self: self.under_way and self._enabled_environment_events())
     @rule(which=WHICH)
     def the_environment_overtakes_commands(self, which: int) -> None:
         """Cause an outside event, then complete all commands in progress, newest first."""
-        self._overtake(lambda: self.the_environment_acts(which))
+        self._reorder_completions_after(lambda: self.the_environment_acts(which))
 
     @rule(seed=st.integers(0, 1 << 16), steps=st.integers(1, 20))
     def work_goes_on(self, seed: int, steps: int) -> None:
@@ -280,10 +282,13 @@ class World(VirtualProcess, RuleBasedStateMachine):
         for _ in range(steps):
             moves: dict[Callable[[], None], float] = {
                 **{partial(self._finish_command, command): 1 for command in self.under_way},
-                **{partial(self._take_effect_late, n): 0.5 for n in range(len(self._delayed))},
                 **{
-                    partial(self._happen, name): event_weight
-                    for name in self._possible_happenings()
+                    partial(self._apply_lost_command, n): 0.5
+                    for n in range(len(self._lost_commands))
+                },
+                **{
+                    partial(self._fire_environment_event, name): event_weight
+                    for name in self._enabled_environment_events()
                 },
             }
             if events:
@@ -306,12 +311,12 @@ class World(VirtualProcess, RuleBasedStateMachine):
     def _finish_command(self, command: Command) -> None:
         """Complete `command`, with a random fault if this run draws faults."""
         faults = self._random_faults
-        if faults and (fault := faults.for_command(self._faults_of(command))):
-            self._inject(command, fault)
+        if faults and (fault := faults.for_command(self._possible_faults(command))):
+            self._inject_fault(command, fault)
         else:
             self.end(command, "done")
 
-    def _overtake(self, cause: Callable[[], None]) -> None:
+    def _reorder_completions_after(self, cause: Callable[[], None]) -> None:
         """Call `cause`, then complete all commands in progress, newest first.
 
         The reaction to `cause` thus overtakes older commands, which random rules seldom achieve.

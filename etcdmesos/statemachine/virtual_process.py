@@ -87,12 +87,12 @@ class VirtualProcess:
         self._exits_in_a_row = 0
         # Lists, because a command may have fields that cannot be hashed.
         self.under_way: list[Command] = []
-        self._responses: list[tuple[Command, tuple[Event, ...]]] = []
+        self._held_responses: list[tuple[Command, tuple[Event, ...]]] = []
         """Commands in progress that have taken effect, with the events that will report it."""
-        self._delayed: list[tuple[Command, float]] = []
+        self._lost_commands: list[tuple[Command, float]] = []
         """Commands that the controller has lost track of, and until when they can take effect."""
         self._environment = (type(self).make_environment or Environment)()
-        self._happenings = happenings(self._environment)
+        self._environment_calls_left = happenings(self._environment)
         self._transcript = Transcript()
 
     @classmethod
@@ -158,7 +158,7 @@ class VirtualProcess:
         self._lose_all_commands()
         if downtime:
             self._transcript.then(f"it is down for {downtime:g} s")
-            self._advance(self.now + downtime)
+            self._advance_clock(self.now + downtime)
         self.begin()
 
     def wake(self, at: float) -> None:
@@ -169,7 +169,7 @@ class VirtualProcess:
             self.wakes_at_once = 0
         if self.wakes_at_once > MOST_AT_ONCE:
             raise Broken(f"while {self.state}, the timer keeps firing with no delay")
-        self._advance(max(self.now, at))
+        self._advance_clock(max(self.now, at))
         self._transcript.step(self.now, "the timer fires")
         self.take(TimerFired())
 
@@ -179,20 +179,20 @@ class VirtualProcess:
         impossible = self.controller.chart.definition.impossible
         if not any(entry.trigger == name and self.state in entry.source for entry in impossible):
             self._transcript.step(self.now, "an event arrives")
-            self._observe(event)
+            self._deliver_observation(event)
 
-    def _possible_happenings(self) -> list[str]:
+    def _enabled_environment_events(self) -> list[str]:
         """Return the outside events that can occur now, as names of `@happens` methods."""
-        return allowed_happenings(self._environment, self._happenings)
+        return allowed_happenings(self._environment, self._environment_calls_left)
 
-    def _happen(self, name: str) -> None:
+    def _fire_environment_event(self, name: str) -> None:
         """Cause an outside event: call the environment's method `name`, and deliver its events."""
-        self._happenings[name] -= 1  # how many more times it may be called
+        self._environment_calls_left[name] -= 1  # how many more times it may be called
         self._transcript.step(self.now, name.replace("_", " "))
         loop = self.loop
         for event in as_events(getattr(self._environment, name)()):
             if self.loop is loop:  # otherwise the process has restarted, and the event is lost
-                self._observe(event)
+                self._deliver_observation(event)
         self._check_environment()
 
     def _can_respond_late(self, command: Command) -> bool:
@@ -207,15 +207,15 @@ class VirtualProcess:
         has_taken_effect = self._held_response(command) is not None
         return not has_taken_effect
 
-    def _take_effect(self, command: Command) -> None:
+    def _apply_without_response(self, command: Command) -> None:
         """Apply a command in progress to the environment, and hold back its response."""
         self._transcript.step(self.now, command, "takes effect, and its response is delayed")
-        self._responses.append((command, tuple(self.answer(command))))
+        self._held_responses.append((command, tuple(self.answer(command))))
         self._check_environment()
 
-    def _take_effect_late(self, index: int) -> None:
+    def _apply_lost_command(self, index: int) -> None:
         """Apply a command that timed out or outlived its process.  No event reports this."""
-        command, _ = self._delayed.pop(index)
+        command, _ = self._lost_commands.pop(index)
         self._transcript.step(self.now, "the earlier", command, "takes effect after all")
         as_events(self._environment.carry_out(command))  # a generator runs only if it is consumed
         self._check_environment()
@@ -230,11 +230,11 @@ class VirtualProcess:
             self._complete(command, response)
         else:
             wanted = FAILS if how == "failed" else REQUEST_LOST
-            faults = self._faults_of(command)
+            faults = self._possible_faults(command)
             # The wanted fault may be impossible.  For example, a local command is never lost.
-            self._inject(command, wanted if wanted in faults else faults[0])
+            self._inject_fault(command, wanted if wanted in faults else faults[0])
 
-    def _faults_of(self, command: Command) -> list[CallFault]:
+    def _possible_faults(self, command: Command) -> list[CallFault]:
         """Return the faults that can still hit a command in progress."""
         faults = command_faults(local=self._is_local(command))
         if self._held_response(command) is not None:
@@ -245,11 +245,11 @@ class VirtualProcess:
             return [fault for fault in faults if not fault.takes_effect]
         return list(faults)
 
-    def _inject(self, command: Command, fault: CallFault) -> None:
+    def _inject_fault(self, command: Command, fault: CallFault) -> None:
         """Apply `fault` to a command in progress: crash the process, or deliver the failure."""
         self._transcript.step(self.now, command, fault.description)
         if fault.takes_effect:
-            self._responses.append((command, tuple(self.answer(command))))
+            self._held_responses.append((command, tuple(self.answer(command))))
         if fault.result == "crash":
             self._crash(fault.downtime)
             return
@@ -257,7 +257,7 @@ class VirtualProcess:
             self._allow_late_effect(command)
         self.failed.append((command, self.now))
         requesting_state = self.forget(command)
-        self._deliver(fault.outcome(command), command, requesting_state)
+        self._deliver_outcome(fault.outcome(command), command, requesting_state)
 
     def _settle(self, known_to_settle: Callable[[], bool] = lambda: False) -> None:
         """Run without faults until the controller has settled, or raise Broken if it never does.
@@ -308,7 +308,7 @@ class VirtualProcess:
         event = None
         for event in self.answer(command) if response is None else response:
             if self.loop is loop:  # otherwise the process has restarted, and the event is lost
-                self._deliver(event, command, sent_in)
+                self._deliver_outcome(event, command, sent_in)
         request = find_request(getattr(self.loop.model, "commands_asked", ()), command)
         controller_still_waits = request is not None and request.under_way
         was_sent_again = command in self.under_way
@@ -320,7 +320,7 @@ class VirtualProcess:
                 advice = "fields with the same name must be equal"
             raise Broken(f"{event_class} does not complete {command}: {advice}")
 
-    def _observe(self, event: Event) -> None:
+    def _deliver_observation(self, event: Event) -> None:
         """Deliver an outside event, which may also complete a command in progress.
 
         The controller then considers that command finished.  But the command did not cause the
@@ -329,11 +329,11 @@ class VirtualProcess:
         request = request_completed_by(getattr(self.loop.model, "commands_asked", ()), event)
         if request is not None and request.command in self.under_way:
             self._allow_late_effect(request.command)
-            self._deliver(event, request.command, self.forget(request.command))
+            self._deliver_outcome(event, request.command, self.forget(request.command))
         else:
             self.take(event)
 
-    def _deliver(self, event: Event, command: Command, sent_in: str) -> None:
+    def _deliver_outcome(self, event: Event, command: Command, sent_in: str) -> None:
         """Deliver the outcome of `command`, which the state `sent_in` requested.
 
         Raises Broken if a later state would mistake it for the outcome of another command.
@@ -345,12 +345,14 @@ class VirtualProcess:
         """Remove a command from those in progress.  Returns the state that requested it."""
         index = self.under_way.index(command)
         del self.under_way[index]
-        self._responses = [(other, events) for other, events in self._responses if other != command]
+        self._held_responses = [
+            (other, events) for other, events in self._held_responses if other != command
+        ]
         return self.asked_while.pop(index)
 
     def _held_response(self, command: Command) -> tuple[Event, ...] | None:
         """Return the delayed response to `command`, or None if it has not taken effect yet."""
-        return next((events for other, events in self._responses if other == command), None)
+        return next((events for other, events in self._held_responses if other == command), None)
 
     def _is_local(self, command: Command) -> bool:
         """Return whether `command` runs inside the process, so that its outcome is never lost."""
@@ -359,20 +361,22 @@ class VirtualProcess:
     def _allow_late_effect(self, command: Command) -> None:
         """Note that a lost `command` may still take effect, for up to `longest_delay` seconds."""
         if self._can_respond_late(command) and command.longest_delay > 0:
-            self._delayed.append((command, self.now + command.longest_delay))
+            self._lost_commands.append((command, self.now + command.longest_delay))
 
     def _lose_all_commands(self) -> None:
         """Lose track of all commands in progress, as in a crash."""
         for command in self.under_way:
             self._allow_late_effect(command)
         self.under_way = []
-        self._responses = []
+        self._held_responses = []
 
-    def _advance(self, now: float) -> None:
+    def _advance_clock(self, now: float) -> None:
         """Set the clock.  Forget earlier failures, and lost commands that can no longer act."""
         self.now = now
         self.failed = [(command, at) for command, at in self.failed if at == now]
-        self._delayed = [(command, until) for command, until in self._delayed if until > now]
+        self._lost_commands = [
+            (command, until) for command, until in self._lost_commands if until > now
+        ]
 
     # The loop
 
@@ -413,8 +417,8 @@ class VirtualProcess:
         ]
         if downtime is not None:
             self._restart(downtime)
-        elif self.loop.urgent:
-            self.take(self.loop.urgent.popleft())
+        elif self.loop.urgent_events:
+            self.take(self.loop.urgent_events.popleft())
         else:
             self._exits_in_a_row = 0
             self._check_environment()
@@ -429,7 +433,7 @@ class VirtualProcess:
             return self._save_record(asked.record)
         self._transcript.then("sends", asked)
         if isinstance(asked, LoadRecord):
-            self.loop.urgent.append(self.loop.handle_load_result(self.record))
+            self.loop.urgent_events.append(self.loop.handle_load_result(self.record))
         elif isinstance(asked, DeleteRecord | PutRecordAside):
             self.record = None
             new_name = None if isinstance(asked, DeleteRecord) else "aside"
@@ -483,14 +487,14 @@ class VirtualProcess:
         """Raise Broken if the step causes a busy loop, or a command contains the current time."""
         if problem := describe_busy_loop(event, before, step, self.now):
             raise Broken(problem)
-        if commands := _asked_commands(step):
+        if commands := _tracked_commands(step):
             later_steps = (
                 self.controller.step(before, event, self.now + n * NEXT_STEP_DELAY) for n in (1, 2)
             )
             # Repeat the step at two later moments.  A command may change once, because a timeout
             # has expired.  If it differs all three times, it contains the time.
             for first, second, third in zip(
-                commands, *map(_asked_commands, later_steps), strict=False
+                commands, *map(_tracked_commands, later_steps), strict=False
             ):
                 same_class = type(first) is type(second) is type(third)
                 if same_class and first != second and second != third and third != first:
@@ -519,7 +523,7 @@ class _Killed(Exception):
         self.downtime = downtime
 
 
-def _asked_commands(step: Step[Any, Any]) -> list[Command]:
+def _tracked_commands(step: Step[Any, Any]) -> list[Command]:
     """Return the step's commands that the model tracks for retries: those sent with `ask`."""
     requests = getattr(step.model, "commands_asked", ())
     return [command for command in step.commands if find_request(requests, command) is not None]

@@ -15,13 +15,13 @@ from etcdmesos.errors import RecordUnreadable
 
 class LastWriterWins(MemoryStore):
     def save(self, record):
-        self._seen = self._place.version
+        self._expected_version = self._backend.version
         super().save(record)
 
 
 class DeletesAnyVersion(MemoryStore):
     def delete(self):
-        self._empty()
+        self._remove_record()
 
 
 class HidesDamage(MemoryStore):
@@ -32,13 +32,13 @@ class HidesDamage(MemoryStore):
 
 class OverwritesDamage(MemoryStore):
     def load(self):
-        self._seen = self._place.version
+        self._expected_version = self._backend.version
         return super().load()
 
 
 class HasOneArchive(MemoryStore):
     def put_aside(self):
-        self._place.aside.clear()
+        self._backend.archived.clear()
         return super().put_aside()
 
 

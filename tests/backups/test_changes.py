@@ -18,7 +18,7 @@ from etcdmesos.backups.changes import (
     decode,
     encode,
 )
-from etcdmesos.backups.history import coverage, last_reachable_revision, merge_extents
+from etcdmesos.backups.history import coverage_by_cluster, last_reachable_revision, merge_extents
 from tests.cluster import backed_up
 
 CHANGES = st.lists(st.builds(Change, st.booleans(), st.binary(max_size=20)), max_size=3).map(tuple)
@@ -120,7 +120,7 @@ def test_after_a_change_log_gap_the_next_restorable_range_starts_at_a_backup():
         second.name: [extent(20, 30), extent(40, 55)],
         third.name: [extent(40, 55), extent(55, 60)],
     }
-    clusters = coverage([third, second, first], logs).values()
+    clusters = coverage_by_cluster([third, second, first], logs).values()
     found = [window for cluster in clusters for window in cluster.windows()]
     assert [(one.first, one.last, one.since, one.until) for one in found] == [
         (10, 30, 10.0, 30.0),

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from etcdmesos.backups.keys import Entry
 from etcdmesos.backups.lost_writes import lost_writes
 from etcdmesos.backups.manifest import Manifest
-from etcdmesos.backups.retention import Keep, expired
+from etcdmesos.backups.retention import Keep, expired_backup_names
 from etcdmesos.backups.source import NoSuchBackup, Source
 from tests.backups.test_retention import DAY, OURS, catalogue, manifest
 from tests.backups.test_sources import choose
@@ -68,4 +68,6 @@ def test_a_backup_of_a_former_members_data_is_restored_only_if_requested_by_name
 
 def test_former_members_backups_expire_after_a_day_except_the_one_with_the_most_writes() -> None:
     best, young, old = leftover(9 * DAY, 1, 47), leftover(DAY - 1, 2, 40), leftover(DAY + 1, 3, 41)
-    assert expired(catalogue(manifest(1.0), best, young, old), Keep(count=1), OURS) == (old.name,)
+    assert expired_backup_names(
+        catalogue(manifest(1.0), best, young, old), Keep(count=1), OURS
+    ) == (old.name,)

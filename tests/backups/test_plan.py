@@ -3,7 +3,7 @@
 import pytest
 from attrs import evolve
 
-from etcdmesos.backups.browsing import Period, browse, excerpts_for_period
+from etcdmesos.backups.browsing import Period, excerpts_for_period, read_excerpt
 from etcdmesos.backups.changes import BadSegment, Extent, Revision, Segment
 from etcdmesos.backups.manifest import Branch, Catalogue, make_backup_name, newest_first, origin_of
 from etcdmesos.backups.moment import END, Moment
@@ -202,7 +202,7 @@ def test_planning_a_restore_needs_no_more_storage_listings_as_backups_accumulate
                 assert store.restored(moment) == ("prod", revision)
         period = Period(since=Moment(time=end - 59))
         [excerpt] = excerpts_for_period(store.repository(), origin_of("prod"), period)
-        assert len(list(browse(excerpt, period, first=True))) == 60 * busy
+        assert len(list(read_excerpt(excerpt, period, is_oldest=True))) == 60 * busy
         return store.listed
 
     assert listed(1440) == listed(48) < 30

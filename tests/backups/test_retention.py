@@ -17,7 +17,7 @@ from etcdmesos.backups.manifest import (
     newest_first,
     origin_of,
 )
-from etcdmesos.backups.retention import MIN_AGE_SECONDS, Keep, expired
+from etcdmesos.backups.retention import MIN_AGE_SECONDS, Keep, expired_backup_names
 
 NOW = 1_795_000_000.0
 OURS, OTHERS = origin_of("ours"), origin_of("others")
@@ -51,7 +51,7 @@ def catalogue(*backups: Manifest, unfinished: tuple[tuple[str, float], ...] = ()
 
 def test_backups_beyond_the_count_expire_oldest_first() -> None:
     made = [manifest(DAY * (n + 1), number=n) for n in range(5)]
-    gone = expired(catalogue(*made), Keep(count=2), OURS)
+    gone = expired_backup_names(catalogue(*made), Keep(count=2), OURS)
     assert gone == (made[4].name, made[3].name, made[2].name)
 
 
@@ -59,7 +59,10 @@ def test_the_last_backup_before_a_reseed_is_kept() -> None:
     """It may have writes that the new cluster lacks."""
     old = [manifest(DAY * (9 - n), number=n, revision=10 + n) for n in range(2)]
     new = [evolve(manifest(DAY * (5 - n), number=n + 2), generation=2) for n in range(2)]
-    assert expired(catalogue(*old, *new), Keep(count=1), OURS) == (old[0].name, new[0].name)
+    assert expired_backup_names(catalogue(*old, *new), Keep(count=1), OURS) == (
+        old[0].name,
+        new[0].name,
+    )
 
 
 def test_an_age_limit_keeps_the_backup_that_covers_the_start_of_the_period() -> None:
@@ -78,13 +81,15 @@ def test_a_backup_is_kept_if_either_the_count_or_the_age_requires_it() -> None:
 def test_unscheduled_backups_do_not_make_scheduled_ones_expire_early(apart: float) -> None:
     scheduled = [manifest(120 + n * apart, number=n) for n in range(49)]
     extra = [manifest(n * 30, number=100 + n) for n in range(4)]
-    gone = expired(catalogue(*scheduled, *extra), Keep(count=48), OURS, interval=INTERVAL)
+    gone = expired_backup_names(
+        catalogue(*scheduled, *extra), Keep(count=48), OURS, interval=INTERVAL
+    )
     assert gone == (scheduled[48].name,)
 
 
 def test_retention_by_count_covers_the_same_period_if_backups_are_taken_more_often() -> None:
     made = [manifest(n * INTERVAL / 4, number=n) for n in range(190)]
-    gone = expired(catalogue(*made), Keep(count=48), OURS, interval=INTERVAL)
+    gone = expired_backup_names(catalogue(*made), Keep(count=48), OURS, interval=INTERVAL)
     assert gone == (made[47 * 4 + 1].name,)
 
 
@@ -102,35 +107,42 @@ def test_an_older_backup_is_kept_if_the_first_one_of_the_retention_period_is_unu
         "no manifest": catalogue(*made, unfinished=((bad.name, bad.taken_at),)),
         "no quorum": catalogue(*made, evolve(bad, survivor=True)),
     }
-    assert expired(listed[fault], keep, OURS, interval=DAY) == (made[-1].name,)
+    assert expired_backup_names(listed[fault], keep, OURS, interval=DAY) == (made[-1].name,)
 
 
 def test_an_old_unfinished_upload_expires_once_a_newer_backup_exists() -> None:
     left = make_backup_name("20261122T204500Z", OURS, 9, 9)
     old = ((left, NOW - 2 * MIN_AGE_SECONDS),)
-    assert expired(catalogue(manifest(MIN_AGE_SECONDS), unfinished=old), Keep(count=9), OURS) == (
-        left,
-    )
+    assert expired_backup_names(
+        catalogue(manifest(MIN_AGE_SECONDS), unfinished=old), Keep(count=9), OURS
+    ) == (left,)
     assert (
-        expired(catalogue(manifest(3 * MIN_AGE_SECONDS), unfinished=old), Keep(count=9), OURS) == ()
+        expired_backup_names(
+            catalogue(manifest(3 * MIN_AGE_SECONDS), unfinished=old), Keep(count=9), OURS
+        )
+        == ()
     )
-    assert expired(catalogue(unfinished=old), Keep(count=9), OURS) == ()
+    assert expired_backup_names(catalogue(unfinished=old), Keep(count=9), OURS) == ()
     young = ((left, NOW - MIN_AGE_SECONDS / 2),)
-    assert expired(catalogue(manifest(60.0), unfinished=young), Keep(count=9), OURS) == ()
+    assert (
+        expired_backup_names(catalogue(manifest(60.0), unfinished=young), Keep(count=9), OURS) == ()
+    )
 
 
 def test_the_change_log_of_a_lost_backup_expires_together_with_the_next_backup() -> None:
     newest, following, lost = (manifest(DAY * (n + 1), number=n) for n in range(3))
     listed = catalogue(newest, following, unfinished=((lost.name, lost.taken_at),))
-    assert expired(listed, Keep(count=2), OURS) == ()
-    assert expired(listed, Keep(count=1), OURS) == (lost.name, following.name)
+    assert expired_backup_names(listed, Keep(count=2), OURS) == ()
+    assert expired_backup_names(listed, Keep(count=1), OURS) == (lost.name, following.name)
 
 
 def test_the_last_backup_before_quorum_loss_is_kept_alongside_those_taken_after_it() -> None:
     """A survivor's backup may lack writes that the earlier backup has."""
     whole = manifest(DAY * 2, number=1)
     survivors = [manifest(DAY, number=n, revision=2, survivor=True) for n in (2, 3)]
-    gone = expired(catalogue(manifest(DAY * 3), whole, *survivors), Keep(count=1), OURS)
+    gone = expired_backup_names(
+        catalogue(manifest(DAY * 3), whole, *survivors), Keep(count=1), OURS
+    )
     assert gone == (manifest(DAY * 3).name,)
 
 
@@ -153,7 +165,7 @@ def test_newest_recent_and_foreign_backups_never_expire(
 ) -> None:
     ours = [manifest(age, number=n) for n, age in enumerate(ages)]
     theirs = [manifest(age, OTHERS, n) for n, age in enumerate(others)]
-    gone = set(expired(catalogue(*ours, *theirs), keep, OURS))
+    gone = set(expired_backup_names(catalogue(*ours, *theirs), keep, OURS))
     assert gone <= {m.name for m in ours}
     by_age = sorted(ours, key=lambda m: (m.taken_at, m.name), reverse=True)
     if by_age:
@@ -172,7 +184,7 @@ def test_the_highest_revisions_are_kept_regardless_of_their_timestamps(
 ) -> None:
     """Each backup was taken after the previous one, and has a higher revision."""
     made = [manifest(age, number=n, revision=n + 1) for n, age in enumerate(ages)]
-    gone = set(expired(catalogue(*made), keep, OURS))
+    gone = set(expired_backup_names(catalogue(*made), keep, OURS))
     stays = max(keep.count or 1, 1)
     assert not gone & {one.name for one in made[-stays:]}
 
@@ -182,7 +194,7 @@ def test_a_clock_that_was_behind_expires_no_backup_early() -> None:
     before, behind, after = (
         manifest(age, number=n, revision=n + 1) for n, age in enumerate((2 * DAY, 9 * DAY, DAY))
     )
-    assert expired(catalogue(before, behind, after), Keep(seconds=3 * DAY), OURS) == ()
+    assert expired_backup_names(catalogue(before, behind, after), Keep(seconds=3 * DAY), OURS) == ()
 
 
 def test_a_clock_that_is_ahead_expires_no_backup_early() -> None:
@@ -190,8 +202,11 @@ def test_a_clock_that_is_ahead_expires_no_backup_early() -> None:
     made = [
         manifest(DAY * 400 + n * MIN_AGE_SECONDS, number=99 - n, revision=99 - n) for n in range(48)
     ]
-    assert expired(catalogue(*made), Keep(seconds=2.5 * DAY), OURS, 2 * MIN_AGE_SECONDS) == ()
-    gone = expired(catalogue(*made), Keep(seconds=DAY), OURS, 2 * MIN_AGE_SECONDS)
+    assert (
+        expired_backup_names(catalogue(*made), Keep(seconds=2.5 * DAY), OURS, 2 * MIN_AGE_SECONDS)
+        == ()
+    )
+    gone = expired_backup_names(catalogue(*made), Keep(seconds=DAY), OURS, 2 * MIN_AGE_SECONDS)
     assert gone == tuple(one.name for one in reversed(made[24:]))
 
 
@@ -201,7 +216,7 @@ def taken_on(moment: str, number: int, *, survivor: bool = False) -> Manifest:
 
 
 def left_by(keep: str, *backups: Manifest) -> list[Manifest]:
-    gone = expired(catalogue(*backups), Keep.parse(keep), OURS)
+    gone = expired_backup_names(catalogue(*backups), Keep.parse(keep), OURS)
     return [one for one in backups if one.name not in gone]
 
 
@@ -256,7 +271,9 @@ def test_pruning_after_every_backup_leaves_exactly_what_the_rules_keep(
         now += round(gap)
         history.append(manifest(NOW - now, number=number, revision=number))
         stored.append(history[-1])
-        gone = expired(Catalogue(backups=newest_first(stored), read_at=now), keep, OURS)
+        gone = expired_backup_names(
+            Catalogue(backups=newest_first(stored), read_at=now), keep, OURS
+        )
         stored = [one for one in stored if one.name not in gone]
         before = [m.name for m in history if keep.seconds and now - m.taken_at >= keep.seconds + 60]
         assert {one.name for one in stored} == {
@@ -291,7 +308,9 @@ def test_retention_by_period_keeps_at_least_the_backups_that_retention_by_count_
             drills[backup.name] = Drill(backup=backup.name, at=NOW, seconds=1.0, failure=kind)
     counted = [backup for backup in history if not backup.before_restore]
     sound = [backup for backup in counted if not backup.survivor and backup.name not in drills]
-    gone = expired(evolve(catalogue(*history), drills=drills), keep, OURS, interval=interval)
+    gone = expired_backup_names(
+        evolve(catalogue(*history), drills=drills), keep, OURS, interval=interval
+    )
     assert not set(gone) & {
         *(backup.name for backup in counted[::-1][: keep.count or 0]),
         *(m.name for m in history if NOW - m.taken_at <= max(MIN_AGE_SECONDS, keep.seconds or 0)),
@@ -343,7 +362,7 @@ def test_the_newest_backups_that_passed_a_test_restore_do_not_expire() -> None:
         for n, result in results.items()
     }
     listed = evolve(catalogue(*made), drills=drills)
-    assert expired(listed, Keep(count=1), OURS) == (made[5].name, made[3].name)
+    assert expired_backup_names(listed, Keep(count=1), OURS) == (made[5].name, made[3].name)
 
 
 @pytest.mark.parametrize("keep", [Keep(count=1), Keep(daily=1)])
@@ -352,4 +371,4 @@ def test_the_safety_backup_before_a_restore_does_not_expire_the_backup_being_res
 ) -> None:
     older, source = manifest(3 * DAY, number=1), manifest(2 * DAY, number=2)
     before = evolve(manifest(0.0, number=3), before_restore=True)
-    assert expired(catalogue(before, source, older), keep, OURS) == (older.name,)
+    assert expired_backup_names(catalogue(before, source, older), keep, OURS) == (older.name,)

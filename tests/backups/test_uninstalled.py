@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from etcdmesos.backups.uninstalled import marked_origins, marker_file_name
+from etcdmesos.backups.uninstalled import marker_file_name, uninstalled_origins
 
 FILES = ["20260101T120000Z-aaaaaaaa-g1-e1.json", "20260102T120000Z-bbbbbbbb-g1-e1.json"]
 
 
 def test_a_framework_no_longer_counts_as_uninstalled_once_it_writes_another_backup():
     files = [*FILES, marker_file_name(FILES, "aaaaaaaa")]
-    assert marked_origins(files) == {"aaaaaaaa"}
+    assert uninstalled_origins(files) == {"aaaaaaaa"}
     files.append("20250101T120000Z-aaaaaaaa-g1-e2.json")
-    assert not marked_origins(files)
-    assert marked_origins([*files, marker_file_name(files, "aaaaaaaa")]) == {"aaaaaaaa"}
+    assert not uninstalled_origins(files)
+    assert uninstalled_origins([*files, marker_file_name(files, "aaaaaaaa")]) == {"aaaaaaaa"}
 
 
 def test_a_framework_without_backups_gets_no_uninstall_marker():

@@ -27,10 +27,10 @@ from etcdmesos.change_log.controller import (
     controller,
 )
 from etcdmesos.change_log.model import (
+    ClusterFacts,
     Follower,
     MemberToWatch,
     RequestBackup,
-    Situation,
     StoreSegment,
 )
 from etcdmesos.errors import EtcdMesosError
@@ -48,7 +48,7 @@ class Etcd:
         self.users, self.up, self.watches = Users(1, False), True, []
         self.sends = True
         self.ttls = {}
-        """The TTL of each lease that this etcd reports.  Each `look` fetches one batch."""
+        """The TTL of each lease that this etcd reports.  Each `poll` fetches one batch."""
 
     @property
     def revision(self):
@@ -67,7 +67,7 @@ class Watch:
             self.take(new)
             self.after += len(new)
 
-    def look(self):
+    def poll(self):
         if not self.etcd.up:
             raise EtcdMesosError("no connection")
         if self.after < self.etcd.compacted:
@@ -150,18 +150,18 @@ class Site:
     def _hear(self, event):
         etcd = self.etcd
         ours = (backup for backup in self.backups if backup.cluster_id == etcd.cluster_id)
-        situation = Situation(
+        situation = ClusterFacts(
             public_keys=self.public_keys,
             cluster_id=etcd.cluster_id,
             member=MemberToWatch(name="m", client_url="u", revision=etcd.revision)
             if etcd.up
             else None,
             serving=etcd.up and self.now >= self.serving_from,
-            base=next(ours, None),
-            previous=next(ours, None),
-            closed_at=self.closed_at,
+            newest_backup=next(ours, None),
+            previous_backup=next(ours, None),
+            closed_revision=self.closed_at,
         )
-        told = with_fields(self.follower, {"situation": situation})
+        told = with_fields(self.follower, {"cluster": situation})
         step = controller().step(told, event, self.now)
         self.follower = step.model
         for command in step.commands:

@@ -46,7 +46,7 @@ class Access:
 class KeptLogin(LoginInterceptor):
     """Keeps its token until etcd refuses it, as etcd's Go client and Patroni do."""
 
-    def _forget(self, token: str) -> None:
+    def _drop_token(self, token: str) -> None:
         """Keep the token after a timeout too."""
 
 

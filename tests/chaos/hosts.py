@@ -94,7 +94,9 @@ class Machines:
         """Kill the agents of `hosts`, and everything that they started."""
         for host in hosts:
             host.agent.kill()
-        process_tree.kill(set(), marks=tuple(f"{host.agent.folder}{os.sep}" for host in hosts))
+        process_tree.kill(
+            set(), directories=tuple(f"{host.agent.folder}{os.sep}" for host in hosts)
+        )
 
     def sandboxes(self) -> set[Path]:
         """Return the sandbox of every executor launch, unless Mesos has deleted it."""

@@ -14,7 +14,7 @@ from etcdmesos.adapters.certificates.authority import Authority, new_authority
 from etcdmesos.adapters.processes import etcd_trial
 from etcdmesos.certificates.contents import DAY
 from etcdmesos.errors import BadUsage
-from etcdmesos.executor.plans import command_line, log_arguments
+from etcdmesos.executor.plans import command_line, raft_log_arguments
 from tests.executor.world import SPEC
 from tests.support.real_etcd import VERSIONS, binary
 
@@ -71,7 +71,7 @@ def test_derived_raft_log_options_are_accepted_and_fit_the_memory_limit(
     version: str, memory: int
 ) -> None:
     """The retained entries fit even if each has the maximum size of 1.5 MiB."""
-    options = log_arguments(memory * MEBIBYTE, 0, version)
+    options = raft_log_arguments(memory * MEBIBYTE, 0, version)
     check(version, *options)
     kept = sum(int(option.partition("=")[2]) for option in options)
     assert 0 < kept * 1.5 < memory * 2 / 3

@@ -96,7 +96,7 @@ def test_a_proxy_that_listens_on_a_wildcard_address_advertises_a_specific_host(
     tmp_path: Path,
 ) -> None:
     config = parse("-front=gateway", "-listen-client-urls=http://0.0.0.0:4001")
-    front = fronts.describe(config, etcd_of_version(tmp_path, "3.5.30"))
+    front = fronts.front_settings(config, etcd_of_version(tmp_path, "3.5.30"))
     assert front.listen == "0.0.0.0:4001"
     assert front.advertise.endswith(":4001")
     assert not front.advertise.startswith("0.0.0.0")

@@ -202,7 +202,7 @@ _FORMATTERS: dict[type[Command], Callable[[Any], str]] = {
     c.PrepareUpload: lambda a: f"open a backup of {a.size} bytes",
     c.VerifyBackup: lambda a: f"count the backup of {a.manifest.member} at {a.manifest.revision}",
     c.DrillBackup: lambda a: f"drill {a.manifest.name}",
-    c.SaveHash: lambda a: f"store the hash of revision {a.agreed.revision}",
+    c.SaveHash: lambda a: f"store the hash of revision {a.majority_hash.revision}",
     c.MarkSuspectLog: lambda a: f"mark the log after {a.suspect.after} as suspect",
     DiscardChanges: lambda _: "discard the changes in memory",
     c.MarkUninstalled: lambda a: f"mark {a.origin} as uninstalled",

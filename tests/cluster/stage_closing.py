@@ -41,7 +41,7 @@ class _Watch:
     def __init__(self, stage: ClosingDirectives, after: int, take: Callable[..., None]) -> None:
         self._stage, self._after, self._take = stage, after, take
 
-    def look(self) -> tuple[int, Users]:
+    def poll(self) -> tuple[int, Users]:
         etcd = self._stage.etcd
         if etcd is None or not etcd.up:
             raise EtcdMesosError("connection refused")

@@ -86,7 +86,7 @@ class Site(Stage):
             *_, upload = (asked for asked in self.asked if isinstance(asked, c.PrepareUpload))
             if upload.public_keys:
                 how = manifests.Encryption(recipients=upload.public_keys, size=3, sha256="")
-                event = evolve(event, manifest=manifests.encrypted(event.manifest, how))
+                event = evolve(event, manifest=manifests.with_encryption(event.manifest, how))
             self.put(event.manifest)
         before = self.model
         super().feed(event, label, quiet)
@@ -392,7 +392,7 @@ def test_many_old_backups_neither_delay_the_change_log_nor_add_work_while_idle(s
         name, at = backed_up.name_at(seconds), backed_up.READ_AT - seconds
         site.put(evolve(first, name=name, taken_at=at))
         extent = Extent(after=9, last=9, since=at, until=at + 1800)
-        site._target().below(f"{name}.log").write(extent.file, b"")
+        site._target().below(f"{name}.log").write(extent.file_name, b"")
     site.restart()
     site.play("etcd etcd-1 etcd-2 etcd-3 revision=10\ntick 10")
     assert site.windows == [(9, 10)]

@@ -12,7 +12,7 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.tls_mode import with_launch_tls, with_restart_tls
 from etcdmesos.cluster.requests.move import move_out_blocker
 from etcdmesos.cluster.rollout.running import outdated_voters
-from etcdmesos.cluster.rollout.undo import OTHER_FLAGS
+from etcdmesos.cluster.rollout.undo import STOPPED_BY_OTHER_FLAGS
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import ListMembers, SendMessage, SignCertificate
 from etcdmesos.cluster.state.settings import RunMode, TlsSettings
@@ -229,7 +229,7 @@ def test_a_rollout_stops_if_the_next_scheduler_has_a_different_tls_optional_flag
         for line in ("state", f"etcd {gang}", "tick 20", "rollout start"):
             if settings.tls == tls or line != "rollout start":
                 stage.play(line)
-    assert stage.model.record.rollout.stopped == OTHER_FLAGS
+    assert stage.model.record.rollout.stopped == STOPPED_BY_OTHER_FLAGS
 
 
 def test_status_warns_if_a_members_certificate_cannot_be_signed(stage) -> None:

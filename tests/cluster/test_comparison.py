@@ -23,4 +23,4 @@ def test_a_members_revision_counts_as_wrong_only_if_a_majority_agrees_on_another
 ):
     positions = {name: Position(revision=at) for name, at in zip("abc", revisions, strict=False)}
     found = compare(dict.fromkeys(hashed, HASH), 2, positions)
-    assert (found.differing, found.split) == (set(differing), split)
+    assert (found.differing, found.differs_without_majority) == (set(differing), split)

@@ -12,7 +12,7 @@ from etcdmesos.cluster.rollout.running import outdated_voters
 from etcdmesos.cluster.status.findings import FindingKind, findings
 from etcdmesos.config.member_disk import quota
 from etcdmesos.etcd.disk_budget import MEBIBYTE
-from etcdmesos.executor.plans import log_arguments
+from etcdmesos.executor.plans import raft_log_arguments
 from tests.cluster.test_findings import ALL, staged
 
 
@@ -30,8 +30,8 @@ def test_the_disk_warning_suggests_the_smallest_sufficient_sandbox_limit(options
 
 
 def test_etcd_keeps_fewer_wal_files_on_a_small_disk():
-    assert "--max-wals=2" in log_arguments(0, 512 * MEBIBYTE, "3.5.30")
-    assert "max-wals" not in str(log_arguments(0, 1024 * MEBIBYTE, "3.5.30"))
+    assert "--max-wals=2" in raft_log_arguments(0, 512 * MEBIBYTE, "3.5.30")
+    assert "max-wals" not in str(raft_log_arguments(0, 1024 * MEBIBYTE, "3.5.30"))
 
 
 def test_status_warns_once_a_members_disk_has_too_little_space_for_a_reseed():

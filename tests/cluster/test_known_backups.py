@@ -4,7 +4,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.backups.retention import Keep, Retention
-from etcdmesos.cluster.queries.protections import in_force, missing_flags
+from etcdmesos.cluster.queries.protections import effective_protections, missing_flags
 from etcdmesos.cluster.safety.gate import expired_backups
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.events import CatalogueRead
@@ -143,7 +143,7 @@ def test_a_backup_manifest_cannot_add_an_encryption_key_if_the_cluster_already_h
     stage = restarted()
     list_backups(stage, (STRICT, 0.0))
     list_backups(stage, (Protections(public_keys=("age1other",)), 0.0))
-    assert in_force(stage.model).public_keys == STRICT.public_keys
+    assert effective_protections(stage.model).public_keys == STRICT.public_keys
 
 
 @pytest.mark.parametrize("owner", [OURS, "production"])

@@ -8,8 +8,8 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.queries.launch_config import (
+    config_differences,
     current_launch_config,
-    differences,
     needs_replacement,
 )
 from etcdmesos.cluster.queries.restart_config import resource_choices
@@ -99,7 +99,7 @@ def test_a_member_restarts_as_the_user_that_owns_its_data() -> None:
     assert stage.model is not None
     wanted = current_launch_config(stage.model.record, stage.model.settings)
     member = stage.model.record.members[0]
-    assert differences(stage.model, member, wanted) == ("user old -> new",)
+    assert config_differences(stage.model, member, wanted) == ("user old -> new",)
     assert needs_replacement(stage.model, member, wanted)
 
 

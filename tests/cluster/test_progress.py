@@ -28,8 +28,8 @@ def at_hand(name):
             continue
         steps = told.to_json()["steps"]
         now = [step["text"] for step in steps if step["state"] == "now"]
-        assert [step["state"] for step in steps[: told.at]] == ["done"] * told.at
-        yield f"{told.what}: {''.join(now)}"
+        assert [step["state"] for step in steps[: told.steps_done]] == ["done"] * told.steps_done
+        yield f"{told.operation}: {''.join(now)}"
 
 
 HEALING = [
@@ -81,7 +81,9 @@ def test_progress_steps_are_reported_in_order(script, steps):
 
 def test_a_rollout_counts_the_members_that_are_done():
     """After step 1 of 3 comes step 2 of 3, not step 1 of 2."""
-    counted = [(told.at, len(told.steps)) for told in progress_in("rollout") if told is not None]
+    counted = [
+        (told.steps_done, len(told.steps)) for told in progress_in("rollout") if told is not None
+    ]
     assert [step for step, _ in groupby(counted)] == [(0, 3), (1, 3)]
 
 
@@ -105,5 +107,5 @@ def test_the_progress_of_a_migration_off_mesos_names_the_member_being_replaced()
     announced = progress_of(stage.model, stage.now)
     stage.play("started-outside x\netcd etcd-1 etcd-2 etcd-3 x\ntick 11")
     stage.play("outcome done promote x\ntick 3")
-    assert announced.what == f"replacing {stage.model.record.change.member}"
+    assert announced.operation == f"replacing {stage.model.record.change.member}"
     assert progress_of(stage.model, stage.now).steps == announced.steps

@@ -8,7 +8,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.backups.retention import Keep
-from etcdmesos.cluster.queries.protections import in_force, missing_flags, reseed_timeout
+from etcdmesos.cluster.queries.protections import (
+    effective_protections,
+    missing_flags,
+    reseed_timeout,
+)
 from etcdmesos.cluster.state.codec import decode, encode
 from etcdmesos.cluster.state.events import AcknowledgeAsked, RecordLoaded, TimerFired
 from etcdmesos.cluster.state.settings import BackupSettings, ReseedPolicy
@@ -64,14 +68,16 @@ def test_dropped_safety_flags_are_still_reported_after_a_second_scheduler_restar
 @given(st.lists(st.sampled_from([s for change in CHANGES for s in change[:2]]), min_size=1))
 def test_a_scheduler_failover_weakens_no_safety_setting_until_the_operator_confirms(schedulers):
     model = after(*schedulers)
-    enforced = in_force(model)
+    enforced = effective_protections(model)
     for settings in (make.settings(**fields) for fields in schedulers):
         assert settings.auto_reseed or enforced.manual_reseed
         assert settings.reseed_policy is ReseedPolicy.TIMEOUT or enforced.proven_reseed
         assert reseed_timeout(model) >= settings.reseed_timeout
         if settings.backups:
             assert set(settings.backups.public_keys) <= set(enforced.public_keys)
-            assert any(kept.covers(settings.backups.retention) for kept in enforced.retentions)
+            assert any(
+                kept.keeps_as_much_as(settings.backups.retention) for kept in enforced.retentions
+            )
     if missing_flags(model):
         step = make.CONTROLLER.step(model, AcknowledgeAsked(number=1, finding="protection"), 0)
         assert not missing_flags(step.model)

@@ -6,7 +6,7 @@ from itertools import combinations
 
 import pytest
 
-from etcdmesos.cluster.queries.quorum import has_quorum, quorum, tolerated
+from etcdmesos.cluster.queries.quorum import has_quorum, quorum, tolerated_failures
 
 SIZES = range(1, 10)
 
@@ -29,16 +29,16 @@ def test_a_quorum_is_the_smallest_size_at_which_all_sets_overlap(voters: int) ->
 
 @pytest.mark.parametrize("voters", SIZES)
 def test_tolerated_is_the_most_failures_that_leave_a_quorum(voters: int) -> None:
-    assert has_quorum(voters - tolerated(voters), voters)
-    assert not has_quorum(voters - tolerated(voters) - 1, voters)
+    assert has_quorum(voters - tolerated_failures(voters), voters)
+    assert not has_quorum(voters - tolerated_failures(voters) - 1, voters)
 
 
 @pytest.mark.parametrize("voters", range(2, 9, 2))
 def test_an_even_size_tolerates_no_more_than_the_odd_one_below(voters: int) -> None:
     """That is why the scheduler warns of even sizes."""
-    assert tolerated(voters) == tolerated(voters - 1)
+    assert tolerated_failures(voters) == tolerated_failures(voters - 1)
 
 
 def test_zero_voters_have_no_quorum() -> None:
     assert not has_quorum(0, 0)
-    assert tolerated(0) == 0
+    assert tolerated_failures(0) == 0

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from etcdmesos.cluster.membership.replacement import next_repair
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.state.model import MemberView, Model, ProgressView
+from etcdmesos.cluster.state.model import MemberView, Model, WriteProbeView
 from etcdmesos.cluster.state.record import ChangeKind, Role, Step
 from etcdmesos.etcd.members import Alarm, MemberList
 from etcdmesos.mesos.tasks import TaskState
@@ -72,7 +72,7 @@ def situations(draw: st.DrawFn) -> tuple[Model, MemberList, dict[str, str]]:
         tasks=tasks,
         unreachable_since=away,
         disconnected_since=apart,
-        write_probe=ProgressView(committed_at=NOW),
+        write_probe=WriteProbeView(committed_at=NOW),
     )
     return model, make.listing(*entries), states
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from etcdmesos.cluster.health.probes import next_probe_at
 from etcdmesos.cluster.state.settings import PROBE_JITTER
-from etcdmesos.cluster.state.slowness import Responses
+from etcdmesos.cluster.state.slowness import ResponseTimes
 from etcdmesos.cluster.status import v1
 from tests.cluster.stage import Stage
 
@@ -225,7 +225,7 @@ def model_with_jitter():
 @given(start=st.floats(100, 1e7), phase=st.floats(0, 0.5))
 def test_probes_do_not_stay_in_step_with_a_throttled_process(model_with_jitter, start, phase):
     """The process runs for the last 50 of every 500 ms."""
-    responses = Responses()
+    responses = ResponseTimes()
     now = start
     while now < start + 35:
         now = next_probe_at(model_with_jitter, "etcd-1", now)

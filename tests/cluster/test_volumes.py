@@ -17,8 +17,8 @@ from etcdmesos.cluster.state.model import (
     MemberView,
     MesosLink,
     Model,
-    ProgressView,
     StoreLink,
+    WriteProbeView,
 )
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.why import why
@@ -74,7 +74,7 @@ def destroyed(record: Record, now: float, *, serving: bool = True) -> tuple[list
     model = in_charge(record, offers={"b-1": HeldOffer(offer=offer, since=now)})
     if serving:
         views = {m.name: MemberView(latest=make.health(m.name), latest_at=now) for m in MEMBERS}
-        model = evolve(model, member_views=views, write_probe=ProgressView(committed_at=now))
+        model = evolve(model, member_views=views, write_probe=WriteProbeView(committed_at=now))
     context = plan_volumes(Context(model=model, event=TimerFired(), now=now))
     asked = [command for command in context.commands if isinstance(command, DestroyVolumes)]
     volumes = [volume_id(one) for command in asked for one in command.volumes]

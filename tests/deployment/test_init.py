@@ -157,7 +157,7 @@ def test_init_copies_the_given_ca_and_secret_files_and_keeps_the_given_backup_pu
     )
     shutil.rmtree(old)
     setup = read(new)
-    assert setup.certificates.authority.names == earlier.certificates.authority.names
+    assert setup.certificates.authority.fingerprints == earlier.certificates.authority.fingerprints
     assert setup.backups.public_keys[1:] == earlier.backups.public_keys
     assert setup.backups.warnings() == []
     for_proxies = set(json.loads(output)["proxy_files"])

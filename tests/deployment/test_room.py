@@ -9,7 +9,7 @@ from etcdmesos.cluster.controller import Controller
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_setup import placement_settings
 from etcdmesos.deployment.results import Problem
-from etcdmesos.deployment.room import check_room
+from etcdmesos.deployment.room import check_capacity
 from etcdmesos.mesos.master_state import StateParser
 from etcdmesos.mesos.offers import MachineWindow, Unavailability
 from etcdmesos.mesos.possible_offers import OffersParser, PolicyParser
@@ -57,7 +57,7 @@ def room(agent=None, *, flags=None, schedule=(), quota=None, **config):
     model = Controller().start(settings)
     model = evolve(model, mesos=evolve(model.mesos, master_state=state))
     policy = read(PolicyParser(), {"flags": flags or {}})
-    return check_room(model, read(OffersParser("etcd"), body), policy, schedule, 100.0)
+    return check_capacity(model, read(OffersParser("etcd"), body), policy, schedule, 100.0)
 
 
 def reserved_for(role):

@@ -20,7 +20,7 @@ from etcdmesos.adapters.etcd.client import etcd3
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.backups import manifest
-from etcdmesos.backups.restored import UNKNOWN_TTL
+from etcdmesos.backups.restored import FALLBACK_TTL_SECONDS
 from etcdmesos.etcd.users import Users
 from tests.end_to_end.clusters import Cluster, cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, ROOT, Certificates, user_flag
@@ -67,7 +67,7 @@ def check_leases(client: Any, state: State, writer: Writer) -> None:
     leases = {one.lease for one in state.entries if one.lease}
     ttls = {lease: client.get_lease_info(lease).grantedTTL for lease in leases}
     unknown = {lease for lease, ttl in ttls.items() if ttl != writer.workload.ttls[lease]}
-    assert {ttls[lease] for lease in unknown} <= {UNKNOWN_TTL}
+    assert {ttls[lease] for lease in unknown} <= {FALLBACK_TTL_SECONDS}
     lasting = leases & set(writer.workload.lasting)
     assert len(unknown & lasting) < len(lasting) / 2
 

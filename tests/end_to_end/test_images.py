@@ -40,7 +40,7 @@ def cut_power(mesos, here) -> None:
     here.started[-1].kill()
     for one in (mesos.master, *mesos.agents):
         one.kill()
-    process_tree.kill(set(), marks=(f"{here.folder}/mesos/",))
+    process_tree.kill(set(), directories=(f"{here.folder}/mesos/",))
 
 
 def restore_power(mesos, here, *flags: str):
@@ -54,7 +54,7 @@ def restore_power(mesos, here, *flags: str):
 def databases(here) -> dict[str, int]:
     """Return the inode of each member's database, and assert that all members run in the image."""
     found = {}
-    for pid in process_tree.container_pids(set(), marks=(f"{here.folder}/mesos/",)):
+    for pid in process_tree.container_pids(set(), directories=(f"{here.folder}/mesos/",)):
         for name in INITIAL_MEMBERS:
             process = Path(f"/proc/{pid}")
             if (database := process / f"cwd/data/{name}/member/snap/db").exists():

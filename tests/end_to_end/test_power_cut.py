@@ -169,7 +169,7 @@ def test_writes_survive_a_power_cut_even_if_zookeeper_was_unreachable_during_boo
         until(lambda: len(tasks(real)) == 3, "members are launched", pause=0.0)
         between.cut()
         ask = partial(KazooClient.get_async, path="/etcd/etcd-mycluster/record")
-        record = json.loads(store.ask(ask, wait_seconds=LIMIT)[0])
+        record = json.loads(store.send_request(ask, wait_seconds=LIMIT)[0])
         assert not record["served"]
         addresses = [f"http://{m['host']}:{m['client_port']}" for m in record["members"]]
         with Writer(addresses) as writer:

@@ -46,7 +46,7 @@ def test_a_scheduler_finds_master_and_record_in_zookeeper(tmp_path: Path) -> Non
         session = ZooKeeperSession(ZooKeeperUrl.parse(servers.url("/mesos")))
         started = []
         try:
-            session.ask(lambda client: client.exists_async("/"), wait_seconds=10.0)
+            session.send_request(lambda client: client.exists_async("/"), wait_seconds=10.0)
             scheduler = Daemon("etcd-mesos-scheduler", *arguments)
             started.append(scheduler)
             scheduler.wait_for_part("started")
@@ -54,14 +54,14 @@ def test_a_scheduler_finds_master_and_record_in_zookeeper(tmp_path: Path) -> Non
             host, port = master.split(":")
             info = {"address": {"hostname": "x", "ip": host, "port": int(port)}}
             session.make_path("/mesos")
-            session.ask(
+            session.send_request(
                 lambda client: client.create_async(
                     "/mesos/json.info_", json.dumps(info).encode(), ephemeral=True, sequence=True
                 )
             )
             until(lambda: stats(address)["phase"] == "healthy", "healthy")
             before = members(address)
-            framework, _ = session.ask(
+            framework, _ = session.send_request(
                 lambda client: client.get_async("/etcd-mesos/etcd-default/framework_id")
             )
             assert framework
@@ -76,14 +76,14 @@ def test_a_scheduler_finds_master_and_record_in_zookeeper(tmp_path: Path) -> Non
             assert members(address) == before
             assert (
                 framework
-                == session.ask(
+                == session.send_request(
                     lambda client: client.get_async("/etcd-mesos/etcd-default/framework_id")
                 )[0]
             )
             acls = partial(KazooClient.get_acls_async, path="/etcd-mesos/etcd-default/record")
-            until(lambda: len(session.ask(acls)[0]) > 1, "the record is closed")
+            until(lambda: len(session.send_request(acls)[0]) > 1, "the record is closed")
             with pytest.raises(NoAuthError):
-                session.ask(
+                session.send_request(
                     lambda client: client.set_async("/etcd-mesos/etcd-default/record", b"{}")
                 )
             assert scheduler.end() == 0

@@ -178,7 +178,7 @@ class AnyOrders(RuleBasedStateMachine):
         The executor learns this from a later order.  Unless `well`, a hold follows at once.
         """
         world, reseed = self.world, self.world.model.reseed
-        if world.model.record.seeded and not reseed.undo:
+        if world.model.record.seeded and not reseed.must_undo_seed:
             world.sandbox.accept()
             self.in_force = world.model.record.seeded
             if well:

@@ -14,7 +14,7 @@ from etcdmesos.executor.commands import (
     StartEtcd,
     Subscribe,
 )
-from etcdmesos.executor.crashes import REMOVED
+from etcdmesos.executor.crashes import MEMBER_REMOVED_MESSAGE
 from tests.executor.world import (
     MEMBER_ID,
     SETTINGS,
@@ -98,7 +98,9 @@ class AnySequence(RuleBasedStateMachine):
     @precondition(lambda self: self.alive and self.world.etcd_run is not None)
     @rule(status=st.sampled_from([0, 1, 2, -9, -15]), removed=st.booleans(), full=st.booleans())
     def etcd_exits(self, status: int, removed: bool, full: bool) -> None:
-        self.world.etcd_exits(status, REMOVED if removed else "panic", disk_full=full)
+        self.world.etcd_exits(
+            status, MEMBER_REMOVED_MESSAGE if removed else "panic", disk_full=full
+        )
 
     @invariant()
     def a_task_with_data_never_fails(self) -> None:

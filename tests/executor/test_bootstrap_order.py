@@ -12,7 +12,7 @@ from attrs import evolve
 from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import AwaitedPeer, Prepare, StartEtcd
-from etcdmesos.executor.settings import BOOTSTRAP_WAIT, RESTART_PAUSE_FIRST
+from etcdmesos.executor.settings import PEER_WAIT_SECONDS, RESTART_PAUSE_FIRST
 from etcdmesos.protocol.member_spec import MemberSpec
 from tests.adapters.mesos.test_agent import Posted
 from tests.executor.world import SPEC, World, launched
@@ -40,8 +40,8 @@ def first_start(world: World, spec: MemberSpec) -> StartEtcd:
     ("name", "after"),
     [
         ("etcd-1", None),
-        ("etcd-2", AwaitedPeer(url=URLS["etcd-1"], seconds=BOOTSTRAP_WAIT)),
-        ("etcd-3", AwaitedPeer(url=URLS["etcd-2"], seconds=2 * BOOTSTRAP_WAIT)),
+        ("etcd-2", AwaitedPeer(url=URLS["etcd-1"], seconds=PEER_WAIT_SECONDS)),
+        ("etcd-3", AwaitedPeer(url=URLS["etcd-2"], seconds=2 * PEER_WAIT_SECONDS)),
     ],
 )
 def test_each_member_of_a_new_cluster_starts_etcd_after_the_previous_member(
@@ -90,6 +90,6 @@ def test_etcd_starts_when_the_peer_answers(tmp_path: Path) -> None:
 def test_etcd_starts_although_the_peer_never_answers(tmp_path: Path) -> None:
     posted = Posted()
     with closing(EtcdProcess(posted, sandbox=tmp_path, binary="/bin/true")) as process:
-        after = AwaitedPeer(url=f"http://127.0.0.1:{free_port()}", seconds=BOOTSTRAP_WAIT)
+        after = AwaitedPeer(url=f"http://127.0.0.1:{free_port()}", seconds=PEER_WAIT_SECONDS)
         process.submit(StartEtcd(run=1, arguments=(), after=after))
         posted.next(ev.EtcdStarted)

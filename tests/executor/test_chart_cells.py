@@ -30,7 +30,7 @@ from etcdmesos.executor.commands import (
     Subscribe,
     WriteExtended,
 )
-from etcdmesos.executor.crashes import REMOVED
+from etcdmesos.executor.crashes import MEMBER_REMOVED_MESSAGE
 from etcdmesos.executor.model import LogEnd, Model
 from etcdmesos.protocol.orders import (
     CancelBackup,
@@ -96,7 +96,7 @@ def in_restarting() -> World:
 
 def in_retired() -> World:
     world = in_running()
-    world.etcd_exits(0, REMOVED)
+    world.etcd_exits(0, MEMBER_REMOVED_MESSAGE)
     return world
 
 
@@ -243,7 +243,7 @@ def examples(name: str, world: World) -> Iterator[Event]:
         "etcd_started": [ev.EtcdStarted(run=run, pid=7)],
         "etcd_exited": [
             ev.EtcdExited(run=run, wait_status=status, log_tail=log)
-            for status, log in ((0, ""), (-9, ""), (0, f'{{"error":"{REMOVED}"}}'))
+            for status, log in ((0, ""), (-9, ""), (0, f'{{"error":"{MEMBER_REMOVED_MESSAGE}"}}'))
         ],
         "member_probed": [
             ev.MemberProbed(run=number, health=one)

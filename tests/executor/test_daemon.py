@@ -244,7 +244,7 @@ def test_a_restarted_agent_receives_the_updates_that_it_missed(daemon: Daemon) -
     daemon.agent.acknowledges = False
     pid = daemon.run()
     daemon.agent.stop()
-    assert Gateway(daemon.spec.client_url, PATIENCE).status().serving_voter
+    assert Gateway(daemon.spec.client_url, PATIENCE).status().is_serving_voter
     os.kill(pid, signal.SIGKILL)
     until(lambda: _status(daemon) is None, "etcd is down")
     until(lambda: _status(daemon) is not None, "etcd is back")

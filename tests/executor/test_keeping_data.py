@@ -9,7 +9,7 @@ from attrs import evolve
 
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import Prepare, ProbeMember, StartEtcd, Subscribe
-from etcdmesos.executor.crashes import REMOVED
+from etcdmesos.executor.crashes import MEMBER_REMOVED_MESSAGE
 from etcdmesos.executor.settings import RESTART_PAUSE_MAX, RESTARTS_MAX, STABLE_UPTIME_SECONDS
 from etcdmesos.protocol.member_spec import DOWN, LOADING, Down
 from etcdmesos.protocol.orders import CheckLog, DescribeCopy, ExecutorState, encode
@@ -134,7 +134,9 @@ def test_an_etcd_that_stops_crashing_is_no_longer_reported_down_even_if_probes_f
 def test_a_removed_member_stays_down_until_the_scheduler_kills_it(wait_status: int) -> None:
     """It confirms a hold, and is not restarted after the release either."""
     world = serving()
-    world.etcd_exits(wait_status, f'{{"level":"warn","msg":"server error","error":"{REMOVED}"}}\n')
+    world.etcd_exits(
+        wait_status, f'{{"level":"warn","msg":"server error","error":"{MEMBER_REMOVED_MESSAGE}"}}\n'
+    )
     world.pass_time(3600.0)
     world.settle()
     assert last(world) == ("TASK_RUNNING", "the member was removed from its cluster")

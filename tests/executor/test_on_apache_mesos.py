@@ -60,7 +60,7 @@ def test_a_member_runs_on_an_agent_that_authenticates_executors(tmp_path: Path) 
         spec = launch(scheduler)
         update(scheduler, "TASK_RUNNING", healthy=True)
         restart_agent(real)
-        assert Gateway(spec.client_url, PATIENCE).status().serving_voter
+        assert Gateway(spec.client_url, PATIENCE).status().is_serving_voter
         scheduler.call("KILL", task_id={"value": TASK})
         update(scheduler, "TASK_KILLED")
 
@@ -146,7 +146,7 @@ def test_refused_updates_do_not_crash_a_restarted_agent(tmp_path: Path) -> None:
 
 def _serves(client_url: str) -> bool:
     try:
-        return Gateway(client_url, PATIENCE).status().serving_voter
+        return Gateway(client_url, PATIENCE).status().is_serving_voter
     except GatewayError:
         return False
 

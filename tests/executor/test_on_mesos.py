@@ -133,7 +133,7 @@ def test_the_scheduler_sees_starting_running_killed_and_exit_status_0(mesos: Mes
     with Scheduler(mesos.master) as scheduler:
         spec = launch(scheduler)
         pid = etcd_pid(update(scheduler, "TASK_RUNNING", healthy=True))
-        assert Gateway(spec.client_url, PATIENCE).status().serving_voter
+        assert Gateway(spec.client_url, PATIENCE).status().is_serving_voter
         scheduler.call("KILL", task_id={"value": TASK})
         update(scheduler, "TASK_KILLED")
         assert process_exited(pid)
@@ -172,7 +172,7 @@ def test_a_crash_during_an_agent_outage_is_reported_afterwards(mesos: Mesos) -> 
         pid = etcd_pid(update(scheduler, "TASK_RUNNING", healthy=True))
         since = len(scheduler.events)
         mesos.kill_agent()
-        assert Gateway(spec.client_url, PATIENCE).status().serving_voter
+        assert Gateway(spec.client_url, PATIENCE).status().is_serving_voter
         os.kill(pid, signal.SIGKILL)
         mesos.start_agent()
         unwell = update(scheduler, "TASK_RUNNING", since, healthy=False)

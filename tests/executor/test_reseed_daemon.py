@@ -51,7 +51,7 @@ def tool(daemon: Daemon) -> Iterator[Tool]:
 def served(url: str) -> Callable[[], bool]:
     def leads() -> bool:
         try:
-            return Gateway(url, PATIENCE).status().serving_voter
+            return Gateway(url, PATIENCE).status().is_serving_voter
         except GatewayError:
             return False
 

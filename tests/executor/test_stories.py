@@ -9,7 +9,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.executor import events as ev
-from etcdmesos.executor.agent import pause_before_subscribing
+from etcdmesos.executor.agent import subscribe_retry_delay
 from etcdmesos.executor.commands import (
     FetchTool,
     OwnData,
@@ -26,7 +26,7 @@ from etcdmesos.executor.settings import (
     RESTARTS_MAX,
     TOOL_FETCH_DELAY,
     TOOL_RETRY_SECONDS,
-    UNHEALTHY_AFTER,
+    UNHEALTHY_AFTER_SECONDS,
 )
 from etcdmesos.protocol.member_spec import LOADING
 from tests.executor.reseeds import TOOL
@@ -252,7 +252,7 @@ def test_task_status_says_etcd_is_loading_data_after_a_crash_but_not_after_leade
     world.health = health(leader="")
     world.pass_time(60.0)
     world.settle()
-    world.pass_time(UNHEALTHY_AFTER)
+    world.pass_time(UNHEALTHY_AFTER_SECONDS)
     world.settle()
     assert world.told[-1] == ("TASK_RUNNING", False)
     assert "loading" not in json.loads(list(world.at_agent.values())[-1].data)
@@ -504,7 +504,7 @@ def test_an_update_that_the_agent_refuses_is_dropped() -> None:
 def test_resubscribe_pauses_are_jittered_within_half_the_maximum_backoff() -> None:
     pauses = {
         name: [
-            pause_before_subscribing(evolve(SETTINGS, identity=name), failures)
+            subscribe_retry_delay(evolve(SETTINGS, identity=name), failures)
             for failures in range(1, 300)
         ]
         for name in ("framework/etcd-1-1/c", "framework/etcd-2-1/c")

@@ -41,7 +41,7 @@ from etcdmesos.executor.commands import (
     Subscribe,
 )
 from etcdmesos.executor.controller import Controller
-from etcdmesos.executor.crashes import REMOVED
+from etcdmesos.executor.crashes import MEMBER_REMOVED_MESSAGE
 from etcdmesos.executor.model import ExecutorRecord, Model, Update
 from etcdmesos.executor.settings import Settings
 from etcdmesos.protocol.member_spec import MemberSpec
@@ -343,7 +343,7 @@ class World:
         if self.etcd_run != command.run:
             self._post(ev.CommandFailed(command=command, reason="connection refused"))
             return
-        if self.health.serving_voter:
+        if self.health.is_serving_voter:
             self.served_in_run = command.run
         self._post(ev.MemberProbed(run=command.run, health=self.health))
 
@@ -418,7 +418,7 @@ class World:
     ) -> None:
         assert self.etcd_run is not None
         run, self.etcd_run = self.etcd_run, None
-        self.removed = self.removed or REMOVED in log
+        self.removed = self.removed or MEMBER_REMOVED_MESSAGE in log
         self._post(
             ev.EtcdExited(
                 run=run,

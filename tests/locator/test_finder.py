@@ -4,7 +4,7 @@ import pytest
 
 from etcdmesos.errors import Unavailable
 from etcdmesos.locator.choice import NotFound
-from etcdmesos.locator.finder import Finder, Wanted
+from etcdmesos.locator.finder import Finder, LookupTarget
 from etcdmesos.locator.hints import SEED_WAIT_SECONDS
 from etcdmesos.mesos.tasks import TaskState
 from tests.locator.make import ID, OTHER_ID, framework, listed, listing, stats, task
@@ -27,7 +27,9 @@ class Site:
         self.master_is_up = True
         self.launch(1, 2, 3)
         self.serve(ID, 1, 2, 3)
-        wanted = Wanted(cluster_name="c", framework_name=framework_name, admin_urls=admin_urls)
+        wanted = LookupTarget(
+            cluster_name="c", framework_name=framework_name, admin_urls=admin_urls
+        )
         self.finder = Finder(wanted, self, clock=lambda: self.now)
 
     def launch(self, *numbers, generation=1, state=TaskState.RUNNING):

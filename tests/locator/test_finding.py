@@ -16,7 +16,7 @@ from etcdmesos.locator.choice import (
     NotFound,
     choose_cluster,
 )
-from etcdmesos.locator.hints import hints_from_frameworks
+from etcdmesos.locator.hints import build_master_view
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.definition import read
 from tests.locator.make import (
@@ -86,7 +86,7 @@ def test_the_addresses_to_try_are_those_of_the_running_tasks_and_the_scheduler()
         task(4, cluster="another"),
         task(5, token="c-fw-0-1"),
     )
-    found = hints_from_frameworks([framework(*tasks)], "c")
+    found = build_master_view([framework(*tasks)], "c")
     assert found.admin_urls == ("http://10.0.0.9:23400",)
     [url] = found.client_urls
     assert url == "http://" + task(1).labels["etcd-mesos/host"] + ":31001"
@@ -94,14 +94,14 @@ def test_the_addresses_to_try_are_those_of_the_running_tasks_and_the_scheduler()
 
 def test_members_that_are_migrating_to_tls_are_reached_over_http() -> None:
     """The client may have no certificate yet, and no scheduler may be available."""
-    [url] = hints_from_frameworks([framework(task(1, certified="true"))], "c").client_urls
+    [url] = build_master_view([framework(task(1, certified="true"))], "c").client_urls
     assert url.startswith("http://")
 
 
 def test_a_web_ui_link_that_is_not_an_address_gives_no_admin_url() -> None:
     """-framework-weburi may name anything."""
-    assert hints_from_frameworks([framework(webui_url="the wiki/etcd")], "c").admin_urls == ()
-    assert hints_from_frameworks([framework(webui_url="")], "c").admin_urls == ()
+    assert build_master_view([framework(webui_url="the wiki/etcd")], "c").admin_urls == ()
+    assert build_master_view([framework(webui_url="")], "c").admin_urls == ()
 
 
 def test_an_inactive_frameworks_members_are_used_only_if_no_active_framework_has_any() -> None:
@@ -109,9 +109,9 @@ def test_an_inactive_frameworks_members_are_used_only_if_no_active_framework_has
     with its successor."""
     away = framework(task(1, host="old", token="c-fw-0-1"), id="fw-0", active=False)
     active = framework(task(1, host="new"))
-    assert hints_from_frameworks([away, active], "c").client_urls == ("http://new:31001",)
-    assert hints_from_frameworks([away], "c").client_urls == ("http://old:31001",)
-    assert hints_from_frameworks([away, framework()], "c").client_urls == ("http://old:31001",)
+    assert build_master_view([away, active], "c").client_urls == ("http://new:31001",)
+    assert build_master_view([away], "c").client_urls == ("http://old:31001",)
+    assert build_master_view([away, framework()], "c").client_urls == ("http://old:31001",)
 
 
 # Announcements from the scheduler
@@ -119,10 +119,10 @@ def test_an_inactive_frameworks_members_are_used_only_if_no_active_framework_has
 
 def test_the_cluster_id_and_client_urls_are_parsed_from_the_active_schedulers_stats() -> None:
     assert parse_announcement(stats(), "c") == Announcement(
-        cluster_id=ID, client_urls=("http://10.0.0.1:31001",), why="nothing"
+        cluster_id=ID, client_urls=("http://10.0.0.1:31001",), status_message="nothing"
     )
     assert parse_announcement(stats(cluster_id="", members=[]), "c") == Announcement(
-        cluster_id="", why="nothing"
+        cluster_id="", status_message="nothing"
     )
     for phase in ("reseeding", "restoring"):
         seeding = parse_announcement(stats(phase=phase), "c")

@@ -65,7 +65,7 @@ def follow_the_readme(folder, mesos, inside, programs):
     def elections():
         """Return a counter that rises whenever a scheduler joins or leaves the election."""
         znode = url.path.replace("/mesos", "/etcd-mesos-mycluster/etcd-mycluster/election")
-        return session.ask(lambda client: client.exists_async(znode)).cversion
+        return session.send_request(lambda client: client.exists_async(znode)).cversion
 
     with closing(ZooKeeperSession(url)) as session, ExitStack() as stack:
         stack.push(

@@ -67,7 +67,7 @@ def make_front(tmp_path: Path) -> Iterator[MakeFront]:
             master="127.0.0.1:1", front=kind.value if kind else "", listen_client_urls=address
         )
         etcd = binary(version)
-        front = fronts.describe(config, etcd)
+        front = fronts.front_settings(config, etcd)
         posted = Posted()
         folder = tmp_path / "front"
         folder.mkdir(exist_ok=True)

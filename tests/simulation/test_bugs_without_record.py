@@ -92,4 +92,4 @@ def test_correct_code_ends_with_a_healthy_cluster_after_scheduler_state_is_lost(
 def test_oracles_see_all_written_etcd_keys_after_scheduler_state_is_rebuilt() -> None:
     world = serving()
     rebuild(world)
-    assert world.observer.settled().keys >= world.ledger.acknowledged.keys()
+    assert world.observer.final_state().keys >= world.ledger.acknowledged.keys()

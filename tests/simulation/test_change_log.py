@@ -18,7 +18,7 @@ from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_reco
 def test_every_acknowledged_write_is_kept(story: Callable[[], World]) -> None:
     world = story()
     settle(world)
-    _, served = world.observer.copies.served()
+    _, served = world.observer.copies.serving_cluster()
     assert served is not None
     assert world.ledger.acknowledged.keys() <= served
     assert world.ledger.checks["the_log_has_no_silent_hole"] == 1

@@ -148,4 +148,4 @@ def test_oracles_ignore_corruption_that_occurs_after_the_cluster_has_left_mesos(
     run_until(world, lambda: phase(world) == "uninstalling")
     damage(world.observer.damage.voters()[0])
     settle(world, 60.0)
-    assert world.observer.damage.outvoted()
+    assert world.observer.damage.detectably_corrupt_voters()

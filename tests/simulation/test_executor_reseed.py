@@ -39,7 +39,7 @@ class Survivor:
 
     @property
     def host(self) -> ExecutorHost:
-        found = self.world.executors.with_task(self.task)
+        found = self.world.executors.find_by_task(self.task)
         assert found is not None
         return found
 

@@ -9,7 +9,12 @@ import pytest
 from etcdmesos.cluster.status.report import current_findings
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.simulation.faults import Fault
-from etcdmesos.simulation.faults.gray import MemberDistant, SchedulerStarved, delay_disks, starve
+from etcdmesos.simulation.faults.gray import (
+    MemberDistant,
+    SchedulerStarved,
+    delay_disks,
+    starve_of_cpu,
+)
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.slow_members import (
@@ -56,7 +61,7 @@ def test_a_slow_leader_loses_the_leadership_and_is_later_replaced(cause: str) ->
     world = stable_cluster()
     slow = leader(world)
     if cause == "cpu":
-        starve(world, slow.host, UNTIL_HEALED)
+        starve_of_cpu(world, slow.host, UNTIL_HEALED)
     else:
         delay_disks(world, [slow.host], 0.3, UNTIL_HEALED)
     world.run(45.0)
@@ -76,7 +81,7 @@ def test_the_proxy_moves_its_client_off_a_cpu_starved_follower() -> None:
         world.operator.move_leader()
         world.run(5.0)
     assert slow is world.proxy.connected_member() is not leader(world)
-    starve(world, slow.host, UNTIL_HEALED)
+    starve_of_cpu(world, slow.host, UNTIL_HEALED)
     world.run(45.0)
     assert world.proxy.connected_member() not in (slow, None)
 

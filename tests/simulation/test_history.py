@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.admin.event_keeper import WRITE_INTERVAL, StoredEvents
+from etcdmesos.adapters.admin.event_keeper import WRITE_INTERVAL_SECONDS, StoredEvents
 from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
@@ -63,7 +63,10 @@ class WorldWithHistory(World):
         at = self.morning + timedelta(seconds=self.clock.now)
         for entry in entries_of_step(log, fact.event, fact.before, fact.step, fact.now):
             log.add(entry, fact.now, at)
-        if fact.step.model.may_change_record and self.clock.now >= self.kept_at + WRITE_INTERVAL:
+        if (
+            fact.step.model.may_change_record
+            and self.clock.now >= self.kept_at + WRITE_INTERVAL_SECONDS
+        ):
             self.kept_at = self.clock.now
             stored_events.save()
 

@@ -31,7 +31,9 @@ def test_writes_lost_in_a_reseed_are_preserved_in_the_former_members_data(
     world = story(**options)
     settle(world, 300.0)
     books, leftovers = world.ledger, saved_record(world).leftovers
-    lost = [one.revision for one in books.acknowledged.values() if books.data.was_left_behind(one)]
+    lost = [
+        one.revision for one in books.acknowledged.values() if books.data.was_lost_in_recovery(one)
+    ]
     assert phase(world) == "healthy"
     assert tuple(one.name for one in leftovers) == AHEAD
     assert min(one.base for one in leftovers) < min(lost)

@@ -13,7 +13,7 @@ from etcdmesos.cluster.status.report import stats
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults.masters import MasterFailsOver
 from etcdmesos.simulation.faults.records import RecordRolledBack
-from etcdmesos.simulation.faults.returning_data import mount
+from etcdmesos.simulation.faults.returning_data import mount_data_disk
 from etcdmesos.simulation.schedule import settle, uninstall
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.lost_records import (
@@ -43,7 +43,7 @@ def assert_restarted_with_every_write(world: World) -> None:
     settle(world, 300.0)
     assert phase(world) == "healthy", status(world)
     assert not saved_record(world).recoveries
-    assert world.observer.copies.served()[1] >= world.ledger.acknowledged.keys()
+    assert world.observer.copies.serving_cluster()[1] >= world.ledger.acknowledged.keys()
 
 
 @pytest.mark.parametrize("options", [{}, {"cluster_size": 1}, {"cluster_size": 5, "tls": True}])
@@ -97,7 +97,7 @@ def test_next_scheduler_finishes_rebuilding_lost_state_even_without_the_rebuild_
     world.run(30.0)
     assert "to read the data of etcd-3" in status(world)
     world.restart_schedulers(run_mode=RunMode.RUN)
-    run_until(world, lambda: bool(world.observer.copies.served()[0]))
+    run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))
     assert_restarted_with_every_write(world)
 
 
@@ -115,7 +115,7 @@ def test_scheduler_with_rebuilt_state_does_not_wait_for_a_members_superseded_tas
     world.mesos.fail_over()
     run_until(world, lambda: bool(saved_record(world).members))
     world.run(70.0)
-    mount(world, late)
+    mount_data_disk(world, late)
     world.mesos.power_on(late)
     for executor in tuple(world.executors.running):
         executor.kill()
@@ -131,7 +131,7 @@ def test_state_rebuild_waits_for_every_members_data_under_the_strict_reseed_poli
     assert "the data of etcd-3 cannot be read" in status(world)
     assert not executors_by_member(world)
     world.healed = True  # the operator stops waiting for that machine, and follows the status
-    run_until(world, lambda: bool(world.observer.copies.served()[0]))
+    run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))
 
 
 def rebuild_with_weaker_flags(**protections: Any) -> World:
@@ -153,7 +153,7 @@ def test_state_rebuild_obeys_the_reseed_policy_in_backups_until_the_operator_wai
     assert "acknowledge protection" in status(world)
     assert not saved_record(world).members
     world.operator.acknowledge_protection()
-    run_until(world, lambda: bool(world.observer.copies.served()[0]))
+    run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))
     assert not saved_record(world).protections.proven_reseed
 
 

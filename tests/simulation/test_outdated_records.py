@@ -31,7 +31,7 @@ def roll_back_in_power_cut(world: World, save: int, back: list[str], *, new_mast
 def assert_only_this_cluster_returns(world: World, cluster_id: str) -> None:
     for _ in range(30):
         world.run(1.0)
-        assert world.observer.copies.served()[0] in ("", cluster_id)
+        assert world.observer.copies.serving_cluster()[0] in ("", cluster_id)
     settle(world, 300.0)
     assert phase(world) == "healthy"
     assert saved_record(world).cluster_id == cluster_id

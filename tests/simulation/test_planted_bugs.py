@@ -17,7 +17,7 @@ from etcdmesos.simulation import schedule
 from etcdmesos.simulation.invariants import Violation
 from etcdmesos.simulation.options import Cores, real_cores
 from etcdmesos.simulation.planted import PlantedBug, registered
-from etcdmesos.simulation.planted.registry import replacing
+from etcdmesos.simulation.planted.registry import with_patched_module
 from etcdmesos.simulation.schedule import Outcome, settle
 from etcdmesos.simulation.world import World
 from tests.simulation.recorded_seeds import without_comparisons
@@ -323,8 +323,8 @@ def test_patching_a_function_also_patches_the_modules_that_import_it() -> None:
         return quorum.has_quorum(1, 3), health.has_quorum(1, 3)
 
     cores = evolve(real_cores(), step=answers)
-    everywhere = replacing(cores, quorum, has_quorum=lambda *_: True)
-    one_caller = replacing(cores, health, has_quorum=lambda *_: True)
+    everywhere = with_patched_module(cores, quorum, has_quorum=lambda *_: True)
+    one_caller = with_patched_module(cores, health, has_quorum=lambda *_: True)
     assert everywhere.step(None, None, 0.0) == (True, True)
     assert one_caller.step(None, None, 0.0) == (False, True)
     assert answers() == (False, False)

@@ -65,7 +65,7 @@ def test_a_lost_cluster_waits_for_the_operator_by_default() -> None:
 
 def test_a_damaged_backup_is_rejected_and_named_in_the_status() -> None:
     world = lost(restore_automatic=True)
-    newest = world.operator.restorable()[-1].name
+    newest = world.operator.restorable_backups()[-1].name
     world.inject(BackupRots(pick=1))
     phase, restores, waits = ended(world)
     assert (phase, restores) == ("lost", 0)
@@ -74,7 +74,7 @@ def test_a_damaged_backup_is_rejected_and_named_in_the_status() -> None:
 
 def test_restore_falls_back_from_a_damaged_backup_to_the_previous_one_if_allowed() -> None:
     world = lost(restore_automatic=True, restore_older=True)
-    before = world.operator.restorable()[-2].name
+    before = world.operator.restorable_backups()[-2].name
     world.inject(BackupRots(pick=1))
     assert ended(world)[:2] == ("healthy", 1)
     assert world.ledger.saved_record is not None
@@ -106,7 +106,7 @@ def test_a_new_cluster_starts_from_another_clusters_backup() -> None:
     world = World(Options(seed=1, backup_interval=1800.0, restore_from=True))
     world.start()
     assert ended(world)[:2] == ("healthy", 1)
-    keys = world.observer.settled().keys
+    keys = world.observer.final_state().keys
     assert keys is not None
     assert any(key.startswith("before-") for key in keys)
 

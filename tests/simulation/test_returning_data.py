@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from etcdmesos.simulation.faults.majorities import hosts_with_executors
-from etcdmesos.simulation.faults.returning_data import mount
+from etcdmesos.simulation.faults.returning_data import mount_data_disk
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios import returning_data as scenarios
@@ -57,7 +57,7 @@ def test_scheduler_checks_again_for_missing_member_data_before_it_reseeds(mounte
     world, late = scenarios.a_majority_is_not_found(auto_reseed=False)
     world.run(12.0)
     for host in late if mounted else ():
-        mount(world, host)
+        mount_data_disk(world, host)
     world.operator.reseed()
     world.run(15.0)
     if mounted:

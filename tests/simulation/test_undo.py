@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from etcdmesos.backups.moment import END
-from etcdmesos.backups.purpose import purpose
+from etcdmesos.backups.purpose import purpose_json
 from etcdmesos.cluster.state.commands import VerifyBackup
 from etcdmesos.cluster.status.restore import describe_restore
 from etcdmesos.protocol import orders
@@ -24,7 +24,7 @@ def assert_serves_the_first_clusters_writes(world: World) -> None:
     first = next(iter(world.ledger.data.clusters))
     written = {key for key, write in world.ledger.acknowledged.items() if write.cluster == first}
     assert written
-    assert written <= world.observer.copies.served()[1]
+    assert written <= world.observer.copies.serving_cluster()[1]
 
 
 def assert_undo_is_complete(world: World) -> None:
@@ -32,7 +32,7 @@ def assert_undo_is_complete(world: World) -> None:
     (restored,) = saved_record(world).restores
     assert "may lack" not in describe_restore(restored)
     (undo,) = (backup for backup in world.storage.manifests() if backup.name == restored.before)
-    assert purpose(undo) == {"reason": "before restore", "undo": True}
+    assert purpose_json(undo) == {"reason": "before restore", "undo": True}
     roll_back(world, source=restored.before, at=END)
     assert_serves_the_first_clusters_writes(world)
 

@@ -100,7 +100,7 @@ def test_scheduler_with_rebuilt_state_does_not_auto_reseed_while_backups_are_mis
     readdress(world, 3)
     world.run(AT_ONCE)
     assert "if this cluster had a backup, it is missing" in status(world)
-    settled, model = world.observer.settled(), world.scheduler.model
+    settled, model = world.observer.final_state(), world.scheduler.model
     assert not liveness_problem(settled, model)
     assert "allows a reseed" in liveness_problem(evolve(settled, operator=True), model)
     world.operator.reseed()

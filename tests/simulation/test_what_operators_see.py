@@ -120,7 +120,7 @@ def test_member_whose_sandbox_is_known_to_be_empty_is_replaced_without_a_restart
 ):
     world.executors.keeps_sandboxes = sandbox_remains
     follower = next(member for member in world.status()["members"] if not member["leader"])
-    executor = world.executors.with_task(follower["task"])
+    executor = world.executors.find_by_task(follower["task"])
     executor.container.host.disk.delete(executor.etcd.options.data_directory)
     executor.kill()
     world.run(20.0)

@@ -38,11 +38,11 @@ MAX_TOTAL_BYTES = 1024 * 1024
 MAX_AGE = timedelta(days=31)
 
 
-WRITE_INTERVAL = 1.0
+WRITE_INTERVAL_SECONDS = 1.0
 """Seconds between two writes."""
 
 
-COUNTS_WRITE_INTERVAL = 60.0
+COUNTS_INTERVAL_SECONDS = 60.0
 """Seconds between two writes that only update the counts of repeated events."""
 
 
@@ -65,11 +65,11 @@ class _Piece:
     """What eviction needs to know about a stored piece."""
 
     size: int
-    last: datetime
+    last_event_time: datetime
     only_commands: bool
 
     @classmethod
-    def of(cls, data: bytes, entries: Sequence[Entry]) -> _Piece:
+    def from_entries(cls, data: bytes, entries: Sequence[Entry]) -> _Piece:
         """Summarise one stored piece of the event history, from its bytes and its events."""
         last = max((entry.last_time for entry in entries), default=_NEVER)
         return cls(len(data), last, bool(entries) and all(entry.is_command for entry in entries))
@@ -89,7 +89,7 @@ class StoredEvents:
         """The piece that is being written."""
         self._lines: dict[int, bytes] = {}
         """The open piece's lines by event ID.  Lines copied from another scheduler are under 0."""
-        self._unwritten = False
+        self._has_unwritten_lines = False
         self._last_event_time = _NEVER
         self._continued_piece = ""
         """Another scheduler's piece, whose lines were copied into the open piece."""
@@ -112,9 +112,9 @@ class StoredEvents:
                 self._lines[entry.id] = _encode_entry(entry)
                 self._last_event_time = entry.last_time
                 self._position = entry.last_position
-                self._unwritten = True
+                self._has_unwritten_lines = True
             self._position = position
-        if self._unwritten:
+        if self._has_unwritten_lines:
             self._write_open_piece()
             self._evict()
 
@@ -131,7 +131,7 @@ class StoredEvents:
             data = self._store.read(name)
             piece_entries = list(_decode_entries(data))
             entries += piece_entries
-            pieces[name] = _Piece.of(data, piece_entries)
+            pieces[name] = _Piece.from_entries(data, piece_entries)
         self._pieces = pieces
         self._start_new_piece()
         if pieces and len(data) < PIECE_BYTES:
@@ -154,7 +154,7 @@ class StoredEvents:
         self._pieces[self._open_piece] = _Piece(
             len(data), self._last_event_time, only_commands=False
         )
-        self._unwritten = False
+        self._has_unwritten_lines = False
         if self._continued_piece:
             self._remove(self._continued_piece)
             self._continued_piece = ""
@@ -167,7 +167,7 @@ class StoredEvents:
         pieces = self._pieces
         assert pieces is not None
         for name, piece in list(pieces.items()):
-            if name != self._open_piece and self._last_event_time - piece.last > MAX_AGE:
+            if name != self._open_piece and self._last_event_time - piece.last_event_time > MAX_AGE:
                 self._remove(name)
         while len(pieces) > 1 and sum(piece.size for piece in pieces.values()) > MAX_TOTAL_BYTES:
             names = list(pieces)
@@ -190,7 +190,7 @@ class StoredEvents:
         if commands:
             data = b"".join(map(_encode_entry, commands))
             self._store.write(names[0], data)
-            self._pieces[names[0]] = _Piece.of(data, commands)
+            self._pieces[names[0]] = _Piece.from_entries(data, commands)
         for name in names[1:] if commands else names:
             self._remove(name)
 
@@ -241,7 +241,7 @@ class EventKeeper:
     def delete_history(self) -> None:
         """Delete the stored history.  Call this after `close`, once the cluster is removed."""
         try:
-            self._store.dissolve()
+            self._store.delete_all()
         except StoreUnavailable as error:
             log.warning("the history could not be deleted", extra={"reason": str(error)})
 
@@ -254,7 +254,7 @@ class EventKeeper:
             closing = self._closed.is_set()  # if so, save one last time
             save_counts = closing or time.monotonic() >= counts_due
             if save_counts:
-                counts_due = time.monotonic() + COUNTS_WRITE_INTERVAL
+                counts_due = time.monotonic() + COUNTS_INTERVAL_SECONDS
             try:
                 stored.save(counts=save_counts)
                 last_error = ""
@@ -265,4 +265,4 @@ class EventKeeper:
             except Exception:
                 log.exception("events are no longer stored because of an internal error")
                 return
-            self._closed.wait(RETRY_SECONDS if last_error else WRITE_INTERVAL)
+            self._closed.wait(RETRY_SECONDS if last_error else WRITE_INTERVAL_SECONDS)

@@ -17,8 +17,8 @@ from typing import Any
 
 from attrs import define, evolve, frozen
 
-from etcdmesos.cluster.requests.history import order_of
-from etcdmesos.cluster.requests.order import Order
+from etcdmesos.cluster.requests.history import pending_request_of
+from etcdmesos.cluster.requests.order import PendingRequest
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 
 KEPT = 5000
@@ -116,7 +116,7 @@ class _Series:
 
     global_id: str
     """The ID of the event's newest entry."""
-    entries: int
+    entry_count: int
     seen_at: float
     logged_at: float
     superseded: bool = False
@@ -135,7 +135,7 @@ class EventLog:
         self._entries: dict[str, Entry] = {}
         """The entries by their global ID, oldest first."""
         # The operators' unfinished requests, by ID.
-        self._orders: dict[str, Order] = {}
+        self._unfinished_orders: dict[str, PendingRequest] = {}
         self._counts: Counter[HistoryKind] = Counter()
         self._series: dict[tuple[HistoryKind, str, bool], _Series] = {}
         """The repeats of each event by (kind, text, is a warning), least recently seen first."""
@@ -157,7 +157,7 @@ class EventLog:
             # Count a repeat, unless another event has superseded this one since.  An event that
             # keeps alternating with another is counted even then.
             if series is not None and (
-                not series.superseded or series.entries >= MAX_FLAPPING_ENTRIES
+                not series.superseded or series.entry_count >= MAX_FLAPPING_ENTRIES
             ):
                 entry = self._entries[series.global_id]
                 self._entries[series.global_id] = evolve(
@@ -180,9 +180,9 @@ class EventLog:
             )
             self._entries[entry.global_id] = entry
             if not event.about:
-                entries = series.entries + 1 if series else 1
+                entries = series.entry_count + 1 if series else 1
                 self._series[key] = _Series(
-                    global_id=entry.global_id, entries=entries, seen_at=now, logged_at=now
+                    global_id=entry.global_id, entry_count=entries, seen_at=now, logged_at=now
                 )
             self._track_order(entry)
             self._evict()
@@ -229,7 +229,7 @@ class EventLog:
             entries.sort(key=lambda entry: (entry.time, entry.id))
             self._entries = {entry.global_id: entry for entry in entries}
             self._evict()
-            self._orders.clear()
+            self._unfinished_orders.clear()
             for entry in entries:
                 self._track_order(entry)
 
@@ -242,14 +242,17 @@ class EventLog:
         """Update the operators' unfinished requests (orders), if `entry` starts or ends one."""
         about = entry.event.about
         if "ended" in about:
-            self._orders.pop(str(about["ended"]), None)
-        elif "order" in about and (order := order_of(about, entry.time.timestamp())) is not None:
-            self._orders[order.id] = order
+            self._unfinished_orders.pop(str(about["ended"]), None)
+        elif (
+            "order" in about
+            and (order := pending_request_of(about, entry.time.timestamp())) is not None
+        ):
+            self._unfinished_orders[order.id] = order
 
-    def unfinished_orders(self) -> list[Order]:
+    def unfinished_orders(self) -> list[PendingRequest]:
         """Return the orders (operators' requests) whose result has not been logged yet."""
         with self._lock:
-            return list(self._orders.values())
+            return list(self._unfinished_orders.values())
 
     def await_order_id(self, number: int, timeout: float) -> str | None:
         """Wait until the operator's request `number` is logged, and return its order ID.
@@ -269,7 +272,7 @@ class EventLog:
     def order_state(self, order_id: str) -> tuple[str, str] | None:
         """Return the state and result of an operator's request (order), or None if unknown."""
         with self._lock:
-            if order_id in self._orders:
+            if order_id in self._unfinished_orders:
                 return "in_progress", ""
             for entry in reversed(self._entries.values()):
                 event = entry.event

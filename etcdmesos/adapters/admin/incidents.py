@@ -27,10 +27,15 @@ _DOWN, _AT_RISK, _UNKNOWN = State.DOWN.value, State.AT_RISK.value, State.UNKNOWN
 
 def incidents(events: Sequence[Event], record: Record, now: float) -> list[dict[str, Any]]:
     """Summarise each period in which the cluster was at risk or down, up to the Unix time `now`."""
-    events = sorted([*events, *_unlogged_recoveries(events, record)], key=_time)
-    summaries = [_summarise_incident(verdicts, events, now) for verdicts in _periods(events)]
+    events = sorted([*events, *_unlogged_recoveries(events, record)], key=_event_time)
+    summaries = [
+        _summarise_incident(verdicts, events, now) for verdicts in _group_by_incident(events)
+    ]
     _add_lost_writes(summaries, events)
-    return [{**summary, "report": _report(summary, record.cluster_name)} for summary in summaries]
+    return [
+        {**summary, "report": _markdown_report(summary, record.cluster_name)}
+        for summary in summaries
+    ]
 
 
 def _unlogged_recoveries(events: Sequence[Event], record: Record) -> Iterator[Event]:
@@ -45,7 +50,7 @@ def _unlogged_recoveries(events: Sequence[Event], record: Record) -> Iterator[Ev
             yield {**asdict(entry), "id": "", "kind": entry.kind.value, "time": earliest}
 
 
-def _periods(events: Sequence[Event]) -> Iterator[list[Event]]:
+def _group_by_incident(events: Sequence[Event]) -> Iterator[list[Event]]:
     """Yield one list per incident: its availability events, up to the one that ended it."""
     period: list[Event] = []
     for event in events:
@@ -64,10 +69,14 @@ def _summarise_incident(
     verdicts: list[Event], events: Sequence[Event], now: float
 ) -> dict[str, Any]:
     """Return one incident as JSON.  `verdicts` are its changes of availability."""
-    start = min(map(_since, verdicts))
+    start = min(map(_state_began_at, verdicts))
     has_ended = _ends_incident(verdicts[-1])
-    first = bisect_left(events, min(start, _time(verdicts[0])), key=_time)
-    last = bisect_right(events, _time(verdicts[-1]), key=_time) if has_ended else len(events)
+    first = bisect_left(events, min(start, _event_time(verdicts[0])), key=_event_time)
+    last = (
+        bisect_right(events, _event_time(verdicts[-1]), key=_event_time)
+        if has_ended
+        else len(events)
+    )
     during = events[first:last]
     worst = next((event for event in verdicts if _state(event) == _DOWN), verdicts[0])
     losses = [str(event["about"]["data"]) for event in during if "data" in event["about"]]
@@ -78,11 +87,11 @@ def _summarise_incident(
         "severity": _state(worst),
         "cause": worst["about"].get("cause", ""),
         "started_at": iso(start),
-        "ended_at": iso(_since(verdicts[-1])) if has_ended else "",
+        "ended_at": iso(_state_began_at(verdicts[-1])) if has_ended else "",
         "seconds_without_writes": round(seconds, 1),
         "exact": exact,
         "actions": [
-            {"time": iso(_time(event)), "text": event["about"].get("repair") or event["text"]}
+            {"time": iso(_event_time(event)), "text": event["about"].get("repair") or event["text"]}
             for event in during
             if event["about"].get("repair") or event["about"].get("accepted")
         ],
@@ -103,10 +112,10 @@ def _seconds_without_writes(verdicts: list[Event], now: float) -> tuple[float, b
     began: float | None = None
     for previous, event in zip([verdicts[0], *verdicts], verdicts, strict=False):
         if _state(event) == _DOWN and began is None:
-            began = _since(event)
+            began = _state_began_at(event)
         elif _state(event) not in (_DOWN, _UNKNOWN) and began is not None:
-            exact &= _state(previous) == _DOWN and _scheduler(previous) == _scheduler(event)
-            seconds += max(0.0, _since(event) - began)
+            exact &= _state(previous) == _DOWN and _scheduler_id(previous) == _scheduler_id(event)
+            seconds += max(0.0, _state_began_at(event) - began)
             began = None
     if began is None:
         return seconds, exact
@@ -121,17 +130,23 @@ def _add_lost_writes(summaries: list[dict[str, Any]], events: Sequence[Event]) -
     for event in events:
         if event["reason"] == str(Code.WRITES_LOST):
             earlier = (
-                incident for incident in summaries if incident["started_at"] <= iso(_time(event))
+                incident
+                for incident in summaries
+                if incident["started_at"] <= iso(_event_time(event))
             )
             with_loss = [incident for incident in earlier if incident["data_lost"]]
             if with_loss and event["text"] not in with_loss[-1]["data"]:
                 with_loss[-1]["data"] += f"  {event['text']}."
 
 
-def _report(incident: Mapping[str, Any], cluster: str) -> str:
+def _markdown_report(incident: Mapping[str, Any], cluster: str) -> str:
     """Return the incident as Markdown for a post-mortem."""
     start, end = incident["started_at"], incident["ended_at"]
-    ended = f"{end}, after {duration(_unix(end) - _unix(start))}" if end else "not over yet"
+    ended = (
+        f"{end}, after {duration(_parse_unix_time(end) - _parse_unix_time(start))}"
+        if end
+        else "not over yet"
+    )
     outage = "none seen"
     if incident["severity"] == _DOWN:
         bound = "" if incident["exact"] else " at most (no scheduler saw the outage end)"
@@ -162,19 +177,19 @@ def _state(verdict: Event) -> str:
     return str(verdict["about"]["state"])
 
 
-def _scheduler(event: Event) -> str:
+def _scheduler_id(event: Event) -> str:
     """Return the ID of the scheduler process that logged `event`."""
     return str(event["id"]).partition("-")[0]
 
 
-def _since(verdict: Event) -> float:
+def _state_began_at(verdict: Event) -> float:
     """Return the Unix time at which the state in an availability event began."""
-    return _unix(verdict["about"]["since"])
+    return _parse_unix_time(verdict["about"]["since"])
 
 
-def _time(event: Event) -> float:
-    return _unix(event["time"])
+def _event_time(event: Event) -> float:
+    return _parse_unix_time(event["time"])
 
 
-def _unix(text: str) -> float:
+def _parse_unix_time(text: str) -> float:
     return datetime.fromisoformat(text).timestamp()

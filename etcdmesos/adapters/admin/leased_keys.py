@@ -22,7 +22,11 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.backups.keys import Entry, key_names_json
-from etcdmesos.backups.leases import describe_leased_changes, describe_overlap, leased_changes
+from etcdmesos.backups.leases import (
+    describe_leased_changes,
+    leased_changes,
+    two_lock_holders_warning,
+)
 from etcdmesos.backups.restored import access_warning
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.requests.restore import dry_run_of_restore
@@ -56,9 +60,11 @@ class LeasedKeys:
     open_snapshots: Callable[[], Snapshots]
     user: EtcdUser | None
     identity: IdentityProvider | None
-    _busy: threading.Lock = Factory(threading.Lock)
+    _comparison_lock: threading.Lock = Factory(threading.Lock)
 
-    def answer(self, model: Model, now: float, restore: Mapping[str, Any]) -> dict[str, Any]:
+    def preview_restore(
+        self, model: Model, now: float, restore: Mapping[str, Any]
+    ) -> dict[str, Any]:
         """Return as JSON how a restore would change the keys that have leases.  Raises Refused.
 
         `restore` has the request's parameters.  Lines that its dry run already shows are left out.
@@ -70,8 +76,8 @@ class LeasedKeys:
         except BadUsage as error:
             raise Refused(409, str(error)) from None
         check = evolve(rollback_check_command(model, source), trial=Trial.NONE)
-        keys = self._cluster_keys(model, now)
-        if not self._busy.acquire(timeout=QUEUE_SECONDS):
+        keys = self._key_client(model, now)
+        if not self._comparison_lock.acquire(timeout=QUEUE_SECONDS):
             raise Refused(503, "another comparison is running: try again", {"Retry-After": "10"})
         try:
             result = self._compare(
@@ -82,7 +88,7 @@ class LeasedKeys:
         except (EtcdMesosError, OSError) as error:
             raise Refused(502, str(error)) from None
         finally:
-            self._busy.release()
+            self._comparison_lock.release()
         dry_run = dry_run_of_restore(
             model, restore["source"], over_living=True, now=now, at=source.at
         )
@@ -91,7 +97,7 @@ class LeasedKeys:
             "lines": [line for line in result["lines"] if line not in dry_run["lines"]],
         }
 
-    def _cluster_keys(self, model: Model, now: float) -> KeyClient:
+    def _key_client(self, model: Model, now: float) -> KeyClient:
         """Return a client that reads keys from the serving members.  Raises Refused."""
         serving = assess(model, now).agreeing
         urls = [member.client_url for member in model.record.members if member.name in serving]
@@ -108,7 +114,7 @@ class LeasedKeys:
         with closing(self.open_snapshots()) as snapshots:
             checked = snapshots.check(check)
             if isinstance(checked, BackupDamaged):
-                raise Refused(409, describe_damage(checked, living=True))
+                raise Refused(409, describe_damage(checked, is_rollback=True))
             with (
                 snapshots.temporary_copy(checked.point, check.seconds, check.room) as path,
                 Database(path) as database,
@@ -117,7 +123,9 @@ class LeasedKeys:
                 changes = leased_changes(
                     database.newest(b""), cluster, without_leased=without_leased
                 )
-        overlap = describe_overlap(leases.read_ttls(keys.granted_ttl)) if without_leased else ""
+        overlap = (
+            two_lock_holders_warning(leases.read_ttls(keys.granted_ttl)) if without_leased else ""
+        )
         # These warnings need the fetched snapshot, so the restore's dry run may lack them.
         warnings = (
             checked.point.caveat and f"warning: {checked.point.caveat}",

@@ -9,7 +9,7 @@ from starlette.responses import Response, StreamingResponse
 from etcdmesos.adapters.admin.posts import Refused
 from etcdmesos.adapters.mesos.master_reading import Unreadable
 from etcdmesos.adapters.mesos.sandbox_reading import Sandboxes
-from etcdmesos.cluster.leftovers.export import readable_path
+from etcdmesos.cluster.leftovers.export import snapshot_download_path
 from etcdmesos.cluster.queries.leftovers import is_running, snapshot_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.mesos.master_state import virtual_sandbox_path
@@ -29,7 +29,7 @@ def snapshot_response(sandboxes: Sandboxes, model: Model, member: str) -> Respon
         raise Refused(409, f"{member} on {host} has not reported a snapshot yet: try again")
     sandbox = virtual_sandbox_path(model.record.framework_id, leftover.task.executor_id)
     blocks = sandboxes.download(
-        leftover.task.agent_id, f"{sandbox}/{readable_path(model, leftover)}"
+        leftover.task.agent_id, f"{sandbox}/{snapshot_download_path(model, leftover)}"
     )
     try:
         first = next(blocks, b"")

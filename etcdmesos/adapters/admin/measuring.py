@@ -29,26 +29,28 @@ from etcdmesos.units import iso
 
 log = get_logger(__name__)
 
-READING_INTERVAL = 15
+READING_INTERVAL_SECONDS = 15
 """Seconds between two readings."""
-LEVELS = ((READING_INTERVAL, 480), (300, 576), (3600, 744))
+LEVELS = ((READING_INTERVAL_SECONDS, 480), (300, 576), (3600, 744))
 """Two hours in full detail, two days, and a month: (seconds per interval, number of intervals)."""
 STORED_NAME = "measurements"
 """The name of the measurements in the history store.  They take about 50 kB."""
-SAVE_INTERVAL = 300.0
+SAVE_INTERVAL_SECONDS = 300.0
 """Seconds between two saves.  This much may be missing after a scheduler is killed."""
 _MEMBER_SECONDS = 2.0
 _CLOSE_SECONDS = 2.0
 
 # From the text of /metrics to the numbers in the graphs.  Pure.
 
-_SUMS = {
+_FIELD_BY_METRIC = {
     "etcd_mvcc_put_total": "writes",
     "etcd_mvcc_delete_total": "writes",
     "etcd_mvcc_db_total_size_in_bytes": "db_bytes",
 }
 _COMMITS = "etcd_disk_backend_commit_duration_seconds_bucket"
-_LINE = re.compile(rf'^({"|".join(_SUMS)}|{_COMMITS}\{{le="([^"]+)"\}}) (\S+)$', re.MULTILINE)
+_LINE = re.compile(
+    rf'^({"|".join(_FIELD_BY_METRIC)}|{_COMMITS}\{{le="([^"]+)"\}}) (\S+)$', re.MULTILINE
+)
 _QUANTILE = 0.99
 """The quantile of the commit latency that is shown."""
 
@@ -75,7 +77,9 @@ class Reading:
             if upper_bound:
                 commits[float(upper_bound)] = float(value)
             else:
-                totals[_SUMS[name]] = max(0.0, totals[_SUMS[name]]) + float(value)
+                totals[_FIELD_BY_METRIC[name]] = max(0.0, totals[_FIELD_BY_METRIC[name]]) + float(
+                    value
+                )
         if totals["db_bytes"] < 0 or not commits or not all(map(math.isfinite, totals.values())):
             raise ValueError("not the metrics of an etcd")
         return cls(at=at, commits=commits, **totals)
@@ -150,18 +154,18 @@ class _Interval:
     """One interval: the mean write rate, and the maximum of the other values."""
 
     count: int
-    writes: float
-    commit: float | None
+    write_rate: float
+    commit_seconds: float | None
     db_bytes: int
 
     def add(self, new: Measurement) -> None:
         """Update the mean write rate, and the maximum latency and database size, with `new`."""
         self.count += 1
-        self.writes += (new.writes_per_second - self.writes) / self.count
+        self.write_rate += (new.writes_per_second - self.write_rate) / self.count
         latencies = [
-            seconds for seconds in (self.commit, new.commit_seconds) if seconds is not None
+            seconds for seconds in (self.commit_seconds, new.commit_seconds) if seconds is not None
         ]
-        self.commit = max(latencies, default=None)
+        self.commit_seconds = max(latencies, default=None)
         self.db_bytes = max(self.db_bytes, new.db_bytes)
 
 
@@ -206,9 +210,12 @@ class Series:
         return {
             "every_seconds": self.interval_seconds,
             "since": iso(first * self.interval_seconds),
-            "writes_per_second": [interval and round(interval.writes, 2) for interval in intervals],
+            "writes_per_second": [
+                interval and round(interval.write_rate, 2) for interval in intervals
+            ],
             "commit_seconds": [
-                interval and interval.commit and round(interval.commit, 6) for interval in intervals
+                interval and interval.commit_seconds and round(interval.commit_seconds, 6)
+                for interval in intervals
             ],
             "db_bytes": [interval and interval.db_bytes for interval in intervals],
         }
@@ -266,9 +273,9 @@ class LoadMonitor:
         try:
             self.load()
             saved_at = time.monotonic()
-            while not self._closed.wait(READING_INTERVAL):
+            while not self._closed.wait(READING_INTERVAL_SECONDS):
                 self.measure()
-                if time.monotonic() - saved_at >= SAVE_INTERVAL:
+                if time.monotonic() - saved_at >= SAVE_INTERVAL_SECONDS:
                     self.save()
                     saved_at = time.monotonic()
             self.save()

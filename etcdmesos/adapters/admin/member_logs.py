@@ -11,7 +11,7 @@ from starlette.requests import Request
 
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, authenticate
 from etcdmesos.adapters.mesos.master_reading import Unreadable
-from etcdmesos.adapters.mesos.sandbox_reading import Missing, Sandboxes
+from etcdmesos.adapters.mesos.sandbox_reading import Sandboxes, SandboxFileMissing
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.status.member_logs import find_log_task
 from etcdmesos.mesos.master_state import virtual_sandbox_path
@@ -47,7 +47,7 @@ class MemberLogs:
     """True if the scheduler authenticates to Mesos, which may then show it non-public files."""
     _read_slots: threading.Semaphore = Factory(lambda: threading.Semaphore(MAX_CONCURRENT_READS))
 
-    def answer(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> dict[str, Any]:
+    def log_as_json(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> dict[str, Any]:
         """Return part of a member's log as JSON.  Raises Refused.
 
         In the query, `of` selects the process, `before=true` the member's previous task, and
@@ -70,7 +70,7 @@ class MemberLogs:
         begin = None if offset is None else int(offset)
         return self._read(snapshot, member, process, before == "true", begin)
 
-    def text(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> str:
+    def logs_as_text(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> str:
         """Return the last lines of both logs of the query's `member` as text.  Raises Refused."""
         if self.requires_token:
             authenticate(request, tokens, "logs are not shown")
@@ -117,7 +117,7 @@ class MemberLogs:
         try:
             noise = NOISE_LINES if process == "etcd" else None
             piece = self.sandboxes.read(task.agent_id, path, offset, noise)
-        except Missing as error:
+        except SandboxFileMissing as error:
             raise Refused(404, str(error)) from None
         except Unreadable as error:
             raise Refused(502, str(error)) from None

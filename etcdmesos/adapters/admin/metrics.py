@@ -49,25 +49,25 @@ class Metrics(Exporter):
         """Yield every metric as (name, value, *labels)."""
         model, now = self._snapshot()
         yield "build_info", 1, VERSION
-        yield from _one_of("role", ROLES, report.role(model))
-        yield from _one_of("phase", self._phases, model.phase)
+        yield from _enum_samples("role", ROLES, report.role(model))
+        yield from _enum_samples("phase", self._phases, model.phase)
         for kind, count in self._events.counts().items():
             yield "events_total", count, kind.value
-        yield from _stats(model, now)
-        yield from _health(model, now, self._proxies())
-        yield from _members(model, now)
-        yield from _backups(model, now)
-        yield from _change_log(model, now)
-        yield from _checks(model)
-        yield from _recoveries(model)
+        yield from _stats_samples(model, now)
+        yield from _health_samples(model, now, self._proxies())
+        yield from _member_samples(model, now)
+        yield from _backup_samples(model, now)
+        yield from _change_log_samples(model, now)
+        yield from _check_samples(model)
+        yield from _recovery_samples(model)
 
 
-def _one_of(name: str, values: Sequence[str], current: str) -> Iterator[Sample]:
+def _enum_samples(name: str, values: Sequence[str], current: str) -> Iterator[Sample]:
     """Return one sample per label in `values`: 1 for `current`, and 0 for the others."""
     return ((name, value == current, value) for value in values)
 
 
-def _stats(model: Model, now: float) -> Iterator[Sample]:
+def _stats_samples(model: Model, now: float) -> Iterator[Sample]:
     """Yield the metrics that repeat fields of GET /stats."""
     stats = report.stats(model, now)
     for name in (
@@ -85,11 +85,11 @@ def _stats(model: Model, now: float) -> Iterator[Sample]:
         yield f"{name}_total", stats[name]
 
 
-def _health(model: Model, now: float, proxies: Sequence[SeenProxy]) -> Iterator[Sample]:
+def _health_samples(model: Model, now: float, proxies: Sequence[SeenProxy]) -> Iterator[Sample]:
     """Yield the metrics on availability, voters, and findings (problems shown in the status)."""
     health = assess(model, now)
     verdict = availability(model, now)
-    yield from _one_of("verdict", [state.value for state in State], verdict.state.value)
+    yield from _enum_samples("verdict", [state.value for state in State], verdict.state.value)
     yield "writable", verdict.writable is True
     yield "complete", health.healthy
     yield "serving_voters", len(health.agreeing)
@@ -99,7 +99,7 @@ def _health(model: Model, now: float, proxies: Sequence[SeenProxy]) -> Iterator[
         yield "findings", counts[kind], kind.value
 
 
-def _members(model: Model, now: float) -> Iterator[Sample]:
+def _member_samples(model: Model, now: float) -> Iterator[Sample]:
     """Yield each member's metrics as (name, value, *labels)."""
     for row in report.members(model, now):
         yield "member_serving", row["serving"], row["name"], row["hostname"]
@@ -111,11 +111,11 @@ def _members(model: Model, now: float) -> Iterator[Sample]:
         yield "member_fsync_seconds", latencies.get(member.name), *labels
         if (space := space_by_member.get(member.name)) is not None:
             yield "member_db_quota_bytes", space.quota, *labels
-            yield "member_db_free_bytes", space.free, *labels
-            yield "member_db_full_in_seconds", space.seconds_left, *labels
+            yield "member_db_free_bytes", space.reclaimable_bytes, *labels
+            yield "member_db_full_in_seconds", space.seconds_until_full, *labels
 
 
-def _backups(model: Model, now: float) -> Iterator[Sample]:
+def _backup_samples(model: Model, now: float) -> Iterator[Sample]:
     """Yield the backup metrics as (name, value), if backups are enabled."""
     if (stats := backups.backup_stats(model, now)) is None:
         return
@@ -127,7 +127,7 @@ def _backups(model: Model, now: float) -> Iterator[Sample]:
         yield "backup_newest_revision", newest["revision"]
 
 
-def _change_log(model: Model, now: float) -> Iterator[Sample]:
+def _change_log_samples(model: Model, now: float) -> Iterator[Sample]:
     """Yield the metrics of the change log, the continuous backup of writes, if it is enabled."""
     if not model.settings.change_log_interval:
         return
@@ -138,9 +138,9 @@ def _change_log(model: Model, now: float) -> Iterator[Sample]:
         yield "change_log_revision", window.last
 
 
-def _checks(model: Model) -> Iterator[Sample]:
+def _check_samples(model: Model) -> Iterator[Sample]:
     """Yield the metrics of the last comparison of members' data, and of the last test restore."""
-    if model.comparison.last_result.conclusive:
+    if model.comparison.last_result.is_conclusive:
         yield (
             "last_comparison_timestamp_seconds",
             model.unix_time(model.comparison.last_result_started_at),
@@ -151,7 +151,7 @@ def _checks(model: Model) -> Iterator[Sample]:
         yield "last_drill_seconds", drill.seconds
 
 
-def _recoveries(model: Model) -> Iterator[Sample]:
+def _recovery_samples(model: Model) -> Iterator[Sample]:
     """Yield the metrics of the last reseed and the last restore, if there were any."""
     for reseed in model.record.reseeds[-1:]:
         yield "last_reseed_timestamp_seconds", reseed.at

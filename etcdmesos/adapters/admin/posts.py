@@ -46,7 +46,7 @@ Tokens = Mapping[str, str]
 """The token of each operator who may change the cluster, by name.  The name may be ""."""
 
 
-def posts(snapshot: Snapshot, operator: Operator, tokens: Tokens) -> list[Route]:
+def post_routes(snapshot: Snapshot, operator: Operator, tokens: Tokens) -> list[Route]:
     """Return a POST route for each operation, and a route that rejects all other writes.
 
     The application must handle Refused with `refusal_response`.  Without `tokens`, every request is

@@ -25,7 +25,7 @@ from etcdmesos.adapters.admin.leased_keys import LeasedKeys
 from etcdmesos.adapters.admin.member_logs import MemberLogs
 from etcdmesos.adapters.admin.metrics import Metrics
 from etcdmesos.adapters.admin.operations import Operator, parse_moment
-from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, posts, refusal_response
+from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, post_routes, refusal_response
 from etcdmesos.adapters.admin.recent_proxies import RecentProxies
 from etcdmesos.adapters.admin.v1 import v1_app
 from etcdmesos.adapters.certificates.identity import IdentityProvider
@@ -174,7 +174,7 @@ class LeaderRelay:
         # (Time of the request, HTTP status, body) by URL.
         self._cache: dict[str, tuple[float, int, bytes]] = {}
 
-    def answer(self, http_request: Request) -> Response:
+    def handle_request(self, http_request: Request) -> Response:
         """Serve GET /dashboard/leader/PATH from the active scheduler's /v1/PATH, with a cache."""
         path = http_request.path_params["path"]
         model, _now = self._snapshot()
@@ -278,7 +278,7 @@ def admin_app(
     def get_logs(request: Request) -> Response:
         if logs is None:
             raise Refused(404, "this scheduler does not serve logs")
-        return Text(logs.text(request, snapshot, tokens), headers=HEADERS)
+        return Text(logs.logs_as_text(request, snapshot, tokens), headers=HEADERS)
 
     def dashboard(_: Request) -> Response:
         all_entries, _position = events.since(None)
@@ -291,7 +291,7 @@ def admin_app(
         routes=[
             Route("/", dashboard),
             Route("/dashboard/{name}", dashboard_file),
-            Route("/dashboard/leader/{path}", LeaderRelay(snapshot, tls_identity).answer),
+            Route("/dashboard/leader/{path}", LeaderRelay(snapshot, tls_identity).handle_request),
             Route("/stats", stats),
             Route("/members", members),
             Route("/healthz", healthz),
@@ -301,14 +301,14 @@ def admin_app(
             Route("/logs", get_logs),
             Route("/backups", backups),
             Mount("/v1", v1),
-            *_dry_runs(snapshot),
-            *posts(snapshot, operator, tokens),
+            *_dry_run_routes(snapshot),
+            *post_routes(snapshot, operator, tokens),
         ],
         exception_handlers={Refused: refusal_response},
     )
 
 
-def _dry_runs(snapshot: Snapshot) -> list[Route]:
+def _dry_run_routes(snapshot: Snapshot) -> list[Route]:
     """Return the routes that show what a risky POST would do."""
 
     def reseed(request: Request) -> Response:

@@ -79,7 +79,7 @@ def v1_app(
     def get_logs(request: Request) -> Response:
         if logs is None:
             raise Refused(404, "this scheduler does not serve logs")
-        return Json(logs.answer(request, snapshot, tokens))
+        return Json(logs.log_as_json(request, snapshot, tokens))
 
     def get_leftover_snapshot(request: Request) -> Response:
         """Serve the snapshot that an agent still keeps of a former member."""
@@ -98,7 +98,7 @@ def v1_app(
         )
         if leased is None:
             raise Refused(404, "this scheduler does not read backups")
-        return Json(leased.answer(*snapshot(), restore))
+        return Json(leased.preview_restore(*snapshot(), restore))
 
     def get_whoami(request: Request) -> Response:
         return Json({"name": authenticate(request, tokens)})
@@ -116,7 +116,7 @@ def v1_app(
             raise HTTPException(400, f"only={only[:40]!r}: must be {' or '.join(WATCH_FILTERS)}")
         if request.method == "HEAD":
             return Response(media_type="text/event-stream")
-        if watch.full:
+        if watch.is_full:
             raise HTTPException(
                 503, f"{MAX_STREAMS} clients are already watching", {"Retry-After": "10"}
             )

@@ -44,7 +44,7 @@ class Watch:
         self._cached_at = -TICK
 
     @property
-    def full(self) -> bool:
+    def is_full(self) -> bool:
         """Return whether the limit of open streams is reached."""
         return self._open_streams >= MAX_STREAMS
 

@@ -29,7 +29,7 @@ _CHUNK_BYTES = 64 * 1024
 _TAG_BYTES = 16
 
 
-class NotDecrypted(EtcdMesosError):
+class DecryptionFailed(EtcdMesosError):
     """The encrypted data was changed or cut short."""
 
 
@@ -115,10 +115,10 @@ def decrypt(
     except _AgeFailed as error:
         if not recipients and "no matching keys" in str(error).lower():
             raise wrong_key_error from None
-        raise NotDecrypted("is damaged: it cannot be decrypted") from None
+        raise DecryptionFailed("is damaged: it cannot be decrypted") from None
 
 
-def plaintext(blocks: Iterator[bytes], keys: PrivateKeys, name: str) -> Iterator[bytes]:
+def decrypt_if_encrypted(blocks: Iterator[bytes], keys: PrivateKeys, name: str) -> Iterator[bytes]:
     """Yield `blocks`, decrypted if they are encrypted.  Raises the same errors as `decrypt`."""
     start = b""
     while len(start) < len(MAGIC) and (block := next(blocks, b"")):

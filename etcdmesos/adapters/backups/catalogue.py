@@ -86,20 +86,20 @@ class CatalogueReader:
         self._target = target
         self._cluster = cluster
         self._cache = cache
-        self.listed: frozenset[str] = frozenset()
+        self.listed_files: frozenset[str] = frozenset()
         """The files of the last listing."""
 
-    def read(self, now: float, only: Recheck | None = None) -> Catalogue:
+    def read(self, now: float, recheck: Recheck | None = None) -> Catalogue:
         """List the target, and return the catalogue of backups.  Raises TargetFailed.
 
-        `only` limits which cached files are read again.  A single unreadable manifest makes its
+        `recheck` limits which cached files are read again.  A single unreadable manifest makes its
         backup broken.  If the target denies access to all of them, the credentials are at fault.
         """
-        self.listed = listed = frozenset(self._target.files())
+        self.listed_files = listed = frozenset(self._target.files())
         manifests = _backups_with(MANIFEST_SUFFIX, listed)
         snapshots = _backups_with(SNAPSHOT_SUFFIX, listed)
-        files, unreadable = self._load(manifests, only)
-        unreadable |= self._unreadable_snapshots(only)
+        files, unreadable = self._load(manifests, recheck)
+        unreadable |= self._unreadable_snapshots(recheck)
         # Treat an unreadable snapshot as missing, so that its backup counts as broken.
         snapshots -= _backups_with(SNAPSHOT_SUFFIX, unreadable) & manifests
         # The listing of an HTTP target may name deleted files.
@@ -120,7 +120,7 @@ class CatalogueReader:
             drills={d.backup: d for d in decoded if isinstance(d, Drill) and d.backup in complete},
             unfinished=tuple((name, taken_at(name)) for name in sorted(snapshots - manifests)),
             broken=tuple(sorted(manifests - complete.keys())),
-            uninstalled=uninstalled.marked_origins(listed),
+            uninstalled=uninstalled.uninstalled_origins(listed),
             read_at=now,
         )
 
@@ -130,15 +130,16 @@ class CatalogueReader:
         It is stale if it lacks more than a few files, or has one that is unreadable now.
         """
         cache = self._cache
-        backups = _sorted_newest_first(_backups_with(MANIFEST_SUFFIX, self.listed))
+        backups = _sorted_newest_first(_backups_with(MANIFEST_SUFFIX, self.listed_files))
         newest = set(self._metadata_files(_newest_per_framework(backups)))
         # Leave out the newest backups' files, and the results of drills that found a fault.
         files = {
             name: content
             for name, (content, decoded) in cache.files.items()
-            if name not in newest and (isinstance(decoded, Manifest) or decoded.flawless)
+            if name not in newest
+            and (isinstance(decoded, Manifest) or decoded.passed_with_intact_log)
         }
-        indexed = cache.indexed if index.INDEX in self.listed else frozenset()
+        indexed = cache.indexed if index.INDEX in self.listed_files else frozenset()
         lacks_many_files = len(files.keys() - indexed) > MAX_UNINDEXED_FILES
         if lacks_many_files or not indexed.isdisjoint(cache.unreadable):
             try:
@@ -148,21 +149,21 @@ class CatalogueReader:
                 log.info("the index of backups was not written", extra={"reason": str(error)})
 
     def _load(
-        self, backups: Collection[str], only: Recheck | None
+        self, backups: Collection[str], recheck: Recheck | None
     ) -> tuple[dict[str, _File], dict[str, Unreadable]]:
         """Return these backups' manifests and drill results, and the errors of unreadable ones.
 
         Each file comes from memory, else from the index, else from the target.  The newest backups'
-        files, or else the manifests that `only` names, always come from the target.
+        files, or else the manifests that `recheck` names, always come from the target.
         """
         in_order = _sorted_newest_first(backups)
         wanted = list(self._metadata_files(in_order))
         known: dict[str, _File | Unreadable] = {**self._cache.files, **self._cache.unreadable}
-        to_reread = self._files_to_retry(only)
-        if only is None:
+        to_reread = self._files_to_retry(recheck)
+        if recheck is None:
             to_reread.update(self._metadata_files(_newest_per_framework(in_order)))
         else:
-            to_reread.update(name + MANIFEST_SUFFIX for name in only.manifests)
+            to_reread.update(name + MANIFEST_SUFFIX for name in recheck.manifests)
         uncached = [file for file in wanted if not (file in known or file in to_reread)]
         known |= self._from_index(uncached)
         to_download = [file for file in wanted if file in to_reread or file not in known]
@@ -173,30 +174,30 @@ class CatalogueReader:
             {file: result for file, result in results if not isinstance(result, _File)},
         )
 
-    def _files_to_retry(self, only: Recheck | None) -> set[str]:
+    def _files_to_retry(self, recheck: Recheck | None) -> set[str]:
         """Return the unreadable files to retry: all, or the newest few in a partial recheck."""
         files = sorted(self._cache.unreadable)
-        return set(files if only is None else files[-UNCACHED_MANIFESTS:])
+        return set(files if recheck is None else files[-UNCACHED_MANIFESTS:])
 
-    def _unreadable_snapshots(self, only: Recheck | None) -> dict[str, Unreadable]:
+    def _unreadable_snapshots(self, recheck: Recheck | None) -> dict[str, Unreadable]:
         """Return the errors of unavailable snapshots, by file name.
 
-        Those in `only`, and those due for a retry, are opened.  Other errors are cached.
+        Those in `recheck`, and those due for a retry, are opened.  Other errors are cached.
         """
         cached_errors = self._cache.unreadable
-        to_open = self._files_to_retry(only)
-        if only:
-            to_open.update(name + SNAPSHOT_SUFFIX for name in only.snapshots)
-        candidates = self.listed & {*cached_errors, *to_open}
+        to_open = self._files_to_retry(recheck)
+        if recheck:
+            to_open.update(name + SNAPSHOT_SUFFIX for name in recheck.snapshots)
+        candidates = self.listed_files & {*cached_errors, *to_open}
         errors = {}
         for name in sorted(_backups_with(SNAPSHOT_SUFFIX, candidates)):
             file = name + SNAPSHOT_SUFFIX
-            error = self._try_open(file) if file in to_open else cached_errors[file]
+            error = self._open_error(file) if file in to_open else cached_errors[file]
             if error:
                 errors[file] = error
         return errors
 
-    def _try_open(self, file: str) -> Unreadable | None:
+    def _open_error(self, file: str) -> Unreadable | None:
         """Return why `file` cannot be opened, or None if it can."""
         try:
             self._read_up_to(file, 0)
@@ -223,12 +224,12 @@ class CatalogueReader:
     def _metadata_files(self, backups: Sequence[str]) -> Iterator[str]:
         """Return the names of these backups' manifests and drill results in the last listing."""
         files = (name + suffix for name in backups for suffix in (MANIFEST_SUFFIX, DRILL_SUFFIX))
-        return (file for file in files if file in self.listed)
+        return (file for file in files if file in self.listed_files)
 
     def _from_index(self, files: Sequence[str]) -> dict[str, _File]:
         """Return the valid copies of `files` in the index, a file that caches many manifests."""
         # For a single file, reading the index would save no request.
-        if len(files) < 2 or index.INDEX not in self.listed:
+        if len(files) < 2 or index.INDEX not in self.listed_files:
             return {}
         copies, decoded = {}, {}
         with contextlib.suppress(TargetFailed):

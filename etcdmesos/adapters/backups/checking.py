@@ -22,7 +22,7 @@ from etcdmesos.backups.log import segment_path
 from etcdmesos.backups.manifest import LOG_SUFFIX, Catalogue, NoKey
 from etcdmesos.backups.plan import Plan, Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
-from etcdmesos.backups.restorable import Fault, key_fault, log_fault, round_robin
+from etcdmesos.backups.restorable import Fault, encryption_fault, log_fault, round_robin
 from etcdmesos.backups.source import DamagedBackup, NoSuchBackup
 from etcdmesos.cluster.state.commands import CheckRestorable, ListLogs
 from etcdmesos.cluster.state.events import LogsListed, RestorableChecked
@@ -40,19 +40,19 @@ class _SegmentListings:
 
     def __init__(self, log: ChangeLog, unusable: Collection[str]) -> None:
         """`unusable` has the paths of the segments that are known to be missing or damaged."""
-        self.listed = cache(log.extents)
+        self.listed_extents = cache(log.extents)
         self._unusable = unusable
 
-    def usable(self, folder: str) -> Sequence[Extent]:
+    def usable_extents(self, folder: str) -> Sequence[Extent]:
         """Return the folder's segments, except those known to be missing or damaged."""
-        listed = self.listed(folder)
+        listed = self.listed_extents(folder)
         if not self._unusable:
             return listed
         return [extent for extent in listed if segment_path(folder, extent) not in self._unusable]
 
-    def runs(self, folders: Collection[str]) -> dict[str, tuple[Extent, ...]]:
+    def contiguous_ranges(self, folders: Collection[str]) -> dict[str, tuple[Extent, ...]]:
         """Return the usable segments of each folder, merged into contiguous ranges."""
-        return {folder: merge_extents(self.usable(folder)) for folder in folders}
+        return {folder: merge_extents(self.usable_extents(folder)) for folder in folders}
 
     def folders(self) -> Collection[str]:
         """Return no folders, to avoid a listing: the check needs only those of known backups."""
@@ -60,7 +60,7 @@ class _SegmentListings:
 
     def listings(self, folders: Sequence[str]) -> list[Sequence[Extent]]:
         """Return the usable change log segments of each of `folders`, in the same order."""
-        return [self.usable(folder) for folder in folders]
+        return [self.usable_extents(folder) for folder in folders]
 
     def read(self, *_: object) -> Segment:
         """Raise BadSegment, so that planning a restore for the check downloads no segment."""
@@ -87,16 +87,16 @@ class Checker:
         self._wall_clock = wall_clock
         self._keys = keys
         self._lists_deleted = lists_deleted
-        self._unusable: set[str] = set()
+        self._unusable_paths: set[str] = set()
         """The paths of segments that are listed, but missing or damaged."""
         # Counts the checks, so that each samples other segments.
         self._round = 0
 
     def carry_out(self, command: Command) -> Event:
         """Execute ListLogs or CheckRestorable, and return the result.  Raises TargetFailed."""
-        listings = _SegmentListings(self._log, self._unusable)
+        listings = _SegmentListings(self._log, self._unusable_paths)
         if isinstance(command, ListLogs):
-            return LogsListed(logs=listings.runs(command.backups))
+            return LogsListed(logs=listings.contiguous_ranges(command.backups))
         assert isinstance(command, CheckRestorable)
         newest = (command.newest,) if command.newest else ()
         backups = (*newest, *command.older)
@@ -106,12 +106,14 @@ class Checker:
         # If listings may name deleted files, open some segments to see that they still exist.
         if self._lists_deleted:
             for folder in folders:
-                extents = listings.listed(folder)
+                extents = listings.listed_extents(folder)
                 for extent in round_robin(extents, self._round, SEGMENTS_OPENED_PER_CHECK):
                     self._read_segment_start(folder, extent)
         fault = self._find_fault(command, catalogue, listings)
         self._round += 1
-        return RestorableChecked(catalogue=catalogue, logs=listings.runs(folders), fault=fault)
+        return RestorableChecked(
+            catalogue=catalogue, logs=listings.contiguous_ranges(folders), fault=fault
+        )
 
     def _find_fault(
         self, command: CheckRestorable, catalogue: Catalogue, listings: _SegmentListings
@@ -126,7 +128,7 @@ class Checker:
         base = plan.base
         own_keys = self._own_public_keys()
         stored = command.stored if base.name == command.newest else None
-        key_problem = key_fault(base, command.public_keys, own_keys)
+        key_problem = encryption_fault(base, command.public_keys, own_keys)
         segment_problem = self._check_sample_segments(
             plan,
             listings,
@@ -134,7 +136,7 @@ class Checker:
             encrypted=bool(command.public_keys),
             has_key=bool(own_keys) and not key_problem,
         )
-        log_problem = log_fault(plan, listings.usable(base.name), stored)
+        log_problem = log_fault(plan, listings.usable_extents(base.name), stored)
         return log_problem or key_problem or segment_problem
 
     def _own_public_keys(self) -> list[str] | None:
@@ -163,16 +165,18 @@ class Checker:
         """
         folder = plan.base.name
         fault = None
-        listed = [e for e in listings.listed(folder) if stored is None or e.until <= stored.until]
+        listed = [
+            e for e in listings.listed_extents(folder) if stored is None or e.until <= stored.until
+        ]
         for extent in dict.fromkeys([*listed[-1:], *round_robin(listed, self._round, 1)]):
             path = segment_path(folder, extent)
-            self._unusable.discard(path)
+            self._unusable_paths.discard(path)
             try:
                 self._log.read(folder, plan.base.cluster_id, extent)
                 if encrypted and self._read_segment_start(folder, extent) != age.MAGIC:
                     fault = Fault(f"{path} is not encrypted")
             except (BadSegment, Withheld):
-                self._unusable.add(path)
+                self._unusable_paths.add(path)
             except NoKey:
                 # This is expected only if the log is encrypted and this scheduler lacks the key.
                 if has_key or not encrypted:
@@ -186,10 +190,10 @@ class Checker:
         """
         log_folder = self._target.below(folder + LOG_SUFFIX)
         try:
-            with log_folder.read(extent.file, seconds=SHORT_LIMITS.total) as blocks:
+            with log_folder.read(extent.file_name, seconds=SHORT_LIMITS.total) as blocks:
                 return bytes(islice(chain.from_iterable(blocks), len(age.MAGIC)))
         except (NotThere, Withheld):
-            self._unusable.add(segment_path(folder, extent))
+            self._unusable_paths.add(segment_path(folder, extent))
             return b""
 
 

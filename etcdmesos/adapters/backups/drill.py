@@ -40,7 +40,7 @@ SNAPSHOT = "snapshot.db"
 
 
 @frozen(kw_only=True)
-class Rehearsal:
+class TrialResult:
     """The result of a trial restore: the size of the data, and the duration of each step."""
 
     keys: int
@@ -72,7 +72,7 @@ class Tools:
     folder: Path | None = None
     """The folder for scratch data, or None for the system's temporary folder."""
 
-    def too_old_for(self, etcd_version: str) -> bool:
+    def is_too_old_for(self, etcd_version: str) -> bool:
         """Return whether this etcd may be unable to read a snapshot taken by `etcd_version`."""
         snapshot_version = tuple(
             int(part) for part in etcd_version.split(".")[:2] if part.isdecimal()
@@ -80,7 +80,7 @@ class Tools:
         return bool(self.version) and self.version[:2] < snapshot_version
 
 
-def rehearse(
+def trial_restore(
     repository: BackupRepository,
     manifest: Manifest,
     tools: Tools,
@@ -88,14 +88,14 @@ def rehearse(
     seconds: float,
     *,
     with_log: bool = True,
-) -> Rehearsal:
+) -> TrialResult:
     """Test a backup by restoring it, with its change log, into a scratch etcd.
 
     The data must have the hashes that the members reported at the backup and late in the log.
     `seconds` limits the download.  Raises NotRestorable if the backup is at fault, and other
     EtcdMesosErrors if it is not.
     """
-    if tools.too_old_for(manifest.etcd_version):
+    if tools.is_too_old_for(manifest.etcd_version):
         raise NotTried(
             f"it was taken with etcd {manifest.etcd_version}: set -etcd-bin to that version"
         )
@@ -123,7 +123,7 @@ def rehearse(
             log_matches: bool | None = _verify_hash(scratch.hasher, log_hash) or None
         except NotRestorable as error:
             log_matches, log_failure = False, f"its change log {error}"
-        return Rehearsal(
+        return TrialResult(
             hash_compared=hash_compared,
             keys=scratch.hasher.count_keys(),
             revision=scratch.revision,
@@ -155,7 +155,7 @@ def _fetch_with_log(
             rebuilt = rebuild(repository, plan, path, seconds=seconds)
         except LogBroken as error:
             # Try again, and stop before the damage.
-            last = min(error.last, last - 1)
+            last = min(error.last_good_revision, last - 1)
             log_failure = str(error)
         else:
             return rebuilt.revision if rebuilt.changed else 0, log_failure
@@ -170,7 +170,7 @@ def try_snapshot(
 ) -> None:
     """Check that etcd starts on a snapshot, and that its hash does not differ from `expected`.
 
-    Raises the same errors as `rehearse`.
+    Raises the same errors as `trial_restore`.
     """
 
     def copy(path: Path) -> None:
@@ -215,7 +215,11 @@ def _verify_hash(hasher: Hasher, expected: DataHash | None) -> bool:
             return False
         raise
     # A difference counts only if both hashes cover the same revisions and can be trusted.
-    if actual == expected or actual.scope != expected.scope or hasher.is_unreliable(actual):
+    if (
+        actual == expected
+        or actual.revision_range != expected.revision_range
+        or hasher.is_unreliable(actual)
+    ):
         return actual == expected
     raise NotRestorable(
         f"differs from the members' data: its hash at revision {expected.revision} is "
@@ -261,7 +265,7 @@ class DrillPort(Port):
         at = self._wall_clock()
         began = time.monotonic()
         try:
-            rehearsal = rehearse(
+            result = trial_restore(
                 self._repository(), manifest, self._tools, self._cancelled, command.seconds
             )
         except NotRestorable as error:
@@ -271,10 +275,10 @@ class DrillPort(Port):
             drill = Drill(
                 backup=manifest.name,
                 at=at,
-                seconds=round(rehearsal.seconds, 2),
-                hash_compared=rehearsal.hash_compared,
-                log_revision=rehearsal.log_revision,
-                log_failure=rehearsal.log_failure,
-                log_matches=rehearsal.log_matches,
+                seconds=round(result.seconds, 2),
+                hash_compared=result.hash_compared,
+                log_revision=result.log_revision,
+                log_failure=result.log_failure,
+                log_matches=result.log_matches,
             )
         return BackupDrilled(drill=drill)

@@ -22,8 +22,8 @@ from etcdmesos.adapters.backups.upload import UploadFailed, send
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.http.client import Limits
 from etcdmesos.adapters.http.intake import Intake
-from etcdmesos.adapters.http.pinned import pinned
-from etcdmesos.backups.manifest import Encryption, encrypted
+from etcdmesos.adapters.http.pinned import pin_certificate
+from etcdmesos.backups.manifest import Encryption, with_encryption
 from etcdmesos.cluster.state.commands import AbandonBackup, PrepareUpload, VerifyBackup
 from etcdmesos.cluster.state.events import UploadPrepared
 from etcdmesos.errors import EtcdMesosError
@@ -80,8 +80,8 @@ class ForwardingBackupPort(BackupPort):
         assert isinstance(prepared, UploadPrepared)
         upload = _Upload(prepared.way, command.public_keys, command.seconds)
         self._uploads[prepared.name] = upload
-        path = self._intake.expect(upload.run, seconds=command.seconds)
-        url = pinned(self._address + path, self._certificate)
+        path = self._intake.expect_upload(upload.run, seconds=command.seconds)
+        url = pin_certificate(self._address + path, self._certificate)
         return evolve(
             prepared, way=UploadTarget(means=Means.PUT, parts=(url,), part_bytes=ANY_SIZE)
         )
@@ -95,7 +95,7 @@ class ForwardingBackupPort(BackupPort):
         if not received.is_intact or received.sha256 != manifest.sha256:
             raise TargetFailed(f"{manifest.name} was damaged on its way to the scheduler")
         if stored.encryption is not None:
-            manifest = encrypted(manifest, stored.encryption)
+            manifest = with_encryption(manifest, stored.encryption)
         verified = super()._carry_out(
             evolve(command, manifest=manifest, way=upload.upload_target, tags=stored.tags)
         )
@@ -104,7 +104,7 @@ class ForwardingBackupPort(BackupPort):
 
 
 @frozen(kw_only=True)
-class _Stored:
+class _UploadResult:
     snapshot: SnapshotHash
     """The hash of the plaintext that was received."""
     encryption: Encryption | None
@@ -122,7 +122,7 @@ class _Upload:
         self._recipients = recipients
         self._deadline = time.monotonic() + seconds
         self._stopped = threading.Event()
-        self._outcome = Future[_Stored]()
+        self._outcome = Future[_UploadResult]()
 
     def run(self, blocks: Iterator[bytes], size: int) -> None:
         """Upload the executor's snapshot to the target, and save the outcome for `result`."""
@@ -137,14 +137,14 @@ class _Upload:
     def stop(self) -> None:
         self._stopped.set()
 
-    def result(self) -> _Stored:
+    def result(self) -> _UploadResult:
         """Wait until the target has the whole snapshot.  Raises TargetFailed."""
         try:
             return self._outcome.result(max(0.0, self._deadline - time.monotonic()))
         except TimeoutError:
             raise TargetFailed("storing the backup took too long") from None
 
-    def _store(self, blocks: Iterator[bytes], size: int) -> _Stored:
+    def _store(self, blocks: Iterator[bytes], size: int) -> _UploadResult:
         """Upload `blocks`, encrypted if there are recipients, and return the hashes and ETags."""
         snapshot = SnapshotHash()
         ciphertext_hash = hashlib.sha256()
@@ -158,7 +158,7 @@ class _Upload:
                 limits,
                 raise_if_cancelled=self._raise_if_cancelled,
             )
-            return _Stored(snapshot=snapshot, encryption=None, tags=etags)
+            return _UploadResult(snapshot=snapshot, encryption=None, tags=etags)
         length, ciphertext = age.encrypt(received, size, self._recipients)
         sent = self._hashed_blocks(ciphertext, ciphertext_hash.update)
         etags = send(
@@ -167,7 +167,7 @@ class _Upload:
         encryption = Encryption(
             recipients=self._recipients, size=length, sha256=ciphertext_hash.hexdigest()
         )
-        return _Stored(snapshot=snapshot, encryption=encryption, tags=etags)
+        return _UploadResult(snapshot=snapshot, encryption=encryption, tags=etags)
 
     def _hashed_blocks(
         self, blocks: Iterator[bytes], update_hash: Callable[[bytes], None]

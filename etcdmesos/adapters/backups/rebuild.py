@@ -13,16 +13,16 @@ from etcdmesos.adapters.etcd_files.rewrite import (
     Compacted,
     Facts,
     MissingRevision,
-    Written,
-    facts_of,
+    WrittenSnapshot,
+    read_snapshot_facts,
     remove_leased,
     rewrite,
 )
-from etcdmesos.adapters.etcd_files.stored_alarms import alarms_in
+from etcdmesos.adapters.etcd_files.stored_alarms import read_alarms
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Plan, not_covered_error
-from etcdmesos.backups.restored import Doubts, Origin, buckets_from, caveat
-from etcdmesos.cluster.queries.closing_alarm import is_closing
+from etcdmesos.backups.restored import Origin, RestoreCaveats, buckets_from, describe_caveats
+from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.members import Alarm
 
@@ -36,12 +36,12 @@ class Rebuilt:
     sha256: str
     changed: bool = False
     """Whether it differs from the backup's snapshot."""
-    doubts: Doubts = Factory(Doubts)
+    doubts: RestoreCaveats = Factory(RestoreCaveats)
 
     @property
     def caveat(self) -> str:
         """Describe how the snapshot may differ from the cluster at that time, or return ""."""
-        return caveat(self.doubts)
+        return describe_caveats(self.doubts)
 
 
 def rebuild(
@@ -60,7 +60,7 @@ def rebuild(
         fetched, result = Path(folder) / "base.db", Path(folder) / "result.db"
         repository.fetch(base, fetched, seconds=seconds)
         try:
-            facts = facts_of(fetched)
+            facts = read_snapshot_facts(fetched)
             alarms = _alarms_of(fetched)
             users_differ = _needs_other_users(plan, facts)
             users_snapshot = (
@@ -68,9 +68,9 @@ def rebuild(
                 if users_differ
                 else None
             )
-            doubts = Doubts(
-                other_users=users_differ and users_snapshot is None,
-                unknown_users=plan.users is not None and not plan.users.known,
+            doubts = RestoreCaveats(
+                users_changed=users_differ and users_snapshot is None,
+                unknown_users=plan.users is not None and not plan.users.is_known,
                 clock_stepped=plan.time_uncertain,
             )
             revision = plan.revision if plan.exact else max(plan.revision, facts.revision)
@@ -87,7 +87,7 @@ def rebuild(
                 until=revision,
                 users_from=users_snapshot,
                 emptied=buckets_from(Origin.NOWHERE),
-                room=max_bytes,
+                max_bytes=max_bytes,
                 verified=True,
             )
         except NotReadable as error:
@@ -116,7 +116,7 @@ def strip_snapshot(snapshot: Path, to: Path, *, leases: bool) -> Rebuilt:
         written = remove_leased(snapshot, to)
     else:
         written = rewrite(snapshot, to, emptied=buckets_from(Origin.NOWHERE))
-    doubts = Doubts(corrupt_alarm=_has_corrupt_alarm(_alarms_of(snapshot)))
+    doubts = RestoreCaveats(corrupt_alarm=_has_corrupt_alarm(_alarms_of(snapshot)))
     return Rebuilt(
         revision=written.revision,
         size=written.size,
@@ -128,12 +128,12 @@ def strip_snapshot(snapshot: Path, to: Path, *, leases: bool) -> Rebuilt:
 
 def _alarms_of(snapshot: Path) -> tuple[Alarm, ...]:
     with Database(snapshot) as database:
-        return alarms_in(database.reader)
+        return read_alarms(database.reader)
 
 
 def _has_corrupt_alarm(alarms: tuple[Alarm, ...]) -> bool:
     """Return whether there is a real CORRUPT alarm, not one that was raised to block clients."""
-    return any(alarm.kind == "CORRUPT" and not is_closing(alarm) for alarm in alarms)
+    return any(alarm.kind == "CORRUPT" and not is_closing_alarm(alarm) for alarm in alarms)
 
 
 def _needs_other_users(plan: Plan, facts: Facts) -> bool:
@@ -162,7 +162,7 @@ def _fetch_snapshot_with_users(
         if other != base and other.users == users:
             try:
                 repository.fetch(other, path, seconds=seconds)
-                return None if users.differs_from(facts_of(path).users) else path
+                return None if users.differs_from(read_snapshot_facts(path).users) else path
             except (Damaged, NotReadable):
                 continue
     return None
@@ -175,7 +175,7 @@ class NotInSnapshot(EtcdMesosError):
     """
 
 
-def rewind_snapshot(snapshot: Path, to: Path, at: Moment) -> Written:
+def rewind_snapshot(snapshot: Path, to: Path, at: Moment) -> WrittenSnapshot:
     """Copy `snapshot` as it was at an earlier revision, using its own history and no change log.
 
     Raises NotInSnapshot and OSError.
@@ -185,7 +185,7 @@ def rewind_snapshot(snapshot: Path, to: Path, at: Moment) -> Written:
             "has no change log, so it cannot be restored to a time: specify a revision"
         )
     try:
-        facts = facts_of(snapshot)
+        facts = read_snapshot_facts(snapshot)
         if not facts.compacted <= at.revision <= facts.revision:
             available = f"{max(1, facts.compacted)} to {facts.revision}"
             raise NotInSnapshot(f"has revisions {available}, but not {at.revision}")

@@ -20,7 +20,7 @@ from etcdmesos.adapters.backups.catalogue import TIMESTAMP_FORMAT, CatalogueCach
 from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
-from etcdmesos.adapters.etcd_files.stored_alarms import noticing_alarms
+from etcdmesos.adapters.etcd_files.stored_alarms import scan_for_alarms
 from etcdmesos.backups import drill as drills
 from etcdmesos.backups import manifest as names
 from etcdmesos.backups import uninstalled
@@ -66,7 +66,7 @@ class BackupRepository:
         `fetch` need `keys`, for encrypted backups.  Instances for one folder may share a
         `cache`."""
         self.log = ChangeLog(target, keys)
-        self.with_alarms: set[str] = set()
+        self.backups_with_alarms: set[str] = set()
         """The names of the backups whose snapshots were read and may contain an etcd alarm."""
         self._keys = keys
         self._target = target
@@ -83,15 +83,17 @@ class BackupRepository:
         while True:
             stamp = time.strftime(TIMESTAMP_FORMAT, time.gmtime(seconds))
             name = names.make_backup_name(stamp, origin, generation, epoch)
-            if self._reader.listed.isdisjoint((name + MANIFEST_SUFFIX, name + SNAPSHOT_SUFFIX)):
+            if self._reader.listed_files.isdisjoint(
+                (name + MANIFEST_SUFFIX, name + SNAPSHOT_SUFFIX)
+            ):
                 return name
             seconds += 1.0
 
     def catalogue(self, expected: str = "") -> Catalogue:
         """List the backups.  Raises TargetFailed, also if the backup `expected` is missing."""
         catalogue = self._reader.read(self._wall_clock())
-        if catalogue.lacks(expected):
-            raise _MissingAtTarget(f"{expected} {names.MISSING}")
+        if catalogue.is_missing(expected):
+            raise _MissingAtTarget(f"{expected} {names.MISSING_AT_TARGET}")
         return catalogue
 
     def save_index(self) -> None:
@@ -104,7 +106,7 @@ class BackupRepository:
     def save_drill(self, drill: Drill) -> None:
         """Store the result of a trial restore beside its backup.  Raises TargetFailed."""
         self._target.write(drill.backup + DRILL_SUFFIX, drills.encode(drill))
-        self._reader.listed |= {drill.backup + DRILL_SUFFIX}
+        self._reader.listed_files |= {drill.backup + DRILL_SUFFIX}
 
     def mark_uninstalled(self, origin: str) -> None:
         """Write a marker file that says that a framework was uninstalled, if it has any backups.
@@ -125,8 +127,8 @@ class BackupRepository:
                 plain = blocks
                 if encryption is not None:
                     plain = age.decrypt(blocks, self._keys, name, encryption.recipients)
-                yield noticing_alarms(plain, lambda: self.with_alarms.add(name))
-            except age.NotDecrypted as error:
+                yield scan_for_alarms(plain, lambda: self.backups_with_alarms.add(name))
+            except age.DecryptionFailed as error:
                 raise Damaged(f"{name} {error}") from None
 
     def read_back(
@@ -199,7 +201,7 @@ class BackupRepository:
         The manifest goes first and the snapshot last.  An interrupted deletion thus looks like an
         unfinished backup, which is deleted later.
         """
-        has_drill_result = name + DRILL_SUFFIX in self._reader.listed
+        has_drill_result = name + DRILL_SUFFIX in self._reader.listed_files
         self._target.delete(name + names.MANIFEST_SUFFIX)
         if has_drill_result:
             self._target.delete(name + DRILL_SUFFIX)

@@ -24,7 +24,7 @@ from pathlib import Path
 
 from attrs import frozen
 
-from etcdmesos.adapters.etcd.grpc_call import UNIX, unix_socket
+from etcdmesos.adapters.etcd.grpc_call import UNIX_SCHEME, unix_socket
 from etcdmesos.adapters.etcd.hashing import Hasher
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.adapters.processes.child_process import CannotStart
@@ -149,7 +149,7 @@ def scratch_etcd(
             raise _classify_failure(str(error), folder) from None
         restored_at = time.monotonic()
         # The folder's own path may be too long for a socket.
-        url = f"{UNIX}/proc/self/fd/{folder_fd}/{_CLIENT_SOCKET}"
+        url = f"{UNIX_SCHEME}/proc/self/fd/{folder_fd}/{_CLIENT_SOCKET}"
         with programs.run_etcd(command, url) as running:
             pause = partial(_pause, running, programs, folder, restored_at + timeout)
             while (auth_revision := _auth_revision(url)) is None:

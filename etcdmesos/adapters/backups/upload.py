@@ -31,7 +31,7 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotFailed
 from etcdmesos.adapters.http.client import BLOCK_BYTES, Limits, RequestFailed, request
-from etcdmesos.adapters.http.pinned import unpinned
+from etcdmesos.adapters.http.pinned import parse_pinned_url
 from etcdmesos.adapters.sandbox.files import SandboxError, stream_verified
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import SendBackup, StopBackup
@@ -59,7 +59,7 @@ class UploadFailed(EtcdMesosError):
     """The upload failed.  The message is one line, without the upload's URLs or headers."""
 
 
-class _Busy(UploadFailed):
+class _TargetBusy(UploadFailed):
     """The target rejected the upload for now, so a retry may succeed."""
 
 
@@ -191,7 +191,7 @@ class _PartUploader:
             for pause in RETRY_DELAYS:
                 try:
                     return self._put_buffered(part)
-                except (_Busy, RequestFailed):
+                except (_TargetBusy, RequestFailed):
                     if time.monotonic() + pause > self.deadline:
                         raise
                 self._wait(pause)
@@ -218,7 +218,7 @@ class _PartUploader:
         # Some servers copy all of a file before they answer.
         idle = self.limits.idle + length // COPY_BYTES_PER_SECOND
         limits = Limits(idle=idle, total=self.deadline - time.monotonic())
-        url, tls_identity = unpinned(url)
+        url, tls_identity = parse_pinned_url(url)
         with request(
             "PUT",
             url,
@@ -237,7 +237,7 @@ class _PartUploader:
             message = f"the target rejected the upload with {response.status}"
             if reason:
                 message += f" ({reason})"
-            raise (_Busy if is_retryable(response.status, reason) else UploadFailed)(message)
+            raise (_TargetBusy if is_retryable(response.status, reason) else UploadFailed)(message)
 
     def _blocks(self, part: IO[bytes]) -> Iterator[bytes]:
         part.seek(0)
@@ -378,9 +378,9 @@ class BackupUpload(Port):
         """Upload the existing snapshot file `command.kept`, or else a new snapshot of etcd."""
         limits = Limits(idle=command.idle_seconds, total=command.seconds)
         if command.kept is not None:
-            return self._send_kept(command, command.kept, limits, stop)
+            return self._send_snapshot_file(command, command.kept, limits, stop)
         gateway = Gateway(command.client_url, limits.idle, tls_identity=self._tls_identity)
-        if not gateway.status().serving_voter:
+        if not gateway.status().is_serving_voter:
             raise UploadFailed("the member is not a voter, or has no leader")
         # A snapshot has only what this member has applied.  A linearizable read makes it apply
         # every acknowledged write, even if etcd then denies the read.  If the read fails, the
@@ -406,7 +406,7 @@ class BackupUpload(Port):
             term=health.term,
         )
 
-    def _send_kept(
+    def _send_snapshot_file(
         self, command: SendBackup, kept: Kept, limits: Limits, stop: threading.Event
     ) -> Event:
         """Upload an existing snapshot file (`kept`) from the sandbox, checking its hash."""

@@ -24,10 +24,10 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from etcdmesos.adapters.certificates.identity import (
     Identity,
     IdentityProvider,
-    TrialMember,
-    certificates_in,
-    check,
-    key_in,
+    TrialIdentityIssuer,
+    check_handshake,
+    read_certificates,
+    read_private_key,
 )
 from etcdmesos.certificates.contents import (
     CLOCK_SKEW_SECONDS,
@@ -62,14 +62,14 @@ class NotAccepted(EtcdMesosError):
 
 
 @frozen(kw_only=True)
-class Issued:
+class IssuedCertificate:
     """A certificate and its key, both PEM."""
 
     certificate: bytes
     key: bytes = field(repr=False)
 
 
-def new_authority(since: float, until: float) -> Issued:
+def new_authority(since: float, until: float) -> IssuedCertificate:
     """Create a self-signed CA that is valid between the Unix times `since` and `until`."""
     key = ec.generate_private_key(ec.SECP256R1())
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
@@ -82,10 +82,10 @@ def new_authority(since: float, until: float) -> Issued:
         .add_extension(identifier, critical=False)
         .sign(key, hashes.SHA256())
     )
-    return Issued(certificate=_pem(certificate), key=private_pem(key))
+    return IssuedCertificate(certificate=_pem(certificate), key=private_pem(key))
 
 
-def self_signed() -> Identity:
+def self_signed_identity() -> Identity:
     """Create a server identity for clients that pin its certificate.
 
     It is valid whatever their clocks say, and its key lasts only as long as this process.
@@ -123,7 +123,7 @@ class Authority:
 
     certificates: bytes
     """All trusted CA certificates as PEM: this CA's, and others such as its predecessor's."""
-    names: tuple[str, ...] = ()
+    fingerprints: tuple[str, ...] = ()
     """The fingerprints of those certificates, starting with this CA's."""
     _certificate: x509.Certificate = field(alias="certificate", repr=False)
     _chain: tuple[x509.Certificate, ...] = field(alias="chain", repr=False)
@@ -133,7 +133,7 @@ class Authority:
     @classmethod
     def read(cls, certificate_file: str, key_file: str) -> Self:
         """Load the CA from its files.  Raises BadUsage, which names the file but never the key."""
-        certificates = certificates_in(certificate_file, f"-ca-cert-file={certificate_file}")
+        certificates = read_certificates(certificate_file, f"-ca-cert-file={certificate_file}")
         try:
             trusted = x509.load_pem_x509_certificates(certificates)
         except ValueError:
@@ -141,7 +141,7 @@ class Authority:
                 f"-ca-cert-file={certificate_file}: a certificate in it is damaged"
             ) from None
         try:
-            key_pem = key_in(key_file, f"-ca-key-file={key_file}")
+            key_pem = read_private_key(key_file, f"-ca-key-file={key_file}")
             key = serialization.load_pem_private_key(key_pem, None)
         except (ValueError, UnsupportedAlgorithm):
             raise BadUsage(f"-ca-key-file={key_file}: has no usable key") from None
@@ -157,7 +157,7 @@ class Authority:
         names = dict.fromkeys(map(_fingerprint, (certificate, *sorted(trusted, key=_fingerprint))))
         return cls(
             certificates=certificates,
-            names=tuple(names),
+            fingerprints=tuple(names),
             certificate=certificate,
             chain=_chain_of(certificate, trusted),
             key=key,
@@ -182,10 +182,12 @@ class Authority:
         issuers = x509.load_pem_x509_certificates(self.certificates)
         return not _is_ca(certificate) and any(_has_issued(ca, certificate) for ca in issuers)
 
-    def issue(self, contents: CertificateContents) -> Issued:
+    def issue(self, contents: CertificateContents) -> IssuedCertificate:
         """Generate a key, and sign a certificate for it."""
         key = new_key()
-        return Issued(certificate=self.sign(public_pem(key), contents), key=private_pem(key))
+        return IssuedCertificate(
+            certificate=self.sign(public_pem(key), contents), key=private_pem(key)
+        )
 
     def check_accepted(self, contents: CertificateContents) -> None:
         """Check that members would accept such a certificate, from a server and from a client.
@@ -200,7 +202,7 @@ class Authority:
             local=True,
         )
         try:
-            check(identity, self.certificates)
+            check_handshake(identity, self.certificates)
         except ssl.SSLCertVerificationError as error:
             if error.verify_code == _NOT_YET_VALID:
                 message = "the CA certificate is not valid yet: check this machine's clock"
@@ -409,7 +411,7 @@ def _permitted_member_contents(
     return contents
 
 
-def trial_member(authority: Authority, framework: str) -> TrialMember:
+def trial_identity_issuer(authority: Authority, framework: str) -> TrialIdentityIssuer:
     """Return a function that issues a short-lived member identity, or raises NotAccepted.
 
     Such an identity tests whether external members would accept a new peer.

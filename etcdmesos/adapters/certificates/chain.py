@@ -6,12 +6,12 @@ import ssl
 
 from attrs import evolve
 
-from etcdmesos.adapters.certificates.identity import Identity, check, validity
+from etcdmesos.adapters.certificates.identity import Identity, check_handshake, validity
 from etcdmesos.certificates.contents import NO_EXPIRY, fingerprint, split_certificates
 from etcdmesos.certificates.expiry import Expiry
 
 
-def verified(identity: Identity) -> tuple[Identity, Expiry]:
+def verify_identity(identity: Identity) -> tuple[Identity, Expiry]:
     """Verify `identity`, and return it together with its expiry dates.
 
     CA certificates are dropped from it if they expire before the last one that verifies it.  etcd
@@ -25,7 +25,7 @@ def verified(identity: Identity) -> tuple[Identity, Expiry]:
         if _verifies(authority, identity):
             by_subject[_subject(authority)] = _expires_at(authority)
     if not by_subject:
-        check(identity, identity.authorities)  # raises the exact reason
+        check_handshake(identity, identity.authorities)  # raises the exact reason
         raise ValueError("no CA certificate verifies it")
     dates = list(by_subject.values())
     own, *intermediates = map(_expires_at, split_certificates(identity.certificate))
@@ -52,7 +52,7 @@ def client_expiry(identity: Identity) -> float:
 def _verifies(authority: bytes, identity: Identity) -> bool:
     """Return whether a peer that trusts only the CA certificate `authority` accepts `identity`."""
     try:
-        check(identity, authority)
+        check_handshake(identity, authority)
     except ssl.SSLError:
         return False
     return True

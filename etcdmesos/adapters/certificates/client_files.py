@@ -19,9 +19,9 @@ from etcdmesos.adapters.certificates.identity import (
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import iso
 
-RENEW = "renew it with etcd-mesos-ctl client-cert"
-_COPY_CA = "copy the cluster's current CA certificate from a scheduler's machine"
-_COPY_AGAIN = "copy the TLS files again, and make them readable for the proxy's user"
+RENEW_ADVICE = "renew it with etcd-mesos-ctl client-cert"
+_COPY_CA_ADVICE = "copy the cluster's current CA certificate from a scheduler's machine"
+_COPY_AGAIN_ADVICE = "copy the TLS files again, and make them readable for the proxy's user"
 _UNKNOWN_ISSUER = re.compile(r"is not trusted: (unable to get|self.signed|certificate signature)")
 _REJECTED = re.compile(r"alert (unknown ca|bad certificate|decrypt error|certificate \w+)")
 _CONNECTION_CLOSED = re.compile(
@@ -40,7 +40,7 @@ class ClientFiles:
         try:
             self._read = identity_from_files(ca_file, cert_file, key_file, server_name, warn=False)
         except BadUsage as error:
-            raise BadUsage(f"{error}; {_COPY_AGAIN}") from None
+            raise BadUsage(f"{error}; {_COPY_AGAIN_ADVICE}") from None
         self._reload()
 
     def identity(self) -> Identity:
@@ -57,12 +57,12 @@ class ClientFiles:
             return str(error)
         identity = self._last_usable
         if (ca_until := client_expiry(Identity(authorities=identity.authorities))) <= at:
-            return f"{self._ca_file}: expired at {iso(ca_until)}; {_COPY_CA}"
+            return f"{self._ca_file}: expired at {iso(ca_until)}; {_COPY_CA_ADVICE}"
         if not identity.certificate:
             return ""
         since, until = validity(identity.certificate)
         if until <= at:
-            return f"{self.cert_file}: expired at {iso(until)}; {RENEW}"
+            return f"{self.cert_file}: expired at {iso(until)}; {RENEW_ADVICE}"
         if at < since:
             return f"{self.cert_file}: is not valid before {iso(since)}; check the clocks"
         return ""
@@ -74,7 +74,7 @@ class ClientFiles:
         cluster, and members may trust more CAs than the CA file has.
         """
         if _UNKNOWN_ISSUER.search(connection_errors):
-            return f"{self._ca_file}: is not the CA of this cluster; {_COPY_CA}"
+            return f"{self._ca_file}: is not the CA of this cluster; {_COPY_CA_ADVICE}"
         if not self.cert_file:
             return ""
         # About half of the time, a member cuts the connection before its alert can be read.
@@ -83,7 +83,9 @@ class ClientFiles:
             and accepted_subject(self._last_usable) is None
         )
         if closed_and_untrusted or _REJECTED.search(connection_errors):
-            return f"{self.cert_file}: the members reject it; {RENEW}, using this cluster's CA"
+            return (
+                f"{self.cert_file}: the members reject it; {RENEW_ADVICE}, using this cluster's CA"
+            )
         return ""
 
     def _reload(self) -> None:
@@ -91,7 +93,7 @@ class ClientFiles:
         try:
             identity = self._read()
         except BadUsage as error:
-            raise BadUsage(f"{error}; {_COPY_AGAIN}") from None
+            raise BadUsage(f"{error}; {_COPY_AGAIN_ADVICE}") from None
         has_changed = identity != self._last_usable
         if has_changed and identity.certificate and (user := common_name(identity)):
             raise BadUsage(

@@ -63,7 +63,7 @@ class Identity:
     def server_context(self) -> ssl.SSLContext:
         """Return a new server context, which requires no client certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        with in_memory(self.certificate + b"\n" + self.key) as path:
+        with in_memory_path(self.certificate + b"\n" + self.key) as path:
             context.load_cert_chain(path)
         return context
 
@@ -79,7 +79,7 @@ class Identity:
         else:
             context.load_verify_locations(cadata=self.authorities.decode("ascii", "replace"))
         if self.certificate:
-            with in_memory(self.certificate + b"\n" + self.key) as path:
+            with in_memory_path(self.certificate + b"\n" + self.key) as path:
                 context.load_cert_chain(path)
         return context
 
@@ -99,12 +99,12 @@ def _add_mesos_ciphers(context: ssl.SSLContext) -> None:
 
 IdentityProvider = Callable[[], Identity]
 """A function that is called for every connection, so that renewed certificates take effect."""
-TrialMember = Callable[[str], Identity]
+TrialIdentityIssuer = Callable[[str], Identity]
 """A function that issues an identity like that of a new member at the given address."""
 
 
 @contextmanager
-def in_memory(content: bytes) -> Iterator[str]:
+def in_memory_path(content: bytes) -> Iterator[str]:
     """Yield the path of an in-memory file with `content`, for libraries that accept only paths."""
     descriptor = memory_file("etcd-mesos")
     try:
@@ -115,7 +115,7 @@ def in_memory(content: bytes) -> Iterator[str]:
         os.close(descriptor)
 
 
-def check(identity: Identity, authorities: bytes) -> None:
+def check_handshake(identity: Identity, authorities: bytes) -> None:
     """Check that a peer that trusts `authorities` accepts `identity`, as a server and as a client.
 
     Validity is judged by this machine's clock.  Raises ssl.SSLError with the reason.
@@ -185,9 +185,9 @@ def identity_from_files(
         """Read the TLS files, and check that they load if they have changed.  Raises BadUsage."""
         nonlocal last_valid
         current = Identity(
-            authorities=certificates_in(authorities),
-            certificate=certificates_in(certificate) if certificate else b"",
-            key=key_in(key) if key else b"",
+            authorities=read_certificates(authorities),
+            certificate=read_certificates(certificate) if certificate else b"",
+            key=read_private_key(key) if key else b"",
             server_name=server_name,
         )
         if current != last_valid:
@@ -270,13 +270,13 @@ def _describe_load_error(error: Exception, authorities: str, certificate: str, k
     return f"{certificate or authorities}: cannot be used: {reason}"
 
 
-def certificates_in(path: str, origin: str = "") -> bytes:
+def read_certificates(path: str, origin: str = "") -> bytes:
     """Read the certificates in a PEM file.  Raises BadUsage, naming `origin` or else the path."""
     return contents.extract_certificates(_read(path, origin or path), origin or path)
 
 
-def key_in(path: str, origin: str = "") -> bytes:
-    """Read the private key in a PEM file.  Raises BadUsage as `certificates_in` does."""
+def read_private_key(path: str, origin: str = "") -> bytes:
+    """Read the private key in a PEM file.  Raises BadUsage as `read_certificates` does."""
     return contents.extract_private_key(_read(path, origin or path), origin or path)
 
 

@@ -17,17 +17,17 @@ from typing import Any, Self
 
 import grpc
 
-from etcdmesos.adapters.certificates.identity import IdentityProvider, in_memory
+from etcdmesos.adapters.certificates.identity import IdentityProvider, in_memory_path
 from etcdmesos.adapters.etcd.gateway import GatewayError, Outcome, host_and_port
 from etcdmesos.adapters.etcd.interceptors import (
-    WITH_LEADER,
+    REQUIRE_LEADER,
     FailoverChannel,
     LoginInterceptor,
     WatchRefused,
 )
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.errors import is_access_denied
-from etcdmesos.etcd.members import ListedMember, MemberList, bracketed
+from etcdmesos.etcd.members import ListedMember, MemberList, bracket_ipv6
 
 if "etcd3" not in sys.modules:
     # python-etcd3's generated messages need an old protobuf, so replace them.  An application that
@@ -105,7 +105,7 @@ def cluster_client(
         )
     _replace_channel(client, channel)
     stub = etcd3.etcdrpc.WatchStub(channel)
-    client.watcher = Watcher(stub, timeout=timeout, metadata=WITH_LEADER)
+    client.watcher = Watcher(stub, timeout=timeout, metadata=REQUIRE_LEADER)
     return client
 
 
@@ -181,10 +181,10 @@ def client_arguments(
         raise BadUsage(f"{url} needs a client certificate, but none is configured")
     identity = tls_identity()
     with ExitStack() as files:
-        tls_paths = {"ca_cert": files.enter_context(in_memory(identity.authorities))}
+        tls_paths = {"ca_cert": files.enter_context(in_memory_path(identity.authorities))}
         if identity.certificate:
-            tls_paths["cert_cert"] = files.enter_context(in_memory(identity.certificate))
-            tls_paths["cert_key"] = files.enter_context(in_memory(identity.key))
+            tls_paths["cert_cert"] = files.enter_context(in_memory_path(identity.certificate))
+            tls_paths["cert_key"] = files.enter_context(in_memory_path(identity.key))
         if identity.server_name:
             options = (*options, ("grpc.ssl_target_name_override", identity.server_name))
         yield {"grpc_options": options, **tls_paths}
@@ -262,7 +262,7 @@ def member_client(
     """Build a client for one member, which may have an IPv6 address.  Raises BadUsage."""
     host, port = host_and_port(client_url)
     with client_arguments(client_url, tls_identity, CHANNEL_OPTIONS) as arguments:
-        return etcd3.Etcd3Client(bracketed(host), port, timeout=timeout, **arguments)
+        return etcd3.Etcd3Client(bracket_ipv6(host), port, timeout=timeout, **arguments)
 
 
 def list_members(client_url: str, timeout: float, tls_identity: IdentityProvider) -> MemberList:

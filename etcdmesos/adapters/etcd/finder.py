@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.certificates.identity import IdentityProvider, TrialMember
+from etcdmesos.adapters.certificates.identity import IdentityProvider, TrialIdentityIssuer
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.grpc_call import CONNECTION_LOST, NOT_GRPC
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
@@ -49,7 +49,7 @@ class Finder:
     timeout: float = 5.0
     user: EtcdUser | None = None
     tls_identity: IdentityProvider | None = None
-    trial: TrialMember | None = None
+    issue_trial_identity: TrialIdentityIssuer | None = None
     """Issues a certificate to test the peer URLs with.  None if new members get no certificates."""
 
     def find(self, client_urls: Sequence[str]) -> FoundCluster:
@@ -212,10 +212,10 @@ class Finder:
 
         This sends a request, because etcd checks a peer's address only after the handshake.
         """
-        if self.trial is None or not url.startswith("https:"):
+        if self.issue_trial_identity is None or not url.startswith("https:"):
             return ""
         try:
-            identity = self.trial(address)
+            identity = self.issue_trial_identity(address)
             members_at_peer_url(url, Deadline.from_now(self.timeout), lambda: identity)
         except (EtcdMesosError, ValueError) as error:
             return f"{url}: {error}"

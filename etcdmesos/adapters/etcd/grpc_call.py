@@ -34,8 +34,8 @@ _PREFIX = struct.Struct(">BI")
 _UNKNOWN = 2
 """gRPC's status code for any other error."""
 STREAM_ID = 1
-UNIX = "unix://"
-REFUSED = "refused: "
+UNIX_SCHEME = "unix://"
+REFUSED_PREFIX = "refused: "
 """The prefix of the message of an error that etcd itself has sent."""
 CONNECTION_LOST = "the connection was lost in the middle of the stream"
 NOT_GRPC = "the response is not gRPC"
@@ -53,7 +53,7 @@ class Rejected(StreamFailed):
     """etcd returned an error.  `code` is gRPC's status code."""
 
     def __init__(self, code: int, etcd_message: str) -> None:
-        super().__init__(f"{REFUSED}{etcd_message}")
+        super().__init__(f"{REFUSED_PREFIX}{etcd_message}")
         self.code = code
         self.etcd_message = etcd_message
 
@@ -99,7 +99,7 @@ def connect(
     client_url: str, seconds: float, tls_identity: IdentityProvider | None
 ) -> socket.socket:
     """Connect to an http, https or unix URL.  Raises BadUsage, StreamFailed and OSError."""
-    if client_url.startswith(UNIX):
+    if client_url.startswith(UNIX_SCHEME):
         return unix_socket(client_url, seconds)
     host, port = host_and_port(client_url)
     connection = socket.create_connection((host, port), seconds)
@@ -114,7 +114,7 @@ def unix_socket(url: str, seconds: float) -> socket.socket:
     """Connect to `unix://PATH`.  Raises OSError."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(seconds)
-        connection.connect(url.removeprefix(UNIX))
+        connection.connect(url.removeprefix(UNIX_SCHEME))
         return connection.dup()
 
 
@@ -153,7 +153,7 @@ def start_call(
     http2.local_settings = Settings(client=True, initial_values=window)
     http2.initiate_connection()
     http2.increment_flow_control_window(_WINDOW_BYTES)
-    url = "http://localhost" if client_url.startswith(UNIX) else client_url
+    url = "http://localhost" if client_url.startswith(UNIX_SCHEME) else client_url
     scheme, _, authority = url.partition("://")
     headers = [
         (":method", "POST"),

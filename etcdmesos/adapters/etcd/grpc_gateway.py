@@ -16,7 +16,7 @@ from attrs import frozen
 from etcdmesos.adapters.etcd.gateway import Gateway, error_of_etcd
 from etcdmesos.adapters.etcd.grpc_call import NOT_GRPC, NoConnection, Rejected, call_grpc
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
-from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encoded
+from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encode_message
 
 Fields = Mapping[str, tuple[int, Any]]
 """A message's schema, which maps each JSON name to its field number in rpc.proto and its type.
@@ -120,7 +120,7 @@ def _encode_request(request: Mapping[str, Any], fields: Fields) -> bytes:
         number, kind = fields[name]
         # A repeated field has its type in a list, such as [str].
         kind, values = (kind[0], json_value) if isinstance(kind, list) else (kind, [json_value])
-        parts += [encoded({number: _wire_value(value, kind)}) for value in values]
+        parts += [encode_message({number: _wire_value(value, kind)}) for value in values]
     return b"".join(parts)
 
 
@@ -139,11 +139,11 @@ def _decode_message(message: Message, fields: Fields) -> dict[str, Any]:
     decoded: dict[str, Any] = {}
     for name, (number, kind) in fields.items():
         if kind in (int, bool):
-            decoded[name] = kind(message.number(number))
+            decoded[name] = kind(message.get_int(number))
         elif isinstance(kind, list):
-            decoded[name] = [_decode_field(data, kind[0]) for data in message.texts(number)]
+            decoded[name] = [_decode_field(data, kind[0]) for data in message.get_repeated(number)]
         else:
-            decoded[name] = _decode_field(message.text(number), kind)
+            decoded[name] = _decode_field(message.get_bytes(number), kind)
     return decoded
 
 

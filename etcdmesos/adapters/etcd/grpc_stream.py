@@ -46,7 +46,7 @@ _END_STREAM, _PADDED = 1, 8
 _ENDED = "the member ended the stream"
 
 
-def batches(
+def stream_batches(
     client_url: str,
     method: str,
     request: bytes,
@@ -66,7 +66,7 @@ def batches(
         deadline: float | None = time.monotonic() + first_within
         with (
             connect(client_url, first_within, tls_identity) as connection,
-            cancellation.watching(connection),
+            cancellation.shutdown_on_cancel(connection),
         ):
             enable_keepalive(connection)  # also keeps firewalls from dropping an idle stream
             reader = _Reader(

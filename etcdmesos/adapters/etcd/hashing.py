@@ -17,9 +17,9 @@ from functools import partial
 from attrs import evolve, field, frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.grpc_call import REFUSED, call_grpc
+from etcdmesos.adapters.etcd.grpc_call import REFUSED_PREFIX, call_grpc
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
-from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encoded
+from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encode_message
 from etcdmesos.etcd.errors import is_compacted
 from etcdmesos.etcd.hashes import DataHash, Position
 
@@ -72,11 +72,11 @@ class Hasher:
     def hash_at(self, revision: int) -> DataHash:
         """Return the hash of the data up to `revision`, or up to the newest revision for 0."""
         response = self._call("Maintenance/HashKV", {_HASHED_REVISION: revision})
-        compacted = response.number(_COMPACT_REVISION)
+        compacted = response.get_int(_COMPACT_REVISION)
         data_hash = DataHash(
-            revision=revision or _header(response).number(_HEADER_REVISION),
+            revision=revision or _header(response).get_int(_HEADER_REVISION),
             compact_revision=0 if compacted == _NEVER_COMPACTED else compacted,
-            value=response.number(_HASH),
+            value=response.get_int(_HASH),
         )
         # After a compaction at revision 0, 3.5 returns that compaction's hash as the newest one.
         is_stale = not revision and (compacted, data_hash.value) == (_NEVER_COMPACTED, _EMPTY_HASH)
@@ -101,7 +101,9 @@ class Hasher:
     def count_keys(self, revision: int = 0) -> int:
         """Return how many keys this member has at `revision`, or at its newest revision for 0."""
         all_keys: dict[int, int | bytes] = {_KEY: b"\0", _RANGE_END: b"\0", _REVISION: revision}
-        return self._call("KV/Range", {**all_keys, _SERIALIZABLE: 1, _COUNT_ONLY: 1}).number(_COUNT)
+        return self._call("KV/Range", {**all_keys, _SERIALIZABLE: 1, _COUNT_ONLY: 1}).get_int(
+            _COUNT
+        )
 
     def is_unreliable(self, data_hash: DataHash) -> bool:
         """Return whether `data_hash` may depend on the progress of a compaction.
@@ -117,7 +119,7 @@ class Hasher:
 
     def revision(self) -> int:
         """Return the newest revision of this member."""
-        return _header(self._call("Maintenance/Status", {})).number(_HEADER_REVISION)
+        return _header(self._call("Maintenance/Status", {})).get_int(_HEADER_REVISION)
 
     def compacted_revision(self) -> int:
         """Find the oldest readable revision by binary search.
@@ -141,11 +143,11 @@ class Hasher:
 
         The applied index may not, because etcd raises it only after it has changed the data.
         """
-        return self._call("Maintenance/Status", {}).number(_COMMIT_INDEX)
+        return self._call("Maintenance/Status", {}).get_int(_COMMIT_INDEX)
 
     def wait_until_applied(self, index: int) -> None:
         deadline = time.monotonic() + CATCH_UP_SECONDS
-        while self._call("Maintenance/Status", {}).number(_APPLIED_INDEX) < index:
+        while self._call("Maintenance/Status", {}).get_int(_APPLIED_INDEX) < index:
             if time.monotonic() > deadline:
                 raise GatewayError(Outcome.REFUSED, f"it has not applied raft index {index}")
             time.sleep(_POLL_SECONDS)
@@ -160,16 +162,16 @@ class Hasher:
 
     def disarm_all(self) -> None:
         """Disarm every alarm."""
-        for alarm in self._call("Maintenance/Alarm", {}).parts(_ALARMS):
+        for alarm in self._call("Maintenance/Alarm", {}).get_messages(_ALARMS):
             # Copy the alarm's member ID and kind, whose field numbers are one higher in the
             # request.
-            alarm_fields = {field + 1: alarm.number(field) for field in (1, 2)}
+            alarm_fields = {field + 1: alarm.get_int(field) for field in (1, 2)}
             self._call("Maintenance/Alarm", {_ACTION: _DEACTIVATE, **alarm_fields})
 
     def _call(self, method: str, request: Mapping[int, int | bytes]) -> Message:
         """Call the gRPC `method` with these protobuf fields, and check which cluster responds."""
-        response = self.with_token(partial(self._send, method, encoded(request)))
-        if self.cluster_id not in ("", f"{_header(response).number(_CLUSTER_ID):016x}"):
+        response = self.with_token(partial(self._send, method, encode_message(request)))
+        if self.cluster_id not in ("", f"{_header(response).get_int(_CLUSTER_ID):016x}"):
             raise GatewayError(Outcome.REFUSED, "another cluster answers at this address")
         return response
 
@@ -186,34 +188,34 @@ class Hasher:
             )
             return Message(b"".join(responses))
         except StreamFailed as error:
-            outcome = Outcome.REFUSED if str(error).startswith(REFUSED) else Outcome.UNKNOWN
-            raise GatewayError(outcome, str(error).removeprefix(REFUSED)) from error
+            outcome = Outcome.REFUSED if str(error).startswith(REFUSED_PREFIX) else Outcome.UNKNOWN
+            raise GatewayError(outcome, str(error).removeprefix(REFUSED_PREFIX)) from error
 
 
 def _header(response: Message) -> Message:
-    return Message(response.text(_HEADER))
+    return Message(response.get_bytes(_HEADER))
 
 
 def hash_members(
-    members: Mapping[str, Hasher], stall: float
+    members: Mapping[str, Hasher], max_stall_seconds: float
 ) -> tuple[dict[str, DataHash], dict[str, Position], dict[str, str]]:
     """Hash the members at one revision, and return their hashes, positions and errors, by name.
 
     A position bounds a member's revision at one raft index.  A hash's scope is the range of
     revisions that it covers.  A member is skipped if hashing would block its writes for more than
-    `stall`.
+    `max_stall_seconds`.
     """
     skipped: dict[str, str] = {}
     for name, member in members.items():
         try:
-            member.warm_up(stall)
+            member.warm_up(max_stall_seconds)
         except GatewayError as error:
             skipped[name] = str(error)
     ready = {name: member for name, member in members.items() if name not in skipped}
     for _ in range(ROUNDS):
         hashes, failures = _hash_each_once(ready)
         compacted = {name: ready[name] for name, reason in failures.items() if is_compacted(reason)}
-        scopes = {data_hash.scope for data_hash in hashes.values()}
+        scopes = {data_hash.revision_range for data_hash in hashes.values()}
         if not compacted and len(scopes) <= 1:
             break
         # The first member picks the revision, so start with those that have compacted further; a
@@ -226,10 +228,10 @@ def hash_members(
     ):
         return {}, {}, dict.fromkeys(members, "a compaction may be in progress")
     comparable = not failures and len(scopes) == 1
-    return hashes, positions_of(ready, with_compacted=not comparable), {**skipped, **failures}
+    return hashes, read_positions(ready, with_compacted=not comparable), {**skipped, **failures}
 
 
-def positions_of(members: Mapping[str, Hasher], *, with_compacted: bool) -> dict[str, Position]:
+def read_positions(members: Mapping[str, Hasher], *, with_compacted: bool) -> dict[str, Position]:
     """Return lower and upper bounds for each member's revision at one common raft index.
 
     That is the highest commit index, and each member is read before and after it gets there.  With

@@ -12,7 +12,7 @@ import grpc
 from etcdmesos.adapters.etcd.user import LOGIN_PAUSE_SECONDS
 from etcdmesos.etcd.errors import is_access_denied, is_auth_disabled_error, login_may_help
 
-WITH_LEADER = (("hasleader", "true"),)
+REQUIRE_LEADER = (("hasleader", "true"),)
 """Metadata that makes a member reject calls while it has no leader.
 
 It also ends a stream after some seconds without a leader.
@@ -78,7 +78,7 @@ class FailoverChannel(
         """Send a unary call to each member in turn, until one has a leader."""
         for _ in self._channels:
             index = self._current_index
-            call = continuation(_with_metadata(details, *WITH_LEADER), request)
+            call = continuation(_with_metadata(details, *REQUIRE_LEADER), request)
             if not self._fail_over_if_no_leader(index, call.details()):
                 return call
         # No member has a leader, so send a call that waits for the election.
@@ -114,7 +114,7 @@ class FailoverChannel(
         for _ in self._channels:
             index = self._current_index
             try:
-                yield from continuation(_with_metadata(details, *WITH_LEADER), iter(requests))
+                yield from continuation(_with_metadata(details, *REQUIRE_LEADER), iter(requests))
             except grpc.RpcError as error:
                 if not self._fail_over_if_no_leader(index, error.details()):
                     raise
@@ -186,7 +186,7 @@ class LoginInterceptor(
                     raise
                 self._token = ""
 
-    def _forget(self, token: str) -> None:
+    def _drop_token(self, token: str) -> None:
         """Stop using `token` after a timeout, which the token may have caused.
 
         A member that lags behind the token's issuer blocks instead of rejecting it.  So does a
@@ -206,7 +206,7 @@ class LoginInterceptor(
         token = self._token
         call = continuation(self._with_token(token, details), request)
         if call.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
-            self._forget(token)
+            self._drop_token(token)
         if call.code() is grpc.StatusCode.OK or not login_may_help(call.details() or "", token):
             return call
         self._renew_token(token)

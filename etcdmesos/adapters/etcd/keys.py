@@ -24,9 +24,9 @@ from etcdmesos.backups.keys import (
     Entry,
     KeyRestoreOptions,
     Progress,
-    batches,
     keys_to_write,
     matches_backup,
+    transaction_batches,
 )
 from etcdmesos.etcd.paging import Page
 
@@ -228,7 +228,7 @@ def write_differences(
     Keys that have changed since they were read are skipped.  Returns `progress`, in which all keys
     have been counted.
     """
-    for batch in batches(differences):
+    for batch in transaction_batches(differences):
         skipped = [] if dry_run else keys.put_back(batch)
         for difference in batch:
             if difference in skipped:

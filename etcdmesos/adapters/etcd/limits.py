@@ -13,14 +13,14 @@ from attrs import frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.grpc_call import Rejected, call_grpc
-from etcdmesos.adapters.etcd_files.protobuf import StreamFailed, encoded
+from etcdmesos.adapters.etcd_files.protobuf import StreamFailed, encode_message
 from etcdmesos.etcd.members import MAX_MEASURED_TXN_OPS
 
 _GRPC_OVERHEAD = 512 * 1024
 """etcd lets gRPC receive this much more than --max-request-bytes."""
 _MAX_GRPC_LENGTH = 2**32 - 1
 _TOO_LONG = re.compile(r"larger than max \(\d+ vs\. (\d+)\)")
-_EMPTY_COMPARISON = encoded({1: b""})
+_EMPTY_COMPARISON = encode_message({1: b""})
 
 
 @frozen

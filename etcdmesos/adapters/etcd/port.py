@@ -15,7 +15,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.adapters.certificates.identity import IdentityProvider, TrialMember
+from etcdmesos.adapters.certificates.identity import IdentityProvider, TrialIdentityIssuer
 from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
 from etcdmesos.adapters.etcd.finder import Finder, cluster_version_or_empty
 from etcdmesos.adapters.etcd.gateway import Gateway
@@ -127,7 +127,7 @@ class EtcdAdapter(_MemberPort):
         user: EtcdUser | None = None,
         tls_identity: IdentityProvider | None = None,
         external_tls_identity: IdentityProvider | None = None,
-        trial: TrialMember | None = None,
+        trial: TrialIdentityIssuer | None = None,
     ) -> None:
         """The timeouts are for status calls, write probes and membership calls, in that order.
 
@@ -135,7 +135,7 @@ class EtcdAdapter(_MemberPort):
         and `trial` issues a certificate to test whether those would accept a new peer.
         """
         super().__init__(post, _Pool(parallel), user, tls_identity, external_tls_identity)
-        self._trial = trial
+        self._issue_trial_identity = trial
         self._probe_timeout = probe_timeout
         self._progress_timeout = progress_timeout
         self._change_timeout = change_timeout
@@ -194,7 +194,10 @@ class EtcdAdapter(_MemberPort):
             case FindOutsiders(client_urls=urls):
                 # Inspect a cluster that runs outside Mesos, before it is adopted.
                 finder = Finder(
-                    self._change_timeout, self._user, self._external_tls_identity, self._trial
+                    self._change_timeout,
+                    self._user,
+                    self._external_tls_identity,
+                    self._issue_trial_identity,
                 )
                 return OutsidersFound(cluster=finder.find(urls))
             case _:

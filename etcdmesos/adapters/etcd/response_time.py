@@ -10,7 +10,7 @@ import struct
 import time
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.http.client import Limits, NotConnected, connected
+from etcdmesos.adapters.http.client import Limits, NotConnected, open_connection
 
 _REQUEST = b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n"
 _MAX_ROUND_TRIPS = 4
@@ -30,7 +30,7 @@ def response_delay(
     started_at = time.monotonic()
     limits = Limits(total=timeout)
     try:
-        with connected(client_url, limits=limits, tls_identity=tls_identity) as connection:
+        with open_connection(client_url, limits=limits, tls_identity=tls_identity) as connection:
             info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO_RTT.size)
             connection.settimeout(timeout)
             connection.sendall(_REQUEST)

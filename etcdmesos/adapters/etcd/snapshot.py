@@ -122,4 +122,4 @@ class LiveSnapshot:
 def _blob_and_remaining(message: bytes) -> tuple[bytes, int]:
     """Return the `blob` and `remaining_bytes` of a SnapshotResponse.  Raises StreamFailed."""
     response = Message(message)
-    return response.text(_BLOB), response.number(_REMAINING)
+    return response.get_bytes(_BLOB), response.get_int(_REMAINING)

@@ -27,18 +27,18 @@ class TtlQueue:
         self._changed = threading.Condition()
         self._waiting = OrderedDict[int, list[int]]()
         """The revisions that use each lease, oldest first, by lease ID."""
-        self._count = 0
+        self._waiting_puts = 0
 
     def add(self, revision: Revision) -> None:
         """Queue the leases of `revision` that have no TTL yet."""
         with self._changed:
             for lease, ttl in revision.leases:
-                if not ttl and self._count < MAX_WAITING_PUTS:
+                if not ttl and self._waiting_puts < MAX_WAITING_PUTS:
                     self._waiting.setdefault(lease, []).append(revision.number)
-                    self._count += 1
+                    self._waiting_puts += 1
             self._changed.notify_all()
 
-    def oldest(self) -> int:
+    def oldest_revision(self) -> int:
         """Return the oldest revision that waits for a TTL, or 0 if there is none."""
         with self._changed:
             return min((revisions[0] for revisions in self._waiting.values()), default=0)
@@ -72,5 +72,5 @@ class TtlQueue:
                 # Puts that arrived during the request need another request.
                 if newer := [number for number in revisions if number > requested[lease][-1]]:
                     self._waiting[lease] = newer
-                self._count -= len(revisions) - len(newer)
+                self._waiting_puts -= len(revisions) - len(newer)
         return len(ttls)

@@ -14,8 +14,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.grpc_call import REFUSED, MessageTooLong
-from etcdmesos.adapters.etcd.grpc_stream import batches
+from etcdmesos.adapters.etcd.grpc_call import REFUSED_PREFIX, MessageTooLong
+from etcdmesos.adapters.etcd.grpc_stream import stream_batches
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
@@ -39,7 +39,7 @@ STALL_SECONDS = 15.0
 """How long the stream may be silent while the member has newer revisions."""
 _START_SECONDS = 5.0
 _LAST_REVISIONS_SECONDS = 0.5
-"""How long `look` waits after a failure, so that revisions that have arrived are delivered."""
+"""How long `poll` waits after a failure, so that revisions that have arrived are delivered."""
 
 
 class WatchFailed(EtcdMesosError):
@@ -86,12 +86,12 @@ class Watch:
         self._stalled_revision: int | None = None
         """The revision that the stream has stayed at while the member was ahead."""
         self._stalled_since = 0.0
-        self._closing = Cancellation()
+        self._cancellation = Cancellation()
         self._delivery_lock = threading.Lock()
         run = partial(self._run, cluster_id, user)
         threading.Thread(target=run, name="etcd-watch", daemon=True).start()
 
-    def look(self) -> tuple[int, Users]:
+    def poll(self) -> tuple[int, Users]:
         """Check that the watch works, and return the member's revision and authentication state.
 
         This takes up to about LOOK_SECONDS, and needs no quorum.  Raises RevisionCompacted if the
@@ -101,25 +101,25 @@ class Watch:
         deadline = Deadline.from_now(LOOK_SECONDS)
         if not self._started.wait(LOOK_SECONDS):
             raise WatchFailed(f"the watch did not start within {LOOK_SECONDS:g} s")
-        self._raise_failure()
+        self._raise_if_failed()
         assert self._member is not None
         try:
             revision, users = self._member.read_state(deadline)
         except GatewayError:
             # If the stream is ending too, let it deliver its last revisions and its own error.
             self._ended.wait(_LAST_REVISIONS_SECONDS)
-            self._raise_failure()
+            self._raise_if_failed()
             raise
-        self._raise_failure()
+        self._raise_if_failed()
         self._check_progress(revision)
         return revision, users
 
     def close(self) -> None:
         """Stop the watch.  `on_revisions` is not called after this returns."""
         with self._delivery_lock:
-            self._closing.cancel()
+            self._cancellation.cancel()
 
-    def _raise_failure(self) -> None:
+    def _raise_if_failed(self) -> None:
         if self._failure is not None:
             raise self._failure
 
@@ -154,7 +154,7 @@ class Watch:
         except EtcdMesosError as error:
             self._failure = _with_access_remedy(error, has_user=user is not None)
         except Exception as error:
-            if not self._closing.cancelled:
+            if not self._cancellation.cancelled:
                 log.exception("the watch failed")
             self._failure = WatchFailed(f"the watch failed with {type(error).__name__}")
         self._started.set()
@@ -169,14 +169,14 @@ class Watch:
                 threading.Thread(target=fetch_ttls, name="etcd-leases", daemon=True).start()
             self._member = member
             self._started.set()
-            while not self._closing.cancelled:
+            while not self._cancellation.cancelled:
                 self._deliver(responses)
                 responses = next(stream)
         raise WatchFailed("the watch was closed")
 
     def _open_stream(self, token: str) -> tuple[list[bytes], Generator[list[bytes], None, None]]:
         """Wait until etcd accepts the watch, and return the first responses and the stream."""
-        stream = batches(
+        stream = stream_batches(
             self._client_url,
             "/etcdserverpb.Watch/Watch",
             watch_request(self._after),
@@ -184,16 +184,18 @@ class Watch:
             max_message_bytes=MESSAGE_BYTES_MAX,
             user_token=token,
             tls_identity=self._tls_identity,
-            cancellation=self._closing,
+            cancellation=self._cancellation,
         )
         with contextlib.ExitStack() as cleanup:
             cleanup.callback(stream.close)
             try:
                 responses = next(stream)
             except StreamFailed as error:
-                if not str(error).startswith(REFUSED):
+                if not str(error).startswith(REFUSED_PREFIX):
                     raise
-                raise GatewayError(Outcome.REFUSED, str(error).removeprefix(REFUSED)) from error
+                raise GatewayError(
+                    Outcome.REFUSED, str(error).removeprefix(REFUSED_PREFIX)
+                ) from error
             # Decoding raises an error if etcd has rejected the watch.
             self._decoder.revisions(responses[0])
             cleanup.pop_all()
@@ -209,7 +211,7 @@ class Watch:
                 revisions.append(Revision(number, 0.0, tuple(changes), ttls))
         finally:
             with self._delivery_lock:
-                if revisions and not self._closing.cancelled:
+                if revisions and not self._cancellation.cancelled:
                     self._on_revisions(revisions)
             self._last_revision += len(revisions)
 

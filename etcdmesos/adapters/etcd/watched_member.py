@@ -57,7 +57,7 @@ class WatchedMember:
         self._tls_identity = tls_identity
         self._client = member_client(client_url, LEASE_SECONDS, tls_identity)
         self._has_metrics = False
-        self._may_be_root = tls_identity is not None and _has_common_name(
+        self._certificate_names_user = tls_identity is not None and _has_common_name(
             tls_identity().certificate
         )
         """Whether the certificate names a user.
@@ -115,7 +115,7 @@ class WatchedMember:
         denied = self._needs_user(deadline)
         revision = self._auth_revision(deadline)
         # An accepted call proves that authentication is off, unless our certificate names a user.
-        if denied or not self._may_be_root:
+        if denied or not self._certificate_names_user:
             return Users(revision, enabled=denied)
         if not revision:
             return Users(revision, enabled=None)

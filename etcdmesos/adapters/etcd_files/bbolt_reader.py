@@ -15,7 +15,7 @@ from etcdmesos.etcd import bbolt
 _USUAL_PAGE_SIZE = 4096
 
 
-def last_transaction(descriptor: int) -> bbolt.Meta:
+def read_newest_meta(descriptor: int) -> bbolt.Meta:
     """Return the newer of the two meta pages.  Like bbolt, skip one that is half written.
 
     Raises NotReadable and OSError.
@@ -44,7 +44,7 @@ class Reader:
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
-        self.meta = last_transaction(descriptor)
+        self.meta = read_newest_meta(descriptor)
         if self.meta.pages * self.meta.page_size > os.fstat(descriptor).st_size:
             raise bbolt.damaged_file_error("it is truncated")
         # (File offset, value) of each bucket's entry in the root bucket, by name.

@@ -11,8 +11,8 @@ from contextlib import AbstractContextManager, closing, contextmanager
 from pathlib import Path
 
 from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
-from etcdmesos.adapters.etcd_files.facts import facts_in
-from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, varint
+from etcdmesos.adapters.etcd_files.facts import read_facts
+from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, decode_varint
 from etcdmesos.backups.keys import Entry
 from etcdmesos.etcd import bbolt, buckets
 from etcdmesos.etcd.bbolt import NotReadable as NotReadable
@@ -29,7 +29,7 @@ class Database(AbstractContextManager["Database"]):
         self._file = path.open("rb", buffering=0)
         try:
             self.reader = Reader(self._file.fileno())
-            self.facts = facts_in(self.reader)
+            self.facts = read_facts(self.reader)
         except BaseException:
             self._file.close()
             raise
@@ -44,7 +44,7 @@ class Database(AbstractContextManager["Database"]):
         """
         for _, value in live_entries(self.reader, self.facts.revision, prefix, by_key=True):
             # A restore that bumps the revision leaves an entry without a key.
-            if (entry := entry_in(value)).key:
+            if (entry := decode_entry(value)).key:
                 yield entry
 
 
@@ -59,11 +59,11 @@ def live_entries(
 
     def changes() -> Iterator[tuple[bytes, bytes, int, int]]:
         """Yield the key, bbolt name, file offset and size of each matching change."""
-        end = buckets.first_name(revision + 1)
+        end = buckets.first_key_of_revision(revision + 1)
         for name, value, offset in reader.entries_with_offsets(buckets.KEYS):
             if name >= end:
                 return
-            if (key := key_in(value)).startswith(prefix):
+            if (key := decode_key(value)).startswith(prefix):
                 yield key, name, offset, len(value)
 
     with scratch_table("newest (key BLOB PRIMARY KEY, name, at, size)") as index:
@@ -92,28 +92,28 @@ def scratch_table(definition: str) -> Iterator[sqlite3.Connection]:
         raise OSError(f"a temporary file cannot be written: {error}") from error
 
 
-def entry_in(key_value: bytes) -> Entry:
+def decode_entry(key_value: bytes) -> Entry:
     """Decode etcd's KeyValue message.  Raises NotReadable."""
     try:
         fields = Message(key_value)
     except StreamFailed:
         raise bbolt.damaged_file_error("a key cannot be read") from None
     return Entry(
-        key=fields.text(_KEY),
-        value=fields.text(_VALUE),
-        lease=fields.number(_LEASE),
-        revision=fields.number(_MOD_REVISION),
-        created=fields.number(_CREATE_REVISION),
+        key=fields.get_bytes(_KEY),
+        value=fields.get_bytes(_VALUE),
+        lease=fields.get_int(_LEASE),
+        revision=fields.get_int(_MOD_REVISION),
+        created=fields.get_int(_CREATE_REVISION),
     )
 
 
-def key_in(key_value: bytes) -> bytes:
+def decode_key(key_value: bytes) -> bytes:
     """Decode only the key of a KeyValue, which is its first field.  Returns b"" if it has none."""
     # The first byte must be the key's protobuf tag: its field number, and wire type 2 (bytes).
     if not key_value or key_value[0] != _KEY << 3 | 2:
         return b""
     try:
-        size, offset = varint(key_value, 1)
+        size, offset = decode_varint(key_value, 1)
     except IndexError:
         raise bbolt.damaged_file_error("a key cannot be read") from None
     return key_value[offset : offset + size]

@@ -18,7 +18,7 @@ class Facts(NamedTuple):
     users: Users
 
 
-def facts_in(reader: Reader) -> Facts:
+def read_facts(reader: Reader) -> Facts:
     """Read the revision, the compaction and the auth state.  Raises NotReadable and OSError."""
     if buckets.KEYS not in reader.buckets:
         raise bbolt.NotReadable("the file has no etcd v3 keys")

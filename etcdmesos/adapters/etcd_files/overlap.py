@@ -17,7 +17,7 @@ from etcdmesos.backups.changes import Change, Revision
 from etcdmesos.etcd import bbolt, buckets
 
 
-def after_overlap(
+def find_common_revision(
     snapshot: Path, revisions: Iterator[Revision], last: int
 ) -> tuple[int, Iterator[Revision]]:
     """Find the revision up to which `snapshot` agrees with the change log (the backed-up writes).
@@ -45,7 +45,7 @@ def after_overlap(
 def _changes_from(reader: Reader, first: int) -> Iterator[tuple[Change, ...]]:
     """Yield the changes of each revision, beginning with `first`."""
     # A bbolt entry is (name, value, offset), and its name encodes the revision.
-    start = buckets.first_name(first)
+    start = buckets.first_key_of_revision(first)
     leaves = (
         leaf
         for _, leaf in reader.leaves(buckets.KEYS)

@@ -20,16 +20,16 @@ from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
 from etcdmesos.adapters.etcd_files.bbolt_writer import Tree, Writer
 from etcdmesos.adapters.etcd_files.database import (
     Database,
-    entry_in,
-    key_in,
+    decode_entry,
+    decode_key,
     live_entries,
     scratch_table,
 )
 from etcdmesos.adapters.etcd_files.facts import Facts as Facts
-from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encoded
+from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encode_message
 from etcdmesos.adapters.etcd_files.snapshot_hash import HASH_BYTES
 from etcdmesos.backups.changes import Change, Revision
-from etcdmesos.backups.restored import UNKNOWN_TTL, Origin, buckets_from
+from etcdmesos.backups.restored import FALLBACK_TTL_SECONDS, Origin, buckets_from
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd import bbolt, buckets
 from etcdmesos.etcd.bbolt import NotReadable as NotReadable
@@ -42,7 +42,7 @@ _LEASES_IN_MEMORY = 10_000
 _BLOCK_BYTES = 256 * 1024
 
 
-class Written(NamedTuple):
+class WrittenSnapshot(NamedTuple):
     """A new snapshot."""
 
     revision: int
@@ -71,7 +71,7 @@ class MissingRevision(EtcdMesosError):
         self.missing = missing
 
 
-def facts_of(path: Path) -> Facts:
+def read_snapshot_facts(path: Path) -> Facts:
     """Read a snapshot's revision, compaction and auth state, without verifying its hash.
 
     Raises NotReadable and OSError.
@@ -89,15 +89,15 @@ def rewrite(
     keep: int = 0,
     users_from: Path | None = None,
     emptied: Collection[bytes] = (),
-    room: int = 0,
+    max_bytes: int = 0,
     verified: bool = False,
-) -> Written:
+) -> WrittenSnapshot:
     """Write the new snapshot `to`: the snapshot `source`, plus those `revisions` that are newer.
 
     `until`, if set, is the exact revision of the result.  `keep`, if set, is the last revision to
     take from `source`; later ones come from `revisions`.  `users_from` is another snapshot that
     supplies the users and roles.  The `emptied` bbolt buckets lose their entries.  A result above
-    `room` is compacted, but may still be larger.  `verified` skips the files' hash check.
+    `max_bytes` is compacted, but may still be larger.  `verified` skips the files' hash check.
 
     `to` is replaced, is not synced to disk, and is removed after an error.  Raises NotReadable,
     Compacted, MissingRevision, OSError, and whatever `revisions` raises.
@@ -115,12 +115,12 @@ def rewrite(
             revision, size, guessed = _write_with_history(
                 file, database, users.reader, revisions, until, keep, emptied
             )
-            compacted = 0 < room < size + HASH_BYTES
+            compacted = 0 < max_bytes < size + HASH_BYTES
             if compacted:
                 uncompacted = Reader(file.fileno())
                 file = stack.enter_context(_create_file(to))
                 size = _write_compacted(file, uncompacted, revision)
-            return Written(
+            return WrittenSnapshot(
                 revision, size + HASH_BYTES, _append_hash(file, size), compacted, guessed
             )
     except BaseException:
@@ -128,7 +128,7 @@ def rewrite(
         raise
 
 
-def remove_leased(source: Path, to: Path) -> Written:
+def remove_leased(source: Path, to: Path) -> WrittenSnapshot:
     """Copy the snapshot `source` to `to`, without its leases, leased keys and history.
 
     After a restore, a client whose lease survived would believe that it still has its lock.  Raises
@@ -138,7 +138,9 @@ def remove_leased(source: Path, to: Path) -> Written:
         revision = database.facts.revision
         emptied = {buckets.LEASES, *buckets_from(Origin.NOWHERE)}
         size = _write_compacted(file, database.reader, revision, emptied)
-        return Written(revision, size + HASH_BYTES, _append_hash(file, size), compacted=True)
+        return WrittenSnapshot(
+            revision, size + HASH_BYTES, _append_hash(file, size), compacted=True
+        )
 
 
 def _create_file(path: Path) -> BinaryIO:
@@ -208,13 +210,13 @@ def _write_with_history(
         if revision < facts.revision:
             # The source has no entry for a lease that expired or was revoked since then.
             for _, value in live_entries(source, revision):
-                entry = entry_in(value)
+                entry = decode_entry(value)
                 if entry.lease and not leases.stored_ttl(entry.lease):
                     leases.add_unknown(entry.key, entry.lease)
         if revision != until:
-            log = _Log(revision, leases)
-            keys.extend(log.entries(revisions, until))
-            revision = log.revision
+            converter = _RevisionConverter(revision, leases)
+            keys.extend(converter.entries(revisions, until))
+            revision = converter.revision
         if revision < until:
             raise MissingRevision(revision + 1)
         writer.add_bucket(buckets.KEYS, keys)
@@ -223,7 +225,7 @@ def _write_with_history(
     meta = dict(source.entries(buckets.META))
     if newest_entry < facts.compacted == revision:
         # The compaction has deleted all it had to.  etcd 3.4 takes its revision from this mark.
-        meta[buckets.FINISHED_COMPACTION] = buckets.first_name(revision)
+        meta[buckets.FINISHED_COMPACTION] = buckets.first_key_of_revision(revision)
     writer.add_entries(buckets.META, sorted(meta.items()))
     # The buckets of users and roles come from `users`, and all remaining ones from the source.
     matching = buckets_from(Origin.MATCHING_BACKUP)
@@ -234,7 +236,7 @@ def _write_with_history(
 
 def _copy_keys(source: Reader, keys: Tree, revision: int) -> int:
     """Copy the entries up to `revision`.  Returns the revision of the last one, or 0."""
-    end = buckets.first_name(revision + 1)
+    end = buckets.first_key_of_revision(revision + 1)
     newest = b""
     for _, leaf in source.leaves(buckets.KEYS):
         first, last = bbolt.first_and_last_name(leaf)
@@ -267,7 +269,7 @@ class _Leases:
         self._unflushed_ttls: dict[int, int] = {}
         self.keys_with_unknown_ttl: dict[int, int] = {}
         """The lease of each key that was last put with an unknown TTL, by the key's hash."""
-        self._unknown: set[int] = set()
+        self._leases_without_ttl: set[int] = set()
         """The leases whose TTL was unknown at their last put."""
         table.executemany("INSERT INTO leases VALUES (?, ?)", source.entries(buckets.LEASES))
 
@@ -275,22 +277,22 @@ class _Leases:
         """Record the TTLs of a revision's leases, and track which keys have an unknown TTL (0)."""
         for lease, ttl in ttls.items():
             if ttl:
-                self._unknown.discard(lease)
+                self._leases_without_ttl.discard(lease)
                 self._add(lease, ttl)
         all_ttls_known = all(ttls.values())
         # Skip decoding the changes if no TTL is unknown, which is the usual case.
         if all_ttls_known and not self.keys_with_unknown_ttl:
             return
         for _, entry in changes:
-            key = key_in(entry)
+            key = decode_key(entry)
             self.keys_with_unknown_ttl.pop(hash(key), None)
-            if not all_ttls_known and ttls.get(lease := entry_in(entry).lease) == 0:
+            if not all_ttls_known and ttls.get(lease := decode_entry(entry).lease) == 0:
                 self.add_unknown(key, lease)
 
     def add_unknown(self, key: bytes, lease: int) -> None:
         """Record that `key` was put with `lease`, whose TTL is unknown."""
         self.keys_with_unknown_ttl[hash(key)] = lease
-        self._unknown.add(lease)
+        self._leases_without_ttl.add(lease)
         self._add(lease, 0)
 
     def guessed_ttls(self) -> dict[int, int]:
@@ -299,7 +301,7 @@ class _Leases:
         A TTL seen earlier is only a guess, because a client may have reused the lease's ID.
         """
         self._flush()
-        leases = self._unknown.intersection(self.keys_with_unknown_ttl.values())
+        leases = self._leases_without_ttl.intersection(self.keys_with_unknown_ttl.values())
         return {lease: self.stored_ttl(lease) for lease in sorted(leases)}
 
     def stored_ttl(self, lease: int) -> int:
@@ -307,7 +309,7 @@ class _Leases:
         name = buckets.NUMBER.pack(lease)
         row = self._table.execute("SELECT value FROM leases WHERE name = ?", (name,)).fetchone()
         try:
-            return Message(row[0]).number(_LEASE_TTL) if row else 0
+            return Message(row[0]).get_int(_LEASE_TTL) if row else 0
         except StreamFailed:
             raise bbolt.damaged_file_error("a lease cannot be read") from None
 
@@ -326,7 +328,7 @@ class _Leases:
     def _flush(self) -> None:
         """Move the buffered TTLs to the table.  An unknown TTL (0) never replaces a stored one."""
         for lease, ttl in self._unflushed_ttls.items():
-            value = encoded({_LEASE_ID: lease, _LEASE_TTL: ttl or UNKNOWN_TTL})
+            value = encode_message({_LEASE_ID: lease, _LEASE_TTL: ttl or FALLBACK_TTL_SECONDS})
             self._table.execute(
                 "REPLACE INTO leases VALUES (?, ?)"
                 if ttl
@@ -336,7 +338,7 @@ class _Leases:
         self._unflushed_ttls.clear()
 
 
-class _Log:
+class _RevisionConverter:
     """Converts revisions of the change log into entries of etcd's key bucket."""
 
     def __init__(self, revision: int, leases: _Leases) -> None:
@@ -378,7 +380,7 @@ def _write_compacted(
     If the leases are `emptied`, their keys are left out.
     """
     writer = Writer(file, source.meta.page_size)
-    last_revision_start = buckets.first_name(revision)
+    last_revision_start = buckets.first_key_of_revision(revision)
     keys = Tree(writer)
     entries = chain(
         takewhile(lambda entry: entry[0] < last_revision_start, live_entries(source, revision)),
@@ -404,8 +406,8 @@ def _without_leased_keys(
     snapshot's revision from its last entry.
     """
     for name, value in entries:
-        entry = entry_in(value)
+        entry = decode_entry(value)
         if not entry.lease:
             yield name, value
         elif name >= last_revision_start:
-            yield name + buckets.DELETED, encoded({_KEY: entry.key})
+            yield name + buckets.DELETED, encode_message({_KEY: entry.key})

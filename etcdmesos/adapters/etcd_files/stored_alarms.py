@@ -20,20 +20,20 @@ _INLINE_LEAF = (
 _NOT_EMPTY = re.compile(re.escape(_INLINE_LEAF) + rb"[^\0]")
 
 
-def alarms_in(reader: Reader) -> tuple[Alarm, ...]:
+def read_alarms(reader: Reader) -> tuple[Alarm, ...]:
     """Return the alarms that are stored in the database.  Raises NotReadable and OSError."""
     try:
         stored = [Message(name) for name, _ in reader.entries(buckets.ALARMS)]
     except StreamFailed:
         raise bbolt.damaged_file_error("an alarm cannot be read") from None
     return tuple(
-        Alarm(f"{alarm.number(_MEMBER_ID):016x}", _KINDS.get(alarm.number(_KIND), ""))
+        Alarm(f"{alarm.get_int(_MEMBER_ID):016x}", _KINDS.get(alarm.get_int(_KIND), ""))
         for alarm in stored
     )
 
 
-def noticing_alarms(blocks: Iterable[bytes], notice: Callable[[], None]) -> Iterator[bytes]:
-    """Yield a snapshot's `blocks` unchanged, and call `notice` if they may contain an alarm.
+def scan_for_alarms(blocks: Iterable[bytes], on_alarm: Callable[[], None]) -> Iterator[bytes]:
+    """Yield a snapshot's `blocks` unchanged, and call `on_alarm` if they may contain an alarm.
 
     This byte search needs no file, but it also finds a disarmed alarm on a free page.
     """
@@ -41,6 +41,6 @@ def noticing_alarms(blocks: Iterable[bytes], notice: Callable[[], None]) -> Iter
     overlap = len(_INLINE_LEAF)
     for block in blocks:
         if _NOT_EMPTY.search(tail + block[:overlap]) or _NOT_EMPTY.search(block):
-            notice()
+            on_alarm()
         tail = (tail + block[-overlap:])[-overlap:]
         yield block

@@ -42,7 +42,7 @@ from starlette.types import Receive, Scope, Send
 from etcdmesos.adapters.http.connection import ClientTimeouts
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
-from etcdmesos.etcd.members import bracketed
+from etcdmesos.etcd.members import bracket_ipv6
 from etcdmesos.loggers import get_logger
 
 log = get_logger(__name__)
@@ -117,7 +117,7 @@ class ArtifactServer:
 
     def address(self, advertised_host: str) -> str:
         """Return the base URL at which agents reach this server."""
-        return f"http://{bracketed(advertised_host)}:{self._advertised_port or self.port}"
+        return f"http://{bracket_ipv6(advertised_host)}:{self._advertised_port or self.port}"
 
     async def _handle_download(self, request: Request) -> Response:
         """Serve /SHA256/NAME: a program that an agent fetches."""

@@ -89,7 +89,7 @@ class Cancellation:
                     connection.shutdown(socket.SHUT_RDWR)
 
     @contextlib.contextmanager
-    def watching(self, connection: socket.socket) -> Iterator[None]:
+    def shutdown_on_cancel(self, connection: socket.socket) -> Iterator[None]:
         """Let `cancel` shut down `connection` for the duration of the `with`."""
         with self._lock:
             self._connections.add(connection)
@@ -183,7 +183,7 @@ def request(
     connection = pool.take(server) if pool else None
     if connection is None:
         opened = contextlib.ExitStack()
-        new_socket = opened.enter_context(_connected(target, deadline, tls_identity, proxy))
+        new_socket = opened.enter_context(_open_connection(target, deadline, tls_identity, proxy))
         connection = Connection(server, new_socket, opened.close)
     reusable = False
     try:
@@ -193,7 +193,7 @@ def request(
         send_error = _send_body(client, body, deadline)
         with _translate_errors("no answer", deadline, instead=send_error):
             response = client.getresponse()
-            if timed_socket.ended:
+            if timed_socket.at_eof:
                 # http.client would treat truncated headers as a complete response without a body.
                 raise ConnectionResetError
             if pool:
@@ -209,7 +209,7 @@ def request(
         # A server that rejects a request may not have read its body.
         sent = send_error is None and (response.status < 300 or not length)
         received = response.length == 0 or response.isclosed()
-        reusable = sent and received and not (response.will_close or timed_socket.ended)
+        reusable = sent and received and not (response.will_close or timed_socket.at_eof)
     except RequestFailed:
         if pool:  # whatever broke this connection has probably broken the idle ones
             pool.close(lambda idle: idle.server == server)
@@ -222,7 +222,7 @@ def request(
 
 
 @contextlib.contextmanager
-def connected(
+def open_connection(
     url: str,
     *,
     limits: Limits,
@@ -231,7 +231,7 @@ def connected(
 ) -> Iterator[socket.socket]:
     """Yield a raw connection to the server of `url`, with TLS for https.  Raises NotConnected."""
     deadline = _Deadline(limits, cancellation or Cancellation())
-    with _connected(_parse_url(url), deadline, tls_identity, proxy=None) as connection:
+    with _open_connection(_parse_url(url), deadline, tls_identity, proxy=None) as connection:
         yield connection
 
 
@@ -300,7 +300,7 @@ class _TimedSocket(io.RawIOBase):
     def __init__(self, connection: socket.socket, deadline: _Deadline) -> None:
         self._connection = connection
         self._deadline = deadline
-        self.ended = False
+        self.at_eof = False
         """Whether the server has closed its side of the connection."""
 
     def sendall(self, data: bytes) -> None:
@@ -319,7 +319,7 @@ class _TimedSocket(io.RawIOBase):
         if not count:
             # A cancellation also looks like the end of the stream, so tell them apart.
             self._deadline.raise_if_cancelled()
-            self.ended = True
+            self.at_eof = True
         return count
 
     def close(self) -> None:
@@ -373,7 +373,7 @@ def _send_body(
 
 
 @contextlib.contextmanager
-def _connected(
+def _open_connection(
     target: SplitResult,
     deadline: _Deadline,
     tls_identity: IdentityProvider | None,
@@ -400,7 +400,7 @@ def _connected(
                         do_handshake_on_connect=False,
                     )
                 )
-                opened.enter_context(deadline.cancellation.watching(connection))
+                opened.enter_context(deadline.cancellation.shutdown_on_cancel(connection))
                 connection.settimeout(deadline.next_timeout())
                 connection.do_handshake()
         yield connection
@@ -433,7 +433,7 @@ def _connect_tcp(host: str | None, port: int, deadline: _Deadline) -> Iterator[s
     for index, (family, kind, protocol, _, address) in enumerate(addresses):
         untried = len(addresses) - index
         with socket.socket(family, kind, protocol) as connection:
-            with deadline.cancellation.watching(connection):
+            with deadline.cancellation.shutdown_on_cancel(connection):
                 try:
                     timeout = deadline.next_timeout()
                     # Leave time for the remaining addresses.  The last one gets all of it.

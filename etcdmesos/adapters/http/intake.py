@@ -62,7 +62,7 @@ class Intake:
     def route(self) -> Route:
         return Route("/backup/{key}", self._handle_upload, methods=["PUT"])
 
-    def expect(self, receive: Receiver, *, seconds: float) -> str:
+    def expect_upload(self, receive: Receiver, *, seconds: float) -> str:
         """Return a secret path that accepts one upload within `seconds`.  Earlier paths expire."""
         key = secrets.token_urlsafe(KEY_BYTES)
         with self._lock:

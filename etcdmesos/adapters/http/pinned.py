@@ -15,12 +15,12 @@ from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider
 _MARK = "#tls="
 
 
-def pinned(url: str, certificate: bytes) -> str:
+def pin_certificate(url: str, certificate: bytes) -> str:
     """Return `url` with its server's `certificate` (PEM), or unchanged if that is empty."""
     return url + _MARK + quote(certificate) if certificate else url
 
 
-def unpinned(url: str) -> tuple[str, IdentityProvider | None]:
+def parse_pinned_url(url: str) -> tuple[str, IdentityProvider | None]:
     """Return the https:// form of `url`, and an identity that trusts only its pinned certificate.
 
     Returns `(url, None)` if it has no certificate.

@@ -31,7 +31,7 @@ from etcdmesos.adapters.http.optional_tls import with_optional_tls
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.json_text import replace_surrogates
 from etcdmesos.untrusted_text import printable
-from etcdmesos.uvicorn_end import cut_connections, stop_accepting
+from etcdmesos.uvicorn_end import abort_connections, stop_accepting
 
 log = get_logger(__name__)
 
@@ -166,7 +166,7 @@ class _Server(uvicorn.Server):
         await stop_accepting(self)
         # An aborted connection looks like a disconnected client, so its handler ends quietly.
         # uvicorn would instead cancel each handler, and log a traceback.
-        abort_timer = asyncio.get_running_loop().call_later(_GRACE_SECONDS, cut_connections, self)
+        abort_timer = asyncio.get_running_loop().call_later(_GRACE_SECONDS, abort_connections, self)
         try:
             await super().shutdown(sockets)
         finally:

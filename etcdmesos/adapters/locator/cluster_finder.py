@@ -24,8 +24,8 @@ from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, NotThere, Unreadable
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.errors import BadUsage, Unavailable
-from etcdmesos.etcd.members import MemberList, bracketed
-from etcdmesos.locator.finder import Finder, Wanted
+from etcdmesos.etcd.members import MemberList, bracket_ipv6
+from etcdmesos.locator.finder import Finder, LookupTarget
 from etcdmesos.mesos.master_state import ListedFramework, StateParser, TasksParser
 from etcdmesos.proxy.lookup import look_up
 from etcdmesos.proxy.model import FindCluster
@@ -54,7 +54,7 @@ class ClusterFinder(Finder):
 
     def __init__(
         self,
-        wanted: Wanted,
+        wanted: LookupTarget,
         detector: MasterDetector,
         *,
         credentials: Credentials | None = None,
@@ -146,7 +146,7 @@ class _NetworkSources:
             return self.list_for_user(url, MEMBER_TIMEOUT_SECONDS, self.tls_identity)
 
     def master_address(self) -> str:
-        return str(self.detector.leading())
+        return str(self.detector.leader_address())
 
     def frameworks(self, name: str) -> Sequence[ListedFramework]:
         """Return the frameworks called `name` with their tasks.  Raises Unavailable."""
@@ -183,7 +183,7 @@ def admin_address(url: str) -> MasterAddress:
         raise BadUsage(f"not an admin URL: {url!r:.200} ({error})") from error
     if parts.scheme not in ("http", "https") or not parts.hostname or parts.path not in ("", "/"):
         raise BadUsage(f"not an admin URL (http://host:port): {url!r:.200}")
-    return MasterAddress.parse(f"{bracketed(parts.hostname)}:{port}")
+    return MasterAddress.parse(f"{bracket_ipv6(parts.hostname)}:{port}")
 
 
 class FinderPort(Port):

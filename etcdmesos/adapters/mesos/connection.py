@@ -214,9 +214,9 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
     def _subscribe_at_leader(self) -> None:
         """Subscribe, following redirects, and read events.  Always ends by raising StreamEnded."""
         deadline = time.monotonic() + self._limits.subscribe_seconds
-        leading = self._master_detector.leading()
+        leading = self._master_detector.leader_address()
         if leading is None:
-            raise StreamEnded(self._master_detector.why_none())
+            raise StreamEnded(self._master_detector.no_leader_reason())
         self.initial_leader = leading
         try:
             address = MasterAddress.parse(leading)

@@ -30,8 +30,8 @@ from pymesos import MesosExecutorDriver
 from etcdmesos.adapters.certificates.identity import (
     Identity,
     IdentityProvider,
-    certificates_in,
-    key_in,
+    read_certificates,
+    read_private_key,
 )
 from etcdmesos.adapters.http.client import Cancellation
 from etcdmesos.adapters.mesos.http import MasterAddress, NotSent, Refused, call
@@ -96,9 +96,9 @@ def _load_tls_identity(environment: Mapping[str, str]) -> Identity:
     if verifies and not environment.get(f"{_TLS_PREFIX}CA_FILE"):
         raise BadUsage(f"{_TLS_PREFIX}VERIFY_SERVER_CERT is set, but {_TLS_PREFIX}CA_FILE is not")
     return Identity(
-        authorities=_read_tls_file(environment, "CA_FILE", certificates_in) if verifies else b"",
-        certificate=_read_tls_file(environment, "CERT_FILE", certificates_in),
-        key=_read_tls_file(environment, "KEY_FILE", key_in),
+        authorities=_read_tls_file(environment, "CA_FILE", read_certificates) if verifies else b"",
+        certificate=_read_tls_file(environment, "CERT_FILE", read_certificates),
+        key=_read_tls_file(environment, "KEY_FILE", read_private_key),
         local=True,
     )
 

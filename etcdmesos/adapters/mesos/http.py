@@ -26,7 +26,7 @@ from etcdmesos.adapters.http.client import (
     request,
 )
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.etcd.members import bracketed
+from etcdmesos.etcd.members import bracket_ipv6
 
 DEFAULT_MASTER_PORT = 5050
 
@@ -67,7 +67,7 @@ class MasterAddress:
 
     @property
     def host_port(self) -> str:
-        return f"{bracketed(self.host)}:{self.port}"
+        return f"{bracket_ipv6(self.host)}:{self.port}"
 
     @property
     def url(self) -> str:

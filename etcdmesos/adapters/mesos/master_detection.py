@@ -33,11 +33,11 @@ from etcdmesos.mesos import json_text
 class MasterDetector(Protocol):
     """Knows which master leads."""
 
-    def leading(self) -> str | None:
+    def leader_address(self) -> str | None:
         """Return the leading master's address, or None if it is unknown.  Does not block."""
         ...
 
-    def why_none(self) -> str:
+    def no_leader_reason(self) -> str:
         """Return a one-line reason why no leading master is known."""
         ...
 
@@ -57,10 +57,10 @@ class FixedMaster:
         parsed = MasterAddress.parse(address)
         self._address = evolve(parsed, secure=secure or parsed.secure)
 
-    def leading(self) -> str | None:
+    def leader_address(self) -> str | None:
         return str(self._address)
 
-    def why_none(self) -> str:
+    def no_leader_reason(self) -> str:
         """Return the reason for an unknown master.  Only the MasterDetector protocol needs it."""
         return "no leading Mesos master is known"
 
@@ -88,24 +88,24 @@ class ZooKeeperMaster:
         self._secure = secure
         self._session = session
         self._path = path
-        self._leading: str | None = None
+        self._leader_address: str | None = None
         self._no_leader_reason = f"ZooKeeper at {session.servers} has not answered yet"
         self._listeners: list[Callable[[str], None]] = []
         self._leader_found = threading.Event()
         self._watcher = WatcherThread("mesos-master-detector", session, self._refresh)
 
-    def leading(self) -> str | None:
+    def leader_address(self) -> str | None:
         """Return the leading master's address, or None if it is unknown.  Does not block."""
-        return self._leading
+        return self._leader_address
 
-    def why_none(self) -> str:
+    def no_leader_reason(self) -> str:
         """Return a one-line reason why no leading master is known."""
         return self._no_leader_reason
 
     def wait(self, seconds: float) -> str | None:
-        """Wait up to `seconds` for the first leader to be found, then return `leading()`."""
+        """Wait up to `seconds` for the first leader to be found, then return `leader_address()`."""
         self._leader_found.wait(seconds)
-        return self._leading
+        return self._leader_address
 
     def on_change(self, listener: Callable[[str], None]) -> None:
         """Call `listener` with the address of each new leader.  It must not block."""
@@ -136,12 +136,12 @@ class ZooKeeperMaster:
         where = f"at {self._path} in ZooKeeper"
         watch = self._watcher.wake
         try:
-            names: list[str] = self._session.ask(
+            names: list[str] = self._session.send_request(
                 lambda client: client.get_children_async(self._path, watch=watch)
             )
         except NoNodeError:
             # Watch for the znode to be created.
-            self._session.ask(lambda client: client.exists_async(self._path, watch=watch))
+            self._session.send_request(lambda client: client.exists_async(self._path, watch=watch))
             self._no_leader_reason = (
                 f"there is nothing {where}: no Mesos master is registered there"
             )
@@ -152,11 +152,11 @@ class ZooKeeperMaster:
             return None
         znode = f"{self._path}/{masters[0]}"
         try:
-            data, _ = self._session.ask(lambda client: client.get_async(znode))
+            data, _ = self._session.send_request(lambda client: client.get_async(znode))
         except NoNodeError:
             # The znode was deleted after the listing.  Keep the old result and read again.
             self._watcher.wake()
-            return self._leading
+            return self._leader_address
         try:
             return parse_master_info(data, secure=self._secure)
         except (BadUsage, AttributeError, KeyError, RecursionError, TypeError, ValueError):
@@ -166,10 +166,10 @@ class ZooKeeperMaster:
             return None
 
     def _set_leader(self, leading: str | None) -> None:
-        if leading == self._leading:
+        if leading == self._leader_address:
             return
         logger.info("the leading Mesos master changed", extra={"master": leading or "none"})
-        self._leading = leading
+        self._leader_address = leading
         if leading is not None:
             self._leader_found.set()
             for listener in self._listeners:

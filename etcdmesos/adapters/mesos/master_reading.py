@@ -149,9 +149,9 @@ class MasterReader:
     def _fetch(self, candidate_paths: Sequence[str], parser: StreamingParser[object]) -> None:
         """Stream a response into `parser`.  Follow redirects, and try the next path after a 404."""
         deadline = time.monotonic() + self._limits.seconds
-        leading = self._detector.leading()
+        leading = self._detector.leader_address()
         if leading is None:
-            raise Unreadable(self._detector.why_none())
+            raise Unreadable(self._detector.no_leader_reason())
         address = MasterAddress.parse(leading)
         paths = list(candidate_paths)
         redirects = 0

@@ -63,7 +63,7 @@ _STATUS_HINTS = {
 """An explanation for each HTTP error status of an agent."""
 
 
-class Missing(Unreadable):
+class SandboxFileMissing(Unreadable):
     """There is no such file: it was not written yet, or Mesos has deleted it."""
 
 
@@ -160,7 +160,7 @@ class Sandboxes:
     def _agent_address(self, agent_id: str) -> MasterAddress:
         """Look up the agent's address at the master.  Raises Unreadable."""
         # With HTTPS, use the agent's hostname, because certificates are issued for names.
-        secure = (self._detector.leading() or "").startswith("https://")
+        secure = (self._detector.leader_address() or "").startswith("https://")
         address = self._master.read(
             agent_paths(agent_id), AgentAddressParser(agent_id, by_name=secure)
         )
@@ -226,7 +226,7 @@ def _raise_for_status(agent: MasterAddress, response: Response) -> None:
     """Raise Missing for a 404, and Unreadable for any other status except 200."""
     if response.status != 200:
         reason = _STATUS_HINTS.get(response.status) or response.excerpt()
-        error_class = Missing if response.status == 404 else Unreadable
+        error_class = SandboxFileMissing if response.status == 404 else Unreadable
         raise error_class(f"agent {agent.host_port} answered {response.status}: {reason}")
 
 
@@ -234,7 +234,7 @@ def _strip_noise(noise: re.Pattern[str] | None, text: str) -> str:
     return text if noise is None else noise.sub("", text)
 
 
-class LastWordsReader(Port):
+class StderrTailReader(Port):
     """A CommandPort that reads the end of stderr for executors that died before subscribing."""
 
     carries_out = (ReadLastWords,)

@@ -22,7 +22,7 @@ from etcdmesos.statemachine.threads import OrderedWorker, Port
 _CLOSE_SECONDS = 2.0
 
 
-def wall_clock() -> float:
+def wall_clock_offset() -> float:
     """Return the offset that converts the controller's monotonic time to Unix time."""
     return datetime.now(UTC).timestamp() - time.monotonic()
 
@@ -69,7 +69,7 @@ class MasterStateReader(Port):
         """Read the master's maintenance schedule or its state, and return it as an event."""
         if isinstance(command, ReadMaintenance):
             machines = self._reader.read(SCHEDULE_PATHS, ScheduleParser())
-            return MaintenanceRead(machines=machines, wall_clock=wall_clock())
+            return MaintenanceRead(machines=machines, wall_clock=wall_clock_offset())
         assert isinstance(command, ReadMasterState)
         state = self._reader.state(self._framework_name, self._role)
         return MasterStateRead(state=state, subscription=command.subscription)

@@ -26,8 +26,8 @@ from etcdmesos.adapters.http.client import (
     Cancellation,
     Limits,
     RequestFailed,
-    connected,
     one_line,
+    open_connection,
     reason_of,
 )
 from etcdmesos.adapters.mesos.http import (
@@ -130,7 +130,7 @@ class EventStream(Connection):  # type: ignore[misc]
         self._request = reader.gen_request()
         self.record_count = 0
         self._exit_stack = contextlib.ExitStack()
-        connection = connected(
+        connection = open_connection(
             address.url,
             limits=_CONNECT_LIMITS,
             tls_identity=tls_identity,

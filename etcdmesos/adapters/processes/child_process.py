@@ -104,14 +104,14 @@ class ChildProcess:
 
     def run(
         self,
-        number: int,
+        run_number: int,
         command: Sequence[str],
-        started: Callable[[int], None],
+        on_started: Callable[[int], None],
         variables: Mapping[str, str] | None = None,
     ) -> ProcessExit:
-        """Start `command`, call `started` with its pid, and wait for it to exit.
+        """Start `command`, call `on_started` with its pid, and wait for it to exit.
 
-        `number` identifies this run for `signal`.  `variables` are defaults that the inherited
+        `run_number` identifies this run for `signal`.  `variables` are defaults that the inherited
         environment overrides.  Raises CannotStart.
         """
         if self._closed.is_set():
@@ -125,10 +125,10 @@ class ChildProcess:
         self._reaped.clear()
         with self._lock:
             self._process = process
-            self._run_number = number
+            self._run_number = run_number
             if self._closed.is_set():
                 os.kill(process.pid, signal.SIGKILL)
-        started(process.pid)
+        on_started(process.pid)
         # Wait without reaping, so that the pid stays valid until the lock is held.
         os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
         with self._lock:
@@ -139,13 +139,13 @@ class ChildProcess:
             wait_status=wait_status, log_tail=read_log_tail(self._log_file, log_offset)
         )
 
-    def signal(self, number: int, signal_number: int) -> bool:
-        """Signal the child that `run` started under `number`.
+    def signal(self, run_number: int, signal_number: int) -> bool:
+        """Signal the child that `run` started under `run_number`.
 
         Return False if it is not running.
         """
         with self._lock:
-            process = self._process if self._run_number == number else None
+            process = self._process if self._run_number == run_number else None
             if process is not None:
                 os.kill(process.pid, signal_number)
         return process is not None

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.certificates.identity import Identity, in_memory
+from etcdmesos.adapters.certificates.identity import Identity, in_memory_path
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, Outcome
 from etcdmesos.adapters.etcd.http import Deadline
 from etcdmesos.adapters.etcd.without_login import members_at_peer_url
@@ -32,7 +32,7 @@ from etcdmesos.cluster.queries.launch_config import compaction_options
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.errors import is_certificate_error, last_error_in_log
 from etcdmesos.etcd.versions import format_version
-from etcdmesos.executor.certificates import AUTHORITIES, CERTIFICATE
+from etcdmesos.executor.certificates import CA_FILE, CERTIFICATE_FILE
 from etcdmesos.executor.plans import command_line
 from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.member_spec import MemberSpec
@@ -85,16 +85,16 @@ class _TrialMember:
 
     etcd: Path
     version: tuple[int, ...]
-    derived: MemberSettings
+    settings: MemberSettings
     options: Sequence[str]
     authority: Authority | None = None
 
     def spec(self, peer_port: int, client_port: int, metrics_port: int) -> MemberSpec:
         """Return the spec of a single-member cluster on these loopback ports."""
         scheme = "https" if self.authority else "http"
-        derived = self.derived
+        settings = self.settings
         metrics_option = f"--listen-metrics-urls=http://{_HOST}:{metrics_port}"
-        metrics = [metrics_option] if derived.plain_metrics else []
+        metrics = [metrics_option] if settings.plain_metrics else []
         return MemberSpec(
             name="trial",
             generation=1,
@@ -106,8 +106,8 @@ class _TrialMember:
             host=_HOST,
             peer_port=peer_port,
             client_port=client_port,
-            quota_bytes=derived.quota_bytes,
-            options=(*compaction_options(derived.auto_compaction), *self.options, *metrics),
+            quota_bytes=settings.quota_bytes,
+            options=(*compaction_options(settings.auto_compaction), *self.options, *metrics),
             members_name=members_name("trial"),
         )
 
@@ -117,21 +117,21 @@ class _TrialMember:
             spec,
             data,
             key_file=key_file,
-            memory=self.derived.memory,
-            disk=self.derived.disk,
+            memory=self.settings.memory,
+            disk=self.settings.disk,
             version=format_version(self.version),
         )
         return [str(self.etcd.absolute()), *arguments]
 
 
 def check_options(
-    etcd: Path, version: tuple[int, ...], options: Sequence[str], derived: MemberSettings
+    etcd: Path, version: tuple[int, ...], options: Sequence[str], settings: MemberSettings
 ) -> None:
     """Raise BadUsage if this etcd cannot start, or restart, with a member's command line.
 
-    `options` are the operator's, each as --NAME=VALUE.  `derived` determines the framework's own.
+    `options` are the operator's, each as --NAME=VALUE.  `settings` determines the framework's own.
     """
-    _check_command_line(_TrialMember(etcd, version, derived, options))
+    _check_command_line(_TrialMember(etcd, version, settings, options))
     for option in options:
         kind = option.removeprefix("--auth-token=").partition(",")[0]
         # etcd checks this only after it has opened its data directory.
@@ -153,7 +153,7 @@ def _check_command_line(member: _TrialMember) -> None:
         return
     # Find the cause by leaving options out: is it this machine, an option that the framework sets
     # itself, or one of the operator's?
-    if _startup_error(evolve(member, options=(), derived=MemberSettings())):
+    if _startup_error(evolve(member, options=(), settings=MemberSettings())):
         log.warning("could not test etcd on this machine", extra={"reason": problem})
     elif without_options := _startup_error(evolve(member, options=())):
         raise BadUsage(
@@ -168,21 +168,21 @@ def check_member(
     etcd: Path,
     version: tuple[int, ...],
     options: Sequence[str],
-    derived: MemberSettings,
+    settings: MemberSettings,
     authority: Authority | None,
 ) -> None:
     """Raise BadUsage if a member would start but not serve with these options or this CA."""
     testable = [option for option in options if not _needs_agent_files(option)]
     if not (testable or authority):
         return
-    member = _TrialMember(etcd, version, derived, testable, authority)
+    member = _TrialMember(etcd, version, settings, testable, authority)
     if not (problem := _serving_error(member)):
         return
     # Retry without the options, then without the CA, to find the cause.
     if testable and not _serving_error(evolve(member, options=())):
         flags = " ".join(f"-etcd-option={option[2:]}" for option in testable)
         raise BadUsage(f"{flags}: a test member failed to serve with this configuration: {problem}")
-    if authority is not None and not _serving_error(_TrialMember(etcd, version, derived, ())):
+    if authority is not None and not _serving_error(_TrialMember(etcd, version, settings, ())):
         raise BadUsage(
             f"-ca-cert-file: a test member failed to serve with a certificate from this CA: "
             f"{problem}"
@@ -214,10 +214,10 @@ def _run_member(trial: _TrialMember) -> str:
         member_tls, scheduler_tls = _identities(authority) if authority else (None, None)
         key_file = ""
         if member_tls is not None:
-            (folder / CERTIFICATE).parent.mkdir()
-            (folder / CERTIFICATE).write_bytes(member_tls.certificate)
-            (folder / AUTHORITIES).write_bytes(member_tls.authorities)
-            key_file = stack.enter_context(in_memory(member_tls.key))
+            (folder / CERTIFICATE_FILE).parent.mkdir()
+            (folder / CERTIFICATE_FILE).write_bytes(member_tls.certificate)
+            (folder / CA_FILE).write_bytes(member_tls.authorities)
+            key_file = stack.enter_context(in_memory_path(member_tls.key))
         # `key_file` is /proc/self/fd/N, so etcd must inherit the descriptor N.
         key_fds = (int(Path(key_file).name),) if key_file else ()
         programs = ProgramRunner(folder, threading.Event(), lambda: key_fds)
@@ -278,8 +278,8 @@ def _response_error(
             last_error = ""
         except (GatewayError, ValueError) as error:
             # A starting member may not respond yet, so only a certificate error counts then.
-            silent = isinstance(error, GatewayError) and error.outcome in _NO_ANSWER
-            problem = "" if silent and not is_certificate_error(str(error)) else str(error)
+            no_response = isinstance(error, GatewayError) and error.outcome in _NO_ANSWER
+            problem = "" if no_response and not is_certificate_error(str(error)) else str(error)
             if not last_error:
                 failing_since = time.monotonic()
             last_error = problem
@@ -332,7 +332,7 @@ def _startup_error(member: _TrialMember) -> str:
 
 def _exit_error(command: Sequence[str], folder: str) -> str:
     """Run etcd, and return the error that it exits with.  Raises OSError and TimeoutExpired."""
-    ended = subprocess.run(
+    result = subprocess.run(
         with_bundled_loader(command),
         cwd=folder,
         env=child_environment(os.environ),
@@ -342,4 +342,4 @@ def _exit_error(command: Sequence[str], folder: str) -> str:
         timeout=TRIAL_TIMEOUT,
         check=False,
     )
-    return last_error_in_log(ended.stderr)
+    return last_error_in_log(result.stderr)

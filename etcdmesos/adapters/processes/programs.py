@@ -16,19 +16,21 @@ VERSION_LIMIT = 10.0
 """Seconds that a program may take to print its version or help."""
 
 
-def find_binary(flag: str, explicit_path: str, name: str, beside: Path, *others: Path) -> Path:
-    """Find the program `name` at `explicit_path`, or else in `beside`, on PATH or in `others`.
+def find_binary(
+    flag: str, explicit_path: str, name: str, first_folder: Path, *others: Path
+) -> Path:
+    """Find the program `name` at `explicit_path`, or in `first_folder`, on PATH or in `others`.
 
     Raises BadUsage, naming `flag`, if the program is missing or not readable and executable.
     """
-    folders = (beside, *map(Path, filter(None, os.get_exec_path())), *others)
+    folders = (first_folder, *map(Path, filter(None, os.get_exec_path())), *others)
     candidates = [Path(explicit_path)] if explicit_path else [folder / name for folder in folders]
     for candidate in candidates:
         if os.path.isfile(candidate):  # False in a folder that this user cannot enter
             if not os.access(candidate, os.R_OK | os.X_OK):
                 raise BadUsage(f"-{flag}={candidate}: must be readable and executable by this user")
             return candidate
-    where = explicit_path or f"{beside}/{name} or on PATH"
+    where = explicit_path or f"{first_folder}/{name} or on PATH"
     raise BadUsage(f"-{flag}: file not found at {where}")
 
 

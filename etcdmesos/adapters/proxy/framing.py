@@ -33,7 +33,7 @@ class Http2Frames:
     def __init__(self) -> None:
         self._header = b""
         self._payload_remaining = 0
-        self._may_interrupt = False  # the server's first frame must be SETTINGS
+        self._may_insert_frame = False  # the server's first frame must be SETTINGS
         self._goaway_sent = False
 
     def forward(self, data: bytes, *, go_away: bool) -> bytes:
@@ -48,7 +48,7 @@ class Http2Frames:
             self._payload_remaining = max(0, position - len(data))
             if self._payload_remaining:
                 break
-            if go_away and self._may_interrupt and not self._header:
+            if go_away and self._may_insert_frame and not self._header:
                 self._goaway_sent = True
                 return data[:position] + GOAWAY + data[position:]
             header_end = position + _FRAME_HEADER_BYTES - len(self._header)
@@ -65,7 +65,7 @@ class Http2Frames:
         frame_type, flags = self._header[3:5]
         self._payload_remaining = int.from_bytes(self._header[:3])
         # No frame may be inserted into an unfinished block of headers.
-        self._may_interrupt = frame_type not in _HEADER_TYPES or bool(flags & _END_HEADERS)
+        self._may_insert_frame = frame_type not in _HEADER_TYPES or bool(flags & _END_HEADERS)
         # A second GOAWAY must not name a higher stream ID than the server's own.
         self._goaway_sent = frame_type == _GOAWAY_TYPE
         self._header = b""
@@ -76,7 +76,7 @@ class Http1Messages:
 
     def __init__(self) -> None:
         self.completed = 0
-        self._understood = True
+        self._parsable = True
         """False after anything else, such as TLS, a WebSocket, HEAD or `Connection: close`."""
         self._in_message = False
         self._line = b""
@@ -87,23 +87,23 @@ class Http1Messages:
     @property
     def between_messages(self) -> bool:
         """Return whether every message that has begun is known to be complete."""
-        return self._understood and not (self._in_message or self._line or self._body_remaining)
+        return self._parsable and not (self._in_message or self._line or self._body_remaining)
 
     def feed(self, data: bytes) -> None:
         """Scan the connection's next bytes for message ends: parse lines, and skip bodies."""
         position = 0
-        while self._understood:
+        while self._parsable:
             position += self._body_remaining
             self._body_remaining = max(0, position - len(data))
             line_end = data.find(b"\n", position) if position < len(data) else -1
             if line_end < 0:
                 self._line += data[position:]
-                self._understood = len(self._line) <= _MAX_LINE_BYTES
+                self._parsable = len(self._line) <= _MAX_LINE_BYTES
                 return
             try:
                 self._parser.send((self._line + data[position:line_end]).rstrip(b"\r"))
             except ValueError:
-                self._understood = False
+                self._parsable = False
             self._line = b""
             position = line_end + 1
 

@@ -17,7 +17,13 @@ from typing import Any
 from etcdmesos.adapters.certificates.chain import client_expiry
 from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider
 from etcdmesos.adapters.etcd.http import DEFAULT_MAX_RESPONSE_BYTES, host_and_port
-from etcdmesos.adapters.http.client import Limits, NotConnected, connected, one_line, reason_of
+from etcdmesos.adapters.http.client import (
+    Limits,
+    NotConnected,
+    one_line,
+    open_connection,
+    reason_of,
+)
 from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.etcd.versions import has_linearizable_member_list
 from etcdmesos.proxy.model import CheckMember, MemberChecked
@@ -52,7 +58,7 @@ class MemberChecks(Functions):
         self._identity = identity
         self._lock = threading.Lock()
         # Each member's reusable probe, and when it was last used.
-        self._idle: dict[Endpoint, tuple[Probe, float]] = {}
+        self._idle_probes: dict[Endpoint, tuple[Probe, float]] = {}
 
     def close(self) -> None:
         """Wait for the checks in progress, and close all connections."""
@@ -64,19 +70,19 @@ class MemberChecks(Functions):
         endpoint = command.endpoint
         self._close_unused(_UNUSED_SECONDS)
         with self._lock:
-            idle = self._idle.pop(endpoint, None)
+            idle = self._idle_probes.pop(endpoint, None)
         probe = idle[0] if idle else Probe(endpoint, self._identity)
         condition, reason = probe.check()
         with self._lock:
-            self._idle[endpoint] = probe, time.monotonic()
+            self._idle_probes[endpoint] = probe, time.monotonic()
         return MemberChecked(endpoint=endpoint, condition=condition, reason=reason)
 
     def _close_unused(self, seconds: float) -> None:
         """Close the connections to members that have not been checked for `seconds`."""
         with self._lock:
-            for endpoint, (probe, used_at) in list(self._idle.items()):
+            for endpoint, (probe, used_at) in list(self._idle_probes.items()):
                 if time.monotonic() - used_at >= seconds:
-                    del self._idle[endpoint]
+                    del self._idle_probes[endpoint]
                     probe.close()
 
 
@@ -87,27 +93,27 @@ class Probe:
         self._endpoint = endpoint
         self._identity = identity
         self._last_identity: Identity | None = None
-        self._opened = ExitStack()
+        self._exit_stack = ExitStack()
         self._http = http.client.HTTPConnection(*host_and_port(endpoint.url))
         self._http.auto_open = 0
         # Whether to test the quorum without reading a key; None until etcd denies a read.
         self._avoids_reads: bool | None = None
         # Whether the member's ID was verified on this connection.
-        self._identified = False
+        self._member_id_verified = False
 
     def close(self) -> None:
         """Close the connection, and forget what was learned about the member through it."""
         self._http.close()
-        self._opened.close()
+        self._exit_stack.close()
         self._avoids_reads = None
-        self._identified = False
+        self._member_id_verified = False
 
     def check(self) -> tuple[Condition, str]:
         """Return the member's condition, and the reason if it is not serving."""
         self._close_if_certificate_is_outdated()
         reused = self._http.sock is not None
         try:
-            return self._condition(), ""
+            return self._connect_and_check(), ""
         except _CheckFailed as failure:
             return failure.condition, str(failure)
         except (NotConnected, OSError, http.client.HTTPException) as error:
@@ -133,20 +139,20 @@ class Probe:
             self.close()
         self._last_identity = identity
 
-    def _condition(self) -> Condition:
+    def _connect_and_check(self) -> Condition:
         """Connect if necessary, and verify the member's ID and quorum.  Raises if either fails."""
         url = self._endpoint.url
         limits = Limits(total=TIMEOUT)
         if self._endpoint.uses_tls and self._identity is None:
             # Without a client certificate, only the TCP connection can be checked.
-            with connected(url.replace("https:", "http:", 1), limits=limits):
+            with open_connection(url.replace("https:", "http:", 1), limits=limits):
                 return Condition.REACHABLE
         if self._http.sock is None:
             self.close()
-            connection = connected(url, limits=limits, tls_identity=self._identity)
-            self._http.sock = self._opened.enter_context(connection)
+            connection = open_connection(url, limits=limits, tls_identity=self._identity)
+            self._http.sock = self._exit_stack.enter_context(connection)
             self._http.sock.settimeout(TIMEOUT)
-        if self._identified:
+        if self._member_id_verified:
             self._confirm_quorum()
             return Condition.SERVING
         # A serializable read needs no quorum, so it also tells a slow member from a frozen one.
@@ -171,7 +177,7 @@ class Probe:
             member_id = int(json.loads(variables)["raft.status"]["id"], 16)
         if member_id != int(self._endpoint.member_id, 16):
             raise _CheckFailed(Condition.DOWN, f"member {member_id:016x} now has this address")
-        self._identified = True
+        self._member_id_verified = True
 
     def _confirm_quorum(self) -> None:
         """Return once the member has applied everything that a quorum has committed."""

@@ -53,7 +53,7 @@ class ProxyMetrics(Exporter):
         cluster = status.model.cluster
         yield "proxy_build_info", 1, VERSION, self._framework
         yield "proxy_members", len(cluster.voters) if cluster else 0
-        yield "proxy_usable_members", status.usable_members
+        yield "proxy_usable_members", status.usable_member_count
         yield "proxy_scheduler_reachable", status.model.scheduler_failure == ""
         if status.certificate_expiry is not None:
             yield "proxy_certificate_expiry_timestamp_seconds", status.certificate_expiry

@@ -36,8 +36,12 @@ class Relay:
         self._frames = Http2Frames()
         self._requests = Http1Messages()
         self._responses = Http1Messages()
-        self._to_server = _Direction(client, server, self._from_client, self._move, self._ended)
-        self._to_client = _Direction(server, client, self._from_server, self._move, self._ended)
+        self._to_server = _Direction(
+            client, server, self._on_client_data, self._move_client_if_draining, self._ended
+        )
+        self._to_client = _Direction(
+            server, client, self._on_server_data, self._move_client_if_draining, self._ended
+        )
 
     async def run(self, first_bytes: bytes) -> bool:
         """Forward bytes between the client and the member, starting with `first_bytes`.
@@ -46,7 +50,7 @@ class Relay:
         the member was drained and the still connected client needs another one.
         """
         try:
-            self._to_server.send(self._from_client(first_bytes))
+            self._to_server.send(self._on_client_data(first_bytes))
             await self._ended.wait()
         finally:
             self._stop()
@@ -60,15 +64,15 @@ class Relay:
     def drain(self) -> None:
         """Let the requests in progress finish, and make the client's next ones go elsewhere."""
         self._draining = True
-        self._move()
+        self._move_client_if_draining()
 
-    def _from_client(self, data: bytes) -> bytes:
+    def _on_client_data(self, data: bytes) -> bytes:
         """Note the client's protocol and where its requests end.  Return `data` unchanged."""
         self._first_bytes += data[: len(HTTP2_PREFACE) - len(self._first_bytes)]
         self._requests.feed(data)
         return data
 
-    def _from_server(self, data: bytes) -> bytes:
+    def _on_server_data(self, data: bytes) -> bytes:
         """Return the member's `data` for the client, plus an HTTP/2 GOAWAY while draining."""
         self._responses.feed(data)
         # An HTTP/2 server may send its settings before the client has sent anything.
@@ -77,14 +81,14 @@ class Relay:
             return self._frames.forward(data, go_away=go_away)
         return data
 
-    def _move(self) -> None:
+    def _move_client_if_draining(self) -> None:
         """Move the client off a member that is being drained, if that is safe right now.
 
         An HTTP/2 client is sent GOAWAY.  An HTTP/1 client is detached between two requests.
         """
         if not self._draining or self._ended.is_set() or self._to_client.blocked:
             return
-        if goaway := self._from_server(b""):
+        if goaway := self._on_server_data(b""):
             self._to_client.send(goaway)
         elif self._all_http1_requests_answered():
             # Closing the client's connection would race with its next request, so keep it open.

@@ -32,7 +32,7 @@ _MAX_PARALLEL_CONNECTS = 64
 """Thousands of TLS handshakes in parallel would all time out."""
 _RETRY_DELAY = 0.2
 _WARN_EVERY_SECONDS = 60.0
-_KEEPALIVE_IDLE = 60
+_KEEPALIVE_IDLE_SECONDS = 60
 _RESERVED_DESCRIPTORS = 128
 """The file descriptors that are kept free for checks, lookups and logs."""
 
@@ -69,9 +69,9 @@ class TcpFront:
         self._wait_seconds = wait_seconds
         self._routes = Routes()
         self._has_members = asyncio.Event()
-        self._connecting = asyncio.Semaphore(_MAX_PARALLEL_CONNECTS)
+        self._connect_slots = asyncio.Semaphore(_MAX_PARALLEL_CONNECTS)
         self._clients: dict[socket.socket, asyncio.Task[None]] = {}
-        self._connected: dict[socket.socket, tuple[Endpoint, Relay]] = {}
+        self._relays: dict[socket.socket, tuple[Endpoint, Relay]] = {}
         self._load = Counter[Endpoint]()
         """The number of clients that are connected or connecting to each endpoint."""
         self._warned_at: dict[str, float] = {}
@@ -112,7 +112,7 @@ class TcpFront:
             self._has_members.set()
         else:
             self._has_members.clear()
-        for client, (endpoint, relay) in self._connected.items():
+        for client, (endpoint, relay) in self._relays.items():
             if endpoint in routes.drain:
                 if relay.is_encrypted:
                     # A client's own TLS hides its requests, so it cannot be moved.  Its writes wait
@@ -146,36 +146,36 @@ class TcpFront:
             _configure(client)
             async with asyncio.timeout(self._wait_seconds):
                 # The client's protocol matters only if this proxy may have to add TLS.
-                first_bytes = await _first_bytes(client) if self._identity else b""
+                first_bytes = await _read_first_bytes(client) if self._identity else b""
             while await self._forward(client, first_bytes):
-                first_bytes = await _first_bytes(client)
+                first_bytes = await _read_first_bytes(client)
 
     async def _forward(self, client: socket.socket, first_bytes: bytes) -> bool:
         """Relay to one member.  Return whether the client's next request needs another member."""
-        with ExitStack() as opened:
+        with ExitStack() as cleanup:
             try:
-                async with asyncio.timeout(self._wait_seconds), self._connecting:
-                    endpoint, member = await self._connect_to_any(first_bytes, opened)
+                async with asyncio.timeout(self._wait_seconds), self._connect_slots:
+                    endpoint, member = await self._connect_to_any(first_bytes, cleanup)
             except TimeoutError:
                 self._warn(f"closing connections that waited {self._wait_seconds:g} s for a member")
                 return False
             if _has_hung_up(client):
                 return False  # an abandoned write must not be applied later
             relay = Relay(client, member)
-            self._connected[client] = endpoint, relay
-            opened.callback(self._connected.pop, client)
+            self._relays[client] = endpoint, relay
+            cleanup.callback(self._relays.pop, client)
             return await relay.run(first_bytes)
 
     async def _connect_to_any(
-        self, first_bytes: bytes, opened: ExitStack
+        self, first_bytes: bytes, cleanup: ExitStack
     ) -> tuple[Endpoint, socket.socket]:
         """Try the members until one accepts, starting with the one that has the fewest clients.
 
-        `first_bytes` show the client's protocol.  Closing `opened` closes the connection.
+        `first_bytes` show the client's protocol.  Closing `cleanup` closes the connection.
         """
         tried = set[Endpoint]()
         while True:
-            opened.close()
+            cleanup.close()
             untried = [endpoint for endpoint in self._routes.accept if endpoint not in tried]
             if not untried:
                 tried.clear()
@@ -186,10 +186,10 @@ class TcpFront:
             endpoint = min(untried, key=self._load.__getitem__)
             tried.add(endpoint)
             self._adjust_load(endpoint, 1)
-            opened.callback(self._adjust_load, endpoint, -1)
+            cleanup.callback(self._adjust_load, endpoint, -1)
             try:
                 async with asyncio.timeout(_CONNECT_TIMEOUT):
-                    member = await self._connect(endpoint, first_bytes, opened)
+                    member = await self._connect(endpoint, first_bytes, cleanup)
             except OSError as error:
                 self._warn("cannot connect to a member", url=endpoint.url, why=reason_of(error))
                 continue
@@ -202,13 +202,13 @@ class TcpFront:
         self._load += Counter({endpoint: change})
 
     async def _connect(
-        self, endpoint: Endpoint, first_bytes: bytes, opened: ExitStack
+        self, endpoint: Endpoint, first_bytes: bytes, cleanup: ExitStack
     ) -> socket.socket:
         """Connect to `endpoint`.  Add TLS if the member needs it and the client does not use it."""
         host, port = host_and_port(endpoint.url)
         # The first address is the one at which the member passed its check.
         family, *_, address = (await asyncio.to_thread(host_names.addresses, host, port))[0]
-        member = opened.enter_context(socket.socket(family))
+        member = cleanup.enter_context(socket.socket(family))
         _configure(member)
         await self._loop.sock_connect(member, address)
         if not (self._identity and endpoint.uses_tls):
@@ -220,7 +220,7 @@ class TcpFront:
         secured = context.wrap_socket(
             member, server_hostname=identity.server_name or host, do_handshake_on_connect=False
         )
-        await handshake(opened.enter_context(secured))
+        await handshake(cleanup.enter_context(secured))
         return secured
 
     def _warn(self, message: str, **details: str) -> None:
@@ -247,10 +247,10 @@ def _configure(connection: socket.socket) -> None:
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     # A client whose machine vanishes must not count toward the limit forever.
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_IDLE)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_IDLE_SECONDS)
 
 
-async def _first_bytes(client: socket.socket) -> bytes:
+async def _read_first_bytes(client: socket.socket) -> bytes:
     """Read enough to tell HTTP/1, HTTP/2 and TLS apart.  Raises OSError."""
     received = b""
     while missing := len(HTTP2_PREFACE) - len(received):

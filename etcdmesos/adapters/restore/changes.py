@@ -11,7 +11,7 @@ from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.http.artifacts import Relay
-from etcdmesos.adapters.http.pinned import pinned
+from etcdmesos.adapters.http.pinned import pin_certificate
 from etcdmesos.backups.change_stream import encode_stream
 from etcdmesos.backups.changes import Revision, Segment
 from etcdmesos.backups.log import Log, LogBroken
@@ -144,7 +144,7 @@ class ChangesPort(Port):
             return find_changes_at_target(command, self._repository(), self._recent())
         assert isinstance(command, PublishChanges)
         path = self._relay.publish(lambda: self._read(command), seconds=command.seconds)
-        url = pinned(self._address + path, self._certificate)
+        url = pin_certificate(self._address + path, self._certificate)
         return ChangesPublished(after=command.after, last=command.last, url=url)
 
     @contextlib.contextmanager

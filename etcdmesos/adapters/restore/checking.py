@@ -37,23 +37,23 @@ def check_restore_source(
     command: CheckBackup,
     repository: BackupRepository,
     try_restore: Tester | None = None,
-    built: Builder | None = None,
+    build: Builder | None = None,
     recent: Segment | None = None,
 ) -> BackupChecked | BackupDamaged:
     """Find and verify the command's backup, and report its restore point or why it is unusable.
 
-    `try_restore` tests a backup in a scratch etcd.  `built` replays the change log onto a snapshot;
+    `try_restore` tests a backup in a scratch etcd.  `build` replays the change log onto a snapshot;
     without it, the log is not used.  `recent` is the log's part in memory.  Raises TargetFailed and
     NoKey if a retry may succeed.
     """
     source = command.source
     folder_prefix = f"{source.folder}/" if source.folder else ""
     try:
-        point = _verified_point(command, repository, try_restore, built, recent)
+        point = _verified_point(command, repository, try_restore, build, recent)
     except DamagedBackup as error:
         name = folder_prefix + error.name
         reason = error.reason
-        last_intact = error.last if isinstance(error, LogBroken) else 0
+        last_intact = error.last_good_revision if isinstance(error, LogBroken) else 0
         if last_intact and source.at not in (None, END):
             # Name no backup to skip, because no other backup leads to that moment either.
             reason = f"{name} {reason}"
@@ -94,7 +94,7 @@ def _verified_point(
     except (Damaged, NotRestorable) as error:
         raise DamagedBackup(base.name, str(error).removeprefix(f"{base.name} ")) from error
     # `without_alarms` requests that the snapshot's alarms be removed before the restore.
-    return evolve(point_of(base), without_alarms=base.name in repository.with_alarms)
+    return evolve(point_of(base), without_alarms=base.name in repository.backups_with_alarms)
 
 
 def point_of_rebuilt(plan: Plan, rebuilt: Rebuilt) -> RestorePoint:
@@ -107,7 +107,7 @@ def point_of_rebuilt(plan: Plan, rebuilt: Rebuilt) -> RestorePoint:
         sha256=rebuilt.sha256,
         moment=Moment(time=plan.at, revision=rebuilt.revision) if rebuilt.changed else None,
         # A cluster that stopped writes for a move is restored exactly only if its users match.
-        closed=plan.closed and not rebuilt.doubts.other_users,
+        closed=plan.closed and not rebuilt.doubts.users_changed,
         caveat=rebuilt.caveat,
     )
 

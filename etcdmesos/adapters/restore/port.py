@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from etcdmesos.adapters.backups.drill import Tools as Tools
 from etcdmesos.adapters.http.artifacts import Relay
-from etcdmesos.adapters.http.pinned import pinned
+from etcdmesos.adapters.http.pinned import pin_certificate
 from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, UnpublishSnapshot
 from etcdmesos.cluster.state.events import SnapshotPublished
@@ -75,4 +75,4 @@ class RestorePort(Port):
         assert isinstance(command, PublishSnapshot)
         point, read = self._snapshots.reader_for(command.point, command.seconds, command.room)
         url = self._address + self._relay.publish(read, seconds=command.seconds)
-        return SnapshotPublished(point=point, url=pinned(url, self._certificate))
+        return SnapshotPublished(point=point, url=pin_certificate(url, self._certificate))

@@ -26,7 +26,7 @@ from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
-from etcdmesos.adapters.etcd_files.stored_alarms import alarms_in
+from etcdmesos.adapters.etcd_files.stored_alarms import read_alarms
 from etcdmesos.adapters.http.client import BLOCK_BYTES
 from etcdmesos.adapters.processes.child_process import child_environment, with_bundled_loader
 from etcdmesos.adapters.processes.reseed_programs import ProgramRunner
@@ -35,7 +35,7 @@ from etcdmesos.backups.manifest import SNAPSHOT_SUFFIX, Manifest, is_backup_name
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
-from etcdmesos.backups.restored import Doubts, caveat
+from etcdmesos.backups.restored import RestoreCaveats, describe_caveats
 from etcdmesos.backups.source import (
     LATEST,
     DamagedBackup,
@@ -70,7 +70,7 @@ class Snapshot:
         yield _blocks(self.content.fileno())
 
     def has_alarms(self) -> bool:
-        return bool(alarms_in(Reader(self.content.fileno())))
+        return bool(read_alarms(Reader(self.content.fileno())))
 
 
 def backup_at(path: Path, wall_clock: Callable[[], float], request: Request) -> Manifest | None:
@@ -86,7 +86,7 @@ def backup_at(path: Path, wall_clock: Callable[[], float], request: Request) -> 
     try:
         return plan_restore(RepositoryView(repository.catalogue(), repository.log), request).base
     except (NoSuchBackup, DamagedBackup):
-        if source.newest:
+        if source.is_latest:
             raise
         return None
 
@@ -125,7 +125,7 @@ def open_local_snapshot(
         with in_plaintext(path, keys, recipients=recipients) as plain:
             revision = _snapshot_revision(tool, plain)
             content = plain.open("rb")
-    except age.NotDecrypted as error:
+    except age.DecryptionFailed as error:
         raise UnusableSource(str(error)) from None
     try:
         return _snapshot_from_file(path, content, revision)
@@ -220,6 +220,6 @@ def rewind(snapshot: Snapshot, at: Moment, folder: Path) -> Snapshot:
         size=written.size,
         sha256=written.sha256,
         moment=at,
-        caveat=caveat(Doubts(guessed_ttls=written.guessed_ttls)),
+        caveat=describe_caveats(RestoreCaveats(guessed_ttls=written.guessed_ttls)),
     )
     return Snapshot(point=point, content=result.open("rb"))

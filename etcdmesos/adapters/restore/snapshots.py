@@ -14,7 +14,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
-from etcdmesos.adapters.backups.drill import Tools, rehearse, try_snapshot
+from etcdmesos.adapters.backups.drill import Tools, trial_restore, try_snapshot
 from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild, strip_snapshot
 from etcdmesos.adapters.backups.repository import BackupRepository, file_url_path
 from etcdmesos.adapters.backups.scratch_etcd import private_folder
@@ -105,7 +105,7 @@ class Snapshots:
         if self._cached is not None:
             # `without_alarms` requests their removal, so it is set if the snapshot has any.
             point = evolve(point, without_alarms=self._cached.has_alarms())
-        if _is_stripped(point):
+        if _needs_stripping(point):
             point = self._build_stripped(point, command.seconds, command.room).point
         return evolve(result, point=point)
 
@@ -119,7 +119,7 @@ class Snapshots:
         if it exceeds `max_bytes`.
         """
         # An unmodified backup at a target is streamed directly from there.
-        if not (point.path or point.moment is not None or _is_stripped(point)):
+        if not (point.path or point.moment is not None or _needs_stripping(point)):
             return point, partial(self._read, Source(name=point.name), seconds)
         snapshot = self._cached
         if snapshot is None or _content_key(snapshot.point) != _content_key(point):
@@ -158,9 +158,9 @@ class Snapshots:
         """Stream the snapshot of the backup `source` from its target, decrypted if necessary."""
         # Open a new target for each download, because a target serves one thread at a time.
         target = self._open_target(source.folder)
-        name = source.within_folder.name
+        name = source.without_folder.name
         with target.read(name + SNAPSHOT_SUFFIX, seconds=seconds) as blocks:
-            yield age.plaintext(blocks, self._keys, name)
+            yield age.decrypt_if_encrypted(blocks, self._keys, name)
 
     # Backups at a target
 
@@ -211,7 +211,7 @@ class Snapshots:
             snapshot = Snapshot(point=point_of_rebuilt(plan, rebuilt), content=path.open("rb"))
         self._replace_cached(snapshot)
         # Compare hashes only for a plain `latest`: an operator may want data that differs.
-        expected = base.data_hash if command.source.newest and not plan.exact else None
+        expected = base.data_hash if command.source.is_latest and not plan.exact else None
         trial = partial(
             try_snapshot, snapshot.content, rebuilt.size, self._tools, self._cancelled, expected
         )
@@ -222,11 +222,17 @@ class Snapshots:
         self, command: CheckBackup, repository: BackupRepository, manifest: Manifest, seconds: float
     ) -> bool:
         """Test a backup in a scratch etcd if the command asks for it.  Return whether that ran."""
-        if not command.source.newest:
+        if not command.source.is_latest:
             # An operator who names a backup may want it although its data differs.
             manifest = evolve(manifest, data_hash=None)
         trial = partial(
-            rehearse, repository, manifest, self._tools, self._cancelled, seconds, with_log=False
+            trial_restore,
+            repository,
+            manifest,
+            self._tools,
+            self._cancelled,
+            seconds,
+            with_log=False,
         )
         return self._run_trial(command, manifest.etcd_version, trial)
 
@@ -237,7 +243,7 @@ class Snapshots:
 
         A backup of a newer etcd is skipped here, because the controller rejects it with a reason.
         """
-        if command.trial is Trial.NONE or self._tools.too_old_for(etcd_version):
+        if command.trial is Trial.NONE or self._tools.is_too_old_for(etcd_version):
             return False
         try:
             trial()
@@ -299,7 +305,7 @@ class Snapshots:
         local_source = source_at(file)
         if local_source is None or not command.with_log:
             return None
-        if source.at is None and not local_source.newest:
+        if source.at is None and not local_source.is_latest:
             return None  # a named backup without a point in time is restored as it is
         repository = BackupRepository(
             DirectoryTarget(file.parent), file.parent.name, _wall_clock, self._keys
@@ -346,7 +352,7 @@ class Snapshots:
 
     def _recreate(self, point: RestorePoint, seconds: float, max_bytes: int) -> Snapshot:
         """Build the snapshot of a point that is not cached, as after a scheduler failover."""
-        if _is_stripped(point):
+        if _needs_stripping(point):
             return self._build_stripped(point, seconds, max_bytes)
         if point.moment is None:
             return self._open_local(
@@ -367,7 +373,7 @@ class Snapshots:
             previous.content.close()
 
 
-def _is_stripped(point: RestorePoint) -> bool:
+def _needs_stripping(point: RestorePoint) -> bool:
     """Return whether leases or alarms must be removed from the snapshot of `point`."""
     return point.without_leased or point.without_alarms
 

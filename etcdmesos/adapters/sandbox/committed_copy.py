@@ -12,7 +12,7 @@ import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
+from etcdmesos.adapters.etcd_files.protobuf import Message, encode_message
 from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.files import copy_file, disk_usage
 from etcdmesos.etcd.disk_budget import disk_needed_to_run
@@ -79,12 +79,15 @@ def _records_to_append(data: Path, end: LogEnd) -> Iterator[tuple[int, bytes]]:
     for offset, promote in enumerate((False, True), 1):
         details = {"id": member_id, "peerURLs": ["http://copy.invalid:1"], "isPromote": promote}
         # The ConfChange fields are type (2), node id (3) and context (4).
-        change = encoded({2: _ADD, 3: member_id, 4: json.dumps(details).encode()})
+        change = encode_message({2: _ADD, 3: member_id, 4: json.dumps(details).encode()})
         entries.append(wal.Entry(_MEMBERSHIP_CHANGE, term, end.last_index + offset, change))
     for entry in entries:
-        yield wal.ENTRY, encoded({1: entry.kind, 2: entry.term, 3: entry.position, 4: entry.data})
+        yield (
+            wal.ENTRY,
+            encode_message({1: entry.kind, 2: entry.term, 3: entry.raft_index, 4: entry.data}),
+        )
     # The HardState fields are term (1) and commit index (3).
-    yield wal.STATE, encoded({1: term, 3: entries[-1].position})
+    yield wal.STATE, encode_message({1: term, 3: entries[-1].raft_index})
 
 
 def _entries_undoing_removal(data: Path, end: LogEnd) -> list[wal.Entry]:
@@ -94,16 +97,16 @@ def _entries_undoing_removal(data: Path, end: LogEnd) -> list[wal.Entry]:
     result is oldest first, and empty if there is no such removal.
     """
     removals = [
-        e.position
+        e.raft_index
         for e in _uncommitted_entries(data, end)
         if _removes_member(e, int(end.member_id, 16))
     ]
     if not removals:
         return []
     return [
-        entry._replace(kind=_REQUEST, data=b"") if entry.position in removals else entry
+        entry._replace(kind=_REQUEST, data=b"") if entry.raft_index in removals else entry
         for entry in _uncommitted_entries(data, end)
-        if entry.position >= min(removals)
+        if entry.raft_index >= min(removals)
     ][::-1]
 
 
@@ -112,7 +115,7 @@ def _removes_member(entry: wal.Entry, member_id: int) -> bool:
         return False
     change = Message(entry.data)
     # The ConfChange fields are type (2) and node id (3).
-    return (change.number(2), change.number(3)) == (_REMOVE, member_id)
+    return (change.get_int(2), change.get_int(3)) == (_REMOVE, member_id)
 
 
 def _uncommitted_entries(data: Path, end: LogEnd) -> Iterator[wal.Entry]:
@@ -121,6 +124,6 @@ def _uncommitted_entries(data: Path, end: LogEnd) -> Iterator[wal.Entry]:
     for _, record in wal.read_backwards(data):
         if next_index <= end.commit_index:
             return
-        if record.kind == wal.ENTRY and (entry := wal.parse_entry(record)).position == next_index:
+        if record.kind == wal.ENTRY and (entry := wal.parse_entry(record)).raft_index == next_index:
             yield entry
             next_index -= 1

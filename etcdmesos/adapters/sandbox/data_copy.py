@@ -19,8 +19,8 @@ from attrs import frozen
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
-from etcdmesos.adapters.etcd_files.bbolt_reader import Reader, last_transaction
-from etcdmesos.adapters.etcd_files.facts import facts_in
+from etcdmesos.adapters.etcd_files.bbolt_reader import Reader, read_newest_meta
+from etcdmesos.adapters.etcd_files.facts import read_facts
 from etcdmesos.adapters.processes.child_process import CannotStart
 from etcdmesos.adapters.processes.reseed_programs import ProgramRunner
 from etcdmesos.adapters.sandbox.committed_copy import bytes_needed_for_copy, copy_committed
@@ -101,12 +101,12 @@ def _copy_if_idle(database: Path, file: Path, revision: int) -> WrittenSnapshot 
     try:
         with open(database, "rb") as source:
             before = Reader(source.fileno())
-            if facts_in(before).revision != revision:
+            if read_facts(before).revision != revision:
                 return None
             copy_file(database, temporary, lambda: None)
         # bbolt reuses the pages of a transaction only after it has committed another.
         with open(database, "rb") as source:
-            if last_transaction(source.fileno()) != before.meta:
+            if read_newest_meta(source.fileno()) != before.meta:
                 return None
         return _database_to_snapshot(temporary, file, revision)
     except (OSError, NotReadable) as error:
@@ -158,7 +158,7 @@ def snapshot_of_copy(
 def _database_to_snapshot(database: Path, file: Path, revision: int) -> WrittenSnapshot:
     """Turn a copy of a database into the snapshot `file`: its pages, followed by their hash."""
     with open(database, "r+b") as content:
-        meta = last_transaction(content.fileno())
+        meta = read_newest_meta(content.fileno())
         size = content.truncate(meta.pages * meta.page_size)
         hasher = hashlib.file_digest(content, "sha256")
         size += content.write(hasher.digest())

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
-from etcdmesos.adapters.http.pinned import unpinned
+from etcdmesos.adapters.http.pinned import parse_pinned_url
 from etcdmesos.adapters.processes.reseed_programs import Cancelled
 from etcdmesos.adapters.sandbox.files import (
     SandboxError,
@@ -156,7 +156,7 @@ def stream_from_scheduler(
 ) -> Generator[bytes]:
     """Yield the blocks that the scheduler serves at a secret URL.  Raises SandboxError."""
     limits = Limits(idle=idle_seconds, total=seconds)
-    url, tls_identity = unpinned(address)
+    url, tls_identity = parse_pinned_url(address)
     try:
         with request("GET", url, limits=limits, tls_identity=tls_identity) as response:
             if response.status != 200:

@@ -45,7 +45,7 @@ from etcdmesos.executor.events import (
     EtcdStarted,
     MemberProbed,
 )
-from etcdmesos.executor.holding import FOLDER
+from etcdmesos.executor.holding import SNAPSHOT_FOLDER
 from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.member_spec import generation_of
 from etcdmesos.protocol.sandbox import ASIDE
@@ -176,7 +176,7 @@ def _wait_for_peer(peer: AwaitedPeer, tls_identity: IdentityProvider | None) -> 
 
 def _reseed_leftovers(sandbox: Path) -> tuple[str, ...]:
     """Return the relative paths of the snapshots and data from earlier reseeds, oldest first."""
-    leftovers = (*sandbox.glob(f"{FOLDER}/*/*"), *sandbox.glob(f"{ASIDE}/*"))
+    leftovers = (*sandbox.glob(f"{SNAPSHOT_FOLDER}/*/*"), *sandbox.glob(f"{ASIDE}/*"))
     paths = sorted(str(path.relative_to(sandbox)) for path in leftovers)
     return tuple(sorted(filter(generation_of, paths), key=generation_of))
 
@@ -211,18 +211,19 @@ def prepare(command: Prepare, sandbox: Path) -> str:
     return listens_on
 
 
-def _take_over(own: OwnData, sandbox: Path, directory: Path) -> None:
+def _take_over(old_data: OwnData, sandbox: Path, directory: Path) -> None:
     """Move the data of the member's earlier task to `directory`.
 
     Raises CannotStart and NoSuchData.
     """
     try:
-        take_over(own, sandbox, directory)
+        take_over(old_data, sandbox, directory)
     except (DataInUse, DataInaccessible, SandboxError) as error:
         raise CannotStart(f"the member's data cannot be taken over: {error}") from error
     except OSError as error:
         raise CannotStart(
-            f"the member's data in {own.sandbox} cannot be taken over: {describe_os_error(error)}"
+            f"the member's data in {old_data.sandbox} cannot be taken over: "
+            f"{describe_os_error(error)}"
         ) from error
 
 

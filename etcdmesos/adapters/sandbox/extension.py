@@ -9,7 +9,7 @@ from pathlib import Path
 
 from attrs import evolve
 
-from etcdmesos.adapters.etcd_files.overlap import after_overlap
+from etcdmesos.adapters.etcd_files.overlap import find_common_revision
 from etcdmesos.adapters.etcd_files.rewrite import MissingRevision, NotReadable, rewrite
 from etcdmesos.adapters.sandbox.downloads import stream_from_scheduler
 from etcdmesos.adapters.sandbox.files import SandboxError, move, require_free_space
@@ -51,10 +51,15 @@ def write_extended(
                 request.cluster_id, _until_cancelled(raise_if_cancelled, blocks)
             )
             source = sandbox / command.snapshot.path
-            keep_revision, to_apply = after_overlap(source, revisions, request.revision)
+            keep_revision, to_apply = find_common_revision(source, revisions, request.revision)
             until = max(keep_revision, request.revision)
             result = rewrite(
-                source, temporary, to_apply, until=until, keep=keep_revision, room=request.largest
+                source,
+                temporary,
+                to_apply,
+                until=until,
+                keep=keep_revision,
+                max_bytes=request.largest,
             )
         with temporary.open("rb") as file:
             os.fsync(file.fileno())

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdmesos.adapters.certificates.chain import verified
+from etcdmesos.adapters.certificates.chain import verify_identity
 from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.http.client import reason_of
 from etcdmesos.adapters.sandbox.files import write_atomically
@@ -63,7 +63,7 @@ class MemberIdentity(Port):
             raise NoIdentity("this member has no certificate yet")
         return self._identity
 
-    def inherited(self) -> Sequence[int]:
+    def inherited_fds(self) -> Sequence[int]:
         """Return the file descriptors that etcd must inherit to open the key file."""
         return () if self._key_fd is None else (self._key_fd,)
 
@@ -118,7 +118,7 @@ class MemberIdentity(Port):
             server_name=command.server_name,
         )
         try:
-            identity, expiry = verified(identity)
+            identity, expiry = verify_identity(identity)
         except ssl.SSLError as error:
             raise NoIdentity(reason_of(error)) from error
         if not self._authorities:

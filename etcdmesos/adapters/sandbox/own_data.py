@@ -26,7 +26,7 @@ from etcdmesos.adapters.sandbox.lock import in_use, is_locked, lock_sandbox
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_log_end
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import OwnData
-from etcdmesos.executor.holding import FOLDER
+from etcdmesos.executor.holding import SNAPSHOT_FOLDER
 from etcdmesos.protocol.member_spec import generation_of
 from etcdmesos.protocol.sandbox import ASIDE, DATA, MOVED_FILE
 
@@ -52,31 +52,31 @@ class DataInUse(EtcdMesosError):
     """Another etcd or executor still uses the data."""
 
 
-def take_over(own: OwnData, sandbox: Path, target: Path) -> None:
+def take_over(old_data: OwnData, sandbox: Path, target: Path) -> None:
     """Move the data of the member's earlier task to `target`, in this task's `sandbox`.
 
-    `own` says where that data was.  Raises NoSuchData, DataInaccessible, DataInUse, SandboxError or
-    OSError.  The data then stays where it was.
+    `old_data` says where that data was.  Raises NoSuchData, DataInaccessible, DataInUse,
+    SandboxError or OSError.  The data then stays where it was.
     """
-    if _belongs_to(target, own.member_id):  # already in place on a persistent volume
+    if _belongs_to(target, old_data.member_id):  # already in place on a persistent volume
         _wait_until_unused(target, None)
         return
     # A reseed may have moved the data to another folder in this sandbox.
-    if (aside := _find_set_aside(own, sandbox, target.name)) is not None:
+    if (aside := _find_pre_reseed_data(old_data, sandbox, target.name)) is not None:
         _wait_until_unused(target, None)
         if target.exists():  # left by a reseed that never completed
             move(target, aside.with_name(f"failed-{generation_of(aside.name)}"))
         move(aside, target)
         return
-    own_sandbox = _sandbox_path_on_agent(own, sandbox)
-    source = find_member_data(own, own_sandbox, target.name)
-    target = own_sandbox / target.relative_to(sandbox)
+    new_sandbox = _sandbox_path_on_agent(old_data, sandbox)
+    source = find_member_data(old_data, new_sandbox, target.name)
+    target = new_sandbox / target.relative_to(sandbox)
     old_sandbox = source.parents[1]  # `source` is SANDBOX/FOLDER/NAME
     _wait_until_unused(source, old_sandbox)
     # First note the new location in the old sandbox, in case this task dies.  That is safe, because
     # `find_member_data` looks for the data before it follows the note.
     write_atomically(
-        old_sandbox / MOVED_FILE, [f"{own.new_sandbox or sandbox}\n".encode()], mode=0o644
+        old_sandbox / MOVED_FILE, [f"{old_data.new_sandbox or sandbox}\n".encode()], mode=0o644
     )
     if target.exists():
         target.rmdir()
@@ -88,60 +88,65 @@ def take_over(own: OwnData, sandbox: Path, target: Path) -> None:
         _move_by_copying(source, target)
 
 
-def _sandbox_path_on_agent(own: OwnData, sandbox: Path) -> Path:
+def _sandbox_path_on_agent(old_data: OwnData, sandbox: Path) -> Path:
     """Return the path of `sandbox` under the agent's work directory, if that path is visible.
 
     In a container with an image, `sandbox` is a separate mount, and a rename cannot cross mounts.
     """
     path = _in_current_work_dir(
-        Path(own.new_sandbox or sandbox), _sandboxes_root(Path(own.sandbox))
+        Path(old_data.new_sandbox or sandbox), _sandboxes_root(Path(old_data.sandbox))
     )
     return path if os.path.exists(path) and path.samefile(sandbox) else sandbox
 
 
-def _find_set_aside(own: OwnData, sandbox: Path, name: str) -> Path | None:
+def _find_pre_reseed_data(old_data: OwnData, sandbox: Path, name: str) -> Path | None:
     """Return the data directory of the member `name` from before a reseed, or None.
 
-    It must be in `sandbox`, and have the ID `own.member_id`.  Without an ID, the newest counts.
+    It must be in `sandbox`, and have the ID in `old_data`.  Without an ID, the newest counts.
     """
     candidates = (sandbox / ASIDE).glob(f"{name}-*")
     paths = sorted(candidates, key=lambda path: generation_of(path.name), reverse=True)
-    return next((path for path in paths if _belongs_to(path, own.member_id)), None)
+    return next((path for path in paths if _belongs_to(path, old_data.member_id)), None)
 
 
-def find_member_data(own: OwnData, own_sandbox: Path, name: str) -> Path:
-    """Find the data directory of the member `name`, starting at its old sandbox, `own.sandbox`.
+def find_member_data(old_data: OwnData, new_sandbox: Path, name: str) -> Path:
+    """Find the data directory of the member `name`, starting at its old sandbox.
 
-    `own_sandbox` is this task's sandbox on the same agent.  Raises NoSuchData, DataInaccessible and
+    `new_sandbox` is this task's sandbox on the same agent.  Raises NoSuchData, DataInaccessible and
     OSError.
     """
-    old_sandbox = Path(own.sandbox)
-    current_root = _sandboxes_root(own_sandbox)
+    old_sandbox = Path(old_data.sandbox)
+    current_root = _sandboxes_root(new_sandbox)
     if not old_sandbox.is_absolute():
         # The path is relative to the agent's work directory, which a container with an image may
         # not see.
-        work_dir = current_root.parent if current_root else own_sandbox
+        work_dir = current_root.parent if current_root else new_sandbox
         old_sandbox = (work_dir / old_sandbox).resolve()
     for sandbox in _follow_moves(old_sandbox, current_root):
         path = sandbox / DATA / name
-        data = path if _belongs_to(path, own.member_id) else _find_set_aside(own, sandbox, name)
+        data = (
+            path
+            if _belongs_to(path, old_data.member_id)
+            else _find_pre_reseed_data(old_data, sandbox, name)
+        )
         if data is not None:
             return data
     # The data was not found.  Rule out that it is only hidden or damaged.
     old_root = _sandboxes_root(old_sandbox)
     if old_root is not None and current_root is not None and not old_root.exists():
         raise DataInaccessible(
-            f"it is no longer in {own.sandbox}, and is not under the agent's current --work_dir, "
-            f"{current_root.parent}: move the contents of the previous work directory there"
+            f"it is no longer in {old_data.sandbox}, "
+            f"and is not under the agent's current --work_dir, {current_root.parent}: "
+            "move the contents of the previous work directory there"
         )
-    on_volume = (own_sandbox / DATA).is_symlink()
+    on_volume = (new_sandbox / DATA).is_symlink()
     if old_root is not None and current_root is None and not on_volume:
         raise DataInaccessible(
-            f"it is in {own.sandbox}, which this container cannot see: if the agent applies a "
+            f"it is in {old_data.sandbox}, which this container cannot see: if the agent applies a "
             "default image (--default_container_info), set -container-image to that image"
         )
     # Check this task's sandbox too, because it may link to a persistent volume with the data.
-    for sandbox in (*_follow_moves(old_sandbox, current_root), own_sandbox):
+    for sandbox in (*_follow_moves(old_sandbox, current_root), new_sandbox):
         if damage := _wal_error(sandbox / DATA / name):
             raise DataInaccessible(
                 f"{sandbox}/data/{name} exists, but its log is damaged: {damage}"
@@ -245,7 +250,7 @@ def _move_by_copying(source: Path, target: Path) -> None:
 # With a persistent volume, these sandbox folders are symlinks into it, so other code need not know
 # about it.  They include the reseed's folders, because a rename cannot cross file systems.
 
-FOLDERS = (DATA, ASIDE, FOLDER)
+FOLDERS = (DATA, ASIDE, SNAPSHOT_FOLDER)
 
 
 def attach_volume(sandbox: Path, volume: Path) -> BufferedWriter:

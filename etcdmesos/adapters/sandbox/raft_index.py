@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
-from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
+from etcdmesos.adapters.etcd_files.protobuf import Message, encode_message
 from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.files import move, write_atomically
 from etcdmesos.etcd import buckets
@@ -72,8 +72,8 @@ def _frames_to_append(data: Path, index: int) -> tuple[str, int, bytes]:
         raise wal.UnreadableLog("the write-ahead log lacks a snapshot or a hard state")
     file, last = records[0]
     # In protobuf a field's last value wins, so appending the field overrides it.
-    snapshot = newest[wal.SNAPSHOT] + encoded({_LOG_SNAPSHOT_INDEX: index})
-    state = newest[wal.STATE] + encoded({_STATE_COMMIT: index})
+    snapshot = newest[wal.SNAPSHOT] + encode_message({_LOG_SNAPSHOT_INDEX: index})
+    state = newest[wal.STATE] + encode_message({_STATE_COMMIT: index})
     snapshot_frame, crc = wal.encode_frame(wal.SNAPSHOT, snapshot, last.crc)
     state_frame, _ = wal.encode_frame(wal.STATE, state, crc)
     return file.name, last.end, snapshot_frame + state_frame
@@ -81,11 +81,13 @@ def _frames_to_append(data: Path, index: int) -> tuple[str, int, bytes]:
 
 def _replace_raft_snapshot(path: Path, index: int) -> None:
     """Replace the file of a raft snapshot by one with the same members at `index`."""
-    old = Message(Message(path.read_bytes()).text(_FILE_SNAPSHOT))
-    metadata = old.text(_SNAPSHOT_METADATA) + encoded({_METADATA_INDEX: index})
-    snapshot = encoded({_SNAPSHOT_DATA: old.text(_SNAPSHOT_DATA), _SNAPSHOT_METADATA: metadata})
-    content = encoded({_FILE_CRC: wal.crc32c(0, snapshot), _FILE_SNAPSHOT: snapshot})
-    term = Message(metadata).number(_METADATA_TERM)
+    old = Message(Message(path.read_bytes()).get_bytes(_FILE_SNAPSHOT))
+    metadata = old.get_bytes(_SNAPSHOT_METADATA) + encode_message({_METADATA_INDEX: index})
+    snapshot = encode_message(
+        {_SNAPSHOT_DATA: old.get_bytes(_SNAPSHOT_DATA), _SNAPSHOT_METADATA: metadata}
+    )
+    content = encode_message({_FILE_CRC: wal.crc32c(0, snapshot), _FILE_SNAPSHOT: snapshot})
+    term = Message(metadata).get_int(_METADATA_TERM)
     path.unlink()
     write_atomically(path.with_name(f"{term:016x}-{index:016x}.snap"), [content])
 

@@ -77,7 +77,7 @@ from etcdmesos.executor.events import (
     SnapshotExtended,
     SnapshotSaved,
 )
-from etcdmesos.executor.holding import FOLDER
+from etcdmesos.executor.holding import SNAPSHOT_FOLDER
 from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND, SavedSnapshot
 from etcdmesos.statemachine.ports import Post
@@ -124,13 +124,13 @@ class ContainerDisk:
                 "MiB are needed"
             )
 
-    def fits(self, size: int, room: Room) -> bool:
+    def try_to_make_space(self, size: int, room: Room) -> bool:
         """Return whether `size` more bytes fit, after deleting old snapshots as needed.
 
         `room` has the disk limit.  Its old data directories (`set_aside`) are not deleted.
         """
         self.free_space(size, evolve(room, set_aside=()))
-        return self._bytes_short(size, room.limit) <= 0
+        return self._bytes_to_free(size, room.limit) <= 0
 
     def free_space(self, size: int, room: Room, *, all_or_nothing: bool = False) -> int:
         """Delete files in `room` until `size` more bytes fit.  Return the bytes over its limit.
@@ -141,7 +141,7 @@ class ContainerDisk:
         removed = []
         with self._lock:
             spare = [path for path in room.spare if (self._sandbox / path).exists()]
-            while spare and self._bytes_short(size, room.limit) > 0:
+            while spare and self._bytes_to_free(size, room.limit) > 0:
                 removed.append(spare.pop(0))
                 remove(self._sandbox / removed[-1])
             excess = self._bytes_over_limit(size, room.limit)
@@ -159,9 +159,9 @@ class ContainerDisk:
     @property
     def _storage_root(self) -> Path:
         """Return the persistent volume that the sandbox links to, or else the sandbox itself."""
-        return (self._sandbox / FOLDER).resolve().parent
+        return (self._sandbox / SNAPSHOT_FOLDER).resolve().parent
 
-    def _bytes_short(self, size: int, limit: int) -> int:
+    def _bytes_to_free(self, size: int, limit: int) -> int:
         """Return how many bytes must be freed for `size` to fit both the disk and `limit`."""
         short_on_disk = size + SPARE_BYTES - free_bytes(self._storage_root)
         return max(short_on_disk, self._bytes_over_limit(size, limit))
@@ -176,11 +176,11 @@ class ContainerDisk:
     def _limit_may_be_enforced(self) -> bool:
         """Return True unless the agent is known not to enforce disk limits."""
         if time.monotonic() >= self._flags_read_at + AGENT_FLAGS_CACHE_SECONDS:
-            self._flags_read_at, self._enforced = time.monotonic(), disk_enforced()
+            self._flags_read_at, self._enforced = time.monotonic(), agent_enforces_disk_limit()
         return self._enforced is not False
 
 
-def disk_enforced() -> bool | None:
+def agent_enforces_disk_limit() -> bool | None:
     """Return whether the agent enforces disk limits, or None if its flags cannot be read."""
     try:
         agent = agent_from_environment(os.environ)
@@ -270,7 +270,7 @@ class Reseed(Port):
     def _carry_out(self, command: Command) -> Event:
         """Execute `command`, and log its start and duration.  The quick ReadCopy is not logged."""
         if isinstance(command, ReadCopy):
-            return self._read_copy(command)
+            return self._inspect_local_data(command)
         kind = type(command).__name__
         started_at = time.monotonic()
         # RemoveKept, the cleanup of old files, runs periodically, so log it quietly.
@@ -295,7 +295,7 @@ class Reseed(Port):
             case ReadLog():
                 return self._read_log(command)
             case RunCopy():
-                return self._run_copy(command)
+                return self._snapshot_stopped_member(command)
             case FetchSnapshot():
                 return self._fetch_snapshot(command)
             case WriteExtended():
@@ -303,12 +303,12 @@ class Reseed(Port):
             case RestoreSeed():
                 return self._restore_seed(command)
             case PutBack():
-                return self._put_back(command)
+                return self._undo_reseed(command)
             case _:
                 assert isinstance(command, RemoveKept)
                 return self._remove_leftovers(command)
 
-    def _read_copy(self, command: ReadCopy) -> Event:
+    def _inspect_local_data(self, command: ReadCopy) -> Event:
         """Read the cluster id, revision and members from this member's copy of the data.
 
         Values that cannot be read are left empty.
@@ -364,7 +364,7 @@ class Reseed(Port):
             end = evolve(end, revision=read_revision(data))
         return LogRead(end=end)
 
-    def _run_copy(self, command: RunCopy) -> Event:
+    def _snapshot_stopped_member(self, command: RunCopy) -> Event:
         """Save a snapshot of the stopped member, by running etcd on a copy of its data."""
         data = self._sandbox / command.data_directory
         self._container_disk.require_space(bytes_needed_for_copy(data, link=True), command.room)
@@ -394,7 +394,7 @@ class Reseed(Port):
         # Imported here because it loads SQLite, which would slow down every member's start.
         from etcdmesos.adapters.sandbox.extension import bytes_needed, write_extended
 
-        if not self._container_disk.fits(bytes_needed(command), command.room):
+        if not self._container_disk.try_to_make_space(bytes_needed(command), command.room):
             # A result above `largest` bytes is compacted into a second file.  Space is short, so
             # raise that limit to etcd's quota.
             largest = max(command.order.largest, command.quota)
@@ -436,7 +436,7 @@ class Reseed(Port):
         data.chmod(0o700)
         return SeedRestored(generation=command.generation)
 
-    def _put_back(self, command: PutBack) -> Event:
+    def _undo_reseed(self, command: PutBack) -> Event:
         """Undo a failed reseed: move the restored data away, and bring the original data back."""
         data = self._sandbox / command.data_directory
         aside = self._sandbox / command.aside

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-from etcdmesos.adapters.etcd_files.bbolt_reader import Reader, last_transaction
-from etcdmesos.adapters.etcd_files.facts import facts_in
+from etcdmesos.adapters.etcd_files.bbolt_reader import Reader, read_newest_meta
+from etcdmesos.adapters.etcd_files.facts import read_facts
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd import buckets
 from etcdmesos.etcd.bbolt import NotReadable
@@ -27,7 +27,7 @@ def read_revision(data_directory: Path) -> int:
 
     The write-ahead log may have newer writes.
     """
-    return _read(data_directory, lambda reader: facts_in(reader).revision)
+    return _read(data_directory, lambda reader: read_facts(reader).revision)
 
 
 def read_members(data_directory: Path) -> tuple[ListedMember, ...]:
@@ -56,7 +56,7 @@ def _read(data_directory: Path, extract: Callable[[Reader], T]) -> T:
                 reader = Reader(file.fileno())
                 result = extract(reader)
                 # bbolt reuses the pages of a transaction only after it has committed another.
-                if last_transaction(file.fileno()) == reader.meta:
+                if read_newest_meta(file.fileno()) == reader.meta:
                     return result
     except (OSError, NotReadable) as error:
         raise UnreadableDatabase(f"the database cannot be read: {error}") from error

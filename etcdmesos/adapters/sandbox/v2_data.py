@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from etcdmesos.adapters.etcd_files.protobuf import Message, varint
+from etcdmesos.adapters.etcd_files.protobuf import Message, decode_varint
 from etcdmesos.adapters.sandbox import wal
 
 _VARINT = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
@@ -75,10 +75,12 @@ def _last_match_since_snapshot(data_directory: Path, pattern: re.Pattern[bytes])
                 if kind == wal.SNAPSHOT:
                     # Field 1 of a snapshot record is its raft index.
                     snapshot_index = max(
-                        snapshot_index, Message(wal.record_at(log, offset).data).number(1)
+                        snapshot_index, Message(wal.record_at(log, offset).data).get_int(1)
                     )
                 elif kind == wal.ENTRY and (request := pattern.match(log, offset)):
-                    entry_index, _ = varint(request[1], 0)  # the pattern captures the raft index
+                    entry_index, _ = decode_varint(
+                        request[1], 0
+                    )  # the pattern captures the raft index
                     match_index = max(match_index, entry_index)
             first_index = int(file.stem.partition("-")[2], 16)  # the name is <sequence>-<index>
         if first_index <= snapshot_index:

@@ -20,7 +20,7 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encoded
+from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encode_message
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.model import LogEnd
 
@@ -32,7 +32,7 @@ METADATA, ENTRY, STATE, SNAPSHOT = 1, 2, 3, 5
 _STATE_TERM, _STATE_COMMIT = 1, 3
 _SNAPSHOT_INDEX, _SNAPSHOT_TERM = 1, 2
 _LENGTH = struct.Struct("<Q")
-_SIZE_BITS = (1 << 56) - 1
+_SIZE_MASK = (1 << 56) - 1
 _SECTOR_BYTES = 512
 _HEAD_BYTES = 4096
 """The metadata is within this many bytes from the start of each file."""
@@ -59,7 +59,7 @@ class Entry(NamedTuple):
 
     kind: int
     term: int
-    position: int
+    raft_index: int
     """The entry's raft index."""
     data: bytes
 
@@ -76,12 +76,14 @@ def read_log_end(data_directory: Path) -> LogEnd:
                 state = Message(record.data)
             elif record.kind == ENTRY and last_entry is None:
                 last_entry = parse_entry(record)
-                ends.append((last_entry.term, last_entry.position))
+                ends.append((last_entry.term, last_entry.raft_index))
             elif record.kind == SNAPSHOT and state is not None:
                 # A snapshot from the leader replaces the log, once a hard state has committed it.
                 snapshot = Message(record.data)
-                if snapshot.number(_SNAPSHOT_INDEX) <= state.number(_STATE_COMMIT):
-                    ends.append((snapshot.number(_SNAPSHOT_TERM), snapshot.number(_SNAPSHOT_INDEX)))
+                if snapshot.get_int(_SNAPSHOT_INDEX) <= state.get_int(_STATE_COMMIT):
+                    ends.append(
+                        (snapshot.get_int(_SNAPSHOT_TERM), snapshot.get_int(_SNAPSHOT_INDEX))
+                    )
             if state is not None and last_entry is not None:
                 break
     if state is None:
@@ -89,8 +91,8 @@ def read_log_end(data_directory: Path) -> LogEnd:
     last_term, last_index = max(ends)
     member_id, cluster_id = read_ids(data_directory)
     return LogEnd(
-        term=state.number(_STATE_TERM),
-        commit_index=state.number(_STATE_COMMIT),
+        term=state.get_int(_STATE_TERM),
+        commit_index=state.get_int(_STATE_COMMIT),
         last_term=last_term,
         last_index=last_index,
         cluster_id=cluster_id,
@@ -106,7 +108,7 @@ def read_ids(data_directory: Path) -> tuple[str, str]:
             for kind, offset in frames(head):
                 if kind == METADATA:
                     ids = Message(record_at(head, offset).data)
-                    return f"{ids.number(1):016x}", f"{ids.number(2):016x}"
+                    return f"{ids.get_int(1):016x}", f"{ids.get_int(2):016x}"
     raise UnreadableLog("the write-ahead log has no metadata")
 
 
@@ -173,7 +175,7 @@ def frames(log: Content) -> Iterator[tuple[int, int]]:
 def _record_extent(log: Content, offset: int) -> tuple[int, int]:
     """Return the size of the record at `offset`, and the offset at which its padding ends."""
     (length,) = _LENGTH.unpack_from(log, offset - _LENGTH.size)
-    size = length & _SIZE_BITS
+    size = length & _SIZE_MASK
     # If the top bit of the length is set, bits 56 to 58 hold the number of padding bytes.
     padding = (length >> 56) & 0b111 if length >> 63 else 0
     return size, offset + size + padding
@@ -183,13 +185,13 @@ def record_at(log: Content, offset: int) -> Record:
     """Parse the type, CRC and data (fields 1 to 3) at `offset`.  Raises StreamFailed."""
     size, end = _record_extent(log, offset)
     fields = Message(log[offset : offset + size])
-    return Record(fields.number(1), fields.number(2), fields.text(3), end)
+    return Record(fields.get_int(1), fields.get_int(2), fields.get_bytes(3), end)
 
 
 def parse_entry(record: Record) -> Entry:
     """Parse a raft entry's type, term, index and data (fields 1 to 4).  Raises StreamFailed."""
     fields = Message(record.data)
-    return Entry(fields.number(1), fields.number(2), fields.number(3), fields.text(4))
+    return Entry(fields.get_int(1), fields.get_int(2), fields.get_int(3), fields.get_bytes(4))
 
 
 def _first_torn(log: Content, offsets: Sequence[int]) -> int:
@@ -226,7 +228,7 @@ def _is_torn(log: Content, offset: int, previous_offset: int) -> bool:
 def encode_frame(kind: int, data: bytes, previous_crc: int) -> tuple[bytes, int]:
     """Return a new frame and its CRC, which continues from `previous_crc`."""
     crc = crc32c(previous_crc, data)
-    record = encoded({1: kind, 2: crc, 3: data})
+    record = encode_message({1: kind, 2: crc, 3: data})
     # Pad to 8 bytes.  The length's top byte then has its high bit set, and counts the padding.
     padding = -len(record) % 8
     length = len(record) | ((0x80 | padding) << 56 if padding else 0)

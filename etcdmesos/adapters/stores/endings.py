@@ -103,7 +103,7 @@ class StoreWithEndings:
                 self._notes.remove(origin + _OPEN)
                 self._notes.remove(origin + _ENDED)
             if marked and not self._notes.names():
-                self._notes.dissolve()
+                self._notes.delete_all()
 
     def _mark_ended(self) -> None:
         """Note that an operator has ended this cluster.

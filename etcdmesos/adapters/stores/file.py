@@ -54,7 +54,8 @@ def directory_of(url: str) -> Path:
 class FileStore:
     """A RecordStore in `directory`/`framework_name`.  Raises BadUsage if that cannot be created.
 
-    Several sessions may open the same record.  Only `hold()` keeps a second scheduler out.
+    Several sessions may open the same record.  Only `take_scheduler_lock()` keeps a second
+    scheduler out.
     """
 
     def __init__(self, directory: Path, framework_name: str) -> None:
@@ -77,7 +78,7 @@ class FileStore:
                 f"cannot store the record in {self._folder}: {_strerror(error)}"
             ) from error
 
-    def hold(self) -> None:
+    def take_scheduler_lock(self) -> None:
         """Take the file lock that keeps a second scheduler out, until `close()` or process exit.
 
         Calling this again is harmless.  Raises BadUsage with the pid of a scheduler that has it.

@@ -45,7 +45,7 @@ class HistoryStore(Protocol):
         """Delete the data stored under `name`, if there is any."""
         ...
 
-    def dissolve(self) -> None:
+    def delete_all(self) -> None:
         """Delete everything in this store, and its folder."""
         ...
 
@@ -94,7 +94,7 @@ class FileHistory:
         except OSError as error:
             raise _file_error(self._folder / name, error) from error
 
-    def dissolve(self) -> None:
+    def delete_all(self) -> None:
         """Delete all of this store's files, and their folder."""
         for name in self.names():
             self.remove(name)
@@ -134,7 +134,7 @@ class ZooKeeperHistory:
     def remove(self, name: str) -> None:
         self._request_or_none(lambda client: client.delete_async(f"{self._folder}/{name}"))
 
-    def dissolve(self) -> None:
+    def delete_all(self) -> None:
         """Delete all of this store's znodes, and their parent."""
         for name in self.names():
             self.remove(name)
@@ -143,7 +143,7 @@ class ZooKeeperHistory:
     def _request_or_none(self, request: Callable[[KazooClient], Any]) -> Any:
         """Return the request's result, or None if its znode is missing or already exists."""
         try:
-            return self._session.ask(request)
+            return self._session.send_request(request)
         except (NoNodeError, NodeExistsError):
             return None
         except (AnswerLost, NotConnected, KazooException) as error:

@@ -33,7 +33,7 @@ def archive_programs(folder: Path, files: Mapping[str, Path]) -> list[Path]:
     """
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        current = folder / _set_name(files)
+        current = folder / _folder_name(files)
         if not current.is_dir():
             _copy(files, current)
         os.utime(current)
@@ -46,7 +46,7 @@ def archive_programs(folder: Path, files: Mapping[str, Path]) -> list[Path]:
             key=lambda entry: (entry == current, entry.stat().st_mtime),
             reverse=True,
         )
-        kept = _to_keep(sets)
+        kept = _sets_to_keep(sets)
         for old in set(sets) - set(kept):
             shutil.rmtree(old)
     except OSError as error:
@@ -54,7 +54,7 @@ def archive_programs(folder: Path, files: Mapping[str, Path]) -> list[Path]:
     return kept[1:]
 
 
-def _to_keep(sets: list[Path]) -> list[Path]:
+def _sets_to_keep(sets: list[Path]) -> list[Path]:
     """Return which `sets`, folders of archived programs sorted newest first, are to be kept.
 
     Those are the newest few, plus the newest one for each of the last few etcd binaries.
@@ -68,7 +68,7 @@ def _to_keep(sets: list[Path]) -> list[Path]:
     return [entry for entry in sets if entry in wanted]
 
 
-def _set_name(files: Mapping[str, Path]) -> str:
+def _folder_name(files: Mapping[str, Path]) -> str:
     """Return the folder name for a set of programs: a hash of their names and contents."""
     digest = hashlib.sha256()
     for name, path in sorted(files.items()):

@@ -21,7 +21,7 @@ class MemoryBackend:
 
     data: bytes | None = None
     version: int = 0
-    aside: list[bytes] = field(factory=list)
+    archived: list[bytes] = field(factory=list)
     """The archived records, oldest first."""
     lock: threading.Lock = field(factory=threading.Lock, repr=False)
 
@@ -30,9 +30,9 @@ class MemoryStore:
     """A RecordStore in memory.  By default it has a private backend."""
 
     def __init__(self, backend: MemoryBackend | None = None) -> None:
-        self._place = MemoryBackend() if backend is None else backend
+        self._backend = MemoryBackend() if backend is None else backend
         # As in the other stores, a session that has not loaded yet expects no record.
-        self._seen = 0
+        self._expected_version = 0
         """The version that `save` and `delete` expect."""
         self._last_seen_version: int | None = None
         """The version that `put_aside` expects: the last read or written, even if unreadable."""
@@ -41,51 +41,51 @@ class MemoryStore:
     def load(self) -> Record | None:
         """Return the saved record, or None.  Raises RecordUnreadable."""
         self._raise_if_closed()
-        with self._place.lock:
-            data, version = self._place.data, self._place.version
+        with self._backend.lock:
+            data, version = self._backend.data, self._backend.version
         self._last_seen_version = version
         record = None if data is None else decode(data)
-        self._seen = version
+        self._expected_version = version
         return record
 
     def save(self, record: Record, /) -> None:
         """Replace the record.  Raises SaveConflict if another session has changed it."""
         self._raise_if_closed()
         data = encode(record)
-        with self._place.lock:
-            self._require_version(self._seen)
-            self._place.data = data
-            self._place.version += 1
-            self._seen = self._last_seen_version = self._place.version
+        with self._backend.lock:
+            self._require_version(self._expected_version)
+            self._backend.data = data
+            self._backend.version += 1
+            self._expected_version = self._last_seen_version = self._backend.version
 
     def delete(self) -> None:
         """Delete the record.  Raises SaveConflict if another session has changed it."""
         self._raise_if_closed()
-        with self._place.lock:
-            self._require_version(self._seen)
-            self._empty()
+        with self._backend.lock:
+            self._require_version(self._expected_version)
+            self._remove_record()
 
     def put_aside(self) -> str:
         """Move the record to the backend's archive, and return the name of that entry."""
         self._raise_if_closed()
-        with self._place.lock:
-            if self._place.data is None:
+        with self._backend.lock:
+            if self._backend.data is None:
                 raise StoreUnavailable("there is no record to archive")
             if self._last_seen_version is not None:
                 self._require_version(self._last_seen_version)
-            self._place.aside.append(self._place.data)
-            self._empty()
-            return f"aside {len(self._place.aside)}"
+            self._backend.archived.append(self._backend.data)
+            self._remove_record()
+            return f"aside {len(self._backend.archived)}"
 
     def _require_version(self, version: int) -> None:
-        if self._place.version != version:
+        if self._backend.version != version:
             raise SaveConflict("the record was changed by another process: it has to be read again")
 
-    def _empty(self) -> None:
+    def _remove_record(self) -> None:
         """Remove the record from the shared backend.  The caller holds the backend's lock."""
-        self._place.data = None
-        self._place.version += 1
-        self._seen = self._place.version
+        self._backend.data = None
+        self._backend.version += 1
+        self._expected_version = self._backend.version
 
     def close(self) -> None:
         """End the session.  The backend keeps the record."""

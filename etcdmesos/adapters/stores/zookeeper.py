@@ -97,9 +97,9 @@ class ZooKeeperStore:
         self._record_path = f"{self._folder}/record"
         self._framework_id_path = f"{self._folder}/framework_id"
         self._pin_path = f"{self._record_path}/pin-{uuid.uuid4().hex}"
-        self._last_valid: ZnodeStat | None = None
+        self._last_valid_stat: ZnodeStat | None = None
         """The stat that `save` and `delete` expect: that of the last record loaded or saved."""
-        self._last_seen: ZnodeStat | None = None
+        self._last_seen_stat: ZnodeStat | None = None
         """The stat that `put_aside` expects.  This may also be that of an unreadable record."""
         self._saved_framework_id: str | None = None
         self._closed = False
@@ -113,18 +113,20 @@ class ZooKeeperStore:
         wait = self._session.request_timeout
         try:
             self._session.catch_up(wait_seconds=wait)
-            data, stat = self._session.ask(lambda client: client.get_async(self._record_path))
+            data, stat = self._session.send_request(
+                lambda client: client.get_async(self._record_path)
+            )
         except NoNodeError:
-            self._last_valid = self._saved_framework_id = None
+            self._last_valid_stat = self._saved_framework_id = None
             return None
         except (AnswerLost, NotConnected, KazooException) as error:
             raise _unavailable(f"cannot read {self._record_path}", error) from error
-        self._last_seen = stat
+        self._last_seen_stat = stat
         try:
             record = decode(data)
         except RecordUnreadable as error:
             raise type(error)(f"{self._record_path} in ZooKeeper: {error}") from error
-        self._last_valid = stat
+        self._last_valid_stat = stat
         return record
 
     def save(self, record: Record, /) -> None:
@@ -142,7 +144,7 @@ class ZooKeeperStore:
                 f"the record has {len(data)} bytes, but ZooKeeper accepts at most "
                 f"{RECORD_BYTES_MAX}"
             )
-        expected = self._last_valid
+        expected = self._last_valid_stat
         acl = self._session.acl
         if expected is None:
             self._before_write(lambda: self._session.make_path(self._folder))
@@ -166,7 +168,7 @@ class ZooKeeperStore:
             _created_path, new_stat, *_ = self._commit(write)
         else:
             new_stat, *_ = self._commit_if_unchanged(expected, write)
-        self._last_valid = self._last_seen = new_stat
+        self._last_valid_stat = self._last_seen_stat = new_stat
         self._saved_framework_id = record.framework_id
 
     def try_writing(self) -> None:
@@ -195,7 +197,7 @@ class ZooKeeperStore:
         The other znodes in the folder remain.
         """
         self._raise_if_closed()
-        expected = self._last_valid
+        expected = self._last_valid_stat
         if expected is None:
             if self._exists(self._record_path):
                 raise self._conflict()
@@ -208,7 +210,7 @@ class ZooKeeperStore:
                 transaction.delete(self._framework_id_path)
 
         self._commit_if_unchanged(expected, remove, removes=True)
-        self._last_valid = self._saved_framework_id = None
+        self._last_valid_stat = self._saved_framework_id = None
 
     def put_aside(self) -> str:
         """Archive the record as the sibling znode record-<number>, and return that path.
@@ -220,9 +222,11 @@ class ZooKeeperStore:
         # A stale read from a lagging server would cause a false conflict.
         self._before_write(self._session.catch_up)
         data, stat = self._before_write(
-            lambda: self._session.ask(lambda client: client.get_async(self._record_path))
+            lambda: self._session.send_request(lambda client: client.get_async(self._record_path))
         )
-        if self._last_seen is not None and _last_change(stat) != _last_change(self._last_seen):
+        if self._last_seen_stat is not None and _last_change(stat) != _last_change(
+            self._last_seen_stat
+        ):
             raise self._conflict()
 
         def move(transaction: TransactionRequest) -> None:
@@ -231,7 +235,7 @@ class ZooKeeperStore:
             transaction.delete(self._record_path, version=stat.version)
 
         results = self._commit_if_unchanged(stat, move, removes=True)
-        self._last_valid = None
+        self._last_valid_stat = None
         return str(results[0])
 
     def close(self) -> None:
@@ -240,7 +244,7 @@ class ZooKeeperStore:
 
     def _exists(self, znode: str) -> bool:
         """Return whether `znode` exists.  Raises StoreUnavailable."""
-        ask = self._session.ask
+        ask = self._session.send_request
         return (
             self._before_write(lambda: ask(lambda client: client.exists_async(znode))) is not None
         )
@@ -268,7 +272,7 @@ class ZooKeeperStore:
         """
         # A pin is a temporary child znode.  The transaction deletes it, and so fails if the record
         # was deleted and recreated meanwhile, which its version alone would not show.
-        with self._pinned() as own_pins:
+        with self._pin_record() as own_pins:
             children, stat = self._request_on_record(
                 lambda client: client.get_children_async(self._record_path, include_data=True)
             )
@@ -289,7 +293,7 @@ class ZooKeeperStore:
             return self._commit(unpin_and_fill)[len(pins) :]
 
     @contextmanager
-    def _pinned(self) -> Iterator[set[str]]:
+    def _pin_record(self) -> Iterator[set[str]]:
         """Create an ephemeral child, the pin, to detect a deletion of the record during a write.
 
         Yields its path in a set, and deletes it if the write is rejected.  After a lost response,
@@ -305,13 +309,13 @@ class ZooKeeperStore:
             yield pins
         except (SaveConflict, StoreForbidden):
             with suppress(AnswerLost, NotConnected, KazooException):
-                self._session.ask(lambda client: client.delete_async(self._pin_path))
+                self._session.send_request(lambda client: client.delete_async(self._pin_path))
             raise
 
     def _request_on_record(self, request: Callable[[KazooClient], Any]) -> Any:
         """Send a request that needs the record's znode, but does not change its data."""
         try:
-            return self._session.ask(request)
+            return self._session.send_request(request)
         except NodeExistsError:
             return None  # an earlier write left its marker znode (pin), so reuse that
         except NoNodeError as error:
@@ -331,7 +335,7 @@ class ZooKeeperStore:
             return transaction.commit_async()
 
         try:
-            results: list[Any] = self._session.ask(request)
+            results: list[Any] = self._session.send_request(request)
             for result in results:
                 other_operation_failed = isinstance(result, RolledBackError | RuntimeInconsistency)
                 if isinstance(result, Exception) and not other_operation_failed:
@@ -369,7 +373,7 @@ def _unavailable(context: str, error: Exception) -> StoreUnavailable:
     return error_class(f"{context}: {describe_zk_error(error)}")
 
 
-ACL_CHECK_INTERVAL = 600.0
+ACL_CHECK_SECONDS = 600.0
 """Seconds between checks, because an operator may change the ACLs at any time."""
 HISTORY = "history"
 """The only child znode whose own children keep data for long."""
@@ -413,7 +417,7 @@ class RecordGuard:
     def _check_acls(self) -> float:
         """Restrict the ACLs if this scheduler is active.  Return the seconds to the next check."""
         if not self._is_leader:
-            return ACL_CHECK_INTERVAL
+            return ACL_CHECK_SECONDS
         try:
             reason = "; ".join(self._restrict_acls())
         except (AnswerLost, NotConnected):
@@ -421,11 +425,11 @@ class RecordGuard:
         if reason != self._posted_reason:
             self._posted_reason = reason
             self._post(RecordExposed(reason=reason))
-        return ACL_CHECK_INTERVAL
+        return ACL_CHECK_SECONDS
 
     def _restrict_acls(self) -> Iterator[str]:
         """Restrict each world-writable znode, and yield a message for each that fails."""
-        ask = self._session.ask
+        ask = self._session.send_request
         folder = self._folder
         try:
             names = ask(partial(KazooClient.get_children_async, path=folder))

@@ -175,7 +175,7 @@ class ZooKeeperUrl:
         """Return this URL with another user and password."""
         return ZooKeeperUrl(self.hosts, self.path, user, password)
 
-    def same_session(self, other: ZooKeeperUrl) -> bool:
+    def can_share_session(self, other: ZooKeeperUrl) -> bool:
         """Return whether both URLs have the same servers and login, so they can share a session."""
         same_servers = set(self.hosts) == set(other.hosts)
         return same_servers and self.user == other.user and self.password == other.password
@@ -272,7 +272,7 @@ class ZooKeeperSession:
         """
         self._client.add_listener(listener)
 
-    def ask(
+    def send_request(
         self,
         request: Callable[[KazooClient], Any],
         *,
@@ -308,7 +308,7 @@ class ZooKeeperSession:
 
         This commits a transaction that changes nothing.  ZooKeeper's sync is not enough: the leader
         answers it at once, and may not yet have applied writes that its followers' clients have
-        seen.  Raises as `ask` does.
+        seen.  Raises as `send_request` does.
         """
 
         def request(client: KazooClient) -> Any:
@@ -317,18 +317,18 @@ class ZooKeeperSession:
             transaction.check("/", -1)
             return transaction.commit_async()
 
-        self.ask(request, wait_seconds=wait_seconds)
+        self.send_request(request, wait_seconds=wait_seconds)
 
     def make_path(self, path: str) -> None:
-        """Create the znode `path` and any missing parents.  Raises as `ask` does."""
+        """Create the znode `path` and any missing parents.  Raises as `send_request` does."""
         parts = path.split("/")[1:]
         for count in range(1, len(parts) + 1):
             prefix = "/" + "/".join(parts[:count])
             # Check first.  Without permission, creating an existing znode fails with NoAuth.
-            if self.ask(partial(KazooClient.exists_async, path=prefix)) is not None:
+            if self.send_request(partial(KazooClient.exists_async, path=prefix)) is not None:
                 continue
             try:
-                self.ask(partial(KazooClient.create_async, path=prefix))
+                self.send_request(partial(KazooClient.create_async, path=prefix))
             except NodeExistsError:
                 continue
 

@@ -50,7 +50,9 @@ class ContenderWatch:
     def _read_contenders(self) -> Iterator[Contender]:
         """Yield the schedulers that take part in the leader election, and watch for changes."""
         listing = methodcaller("get_children_async", self._path, watch=self._watcher.wake)
-        for name in election_queue(self._session.ask(listing)):
+        for name in election_queue(self._session.send_request(listing)):
             with suppress(NoNodeError):
-                data, _ = self._session.ask(methodcaller("get_async", f"{self._path}/{name}"))
+                data, _ = self._session.send_request(
+                    methodcaller("get_async", f"{self._path}/{name}")
+                )
                 yield Contender.from_bytes(data) or Contender(host="unknown", pid=0, admin="")

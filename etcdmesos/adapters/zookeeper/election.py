@@ -77,7 +77,7 @@ class Election:
         """
         self._watcher.close(_CLOSE_SECONDS)
 
-    def dissolve(self) -> None:
+    def leave_and_delete(self) -> None:
         """Delete this scheduler's znode, then its parent and grandparent if they are empty.
 
         Call this after `close`, when the cluster has ended.
@@ -89,7 +89,7 @@ class Election:
                 f"{self._path}/{name}" for name in names if name.startswith(self._znode_prefix)
             ]
             for znode in (*own_znodes, self._path, folder):
-                self._session.ask(methodcaller("delete_async", znode))
+                self._session.send_request(methodcaller("delete_async", znode))
         except NotEmptyError:
             logger.debug("another scheduler or an archived record still exists")
         except (AnswerLost, NotConnected, KazooException) as error:
@@ -129,7 +129,7 @@ class Election:
             case rules.ListContenders(seconds=seconds):
                 return self._list_contenders(seconds)
             case rules.ReadSession(name=name, seconds=seconds):
-                stat = self._session.ask(
+                stat = self._session.send_request(
                     lambda client: client.exists_async(f"{self._path}/{name}"), seconds=seconds
                 )
                 return None if stat is None else stat.ephemeralOwner
@@ -141,7 +141,7 @@ class Election:
     def _list_contenders(self, seconds: float) -> list[str]:
         """Return the names of all schedulers' election znodes, and watch for changes."""
         try:
-            names: list[str] = self._session.ask(
+            names: list[str] = self._session.send_request(
                 lambda client: client.get_children_async(self._path, watch=self._watcher.wake),
                 seconds=seconds,
             )
@@ -153,7 +153,7 @@ class Election:
     def _read_scheduler_name(self, name: str, seconds: float) -> str | None:
         """Describe the scheduler that owns the znode `name`, or return None if that is gone."""
         try:
-            data, _ = self._session.ask(
+            data, _ = self._session.send_request(
                 lambda client: client.get_async(f"{self._path}/{name}"), seconds=seconds
             )
         except NoNodeError:
@@ -165,7 +165,7 @@ class Election:
         prefix = f"{self._path}/{self._znode_prefix}"
         data = self._contender.to_bytes()
         try:
-            self._session.ask(
+            self._session.send_request(
                 lambda client: client.create_async(prefix, data, ephemeral=True, sequence=True)
             )
         except (NoNodeError, NodeExistsError):

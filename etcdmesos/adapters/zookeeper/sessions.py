@@ -16,7 +16,7 @@ class ZooKeeperSessions:
     def session_for(self, url: ZooKeeperUrl) -> ZooKeeperSession:
         """Return the session for the servers and user of `url`, and open it if necessary."""
         for other, session in self._open:
-            if url.same_session(other):
+            if url.can_share_session(other):
                 return session
         session = ZooKeeperSession(url, timeout_seconds=self._timeout_seconds, tls=self._tls)
         self._open.append((url, session))

@@ -35,7 +35,9 @@ def wait_for_backup(
     timeout.
     """
     model, view = context.model, context.model.backups
-    if not _backup_is_likely(model, state, context.now) or _has_recent_backup(model, context.now):
+    if not _backup_would_succeed(model, state, context.now) or _has_recent_backup(
+        model, context.now
+    ):
         return context, False
     waiting_member, waiting_since = view.waiting_removal or (None, 0.0)
     if waiting_member != member.name:
@@ -69,7 +71,7 @@ def ask_for_backup(context: Context, reason: str) -> Context:
     """Request a backup, unless one is already requested, in progress, or waiting for a retry."""
     view = context.model.backups
     # The upload of a former member's data is no backup of this cluster.
-    in_progress = view.run is not None and not view.run.is_of_leftover
+    in_progress = view.run is not None and not view.run.is_of_former_member
     if view.requested or view.failures or in_progress:
         return context
     return context.update(backups=evolve(view, requested=True, reason=reason))
@@ -93,7 +95,7 @@ def reset_backup_wait(context: Context) -> Context:
     return context.update(backups=evolve(view, waiting_removal=None))
 
 
-def _backup_is_likely(model: Model, state: Assessment, now: float) -> bool:
+def _backup_would_succeed(model: Model, state: Assessment, now: float) -> bool:
     """Return whether a backup would probably succeed now.
 
     That takes a readable backup target, no failure of the last backup, and a member to back up.

@@ -11,14 +11,18 @@ from attrs import evolve
 from etcdmesos.backups.history import Window
 from etcdmesos.backups.purpose import FOR_CHANGE_LOG
 from etcdmesos.change_log.controller import controller
-from etcdmesos.change_log.model import MemberToWatch, RequestBackup, Situation
+from etcdmesos.change_log.model import ClusterFacts, MemberToWatch, RequestBackup
 from etcdmesos.cluster.backups.before_changes import ask_for_backup
 from etcdmesos.cluster.backups.schedule import plan_catalogue_read
 from etcdmesos.cluster.corruption.comparing import may_be_corrupt
 from etcdmesos.cluster.corruption.suspect_log import plan_marking_suspect_log
-from etcdmesos.cluster.queries.copies import backups_with_quorum, older_logs, open_log
+from etcdmesos.cluster.queries.copies import (
+    backups_with_quorum,
+    older_log_coverage,
+    open_log_ranges,
+)
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.protections import in_force
+from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.state.commands import SaveHash
 from etcdmesos.cluster.state.model import Context, Model
@@ -49,10 +53,10 @@ def plan_change_log(context: Context) -> Context:
 def _plan_follower(context: Context) -> Context:
     """Step the change log's state machine if the cluster has changed, or if its timer is due."""
     model = context.model
-    situation = _situation_for_follower(model, context.now)
+    situation = _cluster_facts_for_follower(model, context.now)
     wake_at = model.follower_wakes_at
-    if situation != model.follower.situation:
-        context = context.update(follower=with_fields(model.follower, {"situation": situation}))
+    if situation != model.follower.cluster:
+        context = context.update(follower=with_fields(model.follower, {"cluster": situation}))
     elif wake_at is None:
         return context
     elif context.now < wake_at:
@@ -69,7 +73,7 @@ def _plan_saving_hash(context: Context) -> Context:
     comparison = model.comparison
     backup = model.follower.base  # the backup whose folder receives the change log
     several_agree = len(comparison.last_result.agreeing) > 1
-    agreed = comparison.last_result.agreed if several_agree else None
+    agreed = comparison.last_result.majority_hash if several_agree else None
     if backup is None or agreed is None or not model.may_change_record:
         return context
     if agreed == comparison.stored_hash:
@@ -92,8 +96,8 @@ def forward_to_follower(context: Context, _command: Command | None = None) -> Co
     """Pass the outcome of a command to the change log's state machine, which sent that command."""
     if not context.model.follower.cluster_id:
         return context
-    situation = _situation_for_follower(context.model, context.now)
-    context = context.update(follower=with_fields(context.model.follower, {"situation": situation}))
+    situation = _cluster_facts_for_follower(context.model, context.now)
+    context = context.update(follower=with_fields(context.model.follower, {"cluster": situation}))
     return _note_caught_up(_step_follower(context, context.event))
 
 
@@ -106,10 +110,10 @@ def _note_caught_up(context: Context) -> Context:
     model = context.model
     follower = model.follower
     buffered_changes = follower.tail
-    member = follower.situation.member
+    member = follower.cluster.member
     if buffered_changes is None or member is None:
         return context
-    if not follower.situation.serving or not model.may_change_record:
+    if not follower.cluster.serving or not model.may_change_record:
         return context
     if follower.cluster_id != model.record.cluster_id or buffered_changes.last < member.revision:
         return context
@@ -135,24 +139,24 @@ def _step_follower(context: Context, event: Event) -> Context:
     return context if step.wake_at is None else context.wake_by(step.wake_at)
 
 
-def _situation_for_follower(model: Model, now: float) -> Situation:
+def _cluster_facts_for_follower(model: Model, now: float) -> ClusterFacts:
     """Return the facts about the cluster and its backups that the change log's writer needs."""
     newest_first = backups_with_quorum(model)
     state = assess(model, now)
     view = model.backups
     suspect = tuple(s for s in model.record.suspect_logs if s.cluster_id == model.record.cluster_id)
-    return Situation(
+    return ClusterFacts(
         interval=model.settings.change_log_interval,
         cluster_id=model.record.cluster_id,
         member=_member_to_watch(model, state.leader),
         serving=state.serving,
-        public_keys=in_force(model).public_keys,
+        public_keys=effective_protections(model).public_keys,
         suspect=suspect,
         # No backup receives segments while a part of the log may come from a corrupt member.
-        base=None if suspect else next(newest_first, None),
-        previous=None if suspect else next(newest_first, None),
+        newest_backup=None if suspect else next(newest_first, None),
+        previous_backup=None if suspect else next(newest_first, None),
         backing_up=view.requested or view.run is not None or view.failures > 0,
-        closed_at=0 if model.record.closure is None else model.record.closure.closed_revision,
+        closed_revision=0 if model.record.closure is None else model.record.closure.closed_revision,
     )
 
 
@@ -183,10 +187,11 @@ def restorable_windows(model: Model) -> tuple[Window, ...]:
     """Return the periods that this framework's backups and change log can restore, oldest first."""
     follower = model.follower
     windows = []
-    for cluster_id, coverage in older_logs(model).items():
-        for window in coverage.windows(open_log(model, cluster_id)):
+    for cluster_id, coverage in older_log_coverage(model).items():
+        for window in coverage.windows(open_log_ranges(model, cluster_id)):
             ends_current_log = (
-                window.cluster_id == follower.cluster_id and window.last == follower.end
+                window.cluster_id == follower.cluster_id
+                and window.last == follower.restorable_revision
             )
             if ends_current_log:
                 # An idle cluster stores segments rarely, but the watch knows that nothing changed.

@@ -10,7 +10,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import MISSING, Catalogue, is_newer, origin_of
+from etcdmesos.backups.manifest import MISSING_AT_TARGET, Catalogue, is_newer, origin_of
 from etcdmesos.backups.purpose import AFTER_FAILED_CHECK, FOR_PROTECTIONS
 from etcdmesos.backups.restorable import Fault, has_lost_segments, round_robin
 from etcdmesos.backups.source import BROKEN_BACKUP_REASON
@@ -18,11 +18,15 @@ from etcdmesos.change_log.model import OpenLog
 from etcdmesos.cluster.backups.before_changes import ask_for_backup
 from etcdmesos.cluster.backups.listed import with_catalogue
 from etcdmesos.cluster.backups.member_choice import estimated_snapshot_size, member_to_back_up
-from etcdmesos.cluster.queries.copies import backups_with_quorum, installation
+from etcdmesos.cluster.queries.copies import backup_index, backups_with_quorum
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.known_backups import missing_backups
+from etcdmesos.cluster.queries.known_backups import describe_missing_backup
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
-from etcdmesos.cluster.queries.protections import in_force, target_has_protections, with_protections
+from etcdmesos.cluster.queries.protections import (
+    effective_protections,
+    target_has_protections,
+    with_protections,
+)
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.commands import (
     CheckRestorable,
@@ -33,7 +37,7 @@ from etcdmesos.cluster.state.commands import (
 )
 from etcdmesos.cluster.state.events import RestorableChecked
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.target_notes import notes_of
+from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.statemachine.context import event_of
 
 CHECK_INTERVAL_SECONDS = 60.0
@@ -59,15 +63,15 @@ def plan_checks(context: Context) -> Context:
         return context
     if _check_must_wait(model, context.now):
         return context
-    older_backups = installation(model).with_logs[1:]
+    older_backups = backup_index(model).names_with_logs[1:]
     # The check must find the segments that this scheduler has stored for the newest backup.
-    stored_segments = follower.run if follower.base == newest else None
+    stored_segments = follower.gapless_extent if follower.base == newest else None
     check = CheckRestorable(
         origin=origin_of(model.record.framework_id),
         newest=newest.name if newest else "",
         older=tuple(round_robin(older_backups, model.checks.turn, count=1)),
         with_log=bool(model.settings.change_log_interval),
-        public_keys=in_force(model).public_keys,
+        public_keys=effective_protections(model).public_keys,
         stored=stored_segments,
     )
     return _update_checks(context, outdated=False).ask(check)
@@ -143,19 +147,19 @@ def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
     # The list should have the backup that is already reported as lost, or else the newest so far.
     newest = next(backups_with_quorum(context.model), None)
     expected = context.model.checks.lost or (newest.name if newest else "")
-    saved_newest = notes_of(context.model.record).newest_backup
-    if catalogue.lacks(saved_newest):
+    saved_newest = backup_notes_of(context.model.record).newest_backup
+    if catalogue.is_missing(saved_newest):
         expected = saved_newest
     context = with_catalogue(context, catalogue)
     context = context.update(record=with_protections(context.model.record, context.model))
-    if missing_backups(context.model):
+    if describe_missing_backup(context.model):
         context = reread_catalogue_soon(context)
     newest_listed = next(backups_with_quorum(context.model), None)
     superseded = newest_listed is not None and is_newer(newest_listed.name, expected)
-    if not expected or superseded or expected in installation(context.model).by_name:
+    if not expected or superseded or expected in backup_index(context.model).by_name:
         # Nothing is missing, so clear an earlier report of a lost backup.
         return _update_checks(context, lost="", fault="") if context.model.checks.lost else context
-    problem = BROKEN_BACKUP_REASON if expected in catalogue.broken else MISSING
+    problem = BROKEN_BACKUP_REASON if expected in catalogue.broken else MISSING_AT_TARGET
     return _report_fault(_update_checks(context, lost=expected), Fault(f"{expected} {problem}"))
 
 

@@ -14,8 +14,8 @@ from etcdmesos.backups.purpose import AFTER_FAILED_DRILL
 from etcdmesos.cluster.backups.before_changes import ask_for_backup
 from etcdmesos.cluster.backups.listed import with_catalogue
 from etcdmesos.cluster.backups.member_choice import AVOID_MEMBER_SECONDS
-from etcdmesos.cluster.corruption.suspect_log import suspect_log_after
-from etcdmesos.cluster.queries.copies import current_backups, drills, installation
+from etcdmesos.cluster.corruption.suspect_log import distrust_log_after
+from etcdmesos.cluster.queries.copies import backup_index, current_backups, drills
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.backups import DrillView
 from etcdmesos.cluster.state.commands import Command, DrillBackup, SaveDrill
@@ -62,7 +62,11 @@ def _next_drill_at(model: Model, interval: float, now: float) -> float:
     reseeded or restored.  Otherwise it is due one interval after the last drill.
     """
     last = last_drill(model)
-    if last is None or not last.flawless or generation_in(last.backup) != model.record.generation:
+    if (
+        last is None
+        or not last.passed_with_intact_log
+        or generation_in(last.backup) != model.record.generation
+    ):
         return now
     last_at = last.at - model.settings.wall_clock  # from Unix time to the monotonic clock
     # A time far in the future comes from a wrong clock, and must not delay drills.
@@ -71,7 +75,7 @@ def _next_drill_at(model: Model, interval: float, now: float) -> float:
 
 def last_drill(model: Model) -> Drill | None:
     """Return the result of the test restore of the newest backup that has had one, or None."""
-    return installation(model).last_drill
+    return backup_index(model).last_drill
 
 
 def handle_backup_drilled(context: Context) -> Context:
@@ -83,15 +87,17 @@ def handle_backup_drilled(context: Context) -> Context:
     drill = event_of(context, BackupDrilled).drill
     model = context.model
     previous = last_drill(model)
-    backup = installation(model).by_name.get(drill.backup)
+    backup = backup_index(model).by_name.get(drill.backup)
     if backup is None or model.backups.catalogue is None:
         return context
     context = with_catalogue(context.update(drills=DrillView(last=drill)), model.backups.catalogue)
     if drill.log_matches is False and model.may_change_record:
-        context = suspect_log_after(context, drill.backup)
+        context = distrust_log_after(context, drill.backup)
     if drill.passed:
         # The snapshot is intact, but its change log may not be.
-        first_log_failure = drill.log_failure and (previous is None or previous.flawless)
+        first_log_failure = drill.log_failure and (
+            previous is None or previous.passed_with_intact_log
+        )
         return ask_for_backup(context, AFTER_FAILED_DRILL) if first_log_failure else context
     view = context.model.backups
     avoided = {**view.avoided_until, backup.member: context.now + AVOID_MEMBER_SECONDS}
@@ -119,7 +125,7 @@ def handle_drill_outcome(context: Context, command: Command) -> Context:
 def drill_problem(model: Model) -> Reason | None:
     """Return a reason if the last test restore of a backup failed or could not run, or None."""
     if (last := last_drill(model)) is not None and not last.passed:
-        good_backup = installation(model).last_passed
+        good_backup = backup_index(model).last_passed_name
         return Reason(Code.DRILL_FAILED, backup=last.backup, said=last.result, passed=good_backup)
     if last is not None and last.log_failure:
         # This snapshot is intact, so there is no need to name another backup that passed.

@@ -13,14 +13,14 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.backups.manifest import origin_in, origin_of
-from etcdmesos.backups.timelines import never_ended
+from etcdmesos.backups.timelines import open_timelines
 from etcdmesos.cluster.backups.schedule import plan_catalogue_read
-from etcdmesos.cluster.queries.new_cluster import awaits
+from etcdmesos.cluster.queries.new_cluster import awaits_origin
 from etcdmesos.cluster.safety.origin import (
-    awaits_flag,
     is_abandoned,
+    origin_flag_pending,
     unended_backups,
-    wait_for_target,
+    wait_for_backup_list,
 )
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import Command, MarkUninstalled
@@ -39,7 +39,7 @@ MARK_TIMEOUT_SECONDS = 15.0
 def find_unended_timelines(context: Context) -> Context:
     """Remember the newest backup of each cluster that was neither replaced nor uninstalled."""
     catalogue = event_of(context, e.CatalogueRead).catalogue
-    unended = never_ended(catalogue, context.model.settings.framework_name)
+    unended = open_timelines(catalogue, context.model.settings.framework_name)
     return _update_endings(context, unended=tuple(timeline.backups[0] for timeline in unended))
 
 
@@ -71,8 +71,8 @@ def look_for_timelines(context: Context) -> Context:
     view = model.backups
     if model.settings.backups is None:
         return context
-    awaits_bootstrap = awaits(model.record, Origin.EMPTY)
-    awaits_restore_or_adoption = awaits_flag(model)
+    awaits_bootstrap = awaits_origin(model.record, Origin.EMPTY)
+    awaits_restore_or_adoption = origin_flag_pending(model)
     if not (awaits_bootstrap or awaits_restore_or_adoption):
         return context
     if model.endings.reading_since is None:
@@ -80,7 +80,7 @@ def look_for_timelines(context: Context) -> Context:
     read_interval = RETRY_SECONDS if view.catalogue is None else REFRESH_SECONDS
     next_list_at = min(view.next_list_at, now + read_interval)
     context = plan_catalogue_read(context.update(backups=evolve(view, next_list_at=next_list_at)))
-    wait = wait_for_target(context.model, now)
+    wait = wait_for_backup_list(context.model, now)
     return context if wait is None or wait.until is None else context.wake_by(wait.until)
 
 
@@ -101,7 +101,7 @@ def plan_endings(context: Context) -> Context:
     return context
 
 
-def end_own_timeline(context: Context) -> tuple[Context, bool]:
+def mark_backups_uninstalled(context: Context) -> tuple[Context, bool]:
     """Mark this framework as uninstalled at the backup target; return whether to wait for that.
 
     Without the marker, its series of backups (timeline) would block the next cluster of this name.

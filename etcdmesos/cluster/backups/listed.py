@@ -8,10 +8,10 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, Manifest, newest_first
-from etcdmesos.cluster.queries.known_backups import missing_backups, newest_with_quorum
+from etcdmesos.cluster.queries.known_backups import describe_missing_backup, newest_quorum_backup
 from etcdmesos.cluster.queries.protections import with_protections
 from etcdmesos.cluster.state.model import Context
-from etcdmesos.cluster.state.target_notes import notes_of, with_notes
+from etcdmesos.cluster.state.target_notes import backup_notes_of, with_backup_notes
 
 
 def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
@@ -42,7 +42,7 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
     )
 
 
-def save_target_notes(context: Context) -> Context:
+def save_backup_notes(context: Context) -> Context:
     """Save the newest backup's name, the encryption keys, and the retention and reseed policies.
 
     They go into the record, so that they outlast a failover.
@@ -51,11 +51,11 @@ def save_target_notes(context: Context) -> Context:
     if model.backups.catalogue is None or not model.may_change_record:
         return context
     record = with_protections(model.record, model)
-    newest = newest_with_quorum(model)
-    newest_changed = newest and newest != notes_of(record).newest_backup
+    newest = newest_quorum_backup(model)
+    newest_changed = newest and newest != backup_notes_of(record).newest_backup
     # While the target lacks known backups, keep the saved name: it shows that they are missing.
-    if newest_changed and not missing_backups(model):
-        record = with_notes(record, newest_backup=newest, backups_unknown=False)
+    if newest_changed and not describe_missing_backup(model):
+        record = with_backup_notes(record, newest_backup=newest, backups_unknown=False)
     return context if record is model.record else context.update(record=record)
 
 
@@ -66,7 +66,7 @@ def with_backup(context: Context, manifest: Manifest) -> Context:
         # Always overwrite the saved name, even if a wrong clock makes the new name sort earlier.
         # The previous backup then no longer counts as missing if the target has lost it.
         record = context.model.record
-        record = with_notes(record, newest_backup=manifest.name, backups_unknown=False)
+        record = with_backup_notes(record, newest_backup=manifest.name, backups_unknown=False)
         context = context.update(record=record)
     return _replace_in_catalogue(context, manifest.name, manifest)
 

@@ -10,14 +10,14 @@ from etcdmesos.cluster.queries.known_backups import (
     lineage_backups,
     restored_backup,
 )
-from etcdmesos.cluster.queries.protections import in_force
+from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.state.backups import BackupRun
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.protections import to_manifest
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.settings import BackupSettings
-from etcdmesos.cluster.state.target_notes import notes_of
+from etcdmesos.cluster.state.target_notes import backup_notes_of
 
 
 def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSettings) -> Manifest:
@@ -43,15 +43,19 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
         sha256=report.sha256,
         tool=settings.tool,
         survivor=run.survivor is not None,
-        leftover=run.is_of_leftover,
+        leftover=run.is_of_former_member,
         before_restore=run.before_restore,
         reason=_backup_purpose(model, run),
         restored_from=ancestor_backup(record),
-        branch=_branch(record, cluster.generation),
-        unchanged_from=0 if run.survivor else _unchanged_from(record, report.revision),
+        branch=_history_branch(record, cluster.generation),
+        unchanged_from=0
+        if run.survivor
+        else _pre_reseed_revision_if_unchanged(record, report.revision),
         data_hash=run.data_hash,
         users=run.users,
-        protections=to_manifest(in_force(model), notes_of(record).protections_acknowledged_at),
+        protections=to_manifest(
+            effective_protections(model), backup_notes_of(record).protections_acknowledged_at
+        ),
         origin_flags=_origin_flags(model),
     )
 
@@ -80,7 +84,7 @@ def _undo_purpose(model: Model, restore_point: RestorePoint) -> str:
     return purpose.BEFORE_REPEATED_RESTORE if repeated else purpose.BEFORE_RESTORE
 
 
-def _unchanged_from(record: Record, revision: int) -> int:
+def _pre_reseed_revision_if_unchanged(record: Record, revision: int) -> int:
     """Return the revision before the last reseed if nothing was written since, or else 0.
 
     A reseed raises the revision by `bump`, so any other `revision` means that a client has written.
@@ -93,7 +97,7 @@ def _unchanged_from(record: Record, revision: int) -> int:
     return 0
 
 
-def _branch(record: Record, generation: int) -> Branch | None:
+def _history_branch(record: Record, generation: int) -> Branch | None:
     """Describe the reseed or restore at which `generation` branched off the earlier history.
 
     Return None if the record has none.
@@ -116,5 +120,5 @@ def _origin_flags(model: Model) -> tuple[str, ...]:
     cluster in place of this one.
     """
     flags = {flag for backup in lineage_backups(model) for flag in backup.origin_flags}
-    flags |= {notes_of(model.record).origin_flag, model.settings.origin_flag}
+    flags |= {backup_notes_of(model.record).origin_flag, model.settings.origin_flag}
     return tuple(sorted(flags - {""}))

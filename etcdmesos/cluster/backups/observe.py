@@ -11,17 +11,17 @@ from etcdmesos.cluster.backups.checks import (
     reread_catalogue_soon,
 )
 from etcdmesos.cluster.backups.listed import with_backup, without_backup
-from etcdmesos.cluster.backups.schedule import awaits_undo, fail_backup, with_run
+from etcdmesos.cluster.backups.schedule import fail_backup, rollback_awaits_backup, with_backup_run
 from etcdmesos.cluster.leftovers.upload import save_leftover_upload
 from etcdmesos.cluster.queries.copies import backups_with_quorum
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.known_backups import missing_backups
+from etcdmesos.cluster.queries.known_backups import describe_missing_backup
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.backups import BackupRun, BackupStage
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.settings import BackupSettings
-from etcdmesos.cluster.state.target_notes import notes_of
+from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import BackupReport, BadMessage, Sending
 from etcdmesos.statemachine.context import event_of
@@ -60,8 +60,8 @@ def _hides_needed_backups(context: Context, catalogue: Catalogue) -> bool:
     backup has newer data than any surviving member.
     """
     model = context.model
-    listed_before = model.backups.catalogue is not None and not missing_backups(model)
-    vanished = listed_before and catalogue.lacks(notes_of(model.record).newest_backup)
+    listed_before = model.backups.catalogue is not None and not describe_missing_backup(model)
+    vanished = listed_before and catalogue.is_missing(backup_notes_of(model.record).newest_backup)
     return vanished and not assess(model, context.now).serving
 
 
@@ -92,7 +92,7 @@ def handle_upload_prepared(context: Context) -> Context:
     if run is None or run.stage is not BackupStage.OPENING:
         return context.emit(c.AbandonBackup(name=event.name, way=event.way))
     view = evolve(context.model.backups, upload_prepared_at=context.now)
-    return with_run(
+    return with_backup_run(
         context.update(backups=view),
         evolve(
             run,
@@ -115,7 +115,7 @@ def handle_backup_verified(context: Context) -> Context:
     context = with_backup(context, manifest)
     view = context.model.backups
     is_current_run = _run_has_name(view.run, manifest.name)
-    if is_current_run and awaits_undo(context.model):
+    if is_current_run and rollback_awaits_backup(context.model):
         # A restore over the running cluster has waited for this backup of the old data.
         context = context.update(
             reseed_view=evolve(context.model.reseed_view, uploaded_undo=manifest.name)
@@ -212,7 +212,7 @@ def handle_backup_report(context: Context) -> Context:
     # The executor has the command, so repeat it only if its reports stop.
     resend_delay = 2 * settings.order_again
     resend_at = context.now + resend_delay
-    return with_run(
+    return with_backup_run(
         context, evolve(run, report=report, last_activity_at=context.now, send_command_at=resend_at)
     )
 

@@ -14,7 +14,7 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.backups.manifest import origin_of
-from etcdmesos.cluster.backups.listed import save_target_notes
+from etcdmesos.cluster.backups.listed import save_backup_notes
 from etcdmesos.cluster.backups.manifest import manifest_of
 from etcdmesos.cluster.backups.member_choice import (
     AVOID_MEMBER_SECONDS,
@@ -29,9 +29,9 @@ from etcdmesos.cluster.corruption.comparing import (
 )
 from etcdmesos.cluster.leftovers.upload import retry_leftover_upload_later
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.protections import in_force
+from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.state.backups import BackupRun, BackupStage, Survivor
+from etcdmesos.cluster.state.backups import BackupRun, BackupStage, SnapshotToUpload
 from etcdmesos.cluster.state.commands import (
     AbandonBackup,
     PrepareUpload,
@@ -67,7 +67,7 @@ def plan_backups(context: Context) -> Context:
         context = fail_backup(context, "the rollback has ended")
     context = _plan_cancel_message(plan_catalogue_read(context))
     if context.model.backups.run is not None:
-        return _plan_run(context, settings)
+        return _continue_backup(context, settings)
     return _plan_next_backup(context, settings)
 
 
@@ -79,8 +79,8 @@ def plan_catalogue_only(context: Context) -> Context:
     settings = context.model.settings.backups
     if settings is None:
         return context
-    if awaits_undo(context.model):
-        context = _plan_run(context, settings)
+    if rollback_awaits_backup(context.model):
+        context = _continue_backup(context, settings)
     elif context.model.backups.run is not None:
         context = fail_backup(context, "every member is gone")
     return plan_catalogue_read(context)
@@ -88,7 +88,7 @@ def plan_catalogue_only(context: Context) -> Context:
 
 def plan_catalogue_read(context: Context) -> Context:
     """Read the catalogue, the list of the backups at the target, when that is due."""
-    context = save_target_notes(context)
+    context = save_backup_notes(context)
     view, settings = context.model.backups, context.model.settings.backups
     if settings is None or context.model.under_way(ReadCatalogue):
         return context
@@ -138,14 +138,14 @@ def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
         if context.now < earliest_start:
             return context.wake_by(earliest_start)
     if view.survivor is not None:
-        return start_survivor_backup(context, view.survivor, settings)
+        return start_snapshot_upload(context, view.survivor, settings)
     last_test_write_at = model.write_probe.committed_at or 0.0
     if view.token_refused_at is not None and last_test_write_at <= view.token_refused_at:
         return context  # etcd rejected the auth token; the next test write brings a valid one
     member = member_to_back_up(model, assess(model, context.now), context.now)
     if member is None:
         return _set_waiting_since(context, None)  # a probe will show when there is one
-    since = context.now if view.wanted_since is None else view.wanted_since
+    since = context.now if view.waiting_since is None else view.waiting_since
     context, must_wait = wait_for_comparison(context, since)
     users_deadline = since + USERS_TIMEOUT_SECONDS
     awaits_users = model.settings.change_log_interval and _known_users(model) is None
@@ -167,7 +167,7 @@ def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
         reason=view.reason,
         before_restore=view.before_restore,
     )
-    started = evolve(view, requested=False, token_refused_at=None, wanted_since=None)
+    started = evolve(view, requested=False, token_refused_at=None, waiting_since=None)
     return _prepare_upload(context.update(backups=started), run, size)
 
 
@@ -181,12 +181,12 @@ def _known_users(model: Model) -> Users | None:
 def _set_waiting_since(context: Context, since: float | None) -> Context:
     """Set since when the next backup has waited to start, or None if it is not waiting."""
     view = context.model.backups
-    same = view.wanted_since == since
-    return context if same else context.update(backups=evolve(view, wanted_since=since))
+    same = view.waiting_since == since
+    return context if same else context.update(backups=evolve(view, waiting_since=since))
 
 
-def start_survivor_backup(
-    context: Context, survivor: Survivor, settings: BackupSettings
+def start_snapshot_upload(
+    context: Context, snapshot: SnapshotToUpload, settings: BackupSettings
 ) -> Context:
     """Start to upload a snapshot that an executor has saved from a member without quorum.
 
@@ -194,13 +194,13 @@ def start_survivor_backup(
     """
     context = context.update(backups=evolve(context.model.backups, survivor=None))
     run = BackupRun(
-        member=survivor.member,
-        task_id=survivor.task_id,
-        min_revision=survivor.kept.revision,
-        survivor=survivor,
-        deadline=context.now + settings.timeout_for_size(survivor.size),
+        member=snapshot.member,
+        task_id=snapshot.task_id,
+        min_revision=snapshot.kept.revision,
+        survivor=snapshot,
+        deadline=context.now + settings.timeout_for_size(snapshot.size),
     )
-    return _prepare_upload(context, run, survivor.size)
+    return _prepare_upload(context, run, snapshot.size)
 
 
 def _prepare_upload(context: Context, run: BackupRun, size: int) -> Context:
@@ -218,15 +218,15 @@ def _prepare_upload(context: Context, run: BackupRun, size: int) -> Context:
         # An executor in a container image cannot see the agent's folders and CA certificates, so
         # it sends the snapshot through the scheduler.
         forwarded=in_image or bool(context.model.settings.container_image),
-        public_keys=in_force(context.model).public_keys,
+        public_keys=effective_protections(context.model).public_keys,
     )
-    return with_run(context, run).wake_by(run.deadline).emit(command)
+    return with_backup_run(context, run).wake_by(run.deadline).emit(command)
 
 
 # The backup in progress
 
 
-def _plan_run(context: Context, settings: BackupSettings) -> Context:
+def _continue_backup(context: Context, settings: BackupSettings) -> Context:
     """Take the next step of the backup in progress, or fail it after an error or a timeout."""
     run = context.model.backups.run
     assert run is not None
@@ -243,7 +243,7 @@ def _plan_run(context: Context, settings: BackupSettings) -> Context:
     report = run.report
     if report is not None and report.sending is Sending.FAILED:
         # A rejected auth token gets one retry, except in the backup of a former member.
-        may_retry = not (run.is_token_retry or run.is_of_leftover)
+        may_retry = not (run.is_token_retry or run.is_of_former_member)
         if is_access_denied(report.reason) and may_retry:
             return _retry_with_new_token(context, run)
         return fail_backup(context, f"{_describe_upload(run)}: {report.reason}")
@@ -291,7 +291,7 @@ def _send_backup_command(
         if saved_snapshot
         else orders.Backup(**arguments)
     )
-    context = with_run(context, evolve(run, send_command_at=resend_at)).wake_by(resend_at)
+    context = with_backup_run(context, evolve(run, send_command_at=resend_at)).wake_by(resend_at)
     return context.emit(executor_message(member, command))
 
 
@@ -319,7 +319,7 @@ def _finish_sending(
         last_activity_at=context.now,
         deadline=ends_at,
     )
-    return _compare_then_verify(with_run(context, run), run, settings)
+    return _compare_then_verify(with_backup_run(context, run), run, settings)
 
 
 def _compare_then_verify(context: Context, run: BackupRun, settings: BackupSettings) -> Context:
@@ -346,7 +346,7 @@ def _compare_then_verify(context: Context, run: BackupRun, settings: BackupSetti
         manifest=run.manifest, way=run.upload_target, tags=run.report.tags, seconds=seconds
     )
     verifying = evolve(run, stage=BackupStage.VERIFYING, deadline=context.now + seconds)
-    return with_run(context, verifying).wake_by(verifying.deadline).emit(verify)
+    return with_backup_run(context, verifying).wake_by(verifying.deadline).emit(verify)
 
 
 def _retry_with_new_token(context: Context, run: BackupRun) -> Context:
@@ -376,7 +376,7 @@ def backup_problem(model: Model) -> Reason | None:
     return None
 
 
-def with_run(context: Context, run: BackupRun) -> Context:
+def with_backup_run(context: Context, run: BackupRun) -> Context:
     """Put `run` into the model as the backup in progress."""
     return context.update(backups=evolve(context.model.backups, run=run))
 
@@ -390,11 +390,11 @@ def fail_backup(context: Context, reason: str) -> Context:
     view, settings = context.model.backups, context.model.settings.backups
     assert settings is not None
     run = view.run
-    if awaits_undo(context.model):
+    if rollback_awaits_backup(context.model):
         context = context.update(
             reseed_view=evolve(context.model.reseed_view, upload_failure=reason)
         )
-    if run is not None and (run.is_of_leftover or run.is_undo):
+    if run is not None and (run.is_of_former_member or run.is_undo):
         context = retry_leftover_upload_later(context, run.task_id, reason)
         return _abandon_upload(context.update(backups=evolve(view, run=None)), run)
     failures = view.failures + 1
@@ -428,7 +428,7 @@ def _abandon_upload(context: Context, run: BackupRun) -> Context:
     )
 
 
-def awaits_undo(model: Model) -> bool:
+def rollback_awaits_backup(model: Model) -> bool:
     """Return whether the backup in progress saves data that a waiting restore will replace."""
     reseed = model.record.reseed
     run = model.backups.run

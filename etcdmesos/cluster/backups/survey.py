@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from attrs import evolve
 
 from etcdmesos.backups.installation import Installation
-from etcdmesos.cluster.queries.copies import installation
+from etcdmesos.cluster.queries.copies import backup_index
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.state.commands import CheckRestorable, Command, ListLogs
@@ -28,17 +28,19 @@ def unlisted_logs(model: Model) -> tuple[str, ...]:
     change_log = model.follower
     open_backup = change_log.base  # its folder receives new segments, so those are known
     listed_folders = change_log.older
-    own_backups = installation(model)
-    return _unlisted(own_backups, listed_folders, open_backup.name if open_backup else "")
+    own_backups = backup_index(model)
+    return _backups_with_unlisted_logs(
+        own_backups, listed_folders, open_backup.name if open_backup else ""
+    )
 
 
 @memoised
-def _unlisted(
+def _backups_with_unlisted_logs(
     own_backups: Installation, listed: Mapping[str, object], open_backup: str
 ) -> tuple[str, ...]:
     """Return the backups whose change log folder is neither in `listed` nor being written to."""
     return tuple(
-        name for name in own_backups.with_logs if name not in listed and name != open_backup
+        name for name in own_backups.names_with_logs if name not in listed and name != open_backup
     )
 
 
@@ -51,7 +53,7 @@ def plan_log_listing(context: Context) -> Context:
     model, follower = context.model, context.model.follower
     if not model.settings.change_log_interval or not (unlisted := unlisted_logs(model)):
         return context
-    newest_folder_is_open = follower.base == follower.situation.base
+    newest_folder_is_open = follower.base == follower.cluster.newest_backup
     if not newest_folder_is_open or model.record.suspect_logs:
         return context
     if model.under_way(ListLogs, CheckRestorable) or not assess(model, context.now).serving:

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.backups.schedule import MIN_BACKUP_GAP_SECONDS, start_survivor_backup
-from etcdmesos.cluster.state.backups import Survivor
+from etcdmesos.cluster.backups.schedule import MIN_BACKUP_GAP_SECONDS, start_snapshot_upload
+from etcdmesos.cluster.state.backups import SnapshotToUpload
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.protocol.orders import Kept, SavedSnapshot
@@ -27,7 +27,7 @@ def queue_survivor_backup(
     if model.settings.backups is None or _already_uploaded(model, snapshot.sha256):
         return context
     return context.update(
-        backups=evolve(view, survivor=_describe_survivor(model, member, snapshot, term))
+        backups=evolve(view, survivor=_snapshot_to_upload(model, member, snapshot, term))
     )
 
 
@@ -48,16 +48,16 @@ def start_undo_backup(
         if context.now < earliest_start:
             return context.wake_by(earliest_start)
     stopped = evolve(
-        _describe_survivor(model, member, snapshot, term), leftover=not committed, undo=True
+        _snapshot_to_upload(model, member, snapshot, term), leftover=not committed, undo=True
     )
-    return start_survivor_backup(context, stopped, model.settings.backups)
+    return start_snapshot_upload(context, stopped, model.settings.backups)
 
 
-def _describe_survivor(
+def _snapshot_to_upload(
     model: Model, member: Member, snapshot: SavedSnapshot, term: int
-) -> Survivor:
+) -> SnapshotToUpload:
     """Describe a snapshot that the executor of `member` has saved as a file, for its upload."""
-    return Survivor(
+    return SnapshotToUpload(
         member=member.name,
         task_id=member.tasks[-1].id,
         kept=Kept(

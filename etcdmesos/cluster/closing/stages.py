@@ -15,7 +15,7 @@ from etcdmesos.change_log.controller import closed_mark_removed, is_marked_close
 from etcdmesos.cluster.closing import decisions
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.alarms import CORRUPT
-from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing
+from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing_alarm
 from etcdmesos.cluster.queries.health import assess, health_unknown
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.closure import Closure, ClosureStage
@@ -35,46 +35,46 @@ def plan_closing(context: Context) -> Context:
     """
     closure = context.model.record.closure
     if closure is None:
-        return _plan_open(context)
+        return _handle_stray_closing_alarm(context)
     context = _STAGE_PLANNERS[closure.stage](context, closure)
     # If the closure has changed, run another step soon, so that the change log's writer sees it.
     unchanged = context.model.record.closure == closure
     return context if unchanged else context.wake_by(context.now + NEXT_STEP_DELAY)
 
 
-def _plan_open(context: Context) -> Context:
+def _handle_stray_closing_alarm(context: Context) -> Context:
     """Handle an etcd alarm that blocks writes for a move, although the record has no such move.
 
     If the alarm is another cluster's, it came with a restored snapshot, and is disarmed.  If it is
     this cluster's, the record lost the move when it was rebuilt, so the move is saved again.
     """
     model = context.model
-    alarms = [alarm for alarm in assess(model, context.now).alarms if is_closing(alarm)]
+    alarms = [alarm for alarm in assess(model, context.now).alarms if is_closing_alarm(alarm)]
     if not alarms:
         return context
     own_alarm = _own_closing_alarm(model)
     if alarms_of_other_clusters := [alarm for alarm in alarms if alarm != own_alarm]:
         return _disarm(context, alarms_of_other_clusters[0])
     # A member that is behind may still report the alarm after a reopening, but a quorum cannot.
-    answers = _quorum_answers(model, context.now)
+    answers = _quorum_probe_results(model, context.now)
     if answers and all(own_alarm in answer.alarms for answer in answers):
         return decide(decisions.CLOSURE, context, decisions.AlarmFound())
     return context
 
 
-def _plan_stopping(context: Context, _closure: Closure) -> Context:
+def _plan_stopping_writes(context: Context, _closure: Closure) -> Context:
     """Stop writes before a move to another data centre, by raising an etcd alarm."""
     via_member = _member_to_ask(context.model, context.now)
     return context if via_member is None else gate.stop_writes(context, via_member)
 
 
-def _plan_storing(context: Context, closure: Closure) -> Context:
+def _plan_storing_last_writes(context: Context, closure: Closure) -> Context:
     """Before the cluster moves, wait until the stored change log is marked as having every write.
 
     If writes may not have stopped, raise the etcd alarm that stops them again.
     """
     if writes_may_continue(context.model, context.now):
-        return _plan_stopping(context, closure)
+        return _plan_stopping_writes(context, closure)
     complete = is_marked_closed(context.model.follower, closure.revision)
     return decide(decisions.CLOSURE, context, decisions.MarkStored()) if complete else context
 
@@ -90,17 +90,17 @@ def _plan_closed(context: Context, closure: Closure) -> Context:
     if new_backup_reason(follower) or written_after_closing:
         return decide(decisions.CLOSURE, context, decisions.MarkOutdated())
     if writes_may_continue(context.model, context.now):
-        return _plan_stopping(context, closure)
+        return _plan_stopping_writes(context, closure)
     return context
 
 
-def _plan_unmarking(context: Context, _closure: Closure) -> Context:
+def _plan_removing_closed_mark(context: Context, _closure: Closure) -> Context:
     """Before writes resume, wait until the stored change log is no longer marked as final."""
     removed = closed_mark_removed(context.model.follower)
     return decide(decisions.CLOSURE, context, decisions.MarkRemoved()) if removed else context
 
 
-def _plan_resuming(context: Context, _closure: Closure) -> Context:
+def _plan_resuming_writes(context: Context, _closure: Closure) -> Context:
     """Disarm the etcd alarm that made the cluster read-only, until no serving member reports it.
 
     The request is sent even if no member reports the alarm, because their last answers may be older
@@ -108,18 +108,18 @@ def _plan_resuming(context: Context, _closure: Closure) -> Context:
     """
     model = context.model
     state = assess(model, context.now)
-    raised = next(filter(is_closing, state.alarms), None)
+    raised = next(filter(is_closing_alarm, state.alarms), None)
     if model.closing.disarm_answered and state.serving and raised is None:
         return decide(decisions.CLOSURE, context, decisions.AlarmDisarmed())
     return _disarm(context, raised or _own_closing_alarm(model))
 
 
 _STAGE_PLANNERS: Mapping[ClosureStage, Callable[[Context, Closure], Context]] = {
-    ClosureStage.STOPPING: _plan_stopping,
-    ClosureStage.STORING: _plan_storing,
+    ClosureStage.STOPPING: _plan_stopping_writes,
+    ClosureStage.STORING: _plan_storing_last_writes,
     ClosureStage.CLOSED: _plan_closed,
-    ClosureStage.UNMARKING: _plan_unmarking,
-    ClosureStage.RESUMING: _plan_resuming,
+    ClosureStage.UNMARKING: _plan_removing_closed_mark,
+    ClosureStage.RESUMING: _plan_resuming_writes,
 }
 
 
@@ -133,7 +133,7 @@ def writes_may_continue(model: Model, now: float) -> bool:
     assert closure is not None
     return any(
         answer.revision > closure.revision or all(alarm.kind != CORRUPT for alarm in answer.alarms)
-        for answer in _quorum_answers(model, now)
+        for answer in _quorum_probe_results(model, now)
     )
 
 
@@ -151,11 +151,11 @@ def users_check_pending(model: Model, now: float) -> bool:
     ):
         return False
     already_read = follower.read_closed_at == closure.revision
-    cannot_read = follower.read_failure or follower.missed
+    cannot_read = follower.read_failure or follower.history_compacted
     if already_read or cannot_read:
         return False
     # Wait only if there is a member to read from, or if the probes may still find one.
-    return follower.situation.member is not None or health_unknown(model, assess(model, now), now)
+    return follower.cluster.member is not None or health_unknown(model, assess(model, now), now)
 
 
 def _own_closing_alarm(model: Model) -> Alarm:
@@ -163,7 +163,7 @@ def _own_closing_alarm(model: Model) -> Alarm:
     return closing_alarm(model.record.cluster_id)
 
 
-def _quorum_answers(model: Model, now: float) -> list[MemberHealth]:
+def _quorum_probe_results(model: Model, now: float) -> list[MemberHealth]:
     """Return the last probe results of the serving quorum, or an empty list without a quorum."""
     state = assess(model, now)
     if not state.serving:

@@ -17,7 +17,7 @@ from etcdmesos.cluster.corruption.comparing import (
 )
 from etcdmesos.cluster.queries.agreement import all_voters_agree, majority_agrees
 from etcdmesos.cluster.queries.alarms import CORRUPT
-from etcdmesos.cluster.queries.closing_alarm import is_closing
+from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.reason import Code, Reason
@@ -51,7 +51,7 @@ def plan_corrupt_alarm(context: Context) -> Context:
         return _request_current_comparison(context)
     if not corrupt_removed:
         # The hashes show no difference, so the only evidence left is whom the alarms name.
-        return _mark_accused_members(context, alarms)
+        return _mark_alarmed_members_corrupt(context, alarms)
     if alarms:
         via_member = next(m for m in voters(model.record) if m.name in assess(model, now).agreeing)
         return gate.disarm(context, alarms[0], via_member, DISARM_RETRY_SECONDS)
@@ -62,7 +62,7 @@ def plan_corrupt_alarm(context: Context) -> Context:
 def _corrupt_alarms(model: Model, now: float) -> tuple[Alarm, ...]:
     """Return the CORRUPT alarms, except the one that the scheduler raises to stop writes."""
     alarms = assess(model, now).alarms
-    return tuple(alarm for alarm in alarms if alarm.kind == CORRUPT and not is_closing(alarm))
+    return tuple(alarm for alarm in alarms if alarm.kind == CORRUPT and not is_closing_alarm(alarm))
 
 
 def _track_alarms_and_voters(context: Context, alarms: tuple[Alarm, ...]) -> Context:
@@ -99,7 +99,7 @@ def _request_current_comparison(context: Context) -> Context:
     return request_comparison(context, since)
 
 
-def _mark_accused_members(context: Context, alarms: tuple[Alarm, ...]) -> Context:
+def _mark_alarmed_members_corrupt(context: Context, alarms: tuple[Alarm, ...]) -> Context:
     """Mark the voters that the alarms name as corrupt, if the other voters are a quorum."""
     members = voters(context.model.record)
     accused_ids = {alarm.member_id for alarm in alarms}

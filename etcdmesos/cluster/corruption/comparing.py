@@ -11,8 +11,8 @@ from collections.abc import Iterable
 
 from attrs import evolve
 
-from etcdmesos.cluster.corruption.suspect_log import suspect_log_from
-from etcdmesos.cluster.queries.busy_members import copy_seconds, defragmenting
+from etcdmesos.cluster.corruption.suspect_log import distrust_log_read_from
+from etcdmesos.cluster.queries.busy_members import copy_seconds, is_being_defragmented
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import quorum, voters
 from etcdmesos.cluster.queries.revisions import revision_of
@@ -79,7 +79,9 @@ def comparable_voters(model: Model, now: float) -> list[Member]:
     if not (state.serving and record.cluster_id) or model.phase in ("reseeding", "restoring"):
         return []
     serving = (member for member in voters(record) if member.name in state.agreeing)
-    return [member for member in serving if not (member.corrupt or defragmenting(model, member))]
+    return [
+        member for member in serving if not (member.corrupt or is_being_defragmented(model, member))
+    ]
 
 
 def handle_members_hashed(context: Context) -> Context:
@@ -93,34 +95,37 @@ def handle_members_hashed(context: Context) -> Context:
         quorum(len(voter_names)),
         {name: value for name, value in event.positions.items() if name in voter_names},
     )
-    if not result.conclusive:
+    if not result.is_conclusive:
         failures = "; ".join(f"{name}: {failure}" for name, failure in event.failures.items())
         return _finish_without_result(
             context, failures or "the history was compacted in the meantime"
         )
     previous = model.comparison
     if previous.cluster_id != event.cluster_id:  # results from before a reseed no longer count
-        previous = evolve(previous, last_result=Comparison(), verified={})
-    for name in sorted(previous.last_result.disputed - previous.confirmed - voter_names):
+        previous = evolve(previous, last_result=Comparison(), last_agreed={})
+    for name in sorted(
+        previous.last_result.suspect_members - previous.confirmed_corrupt - voter_names
+    ):
         # This member differed, but left the cluster before a second comparison could confirm it.
         # It may have been corrupt, so the change log that was read from it cannot be trusted.
-        context = suspect_log_from(context, name)
-    last_agreed = {name: at for name, at in previous.verified.items() if name in voter_names}
+        context = distrust_log_read_from(context, name)
+    last_agreed = {name: at for name, at in previous.last_agreed.items() if name in voter_names}
     last_agreed |= {
         name: (result.hashes[name].revision, previous.started_at) for name in result.agreeing
     }
     confirmed = result.differing & previous.last_result.differing
     differ_for_first_time = result.differing - confirmed
-    undecided = result.split or bool(differ_for_first_time)
+    undecided = result.differs_without_majority or bool(differ_for_first_time)
     view = evolve(
         previous,
         last_result=result,
         cluster_id=event.cluster_id,
         last_result_started_at=previous.started_at,
-        verified=last_agreed,
-        confirmed=confirmed,
+        last_agreed=last_agreed,
+        confirmed_corrupt=confirmed,
         omitted=_count_omissions(model, event, result),
-        no_majority=result.split and previous.last_result.split,
+        no_majority=result.differs_without_majority
+        and previous.last_result.differs_without_majority,
         failure="",
     )
     return mark_corrupt(_finish_comparison(context, view, repeat=undecided), confirmed)
@@ -179,7 +184,9 @@ def mark_corrupt(context: Context, names: Iterable[str]) -> Context:
     """Mark these members as corrupt, and the change log that was read from them as suspect."""
     for name in sorted(names):
         if (member := context.model.record.member(name)) is not None:
-            context = suspect_log_from(context.update_member(evolve(member, corrupt=True)), name)
+            context = distrust_log_read_from(
+                context.update_member(evolve(member, corrupt=True)), name
+            )
     return context
 
 
@@ -249,7 +256,7 @@ def agreed_hash_since(model: Model, member: Member, since: float) -> DataHash | 
     """
     view = model.comparison
     agrees = view.last_result_started_at >= since and member.name in view.last_result.agreeing
-    return view.last_result.agreed if agrees else None
+    return view.last_result.majority_hash if agrees else None
 
 
 def why_not_compared(model: Model) -> str:

@@ -17,13 +17,13 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.suspect import SuspectLog
-from etcdmesos.cluster.queries.copies import current_backups, installation
+from etcdmesos.cluster.queries.copies import backup_index, current_backups
 from etcdmesos.cluster.state.commands import Command, MarkSuspectLog
 from etcdmesos.cluster.state.events import CommandDone
 from etcdmesos.cluster.state.model import Context, Model
 
 
-def suspect_log_from(context: Context, member: str) -> Context:
+def distrust_log_read_from(context: Context, member: str) -> Context:
     """Save which part of the change log may be wrong, because `member` may be corrupt.
 
     It starts where the member last had the majority's hash.  If that is unknown, it starts at the
@@ -33,8 +33,8 @@ def suspect_log_from(context: Context, member: str) -> Context:
     model = context.model
     cluster_id = model.record.cluster_id
     suspect = SuspectLog(cluster_id=cluster_id, after=0, since=0.0)  # the whole log
-    if model.comparison.cluster_id == cluster_id and member in model.comparison.verified:
-        revision, agreed_at = model.comparison.verified[member]
+    if model.comparison.cluster_id == cluster_id and member in model.comparison.last_agreed:
+        revision, agreed_at = model.comparison.last_agreed[member]
         suspect = evolve(suspect, after=revision, since=model.unix_time(agreed_at))
     elif backups := current_backups(model):
         oldest = backups[-1]
@@ -45,9 +45,9 @@ def suspect_log_from(context: Context, member: str) -> Context:
     )
 
 
-def suspect_log_after(context: Context, backup: str) -> Context:
+def distrust_log_after(context: Context, backup: str) -> Context:
     """Save that the whole change log after `backup` may be wrong, so that restores skip it."""
-    manifest = installation(context.model).by_name.get(backup)
+    manifest = backup_index(context.model).by_name.get(backup)
     return context if manifest is None else _save_suspect_log(context, _log_after(manifest))
 
 
@@ -94,7 +94,7 @@ def _affected_backups(model: Model, suspect: SuspectLog) -> tuple[str, ...]:
     They include the last two backups from before the suspect range, because segments go to the
     previous backup's folder until a new backup is complete.
     """
-    newest_first = installation(model).backups_of_cluster(suspect.cluster_id)
+    newest_first = backup_index(model).backups_of_cluster(suspect.cluster_id)
     # A backup that was taken without quorum has no log folder.
     with_logs = [backup for backup in newest_first if not backup.survivor]
     before_range = [

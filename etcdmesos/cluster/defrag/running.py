@@ -46,7 +46,7 @@ def start_full_defrag(context: Context) -> Context:
     """
     model, now = context.model, context.now
     run = DefragRun(
-        began=now,
+        started_at=now,
         revision=revision_applied_by_all(model),
         remaining=tuple(member.name for member in voters(model.record)),
         last_step_at=now,
@@ -99,7 +99,7 @@ def _start_automatically(context: Context) -> Context:
         return _start_early_run(context)
     if run is not None and not run.early:
         # Repeating a full run right away would free nothing.
-        next_full_run_at = run.began + AUTO_RUN_INTERVAL_SECONDS
+        next_full_run_at = run.started_at + AUTO_RUN_INTERVAL_SECONDS
         if context.now < next_full_run_at:
             return context.wake_by(next_full_run_at)
     if not gate.allows(model, DefragmentMember(), context.now):
@@ -111,14 +111,16 @@ def _start_early_run(context: Context) -> Context:
     """Start to defragment before NOSPACE, if a nearly full database has enough free pages."""
     model, now = context.model, context.now
     last_run = model.defrag
-    if last_run is not None and now < last_run.began + EARLY_RUN_INTERVAL_SECONDS:
+    if last_run is not None and now < last_run.started_at + EARLY_RUN_INTERVAL_SECONDS:
         return context
-    due = any(space.nearly_full and space.worth_freeing for space in database_usages(model, now))
+    due = any(
+        space.nearly_full and space.is_worth_defragmenting for space in database_usages(model, now)
+    )
     if not due or not gate.allows(model, DefragmentMember(), now):
         return context
     members = tuple(member.name for member in voters(model.record))
     run = DefragRun(
-        began=now,
+        started_at=now,
         revision=0,  # compact nothing, so that clients keep their history
         early=True,
         remaining=members,
@@ -131,7 +133,9 @@ def _start_early_run(context: Context) -> Context:
 def _plan_early_step(context: Context, run: DefragRun, state: Assessment) -> Context:
     """Defragment the next member before NOSPACE occurs, skipping those with few free pages."""
     worthwhile = {
-        space.member for space in database_usages(context.model, context.now) if space.worth_freeing
+        space.member
+        for space in database_usages(context.model, context.now)
+        if space.is_worth_defragmenting
     }
     run = evolve(run, remaining=tuple(name for name in run.remaining if name in worthwhile))
     next_step = _defragment_next_member(context.update(defrag=run), run, state)
@@ -189,7 +193,7 @@ def _disarm_nospace(context: Context, run: DefragRun, state: Assessment) -> Cont
 
 def _finish_successfully(context: Context, run: DefragRun) -> Context:
     """Finish the defragmentation, and report how much space it has freed."""
-    freed = mebibytes(sum(sizes.freed for sizes in run.done))
+    freed = mebibytes(sum(sizes.freed_bytes for sizes in run.done))
     alarm = NOSPACE if run.disarmed else ""
     return _finish_run(context, run, Reason(Code.DEFRAG_DONE, freed=freed, alarm=alarm))
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from etcdmesos.cluster.corruption.comparing import members_disagree
 from etcdmesos.cluster.membership.departure import member_in_planned_removal
-from etcdmesos.cluster.queries.busy_members import defragmenting
-from etcdmesos.cluster.queries.expiry import locked_out
+from etcdmesos.cluster.queries.busy_members import is_being_defragmented
+from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.health import (
     FRESH_INTERVALS,
     assess,
@@ -19,12 +19,12 @@ from etcdmesos.cluster.queries.health import (
     progressing,
     writes_stopped_at,
 )
-from etcdmesos.cluster.queries.members import down_reason, refuses_status, silent_for, statuses
+from etcdmesos.cluster.queries.members import down_reason, refuses_status, seconds_silent, statuses
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.reason import Code
-from etcdmesos.cluster.safety.operations import Operation, in_progress, restarting
+from etcdmesos.cluster.safety.operations import Operation, in_progress, is_in_planned_restart
 from etcdmesos.cluster.state.availability import Availability, State
 from etcdmesos.cluster.state.commands import MoveLeader
 from etcdmesos.cluster.state.model import Context, Model
@@ -59,8 +59,8 @@ def availability(model: Model, now: float) -> Availability:
 def _commits(model: Model, now: float) -> bool:
     """Return whether a quorum commits proposals.  An alarm may still make etcd reject writes."""
     has_ever_served = model.record.served
-    if not has_ever_served or model.record.uninstalling or locked_out(model, now):
-        # `locked_out` means that expired certificates keep all clients from connecting.
+    if not has_ever_served or model.record.uninstalling or expiry_blocks_clients(model, now):
+        # `expiry_blocks_clients` means that expired certificates keep all clients from connecting.
         return False
     if _old_cluster_stopped(model, now):
         return seed_serves(model, now)
@@ -151,7 +151,7 @@ def _state_with_commits(model: Model, now: float) -> State:
         members_disagree(model)
         or seed_serves(model, now)
         or performance.slow
-        or performance.stall_lasts
+        or performance.stall_is_prolonged
     ):
         return State.AT_RISK
     if assess(model, now).healthy:
@@ -183,8 +183,8 @@ def _without_writes(model: Model, now: float) -> State:
         *voters_hidden_from_scheduler(model, now),
         *(m.name for m in members if refuses_status(model, m)),
     }
-    # `locked_out` means that expired certificates keep all clients from connecting.
-    if _old_cluster_stopped(model, now) or locked_out(model, now):
+    # `expiry_blocks_clients` means that expired certificates keep all clients from connecting.
+    if _old_cluster_stopped(model, now) or expiry_blocks_clients(model, now):
         return State.DOWN
     with_leader = {m.name for m in members if _has_leader(model, m, now)}
     scheduler_shut_out = bool(inaccessible) or errors.is_auth_or_tls_error(write_probe.failure)
@@ -211,7 +211,7 @@ def _state_began_at(model: Model, state: State, now: float) -> float:
     if state is State.AT_RISK and model.availability.state is State.HEALTHY:
         # The risk began when the first failed member last answered.  Ignore an answer from before
         # the healthy period, or from longer ago than it takes to detect a failure.
-        silent = (m for m in failed_voters(model, now) if silent_for(model, m, now))
+        silent = (m for m in failed_voters(model, now) if seconds_silent(model, m, now))
         last_answer_times = (model.member_view(member.name).latest_at for member in silent)
         earliest = max(model.availability.since, now - detection_seconds(model))
         return min(
@@ -252,11 +252,11 @@ def is_up(model: Model, member: Member, now: float) -> bool:
 def is_absent_as_planned(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` was taken out of service on purpose, and is not overdue."""
     is_leaving = member.name == member_in_planned_removal(model.record)
-    is_defragmenting = defragmenting(model, member) and not model.has_exited(member)
+    is_defragmenting = is_being_defragmented(model, member) and not model.has_exited(member)
     return (
         is_leaving
         or is_defragmenting
-        or restarting(model, member, now)
+        or is_in_planned_restart(model, member, now)
         or is_starting_after_restart(model, member, now)
     )
 
@@ -272,7 +272,7 @@ def is_starting_after_restart(model: Model, member: Member, now: float) -> bool:
         or down_reason(model, member)
     ):
         return False
-    is_back = view.latest is not None and view.latest.serving_voter
+    is_back = view.latest is not None and view.latest.is_serving_voter
     return not is_back and now - restart.restarted_at < model.settings.member_timeout
 
 
@@ -290,7 +290,7 @@ def is_silent_without_report(model: Model, member: Member, now: float) -> bool:
 
     Its machine is probably lost.
     """
-    return bool(silent_for(model, member, now)) and any(
+    return bool(seconds_silent(model, member, now)) and any(
         status.state is TaskState.RUNNING and status.healthy is not False
         for status in statuses(model, member)
     )
@@ -308,7 +308,7 @@ def voters_hidden_from_scheduler(model: Model, now: float) -> tuple[str, ...]:
     return tuple(
         member.name
         for member in voters(model.record)
-        if silent_for(model, member, now) > 2 * MESOS_DETECTION_SECONDS
+        if seconds_silent(model, member, now) > 2 * MESOS_DETECTION_SECONDS
         and any(
             status.state is TaskState.RUNNING and status.healthy
             for status in statuses(model, member)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.health.probes import next_multiple_of_interval
-from etcdmesos.cluster.queries.busy_members import defragmenting
+from etcdmesos.cluster.queries.busy_members import is_being_defragmented
 from etcdmesos.cluster.queries.health import fresh_view
 from etcdmesos.cluster.queries.quorum import learner, voters
 from etcdmesos.cluster.state.backups import BackupStage
@@ -19,7 +19,9 @@ from etcdmesos.cluster.state.slowness import SAMPLE_INTERVAL_SECONDS
 from etcdmesos.etcd.members import MemberHealth
 
 
-def measure(model: Model, member: Member, probe: MemberProbed, now: float) -> MemberView:
+def measure_performance(
+    model: Model, member: Member, probe: MemberProbed, now: float
+) -> MemberView:
     """Return the member's stall time, fsync times and response times, updated with `probe`.
 
     The view's other fields keep their defaults.  Samples of a busy member are left out.
@@ -30,7 +32,7 @@ def measure(model: Model, member: Member, probe: MemberProbed, now: float) -> Me
         for other in voters(model.record)
         if other.name != member.name and (peer := fresh_view(model, other, now)) is not None
     ]
-    defragments = probe.health.defragmenting or defragmenting(model, member)
+    defragments = probe.health.defragmenting or is_being_defragmented(model, member)
     busy = defragments or _sends_snapshot(model, member, probe.health)
 
     # Without the previous totals, the next reading is only a new starting point.
@@ -70,7 +72,7 @@ def _stalled_since(
     if health.database_blocked:
         # Its applied index proves nothing, because a test write does not touch the database.
         return since
-    if not health.serving_voter:
+    if not health.is_serving_voter:
         return None
     answers = (health, *(peer.latest for peer in peers))
     same_cluster = (a for a in answers if a and a.cluster_id == health.cluster_id)

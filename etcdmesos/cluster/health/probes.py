@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, serves
 from etcdmesos.cluster.queries.members import leader_ended, statuses
-from etcdmesos.cluster.queries.quorum import tolerated, voters
+from etcdmesos.cluster.queries.quorum import tolerated_failures, voters
 from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
 from etcdmesos.cluster.state.model import Context, MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role, Step
@@ -97,7 +97,7 @@ def _election_probe_interval(model: Model, view: MemberView, now: float) -> floa
 def _quorum_has_exited(model: Model) -> bool:
     """Return whether so many voters have exited that the others are not a quorum."""
     members = voters(model.record)
-    return sum(model.has_exited(member) for member in members) > tolerated(len(members))
+    return sum(model.has_exited(member) for member in members) > tolerated_failures(len(members))
 
 
 def _plan_test_write(context: Context) -> Context:
@@ -114,17 +114,17 @@ def _plan_test_write(context: Context) -> Context:
     performance = assess(model, context.now).performance
     fast_members = [m for m in eligible if performance.keeps_up(m.name)]
     # If all are slow, begin with the leader, where a write waits for the fewest fsyncs.
-    candidates = fast_members or sorted(eligible, key=lambda m: not _leads(model, m))
+    candidates = fast_members or sorted(eligible, key=lambda m: not _is_leader(model, m))
     member = candidates[write_probe.tries % len(candidates)]
     # With the usual timeout, a cluster that commits every write slowly would seem to be down.
-    leader_is_slow = any(_leads(model, m) for m in eligible if m not in fast_members)
+    leader_is_slow = any(_is_leader(model, m) for m in eligible if m not in fast_members)
     use_long_timeout = leader_is_slow or bool(performance.stalling_disks)
     return context.ask(
         ProbeProgress(member=member.name, patient=use_long_timeout, **member.connection_args)
     )
 
 
-def _leads(model: Model, member: Member) -> bool:
+def _is_leader(model: Model, member: Member) -> bool:
     """Return whether `member` named itself as the leader in its last answer."""
     latest = model.member_view(member.name).latest
     return latest is not None and latest.leader == member.id
@@ -170,15 +170,15 @@ def _next_round_at(now: float, interval: float, jitter: float) -> float:
     it runs, so each round is delayed by a different share of `interval`, up to `jitter`.
     """
 
-    def delayed(multiple: float) -> float:
+    def with_jitter(multiple: float) -> float:
         """Return the start of the round at `multiple`: that time plus a pseudo-random delay."""
         # The fractional parts of the golden ratio's multiples are spread evenly from 0 to 1.
         return multiple + interval * jitter * (round(multiple / interval) * GOLDEN_RATIO % 1)
 
-    current_round_at = delayed(now // interval * interval)
+    current_round_at = with_jitter(now // interval * interval)
     if current_round_at > now:
         return current_round_at
-    return delayed(next_multiple_of_interval(now, interval))
+    return with_jitter(next_multiple_of_interval(now, interval))
 
 
 def next_multiple_of_interval(now: float, interval: float) -> float:

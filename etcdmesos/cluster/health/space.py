@@ -7,7 +7,7 @@ import math
 from attrs import evolve, frozen
 
 from etcdmesos.cluster.queries.health import fresh_view, serves
-from etcdmesos.cluster.queries.launch_config import launched_with
+from etcdmesos.cluster.queries.launch_config import known_launch_config
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.state.model import Context, Model
@@ -35,7 +35,7 @@ class DatabaseUsage:
     """The growth of `in_use` per second; None if it is not known yet."""
 
     @property
-    def free(self) -> int:
+    def reclaimable_bytes(self) -> int:
         """Return the bytes that a defragmentation would free without a compaction."""
         return max(0, self.size - self.in_use)
 
@@ -44,12 +44,12 @@ class DatabaseUsage:
         return self.size >= NEARLY_FULL_SHARE * self.quota
 
     @property
-    def worth_freeing(self) -> bool:
+    def is_worth_defragmenting(self) -> bool:
         """Return whether a defragmentation would free enough to justify the member's downtime."""
-        return self.free >= WORTH_FREEING_SHARE * self.quota
+        return self.reclaimable_bytes >= WORTH_FREEING_SHARE * self.quota
 
     @property
-    def seconds_left(self) -> float | None:
+    def seconds_until_full(self) -> float | None:
         """Return the time until the quota is reached: infinite without growth, None if unknown."""
         if self.size >= self.quota:
             return 0.0
@@ -85,7 +85,7 @@ def database_usages(model: Model, now: float) -> list[DatabaseUsage]:
 
 def disk_budget_of(model: Model, member: Member) -> DiskBudget:
     """Return the disk budget that `member` was launched with."""
-    launch_config = launched_with(model, member)
+    launch_config = known_launch_config(model, member)
     sandbox_disk = float(launch_config.get("disk", model.settings.disk))
     volume_size = member.volume
     etcd_options = launch_config.get("options", "").split()

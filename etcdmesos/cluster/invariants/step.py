@@ -11,7 +11,7 @@ from etcdmesos.cluster.invariants.restore import check_restore
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.expiry import certificate_report
 from etcdmesos.cluster.queries.health import FRESH_INTERVALS, serves
-from etcdmesos.cluster.queries.launch_config import READS_ONLY
+from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.state.commands import (
     AddLearner,
@@ -125,7 +125,7 @@ def _check_kills(before: Model, step: Step[Model, Record]) -> None:
         if task_id not in model.etcd_down  # its etcd does not run anyway
     )
     for member in filter(None, map(record.member_of_task, newly_killed)):
-        if READS_ONLY in member.launch_config:
+        if READS_ONLY_KEY in member.launch_config:
             continue  # its task runs no etcd
         report = certificate_report(model, member)
         restart_planned = bool(member.renewal)

@@ -64,7 +64,7 @@ def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
         return True
     if reseed.point is not None:
         return False  # The reseed uses a backup that is newer than every stopped member.
-    position = stopped_member.position
+    position = stopped_member.log_position
     # If the term of the seed's last raft entry is unknown (0), compare the logs by their length.
     has_longer_log = not chosen.last_term and position.last_index > chosen.last_index
     position_unknown = not position.commit_index

@@ -6,8 +6,8 @@ volume is outside the sandbox, unless the agent uses the isolator `filesystem/li
 
 from __future__ import annotations
 
-from etcdmesos.cluster.leftovers.known import with_view
-from etcdmesos.cluster.queries.leftovers import snapshot_of, view_of
+from etcdmesos.cluster.leftovers.known import update_leftover_view
+from etcdmesos.cluster.queries.leftovers import leftover_view_of, snapshot_of
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.tasks.messages import executor_message
@@ -35,7 +35,7 @@ def ask_for_export(context: Context, leftover: Leftover) -> Context:
     only files in the sandbox.  The command is repeated until the executor reports the result.
     """
     model = context.model
-    view = view_of(context.model, leftover)
+    view = leftover_view_of(context.model, leftover)
     snapshot = snapshot_of(model, leftover)
     settings = model.settings
     if snapshot is None or not leftover.member.volume or settings.backups is not None:
@@ -57,11 +57,11 @@ def ask_for_export(context: Context, leftover: Leftover) -> Context:
         kept=Kept(path=snapshot.path, sha256=snapshot.sha256, revision=snapshot.revision, term=0),
     )
     resend_at = context.now + settings.order_again
-    context = with_view(context, leftover, upload_at=resend_at).wake_by(resend_at)
+    context = update_leftover_view(context, leftover, upload_at=resend_at).wake_by(resend_at)
     return context.emit(executor_message(leftover.member, command))
 
 
-def readable_path(model: Model, leftover: Leftover) -> str:
+def snapshot_download_path(model: Model, leftover: Leftover) -> str:
     """Return the path from which to download a former member's snapshot, or "" if it has none.
 
     That is the copy in the sandbox once it has been made, and otherwise the original.
@@ -69,4 +69,8 @@ def readable_path(model: Model, leftover: Leftover) -> str:
     snapshot = snapshot_of(model, leftover)
     if snapshot is None:
         return ""
-    return EXPORT_FILE_NAME if view_of(model, leftover).export is Sending.SENT else snapshot.path
+    return (
+        EXPORT_FILE_NAME
+        if leftover_view_of(model, leftover).export is Sending.SENT
+        else snapshot.path
+    )

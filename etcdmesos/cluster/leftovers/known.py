@@ -6,12 +6,12 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.leftovers import view_of
+from etcdmesos.cluster.queries.leftovers import leftover_view_of
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Leftover
 
 
-def with_view(context: Context, leftover: Leftover, **changes: Any) -> Context:
+def update_leftover_view(context: Context, leftover: Leftover, **changes: Any) -> Context:
     """Update what the scheduler remembers about the task that keeps a former member's data.
 
     `changes` are the fields to set.  Entries of tasks that no longer keep any data are dropped.
@@ -22,7 +22,7 @@ def with_view(context: Context, leftover: Leftover, **changes: Any) -> Context:
         for task_id, task_view in model.leftover_views.items()
         if model.record.leftover_of_task(task_id)
     }
-    view = evolve(view_of(model, leftover), **changes)
+    view = evolve(leftover_view_of(model, leftover), **changes)
     return context.update(leftover_views={**current_views, leftover.task.id: view})
 
 

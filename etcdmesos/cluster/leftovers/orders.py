@@ -9,9 +9,14 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.leftovers import export
-from etcdmesos.cluster.leftovers.known import with_view
+from etcdmesos.cluster.leftovers.known import update_leftover_view
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.leftovers import hold_report, ignores_hold, snapshot_of, view_of
+from etcdmesos.cluster.queries.leftovers import (
+    leftover_view_of,
+    snapshot_of,
+    stop_confirmation,
+    stop_is_overdue,
+)
 from etcdmesos.cluster.queries.recovery_attempt import command_failure
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import HoldLeftover, StopTask
@@ -41,19 +46,19 @@ def handle_leftover_report(context: Context) -> Context:
     except orders.BadMessage:
         return context
     if isinstance(report, orders.BackupReport) and report.name == export.EXPORT_FILE_NAME:
-        return with_view(context, leftover, export=report.sending)
+        return update_leftover_view(context, leftover, export=report.sending)
     if not isinstance(report, orders.Report) or report.task_id != leftover.task.id:
         return context
-    etcd_was_stopped = hold_report(context.model, leftover) is not None
-    context = with_view(context, leftover, report=report)
-    etcd_is_stopped = hold_report(context.model, leftover) is not None
+    etcd_was_stopped = stop_confirmation(context.model, leftover) is not None
+    context = update_leftover_view(context, leftover, report=report)
+    etcd_is_stopped = stop_confirmation(context.model, leftover) is not None
     if etcd_is_stopped and not etcd_was_stopped:
         # etcd has just stopped, so the command to measure can be sent at once.
-        return with_view(context, leftover, unconfirmed_holds=0, sent_at=None)
+        return update_leftover_view(context, leftover, unconfirmed_holds=0, sent_at=None)
     return context
 
 
-def hold_and_measure(context: Context, leftover: Leftover) -> Context:
+def stop_etcd_and_read_revision(context: Context, leftover: Leftover) -> Context:
     """Have a former member's etcd stopped and a snapshot taken, and save the snapshot's revision.
 
     `Leftover.base` is the last revision that the data shares with the cluster.  A snapshot with a
@@ -61,7 +66,7 @@ def hold_and_measure(context: Context, leftover: Leftover) -> Context:
     """
     model = context.model
     record = context.model.record
-    stopped_report = hold_report(model, leftover)
+    stopped_report = stop_confirmation(model, leftover)
     snapshot = snapshot_of(model, leftover)
     if stopped_report is None:
         return _stop_etcd(context, leftover)
@@ -93,7 +98,7 @@ def hold_and_measure(context: Context, leftover: Leftover) -> Context:
 def _stop_etcd(context: Context, leftover: Leftover) -> Context:
     """Ask a former member's executor to stop etcd, or kill its task if it keeps ignoring that."""
     model = context.model
-    if ignores_hold(model, leftover):
+    if stop_is_overdue(model, leftover):
         # Its etcd could serve as a second cluster.  The data stays, and a new task takes it over.
         return gate.stop_task(context, StopTask.of(leftover.task, force=True))
     command = gate.leftover_hold_command(model, HoldLeftover(leftover), context.now)
@@ -102,8 +107,8 @@ def _stop_etcd(context: Context, leftover: Leftover) -> Context:
     updated = _send_if_due(context, leftover, command, resend_after=model.settings.order_again)
     if updated.commands == context.commands:
         return updated  # nothing was sent, so there is no attempt to count
-    return with_view(
-        updated, leftover, unconfirmed_holds=view_of(model, leftover).unconfirmed_holds + 1
+    return update_leftover_view(
+        updated, leftover, unconfirmed_holds=leftover_view_of(model, leftover).unconfirmed_holds + 1
     )
 
 
@@ -114,10 +119,10 @@ def _send_if_due(
 
     Commands are repeated because Mesos may lose a message.
     """
-    sent_at = view_of(context.model, leftover).sent_at
+    sent_at = leftover_view_of(context.model, leftover).sent_at
     if sent_at is not None and context.now < sent_at + resend_after:
         return context.wake_by(sent_at + resend_after)
-    context = with_view(context, leftover, sent_at=context.now)
+    context = update_leftover_view(context, leftover, sent_at=context.now)
     return context.wake_by(context.now + resend_after).emit(
         executor_message(leftover.member, command)
     )

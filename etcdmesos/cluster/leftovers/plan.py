@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from etcdmesos.cluster.leftovers.export import ask_for_export
-from etcdmesos.cluster.leftovers.orders import hold_and_measure
+from etcdmesos.cluster.leftovers.orders import stop_etcd_and_read_revision
 from etcdmesos.cluster.leftovers.release import release_if_due
-from etcdmesos.cluster.leftovers.tasks import launch_task
+from etcdmesos.cluster.leftovers.tasks import launch_leftover_task
 from etcdmesos.cluster.leftovers.upload import ask_for_upload
 from etcdmesos.cluster.queries.leftovers import accepts_commands
 from etcdmesos.cluster.safety import gate
@@ -26,7 +26,7 @@ def hold_leftovers(context: Context) -> Context:
 
     If that etcd kept running, it could serve as a second cluster.
     """
-    return _for_each_leftover(context, _if_kept_and_reachable(hold_and_measure))
+    return _for_each_leftover(context, _if_kept_and_reachable(stop_etcd_and_read_revision))
 
 
 def release_leftovers(context: Context) -> Context:
@@ -39,7 +39,7 @@ def keep_leftovers(context: Context) -> Context:
 
     The snapshot is uploaded to the backup target or, without one, copied into the task's sandbox.
     """
-    context = _for_each_leftover(context, launch_task)
+    context = _for_each_leftover(context, launch_leftover_task)
     for step in (ask_for_upload, ask_for_export):
         context = _for_each_leftover(context, _if_kept_and_reachable(step))
     return context

@@ -10,18 +10,18 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.leftovers.known import mark_returned, with_view
+from etcdmesos.cluster.leftovers.known import mark_returned, update_leftover_view
 from etcdmesos.cluster.missing_data import record_data_not_found
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import without_members_ports
 from etcdmesos.cluster.queries.addresses import found_by_name_only
-from etcdmesos.cluster.queries.copies import backup_of
+from etcdmesos.cluster.queries.copies import leftover_backup_name
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.launch_config import READS_ONLY, launched_with
-from etcdmesos.cluster.queries.leftovers import is_running, view_of
+from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY, known_launch_config
+from etcdmesos.cluster.queries.leftovers import is_running, leftover_view_of
 from etcdmesos.cluster.queries.missing_data import data_search_of, found_no_data
 from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
-from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, image_for
+from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, restart_image
 from etcdmesos.cluster.state.commands import Launch, Reconcile
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.model import (
@@ -80,7 +80,7 @@ def handle_leftover_status(context: Context) -> Context:
             context, evolve(mark_returned(model, leftover, context.now), member=member)
         )
     # The task has exited or is unreachable, so forget the commands that it has not confirmed.
-    context = with_view(context, leftover, unconfirmed_holds=0, sent_at=None)
+    context = update_leftover_view(context, leftover, unconfirmed_holds=0, sent_at=None)
     if not status.terminal or leftover.task.ended:
         return context
     task = evolve(leftover.task, ended=status.state.value)
@@ -98,7 +98,7 @@ def handle_leftover_status(context: Context) -> Context:
             until = model.unix_time(context.now) + model.settings.keep_for
             leftover = evolve(leftover, until=until)
     failure = status.explanation if leftover.launches >= MAX_LAUNCHES else leftover.failure
-    context = with_view(context, leftover, report=None, ended_at=context.now)
+    context = update_leftover_view(context, leftover, report=None, ended_at=context.now)
     return with_leftovers(context, evolve(leftover, member=member, failure=failure))
 
 
@@ -110,7 +110,7 @@ def needs_task(model: Model, leftover: Leftover, now: float) -> bool:
     """
     if leftover.member.data_gone and now < data_search_of(model, leftover.member).due_at:
         return False  # it is too early to look for the missing data again
-    if backup_of(model, leftover) or leftover.released:
+    if leftover_backup_name(model, leftover) or leftover.released:
         return False
     return leftover.launches < MAX_LAUNCHES and not is_running(model, leftover)
 
@@ -130,7 +130,7 @@ def _should_search_for(model: Model, leftover: Leftover, now: float) -> bool:
         return False
     unix_now = model.unix_time(now)
     # A change is a subscription, a task's exit, a retry falling due, or the member's leaving.
-    changed_at = max(model.mesos.subscribed_at, view_of(model, leftover).ended_at)
+    changed_at = max(model.mesos.subscribed_at, leftover_view_of(model, leftover).ended_at)
     if leftover.member.data_gone:
         changed_at = max(changed_at, data_search_of(model, leftover.member).due_at)
     changed_recently = (
@@ -140,7 +140,7 @@ def _should_search_for(model: Model, leftover: Leftover, now: float) -> bool:
     return changed_recently or is_half_rebuilt(model.record) or in_periodic_window
 
 
-def launch_task(context: Context, leftover: Leftover) -> Context:
+def launch_leftover_task(context: Context, leftover: Leftover) -> Context:
     """Launch a task that keeps a former member's data, once its machine offers room for one."""
     model = context.model
     if not needs_task(model, leftover, context.now):
@@ -170,9 +170,12 @@ def launch_task(context: Context, leftover: Leftover) -> Context:
         peer_port=placement.peer_port,
         client_port=placement.client_port,
     )
-    launch_config = {"image": settings.container_image, **launched_with(model, leftover.member)}
+    launch_config = {
+        "image": settings.container_image,
+        **known_launch_config(model, leftover.member),
+    }
     member = with_task(
-        member, placement, model.unix_time(context.now), {**launch_config, READS_ONLY: "true"}
+        member, placement, model.unix_time(context.now), {**launch_config, READS_ONLY_KEY: "true"}
     )
     context = with_leftovers(
         context, evolve(leftover, member=member, launches=leftover.launches + 1)
@@ -206,12 +209,14 @@ def _reconcile_task(context: Context, leftover: Leftover) -> Context:
     The master does not report by itself that an unreachable task has exited.
     """
     task = leftover.task
-    ask_at = view_of(context.model, leftover).reconcile_at
+    ask_at = leftover_view_of(context.model, leftover).reconcile_at
     if task.ended or not _should_search_for(context.model, leftover, context.now):
         return context
     if context.now < ask_at:
         return context.wake_by(ask_at)
-    context = with_view(context, leftover, reconcile_at=context.now + RECONCILE_INTERVAL_SECONDS)
+    context = update_leftover_view(
+        context, leftover, reconcile_at=context.now + RECONCILE_INTERVAL_SECONDS
+    )
     return context.wake_by(context.now + RECONCILE_INTERVAL_SECONDS).emit(
         Reconcile(tasks=((task.id, task.agent_id),))
     )
@@ -234,8 +239,8 @@ def _task_settings(model: Model, leftover: Leftover) -> Settings:
         plain_metrics=False,
         constraints=(),
         artifacts=artifacts_without_quorum(model, member) or settings.artifacts,
-        task_user=launched_with(model, member).get("user", settings.task_user),
-        container_image=image_for(model, member, leftover.launches),
+        task_user=known_launch_config(model, member).get("user", settings.task_user),
+        container_image=restart_image(model, member, leftover.launches),
     )
 
 

@@ -7,7 +7,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from attrs import evolve
 
 from etcdmesos.cluster.lost_record.choice import copy_reports
-from etcdmesos.cluster.lost_record.remains import Remains, possible_copies, recorded_task
+from etcdmesos.cluster.lost_record.remains import (
+    MesosInventory,
+    possible_data_copies,
+    recorded_task,
+)
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.migration.decisions import by_unique_name
 from etcdmesos.cluster.migration.members import (
@@ -15,10 +19,10 @@ from etcdmesos.cluster.migration.members import (
     new_external_member,
     updated_from_member_list,
 )
-from etcdmesos.cluster.queries.launch_config import READS_ONLY
+from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
 from etcdmesos.cluster.queries.protections import with_protections
-from etcdmesos.cluster.queries.stale_record import generations, member_name
+from etcdmesos.cluster.queries.stale_record import member_name, reported_generations
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Wait
@@ -38,7 +42,13 @@ from etcdmesos.cluster.state.record import (
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.labels import Labels
 from etcdmesos.cluster.unknown_data import member_from_volume, placeholder_task
-from etcdmesos.etcd.members import ListedMember, MemberList, bracketed, network_urls, parse_etcd_url
+from etcdmesos.etcd.members import (
+    ListedMember,
+    MemberList,
+    bracket_ipv6,
+    network_urls,
+    parse_etcd_url,
+)
 from etcdmesos.mesos.master_state import ListedTask
 from etcdmesos.mesos.offers import Offer
 
@@ -54,33 +64,33 @@ labels.  If the generation were too low, a later hold would mistake the seed's d
 failed attempt."""
 
 
-def empty_record(model: Model, remains: Remains) -> Record:
+def empty_record(model: Model, inventory: MesosInventory) -> Record:
     """Return a record without members.  Its counters skip any values that the lost record used.
 
-    `remains` has the tasks and volumes of the cluster that the Mesos master still lists.
+    `inventory` has the tasks and volumes of the cluster that the Mesos master still lists.
     """
     settings = model.settings
-    labels = [labels for _, labels in remains.tasks]
+    labels = [labels for _, labels in inventory.tasks]
     seen_generations = [
         *(label.generation for label in labels),
-        *(number for _, number in generations(model)),
+        *(number for _, number in reported_generations(model)),
     ]
     generation = max([model.record.generation, *seen_generations]) + SKIPPED_GENERATIONS
     # Without the flag, keep the auto-compaction setting that the members were launched with.
     earlier_compaction = (
-        remains.auto_compaction if remains.servers else model.record.auto_compaction
+        inventory.auto_compaction if inventory.etcd_tasks else model.record.auto_compaction
     )
     record = Record(
         cluster_name=settings.cluster_name,
         framework_name=settings.framework_name,
-        framework_id=remains.framework.id,
+        framework_id=inventory.framework.id,
         epoch=max([model.record.epoch, *(label.epoch for label in labels)]) + SKIPPED_EPOCHS,
         target_size=settings.cluster_size,
         sizes_given=(settings.cluster_size,),
         generation=generation,
         attempted_generation=generation,
         starts_from=Origin.ESTABLISHED,
-        next_member=unused_member_number(model, remains),
+        next_member=unused_member_number(model, inventory),
         auto_compaction=settings.auto_compaction or earlier_compaction,
     )
     if is_half_rebuilt(model.record):
@@ -92,26 +102,30 @@ def empty_record(model: Model, remains: Remains) -> Record:
     return with_protections(record, model)
 
 
-def unused_member_number(model: Model, remains: Remains, listed: Iterable[Member] = ()) -> int:
+def unused_member_number(
+    model: Model, inventory: MesosInventory, listed: Iterable[Member] = ()
+) -> int:
     """Return a number N for "etcd-N" that is higher than any that the lost record may have used."""
-    members = (*listed, *remains.volumes, *(copy.member for copy in model.record.leftovers))
+    members = (*listed, *inventory.volumes, *(copy.member for copy in model.record.leftovers))
     numbers = [member.number for member in members]
-    numbers += [labels.number for _, labels in remains.tasks]
+    numbers += [labels.number for _, labels in inventory.tasks]
     numbers += [int(member_name(name).removeprefix("etcd-")) for name in model.newer_than_record]
     return max(numbers, default=0) + 1 + SKIPPED_NUMBERS
 
 
-def build_record(model: Model, remains: Remains, listing: MemberList, now: float) -> Record | Wait:
-    """Rebuild the lost record from etcd's member list and the tasks and volumes in `remains`.
+def build_record(
+    model: Model, inventory: MesosInventory, listing: MemberList, now: float
+) -> Record | Wait:
+    """Rebuild the lost record from etcd's member list and the tasks and volumes in `inventory`.
 
     Return a `Wait` with the reason if the scheduler's flags do not allow these members.
     """
-    record = empty_record(model, remains)
-    data_by_member = possible_copies(model, remains, record, now)
+    record = empty_record(model, inventory)
+    data_by_member = possible_data_copies(model, inventory, record, now)
     if is_half_rebuilt(model.record):
         data_by_member |= {copy.name: copy for copy in model.record.leftovers}
     members = sorted(
-        filter(None, _listed_members(remains, listing, data_by_member, record)),
+        filter(None, _listed_members(inventory, listing, data_by_member, record)),
         key=lambda member: member.number,
     )
     move = None
@@ -125,37 +139,39 @@ def build_record(model: Model, remains: Remains, listing: MemberList, now: float
         served=True,
         starts_from=Origin.EMPTY,  # the default, which earlier schedulers can read
         members=tuple(members),
-        next_member=unused_member_number(model, remains, members),
+        next_member=unused_member_number(model, inventory, members),
         move=move,
     )
     if (blocker := _flags_blocker(record, model.settings)) is not None:
         return Wait(blocker)
     unlisted = (copy for name, copy in data_by_member.items() if record.member(name) is None)
-    record = record.with_leftovers(*_leftovers_to_keep(model, remains, unlisted, record))
+    record = record.with_leftovers(*_leftovers_to_keep(model, inventory, unlisted, record))
     return with_usable_tls(record, model.settings)
 
 
 def _listed_members(
-    remains: Remains, listing: MemberList, copies: dict[str, Leftover], record: Record
+    inventory: MesosInventory, listing: MemberList, copies: dict[str, Leftover], record: Record
 ) -> Iterator[Member | None]:
     """Yield a member for each entry of etcd's list, or None if the entry is too incomplete.
 
     A member is built from its tasks' labels if possible, else from a copy of its data, else from
-    the entry alone.  `remains` has the tasks that the Mesos master still lists.
+    the entry alone.  `inventory` has the tasks that the Mesos master still lists.
     """
-    name_by_peer_url = {labels.peer_url: labels.member().name for _, labels in remains.servers}
+    name_by_peer_url = {labels.peer_url: labels.member().name for _, labels in inventory.etcd_tasks}
     volume_size = max((copy.member.volume for copy in copies.values()), default=0.0)
     for unique_name, entry in by_unique_name(listing.members).items():
         # Successive members may have had the same address, so prefer the entry's name to its URL.
         name = entry.name or next(
             (name_by_peer_url[url] for url in entry.peer_urls if url in name_by_peer_url), ""
         )
-        tasks = [(task, labels) for task, labels in remains.servers if labels.member().name == name]
+        tasks = [
+            (task, labels) for task, labels in inventory.etcd_tasks if labels.member().name == name
+        ]
         _, latest_labels = tasks[-1] if tasks else (None, None)
         has_matching_task = latest_labels is not None and latest_labels.peer_url in entry.peer_urls
         copy = copies.get(name)
         # If a later task was launched only to read the data, that task has the data now.
-        has_reader_task = copy is not None and READS_ONLY in copy.member.launch_config
+        has_reader_task = copy is not None and READS_ONLY_KEY in copy.member.launch_config
         if not has_matching_task and _is_external(entry):
             yield _external_member_from_entry(unique_name, entry, record.generation)
         elif has_matching_task and not has_reader_task:
@@ -171,19 +187,19 @@ def _listed_members(
 
 
 def _leftovers_to_keep(
-    model: Model, remains: Remains, unlisted: Iterable[Leftover], record: Record
+    model: Model, inventory: MesosInventory, unlisted: Iterable[Leftover], record: Record
 ) -> Iterator[Leftover]:
     """Yield the data to keep of `unlisted`, the members that etcd's member list no longer has.
 
     It may have writes that the cluster lacks.  Data that seems to have been deleted is skipped.
     """
     readable_data = copy_reports(model)
-    unused_volumes = {volume.name for volume in remains.volumes}
+    unused_volumes = {volume.name for volume in inventory.volumes}
     for copy in unlisted:
         if copy.name not in readable_data and copy.name not in unused_volumes and copy.task.ended:
             continue  # the master remembers a task long after its data is deleted
         member = copy.member
-        if READS_ONLY in member.launch_config:
+        if READS_ONLY_KEY in member.launch_config:
             # The task that read the data may hold ports or memory that a member needs.  Replace it
             # in the record with a placeholder, so that it belongs to no member and is killed.
             member = evolve(member, tasks=(placeholder_task(member, record),))
@@ -250,13 +266,13 @@ def _member_from_copy(
     else:
         client_port = peer_port + 1  # a guess, because nothing shows the port
     # The machine's address may have changed since etcd listed the member.  "" means it has not.
-    new_address = "" if copy.address == bracketed(host) else copy.address
+    new_address = "" if copy.address == bracket_ipv6(host) else copy.address
     member = evolve(
         copy,
         tasks=tuple(evolve(task, new_address=new_address) for task in copy.tasks),
         generation=launched.generation if launched is not None else record.generation,
         scheme=scheme,
-        host=bracketed(host),
+        host=bracket_ipv6(host),
         peer_port=peer_port,
         client_port=client_port,
         data_gone=False,
@@ -273,7 +289,7 @@ def _member_without_task(entry: ListedMember, record: Record, volume_size: float
     if not network_urls(entry.peer_urls):
         return None
     _, peer_host, _ = parse_etcd_url(entry.peer_urls[0])
-    host = bracketed(peer_host)
+    host = bracket_ipv6(peer_host)
     placeholder_agent_id = f"{UNKNOWN_AGENT_PREFIX}{entry.name}"
     agent = Offer(  # This is no real offer: it only describes the unknown agent.
         id="",

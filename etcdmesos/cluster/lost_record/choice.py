@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from etcdmesos.backups.source import LATEST
-from etcdmesos.cluster.queries.copies import installation
-from etcdmesos.cluster.queries.known_backups import newest_with_quorum
-from etcdmesos.cluster.queries.protections import in_force, reseed_timeout
+from etcdmesos.cluster.queries.copies import backup_index
+from etcdmesos.cluster.queries.known_backups import newest_quorum_backup
+from etcdmesos.cluster.queries.protections import effective_protections, reseed_timeout
 from etcdmesos.cluster.queries.stale_record import member_name
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Wait
@@ -37,17 +37,17 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
     """
     settings = model.settings
     newest = newest_copy(copy_reports(model))
-    missing = missing_copies(model)
+    missing = members_with_unread_data(model)
     if newest is None:
         copies = model.record.leftovers
         if all(copy.member.data_gone or copy.failure for copy in copies):
             return Wait(Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=settings.cluster_name))
         # Suggest -restore-from=latest only if there is a backup to restore.
-        source = LATEST if newest_with_quorum(model) else ""
+        source = LATEST if newest_quorum_backup(model) else ""
         return Wait(Reason(Code.READING_COPIES, members=missing, source=source))
     if backup := _backup_of_later_cluster(model, newest):
         return Wait(Reason(Code.COPIES_OUTDATED, backup=backup))
-    recovery_settings = in_force(model)
+    recovery_settings = effective_protections(model)
     if recovery_settings.target and model.backups.catalogue is None:
         # The list of backups has not been read, and may show a later cluster.
         missing += ("the backup target",)
@@ -60,7 +60,7 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
     return MemberList(cluster_id=newest.cluster_id, members=newest.members)
 
 
-def missing_copies(model: Model) -> tuple[str, ...]:
+def members_with_unread_data(model: Model) -> tuple[str, ...]:
     """Return the members whose data directory must still be read to rebuild the lost record.
 
     Each may be newer than any read so far.  Reading a majority of the listed members is not enough:
@@ -133,7 +133,7 @@ def _backup_of_later_cluster(model: Model, copy: CopyReport) -> str:
 
     Such a backup is of a later cluster than the one that wrote this data.
     """
-    backups = installation(model)
+    backups = backup_index(model)
     # Consider only backups that were taken with a quorum, and not from a lone survivor.
     newest = next((backup for backup in backups.backups if not backup.survivor), None)
     same_or_earlier = {copy.cluster_id, *_predecessors(copy_reports(model), copy.cluster_id)}

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.backups.listed import save_target_notes
+from etcdmesos.cluster.backups.listed import save_backup_notes
 from etcdmesos.cluster.backups.schedule import plan_catalogue_read
 from etcdmesos.cluster.connections import poll_master_state
 from etcdmesos.cluster.lost_record.building import build_record, empty_record
@@ -19,7 +19,11 @@ from etcdmesos.cluster.lost_record.reading import (
     reset_timeout_on_progress,
     save_found_copies,
 )
-from etcdmesos.cluster.lost_record.remains import Remains, find_remains, possible_copies
+from etcdmesos.cluster.lost_record.remains import (
+    MesosInventory,
+    find_mesos_inventory,
+    possible_data_copies,
+)
 from etcdmesos.cluster.observe.store import missing_ca_error
 from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
 from etcdmesos.cluster.queries.stale_record import newer_than_record
@@ -47,7 +51,7 @@ def plan_rebuild(context: Context) -> Context:
 
     If no quorum confirms etcd's member list, it is read from the members' disks (the copies).
     """
-    context = _set_record_aside(context)
+    context = _stop_using_stale_record(context)
     model = context.model
     if not (model.store.rebuilding and model.leadership.held):
         return context
@@ -56,21 +60,21 @@ def plan_rebuild(context: Context) -> Context:
     if reading_copies and not (model.may_change_record and model.mesos.subscribed):
         return context
     context = poll_master_state(context)
-    remains = find_remains(context.model)
-    if isinstance(remains, Reason):
+    inventory = find_mesos_inventory(context.model)
+    if isinstance(inventory, Reason):
         return context  # The master's state does not show yet what to rebuild the record from.
     if reading_copies:
-        context = save_target_notes(context)
-        context = save_found_copies(context, remains)
+        context = save_backup_notes(context)
+        context = save_found_copies(context, inventory)
         context = reset_timeout_on_progress(context)
-    record_or_wait = _new_record(context.model, remains, context.now)
+    record_or_wait = _new_record(context.model, inventory, context.now)
     if isinstance(record_or_wait, Record):
         return _switch_to_record(context, record_or_wait)
     if reading_copies:
         context = plan_catalogue_read(read_copies(context))
-    elif _no_quorum_confirms(context.model, remains, record_or_wait.reason):
-        context = _begin_reading_copies(context, remains)
-    context = _ask_for_member_list(context, remains)
+    elif _no_quorum_confirms(context.model, inventory, record_or_wait.reason):
+        context = _begin_reading_copies(context, inventory)
+    context = _ask_for_member_list(context, inventory)
     return context if record_or_wait.until is None else context.wake_by(record_or_wait.until)
 
 
@@ -79,14 +83,14 @@ def rebuild_blocker(model: Model, now: float) -> Reason:
     master_has_answered = model.mesos.subscribed or model.mesos.framework_removed
     if is_half_rebuilt(model.record) and not master_has_answered:
         return Reason(Code.WAITING_FOR_MASTER, said=model.mesos.reason)
-    remains = find_remains(model)
-    if isinstance(remains, Reason):
-        return remains
-    record_or_wait = _new_record(model, remains, now)
+    inventory = find_mesos_inventory(model)
+    if isinstance(inventory, Reason):
+        return inventory
+    record_or_wait = _new_record(model, inventory, now)
     return record_or_wait.reason if isinstance(record_or_wait, Wait) else Reason(Code.SAVING_RECORD)
 
 
-def _set_record_aside(context: Context) -> Context:
+def _stop_using_stale_record(context: Context) -> Context:
     """Stop using a record that is empty or outdated, if the operator has allowed a rebuild."""
     model = context.model
     allowed = model.settings.run_mode is RunMode.REBUILD and model.may_change_record
@@ -108,11 +112,11 @@ def _set_record_aside(context: Context) -> Context:
     )
 
 
-def _ask_for_member_list(context: Context, remains: Remains) -> Context:
+def _ask_for_member_list(context: Context, inventory: MesosInventory) -> Context:
     """Ask the running members in turn for etcd's member list, which a quorum must confirm."""
     model = context.model
     view = context.model.membership
-    if not remains.running or model.under_way(ListMembers):
+    if not inventory.running_tasks or model.under_way(ListMembers):
         return context
     due_at = view.next_request_at
     if view.member_list is not None:
@@ -120,7 +124,7 @@ def _ask_for_member_list(context: Context, remains: Remains) -> Context:
     if context.now < due_at:
         return context.wake_by(due_at)
     rebuild = model.operator_task
-    _, labels = remains.running[rebuild.tries % len(remains.running)]
+    _, labels = inventory.running_tasks[rebuild.tries % len(inventory.running_tasks)]
     member = labels.member()
     # `client_url` may use TLS, which this scheduler can do only if it has a certificate.
     url = member.client_url if model.settings.tls is not None else member.advertised_url
@@ -128,14 +132,14 @@ def _ask_for_member_list(context: Context, remains: Remains) -> Context:
     return context.ask(ListMembers(client_url=url))
 
 
-def _new_record(model: Model, remains: Remains, now: float) -> Record | Wait:
+def _new_record(model: Model, inventory: MesosInventory, now: float) -> Record | Wait:
     """Return the rebuilt record, or what the rebuild is waiting for.
 
     A quorum's member list is used if it includes a running task of the latest cluster.  Otherwise
     the list comes from the members' data directories, once those are being read.
     """
     listing = model.membership.member_list
-    running_task_ids = tuple(task.id for task, _ in remains.running)
+    running_task_ids = tuple(task.id for task, _ in inventory.running_tasks)
     if not running_task_ids:
         wait = Wait(Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=model.settings.cluster_name))
     elif listing is None:
@@ -144,46 +148,46 @@ def _new_record(model: Model, remains: Remains, now: float) -> Record | Wait:
                 Code.WAITING_FOR_MEMBER_LIST, tasks=running_task_ids, said=model.membership.failure
             )
         )
-    elif _lists_newest_task(listing, remains):
-        return build_record(model, remains, listing, now)
+    elif _lists_newest_task(listing, inventory):
+        return build_record(model, inventory, listing, now)
     else:
-        wait = Wait(Reason(Code.TASKS_NOT_LISTED, tasks=tuple(sorted(remains.newest_task_ids))))
+        wait = Wait(Reason(Code.TASKS_NOT_LISTED, tasks=tuple(sorted(inventory.newest_task_ids))))
     if not is_half_rebuilt(model.record):
         return wait
     list_or_wait = member_list_from_copies(model, now)
     if isinstance(list_or_wait, Wait):
         return list_or_wait
-    return build_record(model, remains, list_or_wait, now)
+    return build_record(model, inventory, list_or_wait, now)
 
 
-def _lists_newest_task(listing: MemberList, remains: Remains) -> bool:
+def _lists_newest_task(listing: MemberList, inventory: MesosInventory) -> bool:
     """Return whether etcd's member list includes a running task of the latest cluster."""
     return any(
         listing.by_peer_url(labels.peer_url)
-        for task, labels in remains.running
-        if task.id in remains.newest_task_ids
+        for task, labels in inventory.running_tasks
+        if task.id in inventory.newest_task_ids
     )
 
 
-def _no_quorum_confirms(model: Model, remains: Remains, blocker: Reason) -> bool:
+def _no_quorum_confirms(model: Model, inventory: MesosInventory, blocker: Reason) -> bool:
     """Return whether no quorum can confirm etcd's member list, so that it must be read from disk.
 
     `blocker` says why the lost record has not been rebuilt yet.  There is no such quorum if every
     running member was asked without success, no task runs, or the list lacks the newest tasks.
     """
     if blocker.code is Code.WAITING_FOR_MEMBER_LIST:
-        all_asked = model.operator_task.tries >= len(remains.running)
+        all_asked = model.operator_task.tries >= len(inventory.running_tasks)
         return all_asked and not model.under_way(ListMembers)
     return blocker.code in (Code.NO_TASKS_TO_REBUILD_FROM, Code.TASKS_NOT_LISTED)
 
 
-def _begin_reading_copies(context: Context, remains: Remains) -> Context:
+def _begin_reading_copies(context: Context, inventory: MesosInventory) -> Context:
     """Start to rebuild the lost record from the members' sandboxes and volumes, if there are any.
 
     An interim record without members lists them, so that tasks can be launched to read them.
     """
-    record = empty_record(context.model, remains)
-    copies = possible_copies(context.model, remains, record, context.now)
+    record = empty_record(context.model, inventory)
+    copies = possible_data_copies(context.model, inventory, record, context.now)
     if not copies:
         return context
     return _switch_to_record(context, record.with_leftovers(*copies.values()))

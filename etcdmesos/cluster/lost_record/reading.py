@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.leftovers.tasks import MAX_LAUNCHES, launch_task
+from etcdmesos.cluster.leftovers.tasks import MAX_LAUNCHES, launch_leftover_task
 from etcdmesos.cluster.lost_record.building import unused_member_number
-from etcdmesos.cluster.lost_record.choice import copy_reports, missing_copies
-from etcdmesos.cluster.lost_record.remains import Remains, possible_copies
-from etcdmesos.cluster.queries.leftovers import accepts_commands, is_running, view_of
+from etcdmesos.cluster.lost_record.choice import copy_reports, members_with_unread_data
+from etcdmesos.cluster.lost_record.remains import MesosInventory, possible_data_copies
+from etcdmesos.cluster.queries.leftovers import accepts_commands, is_running, leftover_view_of
 from etcdmesos.cluster.state.model import (
     MAX_DESCRIBE_REQUESTS,
     Context,
@@ -28,14 +28,14 @@ RETRY_SECONDS = 30.0
 """A needed copy whose tasks keep failing is tried again after this many seconds."""
 
 
-def save_found_copies(context: Context, remains: Remains) -> Context:
+def save_found_copies(context: Context, inventory: MesosInventory) -> Context:
     """While a lost record is rebuilt, save each copy: a sandbox or volume that may have etcd data.
 
     A copy that is already saved is updated if a task runs on it after all, or if its volume is now
     at another address.  The next member number is raised above those of all copies.
     """
     model = context.model
-    for name, copy in possible_copies(model, remains, model.record, context.now).items():
+    for name, copy in possible_data_copies(model, inventory, model.record, context.now).items():
         saved = model.record.leftover(name)
         status = model.tasks.get(copy.task.id)
         task_is_alive = status is not None and status.state in ALIVE
@@ -44,13 +44,13 @@ def save_found_copies(context: Context, remains: Remains) -> Context:
         elif task_is_alive and saved.task.ended and not is_running(model, saved):
             # The saved task has exited, but the master shows a running one.
             context = with_leftovers(context, copy)
-        elif any(volume.name == name for volume in remains.volumes):
+        elif any(volume.name == name for volume in inventory.volumes):
             member = evolve(saved.member, host=copy.member.host, hostname=copy.member.hostname)
             context = with_leftovers(context, evolve(saved, member=member))
     highest_number = max((copy.member.number for copy in context.model.record.leftovers), default=0)
     if highest_number < model.record.next_member:
         return context
-    return context.update_record(next_member=unused_member_number(context.model, remains))
+    return context.update_record(next_member=unused_member_number(context.model, inventory))
 
 
 def read_copies(context: Context) -> Context:
@@ -58,7 +58,9 @@ def read_copies(context: Context) -> Context:
 
     A task is first launched on each such copy of the data that has none.
     """
-    may_be_newest = missing_copies(context.model)  # the rebuild waits until these are read
+    may_be_newest = members_with_unread_data(
+        context.model
+    )  # the rebuild waits until these are read
     # The newest members go first, because an agent may have room for only one task.
     copies = context.model.record.leftovers
     for copy in sorted(copies, key=lambda leftover: -leftover.member.number):
@@ -67,7 +69,7 @@ def read_copies(context: Context) -> Context:
         elif copy.member.data_gone and copy.name not in may_be_newest:
             continue  # Its data was not found, and the rebuild does not wait for it.
         elif copy.launches < MAX_LAUNCHES:
-            context = launch_task(context, copy)
+            context = launch_leftover_task(context, copy)
         elif copy.name in may_be_newest and copy.task.ended:
             # Its tasks keep failing, but it may be the newest copy, so do not give up.
             context = _allow_more_launches(context, copy)
@@ -87,7 +89,7 @@ def reset_timeout_on_progress(context: Context) -> Context:
 
 def _allow_more_launches(context: Context, copy: Leftover) -> Context:
     """After a delay, allow new tasks on a member's data (`copy`) whose tasks kept failing."""
-    due_at = view_of(context.model, copy).ended_at + RETRY_SECONDS
+    due_at = leftover_view_of(context.model, copy).ended_at + RETRY_SECONDS
     if context.now < due_at:
         return context.wake_by(due_at)
     return with_leftovers(context, evolve(copy, launches=0))

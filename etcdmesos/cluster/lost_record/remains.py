@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve, frozen
 
-from etcdmesos.cluster.queries.launch_config import READS_ONLY
+from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.queries.new_cluster import frameworks_with_volumes, is_half_rebuilt
 from etcdmesos.cluster.queries.stale_record import member_name
 from etcdmesos.cluster.reason import Code, Reason
@@ -25,7 +25,7 @@ from etcdmesos.mesos.tasks import ALIVE, DEAD, MAY_RUN, PRESUMED_GONE
 
 
 @frozen(kw_only=True)
-class Remains:
+class MesosInventory:
     """The master still knows this framework of the cluster, with its tasks and volumes."""
 
     framework: ListedFramework
@@ -35,31 +35,33 @@ class Remains:
     """Each volume that no task uses is represented by a member of which nothing else is known."""
 
     @property
-    def servers(self) -> list[tuple[ListedTask, Labels]]:
+    def etcd_tasks(self) -> list[tuple[ListedTask, Labels]]:
         """Return (task, labels) for each task launched to run etcd, not just to read data."""
         return [(task, labels) for task, labels in self.tasks if not labels.reads_only]
 
     @property
-    def running(self) -> list[tuple[ListedTask, Labels]]:
+    def running_tasks(self) -> list[tuple[ListedTask, Labels]]:
         """Return (task, labels) for each etcd task that Mesos does not list as completed."""
-        return [(task, labels) for task, labels in self.servers if task in self.framework.tasks]
+        return [(task, labels) for task, labels in self.etcd_tasks if task in self.framework.tasks]
 
     @property
     def newest_task_ids(self) -> frozenset[str]:
         """Return the IDs of the running tasks that were launched for the latest cluster."""
         # Each bootstrap, reseed and restore starts a cluster with a higher generation.
-        highest = max((labels.generation for _, labels in self.running), default=0)
-        return frozenset(task.id for task, labels in self.running if labels.generation == highest)
+        highest = max((labels.generation for _, labels in self.running_tasks), default=0)
+        return frozenset(
+            task.id for task, labels in self.running_tasks if labels.generation == highest
+        )
 
     @property
     def auto_compaction(self) -> str:
         """Return the auto-compaction setting of the member that was added last, or ""."""
-        settings = ((labels.number, labels.auto_compaction) for _, labels in self.servers)
+        settings = ((labels.number, labels.auto_compaction) for _, labels in self.etcd_tasks)
         _, newest_setting = max(settings, default=(0, ""))
         return newest_setting
 
 
-def find_remains(model: Model) -> Remains | Reason:
+def find_mesos_inventory(model: Model) -> MesosInventory | Reason:
     """Return the framework, tasks and volumes to rebuild the record from, or why that must wait."""
     state = model.mesos.master_state
     cluster_name = model.settings.cluster_name
@@ -69,32 +71,32 @@ def find_remains(model: Model) -> Remains | Reason:
         )
     if state is None:
         return Reason(Code.WAITING_FOR_MASTER_STATE)
-    own_remains = _remains_of(model, model.record.framework_id)
+    own_inventory = _inventory_of(model, model.record.framework_id)
     if is_half_rebuilt(model.record):
-        return own_remains  # The rebuild has already chosen its framework.
-    listed = [_remains_of(model, framework.id) for framework in state.frameworks]
+        return own_inventory  # The rebuild has already chosen its framework.
+    listed = [_inventory_of(model, framework.id) for framework in state.frameworks]
     # Use the strongest evidence there is: running tasks, then any tasks or volumes.  The last two
     # cases are for a new master, which knows a framework without tasks only from the labels of its
     # volumes.
     candidates = (
-        [remains for remains in listed if remains.running]
-        or [remains for remains in listed if remains.tasks or remains.volumes]
-        or ([own_remains] if own_remains.volumes else [])
-        or [_remains_of(model, framework_id) for framework_id in frameworks_with_volumes(model)]
+        [inventory for inventory in listed if inventory.running_tasks]
+        or [inventory for inventory in listed if inventory.tasks or inventory.volumes]
+        or ([own_inventory] if own_inventory.volumes else [])
+        or [_inventory_of(model, framework_id) for framework_id in frameworks_with_volumes(model)]
     )
     # A new master waits ten minutes for agents that have returned with other IDs.  The disks of a
     # stopped cluster can be read meanwhile, because their member lists show which ones are missing.
-    if state.outstanding_agents and (not candidates or candidates[0].running):
+    if state.outstanding_agents and (not candidates or candidates[0].running_tasks):
         return Reason(Code.WAITING_FOR_AGENTS, count=state.outstanding_agents)
     if len(candidates) > 1:
-        ids = tuple(sorted(remains.framework.id for remains in candidates))
+        ids = tuple(sorted(inventory.framework.id for inventory in candidates))
         return Reason(Code.SEVERAL_FRAMEWORKS, frameworks=ids, cluster=cluster_name)
     if not candidates:
         return Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=cluster_name)
     return candidates[0]
 
 
-def _remains_of(model: Model, framework_id: str) -> Remains:
+def _inventory_of(model: Model, framework_id: str) -> MesosInventory:
     """Collect the tasks and idle volumes of this cluster that belong to `framework_id`."""
     state = model.mesos.master_state
     assert state is not None
@@ -116,7 +118,7 @@ def _remains_of(model: Model, framework_id: str) -> Remains:
             name, _, volume_framework_id = volume_id(volume).partition(".")
             if volume_framework_id == framework_id and name and member_name(name) == name:
                 volumes.append(member_from_volume(agent, name, volume.amount))
-    return Remains(
+    return MesosInventory(
         framework=framework, tasks=tuple(sorted(tasks, key=_recency_key)), volumes=tuple(volumes)
     )
 
@@ -142,20 +144,20 @@ def recorded_task(task: ListedTask) -> RecordedTask:
     )
 
 
-def possible_copies(
-    model: Model, remains: Remains, record: Record, now: float
+def possible_data_copies(
+    model: Model, inventory: MesosInventory, record: Record, now: float
 ) -> dict[str, Leftover]:
     """Return an entry for each sandbox or volume that may have a member's data, by member name.
 
-    `remains` has the tasks and the unused volumes that the Mesos master lists.  Each entry is a
+    `inventory` has the tasks and the unused volumes that the Mesos master lists.  Each entry is a
     leftover (the kept data of a former member), so that it is read before etcd starts on it.
     """
     assert model.mesos.master_state is not None
     registered_agents = model.mesos.master_state.registered_agents
-    members = _members_from_latest_tasks(remains)
+    members = _members_from_latest_tasks(inventory)
     # The master lists the unused volumes of a registered agent.  So if a task there has exited and
     # its volume is not listed, that volume was presumably destroyed.
-    unused_volumes = {volume.name for volume in remains.volumes}
+    unused_volumes = {volume.name for volume in inventory.volumes}
     destroyed = {
         name
         for name, member in members.items()
@@ -164,7 +166,7 @@ def possible_copies(
         and member.agent_id in registered_agents
         and name not in unused_volumes
     }
-    for volume in remains.volumes:
+    for volume in inventory.volumes:
         member = members.get(volume.name)
         if member is None:  # The master has forgotten its tasks.
             member = evolve(volume, tasks=(placeholder_task(volume, record),))
@@ -178,17 +180,17 @@ def possible_copies(
     }
 
 
-def _members_from_latest_tasks(remains: Remains) -> dict[str, Member]:
+def _members_from_latest_tasks(inventory: MesosInventory) -> dict[str, Member]:
     """Build each member from the labels of its latest task that Mesos lists, by member name."""
     members: dict[str, Member] = {}
-    oldest_first = sorted(remains.tasks, key=lambda labelled: task_number(labelled[0].id))
+    oldest_first = sorted(inventory.tasks, key=lambda labelled: task_number(labelled[0].id))
     for task, labels in oldest_first:
         recorded = recorded_task(task)
         member = evolve(labels.member(), agent_id=task.agent_id, tasks=(recorded,))
         if labels.reads_only:
             # This task only read existing data.  Its label has the record's generation at the
             # launch, not the data's, which is therefore unknown (0).
-            reader = evolve(recorded, given={READS_ONLY: "true"})
+            reader = evolve(recorded, given={READS_ONLY_KEY: "true"})
             member = evolve(member, generation=0, tasks=(reader,))
-        members[member.name] = evolve(member, sandbox=recorded.sandbox(remains.framework.id))
+        members[member.name] = evolve(member, sandbox=recorded.sandbox(inventory.framework.id))
     return members

@@ -21,7 +21,7 @@ from etcdmesos.cluster.membership.sandbox_check import check_sandboxes_of_gone_t
 from etcdmesos.cluster.placement.offered import (
     count_placeable_members,
     excluded_agent_reasons,
-    places_for,
+    placements_for,
     usable_offers,
 )
 from etcdmesos.cluster.placement.selection import back_off_from
@@ -29,12 +29,12 @@ from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.launch_config import current_launch_config
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.missing_data import sandbox_shows_data
-from etcdmesos.cluster.queries.new_cluster import awaits
+from etcdmesos.cluster.queries.new_cluster import awaits_origin
 from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BootstrapEmpty
-from etcdmesos.cluster.safety.origin import wait_for_target
+from etcdmesos.cluster.safety.origin import wait_for_backup_list
 from etcdmesos.cluster.state.bootstrap import BootstrapView
 from etcdmesos.cluster.state.commands import Command, Launch
 from etcdmesos.cluster.state.constraints import describe_exclusions
@@ -111,10 +111,10 @@ def wants_offers_for_new_cluster(model: Model, now: float) -> bool:
     # Backups of an earlier cluster of this name that was never uninstalled forbid an empty cluster.
     if record.unended_backups:
         return False
-    retrying_backup_listing = model.backups.failures and wait_for_target(model, now)
+    retrying_backup_listing = model.backups.failures and wait_for_backup_list(model, now)
     if retrying_backup_listing:
         return False
-    return awaits(record, Origin.EMPTY) and now >= model.bootstrap.retry_at
+    return awaits_origin(record, Origin.EMPTY) and now >= model.bootstrap.retry_at
 
 
 def _collect_offers(context: Context) -> Context:
@@ -136,7 +136,7 @@ def _collect_offers(context: Context) -> Context:
         return context.update_bootstrap(holding_since=None)
     if capacity == size:
         return _launch_new_generation(
-            context, places_for(model, usable_offers(model, now), size, now)
+            context, placements_for(model, usable_offers(model, now), size, now)
         )
     since = now if model.bootstrap.holding_since is None else model.bootstrap.holding_since
     # Compare with the same sum that the timer gets.  `now - since` could be rounded down, and

@@ -86,12 +86,12 @@ def _continue_addition(
         return remove_from_record(context.update(placements={}), member)
     if member.outside is not None:
         return _continue_external_addition(context, member, entry, state)
-    place = model.placements.get(member.name)
-    can_launch = place is not None and all(i in model.offers for i in place.offer_ids)
+    placement = model.placements.get(member.name)
+    can_launch = placement is not None and all(i in model.offers for i in placement.offer_ids)
     # The cluster may have switched to a newer version, or grown, since the change was decided.
     can_launch = can_launch and launch_blocker(model) is None
-    if entry is not None and place is not None and can_launch:
-        return _launch_learner(context, evolve(member, id=entry.id), place, listing)
+    if entry is not None and placement is not None and can_launch:
+        return _launch_learner(context, evolve(member, id=entry.id), placement, listing)
     if entry is not None:
         # etcd lists a learner that cannot be launched, so the addition becomes a removal.
         removal = evolve(change, kind=ChangeKind.REMOVE, id=entry.id)
@@ -118,25 +118,25 @@ def _continue_external_addition(
 
 
 def _launch_learner(
-    context: Context, member: Member, place: Placement, listing: MemberList
+    context: Context, member: Member, placement: Placement, listing: MemberList
 ) -> Context:
     """Launch the task of a learner that etcd has added, which completes the change."""
     model = context.model
     launch_config = current_launch_config(model.record, model.settings)
-    member = with_task(member, place, model.unix_time(context.now), launch_config)
+    member = with_task(member, placement, model.unix_time(context.now), launch_config)
     member = advance_member(member, "launched")
     record = evolve(model.record.with_member(member), change=None)
     counters = model.counters
     return context.update(
         record=record,
         placements={},
-        offers=without(model.offers, *place.offer_ids),
+        offers=without(model.offers, *placement.offer_ids),
         joining_since={member.name: context.now},
         counters=evolve(counters, launched=counters.launched + 1),
     ).emit(
         Launch(
-            offer_ids=place.offer_ids,
-            tasks=(server_task(member, place, record, model.settings, listing=listing),),
+            offer_ids=placement.offer_ids,
+            tasks=(server_task(member, placement, record, model.settings, listing=listing),),
         )
     )
 

@@ -11,7 +11,7 @@ saved: a scheduler that takes over waits again.
 from __future__ import annotations
 
 from etcdmesos.cluster.membership.departure import member_in_planned_removal, next_to_leave
-from etcdmesos.cluster.queries.busy_members import defragmenting
+from etcdmesos.cluster.queries.busy_members import is_being_defragmented
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.reason import Code, Reason
@@ -50,7 +50,7 @@ def is_draining(model: Model, member: Member, now: float) -> bool:
     return (
         _drain_of(model, member, now) is not None
         or member.name == member_in_planned_removal(model.record)
-        or defragmenting(model, member)
+        or is_being_defragmented(model, member)
         or _too_slow_for_clients(model, member, now)
     )
 

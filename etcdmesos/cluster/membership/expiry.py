@@ -5,13 +5,17 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.membership.planned_restart import stop_for_restart
-from etcdmesos.cluster.queries.expiry import answers, expired_at, expired_voters
+from etcdmesos.cluster.queries.expiry import (
+    answered_last_probe,
+    certificate_expired_at,
+    expired_voters,
+)
 from etcdmesos.cluster.queries.members import refuses_status
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
-from etcdmesos.cluster.safety.expiry import recovery_blocker
+from etcdmesos.cluster.safety.expiry import expired_restart_blocker
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_EXPIRY, BY_OPERATOR, Member
 from etcdmesos.etcd.errors import is_certificate_error
@@ -26,7 +30,11 @@ def restart_expired_members(context: Context) -> Context:
     now = context.now
     for member in model.record.members:
         marked_as_expired = member.renewal == BY_EXPIRY
-        if marked_as_expired and answers(model, member) and not model.is_being_killed(member):
+        if (
+            marked_as_expired
+            and answered_last_probe(model, member)
+            and not model.is_being_killed(member)
+        ):
             # An earlier scheduler saved the restart, but this one could renew the certificate while
             # etcd ran.  The member answers again, so cancel the restart.
             context = context.update_member(evolve(member, renewal=""))
@@ -39,7 +47,7 @@ def restart_expired_members(context: Context) -> Context:
     return context
 
 
-def allow_interruption(context: Context, member: Member) -> Context:
+def save_restart_consent(context: Context, member: Member) -> Context:
     """Save the operator's consent to restart a member whose certificates have expired.
 
     Consent is needed if the cluster still serves clients without TLS, and would lose its quorum
@@ -56,8 +64,8 @@ def certificate_blocker(model: Model, now: float) -> Reason | None:
     """Return a certificate problem that would block a restart or rollout forever, or None."""
     for member in voters(model.record):
         probe_error = model.member_view(member.name).refusal
-        if expired_at(model, member, now) is not None:
-            if (reason := recovery_blocker(model, member, now)) is not None:
+        if certificate_expired_at(model, member, now) is not None:
+            if (reason := expired_restart_blocker(model, member, now)) is not None:
                 return reason
         elif refuses_status(model, member) and is_certificate_error(probe_error):
             return Reason(Code.MEMBER_DISTRUSTS, member=member.name, said=probe_error)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.queries.alarms import corrupt_ids
-from etcdmesos.cluster.queries.busy_members import defragmenting
+from etcdmesos.cluster.queries.busy_members import is_being_defragmented
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state.commands import Command, MoveLeader
@@ -39,7 +39,7 @@ def ranked_successors(model: Model, state: Assessment, now: float) -> list[Membe
         and member.id != state.leader
         and member.step is not Step.REMOVING
         and member.id not in corrupt_ids(model, now)
-        and not defragmenting(model, member)
+        and not is_being_defragmented(model, member)
     ]
     return sorted(
         followers,
@@ -76,7 +76,7 @@ def leader_transfer_blocker(model: Model, now: float, name: str) -> Reason | Non
         return refusal(f"{name} is already the leader")
     if name not in state.agreeing or member.step is Step.REMOVING:
         return refusal(f"{name} is not serving as a voter")
-    if defragmenting(model, member):
+    if is_being_defragmented(model, member):
         return refusal(f"{name} is being defragmented and cannot answer clients")
     return None
 

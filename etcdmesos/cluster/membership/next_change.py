@@ -14,13 +14,17 @@ from etcdmesos.cluster.membership.client_drain import drain_blocker
 from etcdmesos.cluster.membership.departure import max_members
 from etcdmesos.cluster.membership.replacement import Repair, foreign_entries, next_repair
 from etcdmesos.cluster.migration.failures import adoption_retry_blocker
-from etcdmesos.cluster.placement.offered import excluded_agent_reasons, places_for, usable_offers
+from etcdmesos.cluster.placement.offered import (
+    excluded_agent_reasons,
+    placements_for,
+    usable_offers,
+)
 from etcdmesos.cluster.placement.selection import avoided_at
 from etcdmesos.cluster.queries.failures import reasons_to_replace
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.members import leader_ended
-from etcdmesos.cluster.queries.own_data import members_awaited, wait_for
+from etcdmesos.cluster.queries.own_data import describe_restart_wait, members_expected_back
 from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.constraints import describe_exclusions
@@ -58,17 +62,17 @@ def next_change(model: Model, state: Assessment, now: float) -> NextChange:
             return Blocked(why=Reason(Code.FOREIGN_MEMBERS, members=entries))
     # A new member copies the leader's data, which may be the wrong copy if members disagree.
     if members_disagree(model) and (
-        should_add_learner(model, state) or _due_invitation(model, state)
+        should_add_learner(model, state) or _external_member_to_add(model, state)
     ):
         return Blocked(why=Reason(Code.WAITING_FOR_EQUAL_DATA))
     if should_add_learner(model, state):
         return _place_new_learner(model, now)
     if failed_members := reasons_to_replace(model, now):
         return Blocked(why=Reason(Code.REMOVAL_UNSAFE, members=tuple(failed_members)))
-    if awaited := members_awaited(model, now):
-        why, until = wait_for(model, awaited, now)
+    if awaited := members_expected_back(model, now):
+        why, until = describe_restart_wait(model, awaited, now)
         return Blocked(why=why, until=until)
-    if (invitation := _due_invitation(model, state)) is not None:
+    if (invitation := _external_member_to_add(model, state)) is not None:
         return invitation
     below_limit = len(model.record.members) < max_members(model.record)
     if not below_limit or learner(model.record) is not None:
@@ -85,7 +89,7 @@ def next_change(model: Model, state: Assessment, now: float) -> NextChange:
     return Blocked(why=Reason(Code.WAITING_FOR_OTHERS, members=not_serving))
 
 
-def _due_invitation(model: Model, state: Assessment) -> Invitation | None:
+def _external_member_to_add(model: Model, state: Assessment) -> Invitation | None:
     """Return the member outside Mesos that the operator asked to add, if it can be added now."""
     record = model.record
     has_room = learner(record) is None and len(record.members) <= record.target_size
@@ -120,7 +124,7 @@ def _place_new_learner(model: Model, now: float) -> Placement | Blocked:
     if now < attempts.until:
         backoff = Reason(Code.MEMBER_BACKOFF, failures=attempts.failures)
         return Blocked(why=backoff, until=attempts.until)
-    places = places_for(model, usable_offers(model, now), count=1, now=now)
+    places = placements_for(model, usable_offers(model, now), count=1, now=now)
     if not places:
         return Blocked(why=_no_placement_reason(model, now))
     if places[0].agent_id in avoided_at(model.agent_failures, now):

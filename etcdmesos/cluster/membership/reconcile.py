@@ -33,12 +33,12 @@ from etcdmesos.cluster.migration.members import new_external_member
 from etcdmesos.cluster.queries.health import (
     Assessment,
     assess,
-    electing,
+    can_elect_leader,
     fresh_view,
+    is_serving_or_leader,
     progressing,
-    serves_others,
 )
-from etcdmesos.cluster.queries.members import leader_ended, refuses_status, silent_for
+from etcdmesos.cluster.queries.members import leader_ended, refuses_status, seconds_silent
 from etcdmesos.cluster.queries.quorum import learner, voters
 from etcdmesos.cluster.queries.tls_mode import with_launch_tls
 from etcdmesos.cluster.state.commands import OfMembership
@@ -55,7 +55,7 @@ def plan_membership(context: Context) -> Context:
     """Read etcd's member list if needed, continue the current change, or start the next one."""
     state = assess(context.model, context.now)
     context = _track_cut_off_voters(_track_learner_start(context), state)
-    planned = _next_step(context, state)
+    planned = _plan_membership_step(context, state)
     old_change = context.model.record.change
     new_change = planned.model.record.change
     member_removed = len(planned.model.record.members) < len(context.model.record.members)
@@ -89,7 +89,7 @@ def _track_cut_off_voters(context: Context, state: Assessment) -> Context:
     model = context.model
     now = context.now
     previous = context.model.disconnected_since
-    if not state.serving and electing(model, now):
+    if not state.serving and can_elect_leader(model, now):
         silent = [m.name for m in voters(model.record) if fresh_view(model, m, now) is None]
         answering = previous.keys() - silent
         if not answering:
@@ -99,16 +99,16 @@ def _track_cut_off_voters(context: Context, state: Assessment) -> Context:
     # that long.  A member that refuses to report its status is not cut off, as it may still serve.
     probe_timeout = model.settings.probe_patience
     cut_off_since = {
-        m.name: previous.get(m.name, now - min(silent_for(model, m, now), probe_timeout))
+        m.name: previous.get(m.name, now - min(seconds_silent(model, m, now), probe_timeout))
         for m in voters(model.record)
-        if state.serving and not serves_others(m, state) and not refuses_status(model, m)
+        if state.serving and not is_serving_or_leader(m, state) and not refuses_status(model, m)
     }
     return (
         context if cut_off_since == previous else context.update(disconnected_since=cut_off_since)
     )
 
 
-def _next_step(context: Context, state: Assessment) -> Context:
+def _plan_membership_step(context: Context, state: Assessment) -> Context:
     """Read etcd's member list if it is stale, or else continue or start one change."""
     model = context.model
     view = context.model.membership
@@ -223,7 +223,9 @@ def _list_may_be_shorter(model: Model, state: Assessment, now: float) -> bool:
     although so many of the record's voters are dead or silent that the rest are no quorum.
     """
     other_voters = [m for m in voters(model.record) if m.name not in state.agreeing]
-    others_are_down = all(model.has_exited(m) or silent_for(model, m, now) for m in other_voters)
+    others_are_down = all(
+        model.has_exited(m) or seconds_silent(model, m, now) for m in other_voters
+    )
     return bool(state.agreeing) and others_are_down and progressing(model, now)
 
 
@@ -281,21 +283,21 @@ def _start_repair(context: Context, repair: Repair) -> Context:
     if repair.member is not None and repair.kind is ChangeKind.REMOVE:
         context = context.update_member(advance_member(repair.member, "removal_begun"))
     # Failed requests and leader transfers are counted per change.
-    view = evolve(context.model.membership, failures=0, failure="", unsettled_since=None)
+    view = evolve(context.model.membership, failures=0, failure="", too_early_since=None)
     context = context.update(membership=view, leader_transfer=LeaderTransferView())
     listing = view.member_list
     assert listing is not None
     return continue_change(context, change, listing, assess(context.model, context.now))
 
 
-def _add_learner(context: Context, place: Placement, state: Assessment) -> Context:
-    """Start adding a new learner that will run at `place`."""
+def _add_learner(context: Context, placement: Placement, state: Assessment) -> Context:
+    """Start adding a new learner that will run at `placement`."""
     model = context.model
     record = context.model.record
-    member = new_learner(place, record.next_member, record.generation, model.settings)
+    member = new_learner(placement, record.next_member, record.generation, model.settings)
     member = with_launch_tls(member, record, model.settings)
     context = context.update_record(next_member=record.next_member + 1)
-    return _start_addition(context.update(placements={member.name: place}), member, state)
+    return _start_addition(context.update(placements={member.name: placement}), member, state)
 
 
 def _add_external_learner(context: Context, invitation: Invitation, state: Assessment) -> Context:
@@ -312,6 +314,6 @@ def _start_addition(context: Context, member: Member, state: Assessment) -> Cont
     record = context.model.record
     change = MembershipChange(kind=ChangeKind.ADD, member=member.name, generation=record.generation)
     context = context.update_record(members=(*record.members, member), change=change).update(
-        membership=evolve(model.membership, failures=0, failure="", unsettled_since=None)
+        membership=evolve(model.membership, failures=0, failure="", too_early_since=None)
     )
     return request_add_learner(context, member, state)

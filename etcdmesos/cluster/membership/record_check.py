@@ -10,7 +10,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.backups.schedule import plan_catalogue_read
-from etcdmesos.cluster.queries.own_data import quorum_missing
+from etcdmesos.cluster.queries.own_data import lacks_usable_quorum
 from etcdmesos.cluster.state.commands import ReadCatalogue, ReadMasterState
 from etcdmesos.cluster.state.model import Context, Model
 
@@ -18,7 +18,7 @@ TIMEOUT_SECONDS = 10.0
 """A slow master or backup target delays the restarts by at most this long."""
 
 
-def check_record(context: Context) -> Context:
+def start_stale_record_check(context: Context) -> Context:
     """Request the master's state and the list of backups, which may prove the record outdated.
 
     An outdated record lists former members, which would serve old data if they were restarted.  The
@@ -27,7 +27,7 @@ def check_record(context: Context) -> Context:
     model = context.model
     mesos = context.model.mesos
     test_write_committed = model.write_probe.committed_at is not None
-    quorum_seen = test_write_committed or not quorum_missing(model, context.now)
+    quorum_seen = test_write_committed or not lacks_usable_quorum(model, context.now)
     already_checked = mesos.record_check_until is not None
     if not already_checked and not quorum_seen:
         mesos = evolve(mesos, record_check_until=context.now + TIMEOUT_SECONDS)
@@ -40,7 +40,7 @@ def check_record(context: Context) -> Context:
 def record_check_deadline(model: Model, now: float) -> float | None:
     """Return until when restarts wait for the master's state and the list of backups, or None.
 
-    `check_record` requests these, because they may show that the record is outdated.
+    `start_stale_record_check` requests these, because they may show that the record is outdated.
     """
     until = model.mesos.record_check_until
     if until is None or now >= until:

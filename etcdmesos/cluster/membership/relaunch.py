@@ -12,30 +12,37 @@ from attrs import evolve
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.absence import reset_absence_timer
 from etcdmesos.cluster.membership.planned_restart import without_restart_mark
-from etcdmesos.cluster.membership.record_check import check_record, record_check_deadline
+from etcdmesos.cluster.membership.record_check import (
+    record_check_deadline,
+    start_stale_record_check,
+)
 from etcdmesos.cluster.membership.restartable import (
-    Restartable,
-    address_shortage,
+    RestartPlan,
     earliest_restart_time,
     is_choosing_seed,
     members_to_restart,
     next_restart,
+    seed_address_problem,
 )
 from etcdmesos.cluster.membership.sandbox_check import check_sandbox
 from etcdmesos.cluster.missing_data import record_data_reappeared
 from etcdmesos.cluster.placement.places import offers_of_members_machine, restart_shortage
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import (
-    RAISED_MEMORY,
+    RAISED_MEMORY_KEY,
     current_launch_config,
     foreign_volume_role,
-    launched_with,
+    known_launch_config,
     options_at_launch,
 )
-from etcdmesos.cluster.queries.own_data import start_blocked_until, written_off
+from etcdmesos.cluster.queries.own_data import is_data_presumed_lost, start_blocked_until
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.recovery_attempt import active_restore, seed_of
-from etcdmesos.cluster.queries.restart_config import image_for, resource_choices, restart_requested
+from etcdmesos.cluster.queries.restart_config import (
+    resource_choices,
+    restart_image,
+    restart_requested,
+)
 from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.queries.tls_mode import with_restart_tls
 from etcdmesos.cluster.state.commands import Launch
@@ -58,7 +65,7 @@ def plan_restarts(context: Context) -> Context:
             context = context.wake_by(blocked_until)
     if next_restart(context.model, context.now) is not None:
         # An outdated record would make former members serve old data, so check it first.
-        context = check_record(context)
+        context = start_stale_record_check(context)
     if (deadline := record_check_deadline(context.model, context.now)) is not None:
         return context.wake_by(deadline)
     while (restart := next_restart(context.model, context.now)) is not None:
@@ -94,7 +101,7 @@ def _update_shortages(context: Context) -> Context:
         *_, smallest_choice = resource_choices(model, member)
         shortage = model.restart_shortages.get(member.name)
         if machine_offers := offers_of_members_machine(offers, member, model.record):
-            address_changed = address_shortage(model, member, machine_offers[0])
+            address_changed = seed_address_problem(model, member, machine_offers[0])
             shortage = address_changed or restart_shortage(
                 machine_offers, member, smallest_choice, claim
             )
@@ -153,13 +160,13 @@ def _clear_finished_recovery(context: Context) -> Context:
     return context.update(restarts=restarts) if restarts != model.restarts else context
 
 
-def _relaunch(context: Context, restart: Restartable) -> Context:
+def _relaunch(context: Context, restart: RestartPlan) -> Context:
     """Save a new task for the member of `restart`, and launch it on the member's data."""
-    if written_off(context.model, restart.member) and not restart.member.data_gone:
+    if is_data_presumed_lost(context.model, restart.member) and not restart.member.data_gone:
         context = record_data_reappeared(context)  # it was declared dead, and its machine is back
-    context = _displace_pending_learner(context, restart.place)
+    context = _displace_pending_learner(context, restart.placement)
     model = context.model
-    place = restart.place
+    placement = restart.placement
     settings = _restart_settings(model, restart)
     tries = model.restarts.get(restart.member.name, RestartView()).tries + 1
     # One failure says little, so the first retry comes soon.  After that, the delay doubles.
@@ -170,17 +177,17 @@ def _relaunch(context: Context, restart: Restartable) -> Context:
         del launch_config["options"]  # the options are a guess, so do not save them
     task_memory = restart.fitting_settings.memory
     if task_memory > settings.memory:
-        launch_config[RAISED_MEMORY] = f"{task_memory:g}"
+        launch_config[RAISED_MEMORY_KEY] = f"{task_memory:g}"
     member = with_task(
-        advance_member(member, "restarted"), place, model.unix_time(context.now), launch_config
+        advance_member(member, "restarted"), placement, model.unix_time(context.now), launch_config
     )
     member = evolve(
         member,
-        agent_id=place.agent_id,
-        metrics_port=place.metrics_port,
-        region=place.region,
-        zone=place.zone,
-        attributes=place.attributes,
+        agent_id=placement.agent_id,
+        metrics_port=placement.metrics_port,
+        region=placement.region,
+        zone=placement.zone,
+        attributes=placement.attributes,
         artifact=settings.artifacts.etcd_sha256,
     )
     # The member's view is dropped below, so save the highest revision that was seen.
@@ -188,11 +195,11 @@ def _relaunch(context: Context, restart: Restartable) -> Context:
     if seed_of(record) == member:
         # This member starts the new cluster of a reseed or restore.  Its saved ID is from the old
         # cluster, and the new ID is not known yet, so the executor is given none.
-        task = server_task(evolve(member, id=""), place, record, settings, own_data=True)
+        task = server_task(evolve(member, id=""), placement, record, settings, own_data=True)
         if record.reseed is not None:
             record = evolve(record, reseed=evolve(record.reseed, restarted=True))
     else:
-        task = server_task(member, place, record, settings, own_data=True)
+        task = server_task(member, placement, record, settings, own_data=True)
     counters = model.counters
     planned = bool(restart.member.renewal)
     view = RestartView(tries=tries, restarted_at=context.now, retry_at=retry_at, planned=planned)
@@ -201,14 +208,14 @@ def _relaunch(context: Context, restart: Restartable) -> Context:
     context = reset_absence_timer(context, member.name)
     return context.update(
         record=record,
-        offers=without(model.offers, *place.offer_ids),
+        offers=without(model.offers, *placement.offer_ids),
         member_views=without(model.member_views, member.name),
         restarts={**model.restarts, member.name: view},
         counters=evolve(counters, launched=counters.launched + 1),
-    ).emit(Launch(offer_ids=place.offer_ids, tasks=(task,)))
+    ).emit(Launch(offer_ids=placement.offer_ids, tasks=(task,)))
 
 
-def _restart_settings(model: Model, restart: Restartable) -> Settings:
+def _restart_settings(model: Model, restart: RestartPlan) -> Settings:
     """Return the settings for a restart: the current ones, with the resources that fit the offers.
 
     The member keeps its user, because no other user can read the data.  If it restarts with its
@@ -216,18 +223,18 @@ def _restart_settings(model: Model, restart: Restartable) -> Settings:
     once on an unknown option.
     """
     fitting_settings = restart.fitting_settings
-    previous_config = launched_with(model, restart.member)
+    previous_config = known_launch_config(model, restart.member)
     tries = model.restarts.get(restart.member.name, RestartView()).tries
     settings = evolve(
         fitting_settings,
-        artifacts=restart.programs,
+        artifacts=restart.artifacts,
         # Memory that was raised above the flags is not saved as the member's setting.  Otherwise a
         # rollout would see a difference, and take the memory away again.
         memory=min(fitting_settings.memory, model.settings.memory),
         task_user=previous_config.get("user", model.settings.task_user),
-        container_image=image_for(model, restart.member, tries),
+        container_image=restart_image(model, restart.member, tries),
     )
-    runs_current_programs = restart.programs == model.settings.artifacts
+    runs_current_programs = restart.artifacts == model.settings.artifacts
     if runs_current_programs:
         return settings
     if _options_unknown(model, restart):
@@ -237,24 +244,24 @@ def _restart_settings(model: Model, restart: Restartable) -> Settings:
     return evolve(settings, etcd_options=options_at_launch(model.record, previous_config))
 
 
-def _options_unknown(model: Model, restart: Restartable) -> bool:
+def _options_unknown(model: Model, restart: RestartPlan) -> bool:
     """Return whether the member restarts with its previous etcd, and its old options are unknown.
 
     That happens if it was launched by an old scheduler (release 4a3379c), which did not save them.
     """
     return (
-        restart.programs != model.settings.artifacts
+        restart.artifacts != model.settings.artifacts
         and "options" not in restart.member.launch_config
     )
 
 
-def _displace_pending_learner(context: Context, place: Placement) -> Context:
-    """Take the placement away from a learner that is being added on the agent of `place`.
+def _displace_pending_learner(context: Context, placement: Placement) -> Context:
+    """Take the placement away from a learner that is being added on the agent of `placement`.
 
-    A member is about to restart at `place`, and takes precedence.  The learner stays in the record,
-    without an agent, until a quorum serves and shows whether etcd has already added it.
+    A member is about to restart at `placement`, and takes precedence.  The learner stays in the
+    record, without an agent, until a quorum serves and shows whether etcd has already added it.
     """
     for member in context.model.record.members:
-        if member.step is Step.ADDING and member.agent_id == place.agent_id:
+        if member.step is Step.ADDING and member.agent_id == placement.agent_id:
             context = context.update(placements={}).update_member(evolve(member, agent_id=""))
     return context

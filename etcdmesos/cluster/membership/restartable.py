@@ -10,14 +10,14 @@ from attrs import frozen
 from etcdmesos.cluster.membership.sandbox_check import sandbox_check_deadline
 from etcdmesos.cluster.placement.places import offers_of_members_machine, restart_placement
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
-from etcdmesos.cluster.queries.members import all_ended, silent_for
+from etcdmesos.cluster.queries.members import all_members_exited, seconds_silent
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.missing_data import data_search_of
 from etcdmesos.cluster.queries.own_data import (
-    has_data,
+    data_may_reappear,
+    exited_with_data,
     is_listed_with_data,
-    may_turn_up,
-    quorum_missing,
+    lacks_usable_quorum,
     restarts_in_place,
 )
 from etcdmesos.cluster.queries.readiness import readiness_blocker
@@ -47,12 +47,14 @@ def members_to_restart(model: Model, now: float) -> tuple[Member, ...]:
     if (seed := seed_of(model.record)) is not None:
         # A reseed or restore has started its new cluster, whose only member is the seed.
         recovering = model.phase in ("reseeding", "restoring")
-        data_left = has_data(model, seed) or _agent_may_have_new_id(model, seed, now)
+        data_left = exited_with_data(model, seed) or _agent_may_have_new_id(model, seed, now)
         can_restart = recovering and data_left and artifacts_without_quorum(model, seed)
         return (seed,) if can_restart else ()
     if is_choosing_seed(model):
         # A reseed is choosing whose data to use.  Retry missing data, which could be the newest.
-        data_not_found = (m for m in model.record.members if m.data_gone and may_turn_up(model, m))
+        data_not_found = (
+            m for m in model.record.members if m.data_gone and data_may_reappear(model, m)
+        )
         return tuple(
             member
             for member in data_not_found
@@ -60,7 +62,7 @@ def members_to_restart(model: Model, now: float) -> tuple[Member, ...]:
         )
     if not _may_restart(model, now):
         return ()
-    should_restart = _may_have_data if quorum_missing(model, now) else restarts_in_place
+    should_restart = _may_have_data if lacks_usable_quorum(model, now) else restarts_in_place
     return tuple(
         member
         for member in model.record.members
@@ -71,8 +73,8 @@ def members_to_restart(model: Model, now: float) -> tuple[Member, ...]:
 def _may_have_data(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` seems to be down, and a new task might find its data."""
     return (
-        has_data(model, member)
-        or may_turn_up(model, member)
+        exited_with_data(model, member)
+        or data_may_reappear(model, member)
         or _agent_may_have_new_id(model, member, now)
     )
 
@@ -81,7 +83,9 @@ def is_choosing_seed(model: Model) -> bool:
     """Return whether a reseed is still choosing the member whose data starts the new cluster."""
     reseed = model.record.reseed
     members_stopped_to_compare = reseed is not None and reseed.stage is ReseedStage.HOLDING
-    return members_stopped_to_compare and model.phase == "reseeding" and not all_ended(model)
+    return (
+        members_stopped_to_compare and model.phase == "reseeding" and not all_members_exited(model)
+    )
 
 
 def _may_restart(model: Model, now: float) -> bool:
@@ -95,7 +99,9 @@ def _may_restart(model: Model, now: float) -> bool:
         # A restart reuses the member's launch config, which the master is about to report.
         return False
     if model.phase == "reseeding":
-        return all_ended(model)  # once all members have exited, the reseed is being abandoned
+        return all_members_exited(
+            model
+        )  # once all members have exited, the reseed is being abandoned
     if model.phase == "restoring":
         return active_restore(model) is None  # true if the restore has just been reverted
     if model.phase != "recovering":
@@ -122,7 +128,7 @@ def _agent_may_have_new_id(model: Model, member: Member, now: float) -> bool:
     unseen_tasks = [
         t for t in member.tasks if t.id in model.unreachable_since or t.id in unreported
     ]
-    silent = silent_for(model, member, now) > model.settings.probe_patience
+    silent = seconds_silent(model, member, now) > model.settings.probe_patience
     return bool(unseen_tasks) and silent and is_listed_with_data(model, member)
 
 
@@ -130,7 +136,7 @@ def _restart_artifacts(model: Model, member: Member, now: float) -> Artifacts | 
     """Return the binaries for restarting `member`, or None if no available etcd suits its data."""
     return (
         artifacts_without_quorum(model, member)
-        if quorum_missing(model, now)
+        if lacks_usable_quorum(model, now)
         else artifacts_with_quorum(model, member)
     )
 
@@ -153,23 +159,23 @@ def earliest_restart_time(model: Model, member: Member) -> float:
 
 
 @frozen
-class Restartable:
+class RestartPlan:
     """This member can be restarted now, in this place and with these programs."""
 
     member: Member
-    place: Placement
-    programs: Artifacts
+    placement: Placement
+    artifacts: Artifacts
     fitting_settings: Settings
-    """A copy of the settings holds the resource amounts that fit into `place`."""
+    """A copy of the settings holds the resource amounts that fit into `placement`."""
 
 
-def next_restart(model: Model, now: float) -> Restartable | None:
+def next_restart(model: Model, now: float) -> RestartPlan | None:
     """Return the next member to restart with its data, or None if no offer fits.
 
     Without a quorum no member can be added, so restarts may use the offers reserved for new
     members.
     """
-    no_quorum = quorum_missing(model, now)
+    no_quorum = lacks_usable_quorum(model, now)
     reserved = frozenset[str]() if no_quorum else model.reserved_offers()
     offers = [held.offer for i, held in model.offers.items() if i not in reserved]
     if not offers:
@@ -182,18 +188,18 @@ def next_restart(model: Model, now: float) -> Restartable | None:
             _allowed_offers(offers, model, member, no_quorum), member, model.record
         )
         candidates = [
-            offer for offer in candidates if address_shortage(model, member, offer) is None
+            offer for offer in candidates if seed_address_problem(model, member, offer) is None
         ]
         programs = _restart_artifacts(model, member, now)
         if programs is None:
             continue
         for settings in resource_choices(model, member):
             if (place := restart_placement(candidates, member, settings, claim)) is not None:
-                return Restartable(member, place, programs, settings)
+                return RestartPlan(member, place, programs, settings)
     return None
 
 
-def address_shortage(model: Model, member: Member, offer: Offer) -> Shortage | None:
+def seed_address_problem(model: Model, member: Member, offer: Offer) -> Shortage | None:
     """Return a problem if `member` cannot restart on `offer` because its address has changed.
 
     This affects only the first member (the seed) of a reseeded or restored cluster.  etcd still

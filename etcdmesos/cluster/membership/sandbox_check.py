@@ -16,7 +16,7 @@ from attrs import evolve
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import leader_ended
 from etcdmesos.cluster.queries.missing_data import sandbox_check_of
-from etcdmesos.cluster.queries.own_data import quorum_missing
+from etcdmesos.cluster.queries.own_data import lacks_usable_quorum
 from etcdmesos.cluster.state.commands import Command, ListSandbox
 from etcdmesos.cluster.state.events import SandboxListed
 from etcdmesos.cluster.state.model import Context, Model, SandboxCheck
@@ -88,13 +88,15 @@ def _should_check(model: Model, member: Member, now: float) -> bool:
     if member.volume or member.renewal or not member.sandbox.startswith("/"):
         return False
     state = assess(model, now)
-    return state.serving and not (quorum_missing(model, now) or leader_ended(model, state.leader))
+    return state.serving and not (
+        lacks_usable_quorum(model, now) or leader_ended(model, state.leader)
+    )
 
 
 def sandbox_check_deadline(model: Model, member: Member, now: float) -> float | None:
     """Return until when the restart of `member` waits for the check of its sandbox, or None."""
     check = sandbox_check_of(model, member)
-    if check is None or now >= check.wait_until or quorum_missing(model, now):
+    if check is None or now >= check.wait_until or lacks_usable_quorum(model, now):
         return None
     return check.wait_until
 

@@ -24,7 +24,7 @@ from etcdmesos.cluster.state.slowness import SlowPeriod
 
 MAX_TRANSFERS = 3
 MAX_REPLACEMENTS = 2
-CALM_SECONDS = 3600.0
+RESET_LIMITS_AFTER_SECONDS = 3600.0
 """The limits are reset after this long without a slow member."""
 COOLDOWN_SECONDS = 600.0
 """A slow leader is left alone for this long after a transfer that did not help."""
@@ -65,7 +65,7 @@ def _track_slow_members(context: Context, state: Assessment) -> Context:
     slow_since = {name: period.slow_since.get(name, context.now) for name in names}
     if slow_since == period.slow_since:
         return context
-    if not period.slow_since and context.now - period.changed_at >= CALM_SECONDS:
+    if not period.slow_since and context.now - period.changed_at >= RESET_LIMITS_AFTER_SECONDS:
         # No member was slow for a long time, so reset the counts of transfers and replacements.
         period = SlowPeriod()
     return context.update(slow_period=evolve(period, slow_since=slow_since, changed_at=context.now))
@@ -121,7 +121,7 @@ def _can_take_over(model: Model, member: Member, slow_member: Member, state: Ass
         return False
     disk = model.member_view(member.name).disk
     # If the slow member's disk is the cause, demand a fast disk, and not just one that is not slow.
-    return disk.fast if model.member_view(slow_member.name).disk.slow else not disk.slow
+    return disk.is_fast if model.member_view(slow_member.name).disk.slow else not disk.slow
 
 
 def next_slow_replacement(model: Model, state: Assessment) -> tuple[Member, float] | None:

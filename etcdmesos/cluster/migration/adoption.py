@@ -22,7 +22,7 @@ from etcdmesos.cluster.migration.losses import ACCEPT_PEERS, loss_blockers, tole
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import etcd_options
 from etcdmesos.cluster.queries.mixed_versions import mixing_blocker
-from etcdmesos.cluster.queries.new_cluster import awaits
+from etcdmesos.cluster.queries.new_cluster import awaits_origin
 from etcdmesos.cluster.queries.versions import running_versions
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.safety import gate
@@ -58,7 +58,7 @@ OPTIONS_THAT_MUST_MATCH = {
 
 def wants_to_adopt(model: Model) -> bool:
     """Return whether the scheduler has yet to take over the running cluster that -adopt names."""
-    return awaits(model.record, Origin.ADOPTED) and bool(model.settings.adopt)
+    return awaits_origin(model.record, Origin.ADOPTED) and bool(model.settings.adopt)
 
 
 def adopt_if_new(context: Context) -> Context:

@@ -86,7 +86,7 @@ def with_adopted_cluster(model: Model, cluster: FoundCluster, now: float) -> Mod
         target_size=target_size,
         # Skip the numbers of external members, so that no new member gets the name of one.
         next_member=max([record.next_member, *(number + 1 for number in used_numbers)]),
-        auto_compaction=model.settings.auto_compaction or cluster.compaction,
+        auto_compaction=model.settings.auto_compaction or cluster.compaction_retention,
         move=Move(stage=MoveStage.IN, began=model.unix_time(now)),
     )
     views = {

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.health.measurements import measure
+from etcdmesos.cluster.health.measurements import measure_performance
 from etcdmesos.cluster.health.probes import next_multiple_of_interval, next_probe_at
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.absence import reset_absence_timer
 from etcdmesos.cluster.membership.replacement import foreign_entries
 from etcdmesos.cluster.migration.members import updated_from_member_list
-from etcdmesos.cluster.queries.health import assess, serves, serves_others
+from etcdmesos.cluster.queries.health import assess, is_serving_or_leader, serves
 from etcdmesos.cluster.queries.members import external_members, reachable_members
 from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.growth import Growth
-from etcdmesos.cluster.state.model import Context, MemberView, ProgressView, without
+from etcdmesos.cluster.state.model import Context, MemberView, WriteProbeView, without
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.etcd.members import MemberHealth, MemberList
 from etcdmesos.statemachine.context import event_of
@@ -32,7 +32,7 @@ def handle_member_probed(context: Context) -> Context:
     if health.database_blocked and view.latest is not None:
         health = evolve(health, alarms=view.latest.alarms)  # they could not be read
     new_view = evolve(
-        measure(context.model, member, event, context.now),
+        measure_performance(context.model, member, event, context.now),
         latest=health,
         latest_at=context.now,
         leaderless_since=_leaderless_since(view, event.health, context.now),
@@ -59,7 +59,7 @@ def _reset_absence_if_rejoined(context: Context, member: Member) -> Context:
     the timer, so it is reset here.  Otherwise a later absence would count from the start of this
     one, and the member would be replaced too early.
     """
-    if not serves_others(member, assess(context.model, context.now)):
+    if not is_serving_or_leader(member, assess(context.model, context.now)):
         return context
     return reset_absence_timer(context, member.name)
 
@@ -69,7 +69,7 @@ def _updated_growth(view: MemberView, health: MemberHealth, now: float) -> Growt
 
     A member that is still joining is skipped: it copies existing data, which is not growth.
     """
-    if not health.serving_voter:
+    if not health.is_serving_voter:
         return view.growth
     return view.growth.with_sample(health.db_size_in_use, now)
 
@@ -91,7 +91,7 @@ def _save_probe_facts(context: Context, member: Member, health: MemberHealth) ->
         return context  # The answer comes from another cluster.
     if model.record.restore is not None:
         return context  # A restored cluster is recorded only after it has been verified.
-    if health.serving_voter and member.step is not Step.REMOVING:
+    if health.is_serving_voter and member.step is not Step.REMOVING:
         recorded = (member.id, member.role, member.step, member.etcd_version)
         if recorded != (health.member_id, Role.VOTER, Step.VOTER, health.version):
             voter = advance_member(member, "seen_voting")
@@ -115,7 +115,7 @@ def handle_progress_made(context: Context) -> Context:
     """Record that a quorum has committed the scheduler's test write, and schedule the next one."""
     event = event_of(context, e.ProgressMade)
     # An empty member name selects the schedule of the test write.
-    progress = ProgressView(
+    progress = WriteProbeView(
         committed_at=context.now,
         next_probe_at=next_probe_at(context.model, member="", now=context.now),
         committed_via=event.member,
@@ -168,7 +168,7 @@ def handle_members_listed(context: Context) -> Context:
     if listing.cluster_id == context.model.record.cluster_id and listing.cluster_version:
         cluster_version = listing.cluster_version
     # Keep the error of a failed membership change, but clear that of a failed read.
-    change_has_failed = view.failures > 0 or view.unsettled_since is not None
+    change_has_failed = view.failures > 0 or view.too_early_since is not None
     new_view = evolve(
         view,
         member_list=listing,

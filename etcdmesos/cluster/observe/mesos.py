@@ -9,10 +9,10 @@ from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.missing_data import look_again_after_agent_change
+from etcdmesos.cluster.missing_data import search_again_after_agent_change
 from etcdmesos.cluster.placement.places import offers_of_members_machine
 from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt, is_new
-from etcdmesos.cluster.queries.stale_record import is_newer
+from etcdmesos.cluster.queries.stale_record import is_newer_than_record
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, without
@@ -184,7 +184,9 @@ def handle_master_state_read(context: Context) -> Context:
         return context
     record = context.model.record
     newer_than_record = context.model.newer_than_record.union(
-        name for name in _own_tasks_and_volume_owners(record, event.state) if is_newer(record, name)
+        name
+        for name in _own_tasks_and_volume_owners(record, event.state)
+        if is_newer_than_record(record, name)
     )
     return context.update(
         mesos=evolve(mesos, master_state=event.state, reason=""),
@@ -192,13 +194,13 @@ def handle_master_state_read(context: Context) -> Context:
     )
 
 
-def _own_tasks_and_volume_owners(record: Record, state: MasterState) -> Iterator[str]:
+def _own_tasks_and_volume_owners(record: Record, master_state: MasterState) -> Iterator[str]:
     """Yield the ID of each task of this framework, and the member name of each unused volume."""
-    for framework in state.frameworks:
+    for framework in master_state.frameworks:
         if framework.id == record.framework_id:
             for task in (*framework.tasks, *framework.completed):
                 yield task.id
-    for agent in state.idle_volumes:
+    for agent in master_state.idle_volumes:
         for volume in agent.resources:
             claim = claim_of(volume)
             # The claim is the volume's reservation label.  It must name this framework and cluster.
@@ -213,7 +215,7 @@ def handle_offers_received(context: Context) -> Context:
     if model.store.loaded:
         context = save_unknown_volumes(context, offers)
     # If a member's machine has a new agent, look for the member's missing data again.
-    context = look_again_after_agent_change(
+    context = search_again_after_agent_change(
         context, lambda member: _has_new_agent(member, offers, model.record)
     )
     held = {offer.id: HeldOffer(offer=offer, since=context.now) for offer in offers}
@@ -259,5 +261,5 @@ def handle_agent_lost(context: Context) -> Context:
     mesos = model.mesos
     if unreported_tasks:
         mesos = mesos.with_reconcile_due(unreported_tasks, context.now)
-    context = look_again_after_agent_change(context, lambda member: member.agent_id == agent_id)
+    context = search_again_after_agent_change(context, lambda member: member.agent_id == agent_id)
     return context.update(offers=other_offers, check_gone_agents_at=context.now, mesos=mesos)

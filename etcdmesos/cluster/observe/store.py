@@ -10,7 +10,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.membership.target_size import with_cluster_size_flag
 from etcdmesos.cluster.migration.members import uninstall_blocker
-from etcdmesos.cluster.queries.new_cluster import awaits, is_half_rebuilt
+from etcdmesos.cluster.queries.new_cluster import awaits_origin, is_half_rebuilt
 from etcdmesos.cluster.queries.protections import with_protections
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.safety.origin import with_origin
@@ -98,7 +98,7 @@ def handle_record_loaded(context: Context) -> Context:
         *[c.Acknowledge(status=status) for status in mesos.unacknowledged_updates.values()]
     )
     rebuilding = is_half_rebuilt(record) or (
-        settings.run_mode is RunMode.REBUILD and awaits(record, Origin.ESTABLISHED)
+        settings.run_mode is RunMode.REBUILD and awaits_origin(record, Origin.ESTABLISHED)
     )
     context = context.update(
         mesos=evolve(mesos, unacknowledged_updates={}),

@@ -17,13 +17,13 @@ from etcdmesos.cluster.membership.absence import reset_absence_timer
 from etcdmesos.cluster.missing_data import record_data_not_found, record_data_reappeared
 from etcdmesos.cluster.observe.copies import record_etcd_down_cause
 from etcdmesos.cluster.queries.addresses import found_by_name_only
-from etcdmesos.cluster.queries.busy_members import may_load_data
-from etcdmesos.cluster.queries.health import assess, serves_others
-from etcdmesos.cluster.queries.launch_config import MACHINE
-from etcdmesos.cluster.queries.members import dead_names, silent_for
+from etcdmesos.cluster.queries.busy_members import may_be_loading
+from etcdmesos.cluster.queries.health import assess, is_serving_or_leader
+from etcdmesos.cluster.queries.launch_config import NEW_HOSTNAME_KEY
+from etcdmesos.cluster.queries.members import dead_names, seconds_silent
 from etcdmesos.cluster.queries.missing_data import found_no_data
-from etcdmesos.cluster.queries.quorum import configurations, quorum_impossible
-from etcdmesos.cluster.queries.stale_record import is_newer, member_name
+from etcdmesos.cluster.queries.quorum import possible_voter_sets, quorum_impossible
+from etcdmesos.cluster.queries.stale_record import is_newer_than_record, member_name
 from etcdmesos.cluster.reason import Reason, member_death_reason
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -81,7 +81,7 @@ def handle_task_updated(context: Context) -> Context:
         return _handle_stray_update(context, status)
     context = _track_member_loss(context, member, previous, status)
     finished_loading = (
-        previous is not None and may_load_data(previous) and not may_load_data(latest)
+        previous is not None and may_be_loading(previous) and not may_be_loading(latest)
     )
     if finished_loading and not status.unreachable:
         # The time that etcd needed to load its data must not count as absence.
@@ -145,7 +145,9 @@ def _match_unrecorded_task(context: Context, status: TaskStatus) -> Context:
             mesos=evolve(mesos, unreconciled_tasks=mesos.unreconciled_tasks - {placeholder.id}),
         )
         return context.update_member(evolve(matched, sandbox=task.sandbox(record.framework_id)))
-    if record.member_of_task(status.task_id) is None and is_newer(record, status.task_id):
+    if record.member_of_task(status.task_id) is None and is_newer_than_record(
+        record, status.task_id
+    ):
         return context.update(newer_than_record=context.model.newer_than_record | {status.task_id})
     return context
 
@@ -346,7 +348,7 @@ def _save_data_state_at_exit(context: Context, member: Member, status: TaskStatu
 def _launch_hostname(member: Member, status: TaskStatus) -> str:
     """Return the hostname of the machine on which the member's task in `status` was launched."""
     launch_config = next(task.given for task in member.tasks if task.id == status.task_id)
-    return launch_config.get(MACHINE, member.hostname)
+    return launch_config.get(NEW_HOSTNAME_KEY, member.hostname)
 
 
 def confirm_death_if_silent(context: Context, member: Member) -> Context:
@@ -355,8 +357,8 @@ def confirm_death_if_silent(context: Context, member: Member) -> Context:
     The master's report alone is no proof: the agent may be cut off from the master only.
     """
     model = context.model
-    silent = silent_for(model, member, context.now) > model.settings.probe_patience
-    if not silent or serves_others(member, assess(model, context.now)):
+    silent = seconds_silent(model, member, context.now) > model.settings.probe_patience
+    if not silent or is_serving_or_leader(member, assess(model, context.now)):
         return context
     for task in member.tasks:
         status = model.tasks.get(task.id)
@@ -380,7 +382,7 @@ def record_task_death(context: Context, status: TaskStatus) -> Context:
     )
     new_model = updated.model
     if not quorum_impossible(
-        configurations(new_model.record), dead=dead_names(new_model), held=frozenset()
+        possible_voter_sets(new_model.record), dead=dead_names(new_model), held=frozenset()
     ):
         return updated
     # Too many voters are dead for a quorum.  Test writes that succeeded until now must not count as

@@ -41,7 +41,7 @@ def maintenance_is_near(model: Model, window: Unavailability | None, unix_time: 
     return window is not None and window.start - lead_seconds <= unix_time < window.end
 
 
-def places_for(
+def placements_for(
     model: Model, offers: Sequence[Offer], count: int, now: float
 ) -> tuple[Placement, ...]:
     """Choose agents, ports and resources from `offers` for up to `count` new members.

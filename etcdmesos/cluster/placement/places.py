@@ -101,12 +101,12 @@ def restart_placement(
         pool.resources = with_claim_usable(pool.resources, claim)
         # The reserved memory is enough, but use the full amount if the agent has it.
         with_wanted_memory = evolve(settings, memory=wanted_memory)
-        if _capacity(pool.resources, with_wanted_memory):
+        if _member_capacity(pool.resources, with_wanted_memory):
             settings = with_wanted_memory
         offered_ports = port_ranges(pool.resources)
         has_ports = all(any(r.begin <= port <= r.end for r in offered_ports) for port in ports)
         volume_missing = member.volume and not volumes
-        if has_ports and _capacity(pool.resources, settings) and not volume_missing:
+        if has_ports and _member_capacity(pool.resources, settings) and not volume_missing:
             metrics_ports = _restart_metrics_ports(pool, member) if plain_metrics else ()
             place = _take_placement(pool, settings, (*ports, *metrics_ports))
             return evolve(place, volume=volumes[0]) if member.volume else place
@@ -225,7 +225,7 @@ def excluded_by_constraints(
     )
     excluded = {}
     for agent, pool in pools.items():
-        if agent in occupied or not _capacity(pool.resources, settings):
+        if agent in occupied or not _member_capacity(pool.resources, settings):
             continue
         constraint = first_violated(settings.constraints, pool.offers[0], neighbours)
         if constraint is not None:
@@ -250,7 +250,7 @@ def shortages_by_agent(offers: Iterable[Offer], settings: Settings) -> dict[str,
     """Map the ID of each agent without room for a member to what it lacks, such as "cpus < 1"."""
     missing = {}
     for agent, pool in _pools_by_agent(offers).items():
-        if _capacity(pool.resources, settings):
+        if _member_capacity(pool.resources, settings):
             continue
         offered = resource_totals(pool.resources)
         needs = (
@@ -291,7 +291,7 @@ def _select_agents(
     for agent, pool in pools.items():
         if agent in occupied:
             continue
-        capacity = _capacity(pool.resources, settings)
+        capacity = _member_capacity(pool.resources, settings)
         if not capacity:
             continue
         offer = pool.offers[0]
@@ -310,7 +310,7 @@ def _select_agents(
     return select(candidates, count, settings.constraints, placed)
 
 
-def _capacity(resources: tuple[Resource, ...], settings: Settings) -> int:
+def _member_capacity(resources: tuple[Resource, ...], settings: Settings) -> int:
     """Return how many members fit into `resources`, however they are split by role or offer."""
     offered = resource_totals(resources)
     needs = (

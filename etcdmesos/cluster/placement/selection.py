@@ -87,7 +87,7 @@ def select(
         candidates=eligible,
         kinds=_agent_kinds(eligible, constraints, used_values),
         used_values=used_values,
-        zones=Counter((member.region, member.zone) for member in placed),
+        members_per_zone=Counter((member.region, member.zone) for member in placed),
         members_per_agent=Counter(member.agent_id for member in placed),
     )
     search.extend_to(min(count, _max_placeable(eligible, constraints, used_values)))
@@ -104,7 +104,7 @@ class _Search:
     """This maps each agent ID to its kind.  Agents of the same kind are interchangeable."""
     used_values: list[list[str | None]]
     """Each constraint has a list of the values of all members placed so far."""
-    zones: Counter[tuple[str, str]]
+    members_per_zone: Counter[tuple[str, str]]
     """This counts the existing and the chosen members in each zone."""
     members_per_agent: Counter[str]
     """This counts the existing and the chosen members on each agent."""
@@ -130,7 +130,7 @@ class _Search:
         if kind_counts in self.dead_ends or self.steps >= MAX_SEARCH_STEPS:
             return False
         self.steps += 1
-        for candidate in self._preferred():
+        for candidate in self._next_candidates():
             self._push(candidate)
             if self.extend_to(goal):
                 return True
@@ -138,7 +138,7 @@ class _Search:
         self.dead_ends.add(kind_counts)
         return False
 
-    def _preferred(self) -> Iterator[Candidate]:
+    def _next_candidates(self) -> Iterator[Candidate]:
         """Yield the agents that may take the next member, best first.
 
         Agents of one kind are alike to the constraints, so only the best of each kind is tried.
@@ -149,7 +149,7 @@ class _Search:
             kind = self.kinds[candidate.agent_id]
             if kind not in tried_kinds:
                 tried_kinds.add(kind)
-                if self._admitted(candidate):
+                if self._meets_constraints(candidate):
                     yield candidate
 
     def _rank(self, candidate: Candidate) -> tuple[bool, bool, int, int, bool, int, str]:
@@ -161,14 +161,14 @@ class _Search:
         return (
             candidate.avoided,
             candidate.leaving,
-            self.zones[candidate.zone],
+            self.members_per_zone[candidate.zone],
             self.members_per_agent[candidate.agent_id],
             candidate.backed_off,
             -candidate.spare,
             candidate.agent_id,
         )
 
-    def _admitted(self, candidate: Candidate) -> bool:
+    def _meets_constraints(self, candidate: Candidate) -> bool:
         """Return whether every constraint allows another member on `candidate`."""
         checks = zip(self.constraints, candidate.values, self.used_values, strict=True)
         return all(constraint.admits(value, values) for constraint, value, values in checks)
@@ -181,7 +181,7 @@ class _Search:
             values.append(value)
         for counter in (self.members_per_agent, self.chosen_per_agent):
             counter[candidate.agent_id] += 1
-        self.zones[candidate.zone] += 1
+        self.members_per_zone[candidate.zone] += 1
 
     def _pop(self) -> None:
         """Take back the last tentative placement of a member on an agent, which undoes `_push`."""
@@ -190,7 +190,7 @@ class _Search:
             values.pop()
         for counter in (self.members_per_agent, self.chosen_per_agent):
             counter[candidate.agent_id] -= 1
-        self.zones[candidate.zone] -= 1
+        self.members_per_zone[candidate.zone] -= 1
 
 
 def _agent_kinds(
@@ -206,7 +206,7 @@ def _agent_kinds(
     """
     limiting_values = []
     for index, constraint in enumerate(constraints):
-        room = _room_by_value(candidates, index)
+        room = _capacity_by_value(candidates, index)
         limiting_values.append(
             {v for v in room if not _never_limits(constraint, v, room[v], used_values[index])}
         )
@@ -243,7 +243,7 @@ def _max_placeable(
     """
     bound = sum(candidate.room for candidate in candidates)
     for index, constraint in enumerate(constraints):
-        room = _room_by_value(candidates, index)
+        room = _capacity_by_value(candidates, index)
         if constraint.operator in (Operator.UNIQUE, Operator.MAX_PER):
             allowed = {v: constraint.number - used_values[index].count(v) for v in room}
             bound = min(bound, sum(min(room[v], allowed[v]) for v in room))
@@ -252,7 +252,7 @@ def _max_placeable(
     return bound
 
 
-def _room_by_value(candidates: Sequence[Candidate], index: int) -> Counter[str | None]:
+def _capacity_by_value(candidates: Sequence[Candidate], index: int) -> Counter[str | None]:
     """Count how many members fit per value of the constraint at `index`, for example per rack."""
     room: Counter[str | None] = Counter()
     for candidate in candidates:
@@ -303,7 +303,7 @@ def avoided_at(agent_failures: Mapping[str, AgentFailures], now: float) -> froze
     return frozenset(
         agent
         for agent, history in agent_failures.items()
-        if now < history.until and history.avoided
+        if now < history.until and history.should_avoid
     )
 
 

@@ -7,25 +7,25 @@ others then replaces the member.  Without a quorum, it takes part in the reseed 
 
 from __future__ import annotations
 
-from etcdmesos.cluster.queries.launch_config import READS_ONLY
+from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
 from etcdmesos.cluster.state.record import Member
 
 
-def is_readdressed(model: Model, member: Member) -> bool:
+def has_new_address(model: Model, member: Member) -> bool:
     """Return whether an executor has found the member's data on a machine with a new address."""
     # `address` is where the task runs now, and `host` is the address in etcd's member list.  A
     # READS_ONLY task never starts etcd, so its address does not matter.
-    if member.address == member.host or READS_ONLY in member.launch_config:
+    if member.address == member.host or READS_ONLY_KEY in member.launch_config:
         return False
     status = model.tasks.get(member.tasks[-1].id)
     return status is not None and status.state in EXECUTOR_RUNNING_STATES
 
 
-def readdressed_names(model: Model) -> frozenset[str]:
+def names_at_new_address(model: Model) -> frozenset[str]:
     """Return the members that cannot vote because their addresses have changed."""
-    return frozenset(m.name for m in model.record.members if is_readdressed(model, m))
+    return frozenset(m.name for m in model.record.members if has_new_address(model, m))
 
 
 def found_by_name_only(member: Member) -> bool:
@@ -37,6 +37,6 @@ def found_by_name_only(member: Member) -> bool:
     return bool(member.tasks[-1].new_address) and not member.volume
 
 
-def address_changed(member: Member) -> Reason:
+def address_changed_reason(member: Member) -> Reason:
     """Explain that the member does not serve because its machine has a new address."""
     return Reason(Code.ADDRESS_CHANGED, member=member.name, old=member.host, new=member.address)

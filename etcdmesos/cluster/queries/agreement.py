@@ -24,4 +24,4 @@ def majority_agrees(model: Model) -> bool:
     # The comparison must have begun after the last change of the alarms or the serving voters.
     is_recent = view.last_result_started_at >= view.repair_state_changed_at
     current_member_differs = any(model.record.member(name) for name in view.last_result.differing)
-    return is_recent and view.last_result.agreed is not None and not current_member_differs
+    return is_recent and view.last_result.majority_hash is not None and not current_member_differs

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.queries.addresses import is_readdressed
+from etcdmesos.cluster.queries.addresses import has_new_address
 from etcdmesos.cluster.queries.members import down_reason, statuses
 from etcdmesos.cluster.state.commands import Defragment
 from etcdmesos.cluster.state.model import Model
@@ -12,24 +12,24 @@ from etcdmesos.protocol.member_spec import LOADING, parse_update_data
 from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 
 
-def busy_with_data(model: Model, member: Member) -> bool:
+def is_loading_or_defragmenting(model: Model, member: Member) -> bool:
     """Return whether `member` loads or defragments its whole database, which explains its silence.
 
     A member that reports its own defragmentation is not silent, so it does not count.
     """
     reachable = not any(task.id in model.unreachable_since for task in member.tasks)
-    defragments = reachable and _defragmented_by_us(model, member)
-    loads = any(map(may_load_data, statuses(model, member))) and down_reason(model, member) is None
+    defragments = reachable and _defrag_request_pending(model, member)
+    loads = any(map(may_be_loading, statuses(model, member))) and down_reason(model, member) is None
     return defragments or loads
 
 
-def defragmenting(model: Model, member: Member) -> bool:
+def is_being_defragmented(model: Model, member: Member) -> bool:
     """Return whether `member` is being defragmented, by this scheduler or by an operator."""
     latest = model.member_view(member.name).latest
-    return _defragmented_by_us(model, member) or (latest is not None and latest.defragmenting)
+    return _defrag_request_pending(model, member) or (latest is not None and latest.defragmenting)
 
 
-def _defragmented_by_us(model: Model, member: Member) -> bool:
+def _defrag_request_pending(model: Model, member: Member) -> bool:
     """Return whether this scheduler has asked `member` to defragment, and has no answer yet."""
     command = model.under_way(Defragment)
     return command is not None and command.member == member.name
@@ -37,26 +37,26 @@ def _defragmented_by_us(model: Model, member: Member) -> bool:
 
 def is_loading(model: Model, member: Member) -> bool:
     """Return whether the executor of `member` reports that etcd may be loading its data."""
-    if is_readdressed(model, member):
+    if has_new_address(model, member):
         return False  # its task is starting, but runs no etcd
-    return any(map(loads_data, statuses(model, member))) and down_reason(model, member) is None
+    return any(map(reports_loading, statuses(model, member))) and down_reason(model, member) is None
 
 
-def loads_data(status: TaskStatus) -> bool:
+def reports_loading(status: TaskStatus) -> bool:
     """Return whether `status` says that etcd has started and has not answered yet."""
     if status.state is TaskState.RUNNING:
         return LOADING in parse_update_data(status.data)
     return status.state is TaskState.STARTING
 
 
-def may_load_data(status: TaskStatus) -> bool:
+def may_be_loading(status: TaskStatus) -> bool:
     """Return whether etcd is loading its data, or `status` cannot rule that out.
 
     After a takeover, the master repeats a task's status without the executor's details.
     """
     # A status that the master generates has neither a UUID nor data.
     from_master = status.state is TaskState.RUNNING and not (status.uuid or status.data)
-    return loads_data(status) or (from_master and status.healthy is False)
+    return reports_loading(status) or (from_master and status.healthy is False)
 
 
 def copy_seconds(model: Model) -> float:

@@ -13,8 +13,8 @@ from __future__ import annotations
 
 from etcdmesos.etcd.members import Alarm
 
-_KIND = "CORRUPT"
-_PREFIX = "c105ed00"
+_ALARM_KIND = "CORRUPT"
+_MEMBER_ID_PREFIX = "c105ed00"
 
 
 def closing_alarm(cluster_id: str) -> Alarm:
@@ -22,9 +22,9 @@ def closing_alarm(cluster_id: str) -> Alarm:
 
     Its member ID is made up, so that the alarm is not mistaken for real corruption.
     """
-    return Alarm(member_id=_PREFIX + cluster_id[-8:], kind=_KIND)
+    return Alarm(member_id=_MEMBER_ID_PREFIX + cluster_id[-8:], kind=_ALARM_KIND)
 
 
-def is_closing(alarm: Alarm) -> bool:
+def is_closing_alarm(alarm: Alarm) -> bool:
     """Return whether the scheduler raised `alarm` to make a cluster read-only for a move."""
-    return alarm.kind == _KIND and alarm.member_id.startswith(_PREFIX)
+    return alarm.kind == _ALARM_KIND and alarm.member_id.startswith(_MEMBER_ID_PREFIX)

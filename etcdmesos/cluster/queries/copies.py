@@ -12,7 +12,7 @@ from attrs import frozen
 
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
-from etcdmesos.backups.history import Coverage, coverage, last_reachable_revision
+from etcdmesos.backups.history import Coverage, coverage_by_cluster, last_reachable_revision
 from etcdmesos.backups.installation import Installation
 from etcdmesos.backups.manifest import Catalogue, Manifest, origin_of
 from etcdmesos.cluster.queries.members import last_report
@@ -23,7 +23,7 @@ from etcdmesos.protocol.orders import CopyReport
 
 
 @frozen(kw_only=True)
-class Copy:
+class DataCopy:
     """A copy is one data directory of the current cluster."""
 
     holder: str
@@ -39,7 +39,7 @@ def copy_report(model: Model, member: Member) -> CopyReport | None:
     return model.copies.get(member.tasks[-1].id) if member.tasks else None
 
 
-def revision_in(model: Model, member: Member, cluster_id: str) -> int:
+def reported_revision(model: Model, member: Member, cluster_id: str) -> int:
     """Return the newest revision of the cluster `cluster_id` that `member` has reported, or 0."""
     reports = (model.member_view(member.name).latest, copy_report(model, member))
     return max(
@@ -48,19 +48,19 @@ def revision_in(model: Model, member: Member, cluster_id: str) -> int:
     )
 
 
-def copy_of_member(model: Model, member: Member) -> Copy:
+def copy_of_member(model: Model, member: Member) -> DataCopy:
     """Return the revision and the location of the member's data directory."""
     record = model.record
     report = last_report(model, member)
-    revision = revision_in(model, member, record.cluster_id)
+    revision = reported_revision(model, member, record.cluster_id)
     # If a reseed restores a backup (`point`), the reported snapshot may be that backup.
     uses_own_data = record.reseed is not None and record.reseed.point is None
     if uses_own_data and report and report.snapshot and report.cluster_id == record.cluster_id:
         revision = max(revision, report.snapshot.committed_revision)
-    return Copy(holder=member.name, revision=revision, path=member.sandbox)
+    return DataCopy(holder=member.name, revision=revision, path=member.sandbox)
 
 
-def copies_of_strays(model: Model) -> Iterator[Copy]:
+def copies_of_strays(model: Model) -> Iterator[DataCopy]:
     """Yield the revision and path of this cluster's data in each task that belongs to no member."""
     for task_id in model.stray_tasks():
         report = model.copies.get(task_id)
@@ -69,31 +69,33 @@ def copies_of_strays(model: Model) -> Iterator[Copy]:
             and report.cluster_id
             and report.cluster_id == model.record.cluster_id
         ):
-            yield Copy(holder=task_id, revision=report.revision, path=report.sandbox)
+            yield DataCopy(holder=task_id, revision=report.revision, path=report.sandbox)
 
 
 _EMPTY_CATALOGUE = Catalogue(read_at=0.0)
 
 
-def installation(model: Model) -> Installation:
+def backup_index(model: Model) -> Installation:
     """Return an index of the complete backups that were taken under this Mesos framework ID."""
-    return _installation(model.backups.catalogue or _EMPTY_CATALOGUE, model.record.framework_id)
+    return _build_backup_index(
+        model.backups.catalogue or _EMPTY_CATALOGUE, model.record.framework_id
+    )
 
 
 @memoised
-def _installation(catalogue: Catalogue, framework_id: str) -> Installation:
+def _build_backup_index(catalogue: Catalogue, framework_id: str) -> Installation:
     """Index the backups of the framework `framework_id` in `catalogue`."""
     return Installation(catalogue, origin_of(framework_id))
 
 
 def backups(model: Model) -> tuple[Manifest, ...]:
     """Return this framework's backups, newest first, except the snapshots of former members."""
-    return installation(model).backups
+    return backup_index(model).backups
 
 
 def current_backups(model: Model) -> tuple[Manifest, ...]:
     """Return the backups of the current cluster, newest first."""
-    return installation(model).backups_of_cluster(model.record.cluster_id)
+    return backup_index(model).backups_of_cluster(model.record.cluster_id)
 
 
 def backups_with_quorum(model: Model) -> Iterator[Manifest]:
@@ -105,12 +107,12 @@ def backups_with_quorum(model: Model) -> Iterator[Manifest]:
     return (backup for backup in current_backups(model) if not backup.survivor)
 
 
-def backup_of(model: Model, leftover: Leftover) -> str:
+def leftover_backup_name(model: Model, leftover: Leftover) -> str:
     """Return the name of the backup with a former member's data, or "" if there is none.
 
     The name in the record is trusted until the backups have been listed.
     """
-    lost_at_target = model.backups.catalogue and leftover.backup not in installation(model).by_name
+    lost_at_target = model.backups.catalogue and leftover.backup not in backup_index(model).by_name
     return "" if lost_at_target else leftover.backup
 
 
@@ -124,7 +126,7 @@ def newest_backup(model: Model, damaged: Collection[str] = ()) -> Manifest | Non
 
     Backups that failed a check or are named in `damaged` are skipped.
     """
-    failed = installation(model).failed
+    failed = backup_index(model).failed_drill_names
     intact = (
         backup
         for backup in current_backups(model)
@@ -145,47 +147,49 @@ def backups_holding_newest_log(model: Model) -> set[str]:
     return {backup_with_open_log.name}
 
 
-def older_logs(model: Model) -> Mapping[str, Coverage]:
+def older_log_coverage(model: Model) -> Mapping[str, Coverage]:
     """Return, by cluster ID, which revisions the backups and their older change logs cover.
 
-    The change log folder that is still being written is left out; see `open_log`.
+    The change log folder that is still being written is left out; see `open_log_ranges`.
     """
-    return _older_logs(installation(model), model.follower.older)
+    return _log_coverage(backup_index(model), model.follower.older)
 
 
 @memoised
-def _older_logs(index: Installation, logs: Mapping[str, tuple[Extent, ...]]) -> dict[str, Coverage]:
+def _log_coverage(
+    index: Installation, logs: Mapping[str, tuple[Extent, ...]]
+) -> dict[str, Coverage]:
     """Return, by cluster ID, the revisions that the backups in `index` and their `logs` cover."""
-    return coverage(index.backups, logs, index.failed)
+    return coverage_by_cluster(index.backups, logs, index.failed_drill_names)
 
 
-def open_log(model: Model, cluster_id: str) -> tuple[Extent, ...]:
+def open_log_ranges(model: Model, cluster_id: str) -> tuple[Extent, ...]:
     """Return the revision ranges in the change log folder that is still open for writing.
 
     The folder belongs to a backup.  It counts only if that backup is of `cluster_id`, and still
     exists at the backup target.
     """
     backup = model.follower.base
-    if backup and backup.cluster_id == cluster_id and backup.name in installation(model).by_name:
+    if backup and backup.cluster_id == cluster_id and backup.name in backup_index(model).by_name:
         return model.follower.runs
     return ()
 
 
-def stored_log(model: Model) -> list[Extent]:
+def stored_log_ranges(model: Model) -> list[Extent]:
     """Return the current cluster's revision ranges that are known to be in the stored change log.
 
     The scheduler reads the newest folders first, so only older ranges can be missing.
     """
-    older = older_logs(model).get(model.record.cluster_id)
-    return [*(older.runs if older else ()), *open_log(model, model.record.cluster_id)]
+    older = older_log_coverage(model).get(model.record.cluster_id)
+    return [*(older.runs if older else ()), *open_log_ranges(model, model.record.cluster_id)]
 
 
-def log_end(model: Model) -> int:
+def newest_logged_revision(model: Model) -> int:
     """Return the current cluster's newest revision in the change log, stored or in memory, or 0."""
     log_reader = model.follower
     tail = log_reader.tail if log_reader.cluster_id == model.record.cluster_id else None
     newest_in_memory = tail.last if tail else 0
-    return max([newest_in_memory, *(run.last for run in stored_log(model))])
+    return max([newest_in_memory, *(run.last for run in stored_log_ranges(model))])
 
 
 def newest_kept_revision(model: Model) -> int:
@@ -193,5 +197,5 @@ def newest_kept_revision(model: Model) -> int:
     members = (*model.record.members, *model.record.lost_members)
     backup = newest_backup(model)
     on_members = [copy_of_member(model, m).revision for m in members if not m.data_gone]
-    at_target = last_reachable_revision(stored_log(model), backup.revision) if backup else 0
+    at_target = last_reachable_revision(stored_log_ranges(model), backup.revision) if backup else 0
     return max([*on_members, at_target])

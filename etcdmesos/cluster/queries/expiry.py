@@ -43,14 +43,14 @@ def loaded_other_ca(model: Model, member: Member) -> bool:
     return bool(report and tls and set(report.expiry.authorities) != set(tls.authorities))
 
 
-def answers(model: Model, member: Member) -> bool:
+def answered_last_probe(model: Model, member: Member) -> bool:
     """Return whether `member` answered its last probe, which used a new connection."""
     view = model.member_view(member.name)
     failed = view.refusal or view.failing_since is not None or model.has_exited(member)
     return view.latest is not None and not failed
 
 
-def expired_at(model: Model, member: Member, now: float) -> float | None:
+def certificate_expired_at(model: Model, member: Member, now: float) -> float | None:
     """Return the Unix time at which the member's certificates expired, or None if they did not.
 
     The agent's clock, this scheduler's clock and a failed probe must all agree.
@@ -68,16 +68,16 @@ def expired_voters(model: Model, now: float) -> tuple[Member, ...]:
     """Return the voters whose certificates have expired, and whose executors accept commands."""
     if not model.certificates:
         return ()
-    expired = (m for m in voters(model.record) if expired_at(model, m, now) is not None)
+    expired = (m for m in voters(model.record) if certificate_expired_at(model, m, now) is not None)
     return tuple(m for m in expired if model.tasks[m.tasks[-1].id].state in EXECUTOR_RUNNING_STATES)
 
 
-def may_serve_unseen(model: Model, member: Member, now: float) -> bool:
+def may_serve_unobserved(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` may accept clients although it does not answer this scheduler."""
     if (
-        answers(model, member)
+        answered_last_probe(model, member)
         or model.has_exited(member)
-        or expired_at(model, member, now) is not None
+        or certificate_expired_at(model, member, now) is not None
     ):
         return False
     if any(s.state is TaskState.RUNNING and s.healthy for s in statuses(model, member)):
@@ -95,12 +95,13 @@ def is_starting(model: Model, member: Member) -> bool:
     return status.state in (TaskState.STAGING, TaskState.STARTING)
 
 
-def locked_out(model: Model, now: float) -> bool:
+def expiry_blocks_clients(model: Model, now: float) -> bool:
     """Return whether expired certificates leave no voter to which a client could connect."""
     expired = expired_voters(model, now)
     # A member whose scheme is http still accepts clients without TLS.
     if not expired or any(member.scheme == "http" for member in expired):
         return False
     return not any(
-        answers(model, m) or may_serve_unseen(model, m, now) for m in voters(model.record)
+        answered_last_probe(model, m) or may_serve_unobserved(model, m, now)
+        for m in voters(model.record)
     )

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from etcdmesos.cluster.queries.addresses import address_changed, is_readdressed
+from etcdmesos.cluster.queries.addresses import address_changed_reason, has_new_address
 from etcdmesos.cluster.queries.alarms import corrupt_ids
-from etcdmesos.cluster.queries.busy_members import busy_with_data, copy_seconds
+from etcdmesos.cluster.queries.busy_members import copy_seconds, is_loading_or_defragmenting
 from etcdmesos.cluster.queries.health import FRESH_INTERVALS
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
-from etcdmesos.cluster.queries.members import silent_for, statuses
+from etcdmesos.cluster.queries.members import seconds_silent, statuses
 from etcdmesos.cluster.queries.own_data import restarts_in_place
 from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.state.model import Model
@@ -26,8 +26,8 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
         return member_death_reason(name, model.tasks[member.tasks[-1].id])
     if member.id in corrupt_ids(model, now):
         return Reason(Code.MEMBER_CORRUPT, member=name)
-    if is_readdressed(model, member):
-        return address_changed(member)
+    if has_new_address(model, member):
+        return address_changed_reason(member)
     if member.step in (Step.VOTER, Step.REMOVING):
         return _absence_reason(model, member, now)
     # The member has not served as a voter yet.  Both Mesos and the probes must have lost it.
@@ -36,10 +36,10 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
     ]
     if (
         unreachable_for
-        and min(silent_for(model, member, now), *unreachable_for) >= settings.member_timeout
+        and min(seconds_silent(model, member, now), *unreachable_for) >= settings.member_timeout
     ):
         return Reason(Code.MEMBER_TIMEOUT, member=name, seconds=settings.member_timeout)
-    if member.role is Role.VOTER and _late_to_start(model, member, now):
+    if member.role is Role.VOTER and _start_timed_out(model, member, now):
         return Reason(Code.MEMBER_START_TIMEOUT, member=name, seconds=settings.bootstrap_limit)
     return None
 
@@ -76,7 +76,7 @@ def _is_stuck(model: Model, member: Member) -> bool:
     return view.failing_since is None and view.stalled_for >= model.settings.stuck_after
 
 
-def _late_to_start(model: Model, member: Member, now: float) -> bool:
+def _start_timed_out(model: Model, member: Member, now: float) -> bool:
     """Return whether `member`, which was never seen serving, has exceeded its start timeout."""
     task_statuses = statuses(model, member)
     if any(
@@ -103,7 +103,7 @@ def _absence_timeout(model: Model, member: Member) -> float:
     settings, timeout = model.settings, model.settings.member_timeout
     if any(task.id in model.tasks_of_unregistered_agents for task in member.tasks):
         timeout = min(2 * settings.probe_patience, timeout)
-    elif busy_with_data(model, member):
+    elif is_loading_or_defragmenting(model, member):
         timeout = max(timeout, settings.bootstrap_limit + copy_seconds(model))
     elif _is_stuck(model, member):
         timeout += copy_seconds(model)  # it applies nothing while it receives a snapshot

@@ -9,7 +9,7 @@ from __future__ import annotations
 from attrs import field, frozen
 
 from etcdmesos.cluster.queries.expiry import expired_voters
-from etcdmesos.cluster.queries.members import STOPPED, last_report
+from etcdmesos.cluster.queries.members import ETCD_STOPPED_STATES, last_report
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.performance import Performance, compare_members
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
@@ -53,7 +53,7 @@ def serves(record: Record, health: MemberHealth) -> bool:
     Another cluster may have taken over the member's address, so the cluster IDs are compared.  Any
     ID is accepted until the record has one.
     """
-    return health.serving_voter and record.cluster_id in ("", health.cluster_id)
+    return health.is_serving_voter and record.cluster_id in ("", health.cluster_id)
 
 
 @memoised
@@ -99,7 +99,7 @@ def assess(model: Model, now: float) -> Assessment:
         leader=leader,
         agreeing=agreeing,
         serving=serving,
-        healthy=serving and complete and all(_stable(fresh[name]) for name in agreeing),
+        healthy=serving and complete and all(_leader_is_stable(fresh[name]) for name in agreeing),
         alarms=tuple(sorted({alarm for answer in answers.values() for alarm in answer.alarms})),
         performance=performance,
     )
@@ -110,7 +110,7 @@ def _stopped_for_reseed(model: Model, member: Member) -> bool:
     reseed, report = model.record.reseed, last_report(model, member)
     if reseed is None or report is None or report.generation != reseed.generation:
         return False
-    return report.standing in STOPPED
+    return report.standing in ETCD_STOPPED_STATES
 
 
 def health_unknown(model: Model, health: Assessment, now: float) -> bool:
@@ -122,7 +122,7 @@ def health_unknown(model: Model, health: Assessment, now: float) -> bool:
     quorum_known_lost = model.quorum_watch is not None
     if health.serving or quorum_known_lost:
         return False
-    if _answers_lag(model, now):
+    if _commits_despite_disagreement(model, now):
         return True
     alive = [m for m in voters(model.record) if not model.has_exited(m)]
     unprobed = sum(not probed_recently(model, member, now) for member in alive)
@@ -135,7 +135,7 @@ def health_unknown(model: Model, health: Assessment, now: float) -> bool:
     return not (write_probe_failed or progressing(model, now))
 
 
-def _answers_lag(model: Model, now: float) -> bool:
+def _commits_despite_disagreement(model: Model, now: float) -> bool:
     """Return whether a quorum commits writes although the members' probe answers disagree.
 
     Some answers are then older than a leader handover or a learner's promotion.
@@ -148,7 +148,7 @@ def _answers_lag(model: Model, now: float) -> bool:
     return has_quorum(following, len(config)) and progressing(model, now)
 
 
-def electing(model: Model, now: float) -> bool:
+def can_elect_leader(model: Model, now: float) -> bool:
     """Return whether enough voters answer to elect a leader, and quorum does not count as lost yet.
 
     A short election is no outage.
@@ -164,10 +164,10 @@ def probed_recently(model: Model, member: Member, now: float) -> bool:
     view = model.member_view(member.name)
     if view.failing_since is not None or view.refusal:
         return True
-    return view.latest is not None and not _outdated(model, view, now)
+    return view.latest is not None and not _probe_is_stale(model, view, now)
 
 
-def _outdated(model: Model, view: MemberView, now: float) -> bool:
+def _probe_is_stale(model: Model, view: MemberView, now: float) -> bool:
     """Return whether the member's last successful probe is too old to rely on."""
     return now - view.latest_at > FRESH_INTERVALS * model.settings.probe_interval
 
@@ -175,14 +175,14 @@ def _outdated(model: Model, view: MemberView, now: float) -> bool:
 def fresh_view(model: Model, member: Member, now: float) -> MemberView | None:
     """Return the probe results of `member`, or None if they are no longer valid at `now`."""
     view = model.member_view(member.name)
-    if view.latest is None or _outdated(model, view, now):
+    if view.latest is None or _probe_is_stale(model, view, now):
         return None
     since = view.failing_since
     failing = since is not None and now - since > model.settings.probe_patience
     return None if failing or model.has_exited(member) else view
 
 
-def serves_others(member: Member, health: Assessment) -> bool:
+def is_serving_or_leader(member: Member, health: Assessment) -> bool:
     """Return whether `member` serves, as its own probe shows or because the others follow it.
 
     The leader counts even if it does not answer the scheduler.  Its followers would have elected
@@ -191,7 +191,7 @@ def serves_others(member: Member, health: Assessment) -> bool:
     return member.name in health.agreeing or (member.id != "" and member.id == health.leader)
 
 
-def _stable(view: MemberView) -> bool:
+def _leader_is_stable(view: MemberView) -> bool:
     """Return whether two probes in a row showed the same leader and term."""
     latest, previous = view.latest, view.previous
     return (

@@ -21,7 +21,7 @@ def kept_data_hosts(model: Model) -> dict[str, str]:
     }
 
 
-def blocking_placement(model: Model, now: float) -> tuple[str, ...]:
+def names_blocking_placement(model: Model, now: float) -> tuple[str, ...]:
     """Return the former members whose data keeps a new member off a suitable agent."""
     on_full_agents = [
         (name, agent)
@@ -66,7 +66,7 @@ def _agents_of_members(model: Model) -> set[str]:
     return {member.agent_id for member in model.record.members}
 
 
-def returned_data(model: Model, now: float) -> tuple[str, ...]:
+def names_with_returned_data(model: Model, now: float) -> tuple[str, ...]:
     """Return the members of a lost cluster whose volumes have reappeared and block its restore.
 
     Those volumes occupy the capacity that the restored member needs.
@@ -75,7 +75,7 @@ def returned_data(model: Model, now: float) -> tuple[str, ...]:
     if model.restore_view.earlier_members and not model.record.members:
         return tuple(sorted(model.restore_view.earlier_members))
     intact = {member.name for member in model.record.lost_members if not member.data_gone}
-    return tuple(name for name in blocking_placement(model, now) if name in intact)
+    return tuple(name for name in names_blocking_placement(model, now) if name in intact)
 
 
 def data_location(record: Record, member: Member) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from etcdmesos.backups.manifest import (
-    MISSING,
+    MISSING_AT_TARGET,
     SNAPSHOT_SUFFIX,
     Catalogue,
     Manifest,
@@ -17,10 +17,10 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.reseed import CompletedReseed
 from etcdmesos.cluster.state.restore import CompletedRestore
-from etcdmesos.cluster.state.target_notes import notes_of
+from etcdmesos.cluster.state.target_notes import backup_notes_of
 
 
-def missing_backups(model: Model) -> str:
+def describe_missing_backup(model: Model) -> str:
     """Return a message if the backup target no longer lists the newest known backup, or "".
 
     The target then counts as unreadable, not as empty.  It does so until that backup returns, or a
@@ -29,14 +29,18 @@ def missing_backups(model: Model) -> str:
     catalogue = model.backups.catalogue
     if catalogue is None:
         return ""
-    notes = notes_of(model.record)
+    notes = backup_notes_of(model.record)
     # A rebuilt record does not know which backups to expect.
-    if notes.backups_unknown and not newest_with_quorum(model):
-        return f"if this cluster had a backup, it {MISSING}"
-    return f"{notes.newest_backup} {MISSING}" if catalogue.lacks(notes.newest_backup) else ""
+    if notes.backups_unknown and not newest_quorum_backup(model):
+        return f"if this cluster had a backup, it {MISSING_AT_TARGET}"
+    return (
+        f"{notes.newest_backup} {MISSING_AT_TARGET}"
+        if catalogue.is_missing(notes.newest_backup)
+        else ""
+    )
 
 
-def newest_with_quorum(model: Model) -> str:
+def newest_quorum_backup(model: Model) -> str:
     """Return the name of the newest listed backup that was taken with a quorum, or "" if none."""
     # `survivor` marks a backup that was taken from a member without a quorum.
     return next((backup.name for backup in backups(model) if not backup.survivor), "")

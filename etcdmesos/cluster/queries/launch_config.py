@@ -10,34 +10,34 @@ import re
 from collections.abc import Mapping, Sequence
 
 from etcdmesos.cluster.queries.expiry import loaded_other_ca
-from etcdmesos.cluster.queries.tls_mode import ONLY, launch_tls_mode
+from etcdmesos.cluster.queries.tls_mode import TLS_ONLY, launch_tls_mode
 from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.mesos.resources import role_can_use
 
-AMOUNTS = ("cpus", "mem", "disk")
+RESOURCE_KEYS = ("cpus", "mem", "disk")
 HASH_DIGITS = 8
 """A launch config includes this many digits of each program's hash."""
 
 
-ROLE = "role"
+VOLUME_ROLE_KEY = "role"
 """This entry of a launch config names the role for which the member's volume is reserved."""
 
 
-MACHINE = "machine"
+NEW_HOSTNAME_KEY = "machine"
 """This entry holds the new hostname if a member restarts on a machine that was renamed.
 
 The member takes that hostname after its data is found there.
 """
 
 
-READS_ONLY = "reads-only"
+READS_ONLY_KEY = "reads-only"
 """This entry marks a task that keeps a copy of the data, and never starts etcd on it."""
 
 
-RAISED_MEMORY = "raised-mem"
+RAISED_MEMORY_KEY = "raised-mem"
 """This entry holds the increased memory, in MiB, of a member that ran out of memory."""
 
 
@@ -71,7 +71,7 @@ def _launch_config(settings: Settings, options: Sequence[str], tls: str = "") ->
     }
 
 
-def launched_with(model: Model, member: Member) -> Mapping[str, str]:
+def known_launch_config(model: Model, member: Member) -> Mapping[str, str]:
     """Return the programs, resources and options of the member's task, as far as they are known.
 
     They are normally saved with the task, in `given`.  A rebuilt record lacks them, and so does a
@@ -133,11 +133,11 @@ def foreign_volume_role(member: Member, settings: Settings) -> str:
 
     The result is "" if the volume is usable, or if its role is unknown.
     """
-    role = member.launch_config.get(ROLE, "") if member.volume else ""
+    role = member.launch_config.get(VOLUME_ROLE_KEY, "") if member.volume else ""
     return "" if role_can_use(settings.role, role) else role
 
 
-def differences(model: Model, member: Member, wanted: Mapping[str, str]) -> tuple[str, ...]:
+def config_differences(model: Model, member: Member, wanted: Mapping[str, str]) -> tuple[str, ...]:
     """Describe how `member` differs from the config `wanted`, and any constraint it violates."""
     if not member.tasks:
         return ()
@@ -152,7 +152,7 @@ def differences(model: Model, member: Member, wanted: Mapping[str, str]) -> tupl
     if actual.get("authority") == wanted["authority"] and loaded_other_ca(model, member):
         changed.append("it has loaded the CA certificates of another scheduler")
     if role := foreign_volume_role(member, model.settings):
-        changed.append(f"{ROLE} {role} -> {model.settings.role}")
+        changed.append(f"{VOLUME_ROLE_KEY} {role} -> {model.settings.role}")
     if constraint := _violated_constraint(model, member):
         changed.append(f"violates {constraint}")
     return tuple(changed)
@@ -183,13 +183,15 @@ def needs_replacement(model: Model, member: Member, wanted: Mapping[str, str]) -
 
     For example, its agent violates a constraint or may be too small, or its volume is not offered.
     """
-    actual = launched_with(model, member)
-    larger = any(float(actual.get(name, wanted[name])) < float(wanted[name]) for name in AMOUNTS)
+    actual = known_launch_config(model, member)
+    larger = any(
+        float(actual.get(name, wanted[name])) < float(wanted[name]) for name in RESOURCE_KEYS
+    )
     other_disk = actual.get("volume", "") != wanted["volume"]
     # A restarted member would keep running as the user who owns its data.
     other_user = actual.get("user", wanted["user"]) != wanted["user"]
     # etcd stores its peer URL with the data, so a restart cannot switch between http and https.
-    other_url = (member.scheme == "https") != (wanted["tls"] == ONLY)
+    other_url = (member.scheme == "https") != (wanted["tls"] == TLS_ONLY)
     volume_not_offered = bool(foreign_volume_role(member, model.settings))
     if larger or other_disk or other_user or other_url or volume_not_offered:
         return True

@@ -9,7 +9,7 @@ from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.state.record import Member
 
 
-def in_leaving_order(members: Sequence[Member], state: Assessment) -> list[Member]:
+def in_leaving_order(members: Sequence[Member], health: Assessment) -> list[Member]:
     """Return `members` sorted so that the one to remove first comes first.
 
     Members that are marked to leave come first.  Ties go to followers, then to members in the
@@ -27,7 +27,7 @@ def in_leaving_order(members: Sequence[Member], state: Assessment) -> list[Membe
             rank = 1
         else:
             rank = 2
-        is_leader = member.id == state.leader
+        is_leader = member.id == health.leader
         return rank, is_leader, -zone_size, -member.number
 
     return sorted(members, key=sort_key)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.queries.members import STOPPED
+from etcdmesos.cluster.queries.members import ETCD_STOPPED_STATES
 from etcdmesos.cluster.state.leftovers import LeftoverView
 from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
 from etcdmesos.cluster.state.record import Leftover
@@ -10,7 +10,7 @@ from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.protocol.orders import Report, SavedSnapshot
 
 
-def view_of(model: Model, leftover: Leftover) -> LeftoverView:
+def leftover_view_of(model: Model, leftover: Leftover) -> LeftoverView:
     """Return the observations about the task that keeps a former member's data."""
     return model.leftover_views.get(leftover.task.id, LeftoverView())
 
@@ -28,24 +28,24 @@ def accepts_commands(model: Model, leftover: Leftover) -> bool:
     return reachable and leftover.task.id not in model.pending_kills
 
 
-def hold_report(model: Model, leftover: Leftover) -> Report | None:
+def stop_confirmation(model: Model, leftover: Leftover) -> Report | None:
     """Return the report in which a former member's executor confirms that etcd stopped, or None.
 
     A report from before the last reseed or restore does not count.
     """
-    report = view_of(model, leftover).report
-    if report is None or report.standing not in STOPPED:
+    report = leftover_view_of(model, leftover).report
+    if report is None or report.standing not in ETCD_STOPPED_STATES:
         return None
     return report if report.generation == model.record.generation else None
 
 
 def snapshot_of(model: Model, leftover: Leftover) -> SavedSnapshot | None:
     """Return the snapshot with all of a former member's data, or None if there is none yet."""
-    report = hold_report(model, leftover)
+    report = stop_confirmation(model, leftover)
     return None if report is None else report.complete_snapshot
 
 
-def ignores_hold(model: Model, leftover: Leftover) -> bool:
+def stop_is_overdue(model: Model, leftover: Leftover) -> bool:
     """Return whether a former member's executor is late to confirm that etcd is stopped.
 
     The wait is measured by counting the repeated stop commands, not by the clock.  So the time in
@@ -53,6 +53,6 @@ def ignores_hold(model: Model, leftover: Leftover) -> bool:
     """
     settings = model.settings
     resend_interval = settings.order_again
-    resends = view_of(model, leftover).unconfirmed_holds - 1
+    resends = leftover_view_of(model, leftover).unconfirmed_holds - 1
     timeout = settings.grace + settings.hold_patience
-    return hold_report(model, leftover) is None and resends * resend_interval >= timeout
+    return stop_confirmation(model, leftover) is None and resends * resend_interval >= timeout

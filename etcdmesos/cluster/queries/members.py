@@ -11,7 +11,7 @@ from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import Down
 from etcdmesos.protocol.orders import ExecutorState, Report
 
-STOPPED = (ExecutorState.HELD, ExecutorState.MEASURING)
+ETCD_STOPPED_STATES = (ExecutorState.HELD, ExecutorState.MEASURING)
 """In these executor states no etcd runs, either on the member's own data or as a seed."""
 
 
@@ -41,7 +41,7 @@ def refuses_status(model: Model, member: Member) -> bool:
     return bool(model.member_view(member.name).refusal) and not model.has_exited(member)
 
 
-def silent_for(model: Model, member: Member, now: float) -> float:
+def seconds_silent(model: Model, member: Member, now: float) -> float:
     """Return for how many seconds all probes of `member` have failed, or 0 if it answers."""
     since = model.member_view(member.name).failing_since
     return 0.0 if since is None else now - since
@@ -75,7 +75,7 @@ def dead_names(model: Model) -> frozenset[str]:
     return frozenset(m.name for m in model.record.members if model.has_exited(m))
 
 
-def all_ended(model: Model, ignored: Collection[str] = ()) -> bool:
+def all_members_exited(model: Model, ignored: Collection[str] = ()) -> bool:
     """Return whether every member that was started has exited, except those named `ignored`."""
     # Skip members without data: those being added, and external members that have not started.
     members = [
@@ -123,7 +123,7 @@ def is_learner(model: Model, member: Member) -> bool:
     return latest is None or latest.learner or latest.cluster_id != model.record.cluster_id
 
 
-def only_learners(model: Model) -> tuple[Member, ...]:
+def survivors_if_all_learners(model: Model) -> tuple[Member, ...]:
     """Return the reachable members if all of them are learners, and otherwise ().
 
     A learner may lack most of the data.

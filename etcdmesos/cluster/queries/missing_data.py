@@ -11,9 +11,9 @@ from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import parse_update_data
 
-VALID_SECONDS = 10.0
+SEARCH_VALID_SECONDS = 10.0
 """An irreversible step may rely on a search for this long."""
-FIRST_PAUSE_SECONDS = 30.0
+MIN_SEARCH_GAP_SECONDS = 30.0
 """Routine searches are at least this far apart, because each fills a sandbox with programs."""
 
 
@@ -29,7 +29,7 @@ def data_search_of(model: Model, member: Member) -> DataSearch:
     """
     since = model.mesos.subscribed_at
     return model.data_searches.get(member.name) or DataSearch(
-        since=since, due_at=since + FIRST_PAUSE_SECONDS
+        since=since, due_at=since + MIN_SEARCH_GAP_SECONDS
     )
 
 
@@ -43,7 +43,7 @@ def is_searching_for_data(model: Model, member: Member) -> bool:
 
 def just_found_no_data(model: Model, member: Member, now: float) -> bool:
     """Return whether the member's last task has just exited because it found no data."""
-    recent = now < data_search_of(model, member).missed_at + VALID_SECONDS
+    recent = now < data_search_of(model, member).missed_at + SEARCH_VALID_SECONDS
     return member.data_gone and recent and bool(member.tasks[-1].ended)
 
 
@@ -68,4 +68,4 @@ def lost_data_while_others_serve(model: Model, member: Member, now: float) -> bo
     committed_at = model.write_probe.committed_at
     if check is None or check.missed_at is None or committed_at is None:
         return False
-    return committed_at >= check.missed_at and now < check.asked_at + VALID_SECONDS
+    return committed_at >= check.missed_at and now < check.asked_at + SEARCH_VALID_SECONDS

@@ -12,7 +12,7 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.etcd.versions import Version
 
-OLD, NEW = (3, 4), (3, 5)
+ETCD_3_4, ETCD_3_5 = (3, 4), (3, 5)
 
 Versions = Mapping[str, Version]
 """This type maps the name of each running member to its etcd version."""
@@ -33,7 +33,7 @@ def mixing_blocker(model: Model, versions: Versions, *, auth: bool) -> Reason | 
     configured = model.settings.artifacts.etcd_version
     if not auth or model.settings.allow_mixed_versions or not configured.startswith("3.5."):
         return None
-    if _members_running(versions, OLD) and not _members_running(versions, NEW):
+    if _members_running(versions, ETCD_3_4) and not _members_running(versions, ETCD_3_5):
         return Reason(Code.ETCD_MIX_UNCONFIRMED, given=configured)
     return None
 
@@ -43,8 +43,8 @@ def mixed_versions_warning(model: Model, versions: Versions) -> Reason | None:
 
     In such a cluster, a 3.4 member stores a new password as empty.
     """
-    old = _members_running(versions, OLD)
-    new = _members_running(versions, NEW)
+    old = _members_running(versions, ETCD_3_4)
+    new = _members_running(versions, ETCD_3_5)
     if old and new and auth_enabled(model):
         return Reason(Code.ETCD_VERSIONS_MIXED, old=old, new=new)
     return None

@@ -16,7 +16,7 @@ def is_new(record: Record) -> bool:
     return not (record.served or record.members)
 
 
-def awaits(record: Record, origin: Origin) -> bool:
+def awaits_origin(record: Record, origin: Origin) -> bool:
     """Return whether `record` has no cluster yet, and expects its data to come from `origin`."""
     return is_new(record) and record.origin is origin
 
@@ -24,7 +24,11 @@ def awaits(record: Record, origin: Origin) -> bool:
 def is_half_rebuilt(record: Record) -> bool:
     """Return whether the rebuild of a lost record has found data, but added no members yet."""
     # A rebuild first saves each data directory that it finds as a former member's (`leftovers`).
-    return bool(record.leftovers) and awaits(record, Origin.ESTABLISHED) and not record.uninstalling
+    return (
+        bool(record.leftovers)
+        and awaits_origin(record, Origin.ESTABLISHED)
+        and not record.uninstalling
+    )
 
 
 def frameworks_with_volumes(model: Model) -> tuple[str, ...]:
@@ -71,7 +75,7 @@ def new_cluster_blocker(model: Model) -> Reason | None:
     # An agent that has yet to register again may run the tasks of such a framework.
     if master_state.outstanding_agents:
         return Reason(Code.WAITING_FOR_AGENTS, count=master_state.outstanding_agents)
-    if (namesake := namesake_blocker(model)) is not None:
+    if (namesake := name_conflict_blocker(model)) is not None:
         return namesake
     if record.origin is Origin.EMPTY and (frameworks := frameworks_with_volumes(model)):
         return Reason(Code.EARLIER_CLUSTER_HAS_VOLUMES, frameworks=frameworks)
@@ -79,7 +83,7 @@ def new_cluster_blocker(model: Model) -> Reason | None:
     return empty_bootstrap_blocker(record) if cluster_existed else None
 
 
-def namesake_blocker(model: Model) -> Reason | None:
+def name_conflict_blocker(model: Model) -> Reason | None:
     """Return a blocker if another framework with this name has tasks, or None."""
     master_state = model.mesos.master_state
     if master_state is None:

@@ -8,19 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from etcdmesos.cluster.queries.addresses import readdressed_names
+from etcdmesos.cluster.queries.addresses import names_at_new_address
 from etcdmesos.cluster.queries.alarms import corrupt_ids
-from etcdmesos.cluster.queries.expiry import locked_out
+from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import foreign_volume_role
 from etcdmesos.cluster.queries.members import dead_names, reachable_members, statuses
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.missing_data import found_no_data, lost_data_while_others_serve
 from etcdmesos.cluster.queries.protections import reseed_timeout
-from etcdmesos.cluster.queries.quorum import configurations, quorum_impossible
-from etcdmesos.cluster.queries.quorum_loss import quorum_gone
+from etcdmesos.cluster.queries.quorum import possible_voter_sets, quorum_impossible
+from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
-from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, version_of
+from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, last_etcd_version
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.placement import ShortageKind
@@ -28,7 +28,7 @@ from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.mesos.tasks import TaskState
 
 DRAINED = "REASON_AGENT_DRAINING"
-DOWN = "Machine DOWN"
+MACHINE_DOWN_TEXT = "Machine DOWN"
 """A task's status message contains this text when its machine goes down for maintenance."""
 MAX_RESTARTS = 2
 """This many restarts of a member may fail in a row while the others serve.
@@ -37,14 +37,14 @@ The first failure may have a cause other than the data.
 """
 
 
-def has_data(model: Model, member: Member) -> bool:
+def exited_with_data(model: Model, member: Member) -> bool:
     """Return whether `member` has exited, and its data is believed to be still on its agent."""
     return model.has_exited(member) and has_usable_data(model, member)
 
 
 def has_usable_data(model: Model, member: Member) -> bool:
     """Return whether a new task could use the member's data after the current task has exited."""
-    return is_listed_with_data(model, member) and not written_off(model, member)
+    return is_listed_with_data(model, member) and not is_data_presumed_lost(model, member)
 
 
 def is_listed_with_data(model: Model, member: Member) -> bool:
@@ -58,18 +58,18 @@ def is_listed_with_data(model: Model, member: Member) -> bool:
     return may_be_listed and bool(member.sandbox or member.volume)
 
 
-def written_off(model: Model, member: Member) -> bool:
+def is_data_presumed_lost(model: Model, member: Member) -> bool:
     """Return whether the member's data was not found, or the operator has declared it dead."""
     last_status = model.tasks.get(member.tasks[-1].id)
     declared_dead = last_status is not None and last_status.state is TaskState.GONE_BY_OPERATOR
     return member.data_gone or declared_dead
 
 
-def may_turn_up(model: Model, member: Member) -> bool:
+def data_may_reappear(model: Model, member: Member) -> bool:
     """Return whether the member's data is presumed lost, but a new task could search for it."""
     return (
         is_listed_with_data(model, member)
-        and written_off(model, member)
+        and is_data_presumed_lost(model, member)
         and model.known_dead(member.tasks[-1].id)
     )
 
@@ -82,7 +82,7 @@ def restarts_in_place(model: Model, member: Member, now: float) -> bool:
     """
     if member.role is not Role.VOTER or member.step is Step.REMOVING or member.leaves_individually:
         return False
-    if not has_data(model, member) or foreign_volume_role(member, model.settings):
+    if not exited_with_data(model, member) or foreign_volume_role(member, model.settings):
         return False
     if lost_data_while_others_serve(model, member, now):
         return False
@@ -91,12 +91,14 @@ def restarts_in_place(model: Model, member: Member, now: float) -> bool:
     if member.id in corrupt_ids(model, now) or restarts_exhausted:
         return False
     task_statuses = statuses(model, member)
-    draining = any(status.reason == DRAINED or DOWN in status.message for status in task_statuses)
+    draining = any(
+        status.reason == DRAINED or MACHINE_DOWN_TEXT in status.message for status in task_statuses
+    )
     absent_for = now - model.disconnected_since.get(member.name, now)
     return not draining and absent_for < model.settings.member_timeout
 
 
-def awaited_until(model: Model, member: Member, now: float) -> float:
+def return_deadline(model: Model, member: Member, now: float) -> float:
     """Return until when a replacement, reseed or restore waits for `member` and its data.
 
     The result is 0.0 if the member is not expected to return.
@@ -109,7 +111,7 @@ def awaited_until(model: Model, member: Member, now: float) -> float:
         since = model.disconnected_since.get(member.name, now)
         return since + settings.member_timeout if restarts_in_place(model, member, now) else 0.0
     # Without a quorum, the alternative is a reseed or restore.
-    if has_data(model, member):
+    if exited_with_data(model, member):
         since = now if model.quorum_watch is None else model.quorum_watch.waiting_since
         return since + reseed_timeout(model)
     # A member that was just restarted gets time to rejoin.
@@ -129,24 +131,28 @@ def _restart_cannot_restore_quorum(model: Model, member: Member) -> bool:
         # Such retries must not extend the wait.
         last_status = model.tasks.get(member.tasks[-1].id)
         return last_status is not None and found_no_data(last_status)
-    at_new_address = readdressed_names(model)
+    at_new_address = names_at_new_address(model)
     if model.restarts[member.name].quorum_served:
         return True  # a quorum has served since the restart, so this outage has another cause
     if member.name in at_new_address:
         return True  # it cannot rejoin, because its peers connect to the old address
     # Even with this member, too few voters may be left at their old addresses.
-    return quorum_impossible(configurations(model.record), dead=frozenset(), held=at_new_address)
+    return quorum_impossible(
+        possible_voter_sets(model.record), dead=frozenset(), held=at_new_address
+    )
 
 
-def members_awaited(model: Model, now: float) -> tuple[Member, ...]:
+def members_expected_back(model: Model, now: float) -> tuple[Member, ...]:
     """Return the members that may soon restart with their data, or have just restarted."""
-    return tuple(m for m in model.record.members if now < awaited_until(model, m, now))
+    return tuple(m for m in model.record.members if now < return_deadline(model, m, now))
 
 
-def wait_for(model: Model, members: Iterable[Member], now: float) -> tuple[Reason, float]:
+def describe_restart_wait(
+    model: Model, members: Iterable[Member], now: float
+) -> tuple[Reason, float]:
     """Return (reason, earliest deadline) of the wait for `members` to restart with their data."""
     members = tuple(members)
-    until = min(awaited_until(model, member, now) for member in members)
+    until = min(return_deadline(model, member, now) for member in members)
     if (blocker := restart_blocker(model, now)) is not None:
         return blocker, until
     exited = [member for member in members if model.has_exited(member)]
@@ -165,9 +171,11 @@ def restart_blocker(model: Model, now: float) -> Reason | None:
     """
     if (blocker := missing_etcd_blocker(model, now)) is not None:
         return blocker
-    if not quorum_missing(model, now):
+    if not lacks_usable_quorum(model, now):
         return None
-    return volume_role_blocker(model, (m for m in model.record.members if has_data(model, m)))
+    return volume_role_blocker(
+        model, (m for m in model.record.members if exited_with_data(model, m))
+    )
 
 
 def volume_role_blocker(model: Model, members: Iterable[Member]) -> Reason | None:
@@ -185,28 +193,28 @@ def missing_etcd_blocker(model: Model, now: float) -> Reason | None:
     blocked = [
         m
         for m in model.record.members
-        if has_data(model, m) and artifacts_without_quorum(model, m) is None
+        if exited_with_data(model, m) and artifacts_without_quorum(model, m) is None
     ]
-    if not blocked or not quorum_missing(model, now):
+    if not blocked or not lacks_usable_quorum(model, now):
         return None
-    versions = tuple(dict.fromkeys(version_of(member) for member in blocked))
+    versions = tuple(dict.fromkeys(last_etcd_version(member) for member in blocked))
     names = tuple(m.name for m in blocked)
     configured = model.settings.artifacts.etcd_version
     return Reason(Code.ETCD_OF_THE_DATA, members=names, ran=versions, given=configured)
 
 
 @memoised
-def quorum_missing(model: Model, now: float) -> bool:
+def lacks_usable_quorum(model: Model, now: float) -> bool:
     """Return whether the cluster has no quorum that clients can use.
 
     That includes the time until a reseeded, restored or restarted cluster serves.
     """
     # A new cluster is still starting, or expired certificates keep all clients out.
-    if seed_of(model.record) is not None or locked_out(model, now):
+    if seed_of(model.record) is not None or expiry_blocks_clients(model, now):
         return True
-    if quorum_impossible(configurations(model.record), dead_names(model), held=frozenset()):
+    if quorum_impossible(possible_voter_sets(model.record), dead_names(model), held=frozenset()):
         return model.record.served  # a cluster that never served clients had no quorum to lose
-    if quorum_gone(model, now):
+    if is_quorum_lost(model, now):
         return True
     members_were_restarted = bool(model.restarts)
     return members_were_restarted and not assess(model, now).serving
@@ -215,7 +223,7 @@ def quorum_missing(model: Model, now: float) -> bool:
 def restart_shortage_kind(model: Model, member: Member) -> ShortageKind | None:
     """Return what the reachable agent of an exited member lacks for a restart, or None."""
     shortage = model.restart_shortages.get(member.name)
-    return shortage.lack if shortage is not None and has_data(model, member) else None
+    return shortage.kind if shortage is not None and exited_with_data(model, member) else None
 
 
 def start_blocked_until(model: Model, member: Member) -> float:
@@ -225,7 +233,7 @@ def start_blocked_until(model: Model, member: Member) -> float:
     wait.  The result is 0.0 if the last restart did not fail in that way.
     """
     restart = model.restarts.get(member.name)
-    if restart is None or not has_data(model, member):
+    if restart is None or not exited_with_data(model, member):
         return 0.0
     last_status = model.tasks[member.tasks[-1].id]
     failed_in_executor = (

@@ -16,7 +16,7 @@ from etcdmesos.cluster.state.disk import Disk
 from etcdmesos.cluster.state.model import MemberView
 from etcdmesos.cluster.state.slowness import SLOWDOWN_FACTOR
 
-SUSPECT_AFTER_SECONDS = 1.0
+LAGGING_AFTER_SECONDS = 1.0
 """A healthy member applies a committed entry within this time."""
 
 
@@ -28,11 +28,11 @@ class Performance:
     """These voters have stopped applying writes, so they do not serve."""
     slow: tuple[str, ...] = ()
     """These voters have been much slower than their peers for a while."""
-    suspect: tuple[str, ...] = ()
+    lagging: tuple[str, ...] = ()
     """These voters did not keep up at their last probe.  That may pass, so it is not reported."""
     stalling_disks: tuple[str, ...] = ()
     """These voters' disks stall, and the other voters are no quorum, so every write is delayed."""
-    stall_lasts: bool = False
+    stall_is_prolonged: bool = False
     """Whether those disks have stalled for more than a moment."""
 
     @property
@@ -42,7 +42,7 @@ class Performance:
 
     def keeps_up(self, name: str) -> bool:
         """Return whether the voter `name` shows no sign of slowness."""
-        return name not in self.slow and name not in self.suspect
+        return name not in self.slow and name not in self.lagging
 
 
 _ALL_KEEP_UP = Performance()
@@ -56,7 +56,7 @@ def compare_members(
     `views` has the probe results of the voters that answer, by name.  `voters` counts all voters.
     A voter is stuck after `stuck_after` seconds without progress.
     """
-    if not any(map(_shows_symptom, views.values())):
+    if not any(map(_shows_slowness, views.values())):
         return _ALL_KEEP_UP  # a shortcut, because this runs many times in each step
     stalling = tuple(name for name, view in views.items() if _disk_stalls(view))
     stuck = tuple(name for name, view in views.items() if view.stalled_for >= stuck_after)
@@ -70,33 +70,33 @@ def compare_members(
             for name, view in views.items()
             if view.responses.slow or _disk_is_much_slower(view.disk, views.values())
         ),
-        suspect=tuple(
+        lagging=tuple(
             name
             for name, view in views.items()
-            if name in stalling or view.stalled_for >= SUSPECT_AFTER_SECONDS
+            if name in stalling or view.stalled_for >= LAGGING_AFTER_SECONDS
         ),
         stalling_disks=stalling if writes_wait_for_disks else (),
-        stall_lasts=writes_wait_for_disks
+        stall_is_prolonged=writes_wait_for_disks
         and any(views[name].disk.slow or name in stuck for name in stalling),
     )
 
 
-def _shows_symptom(view: MemberView) -> bool:
+def _shows_slowness(view: MemberView) -> bool:
     """Return whether the member shows any sign of being stuck or slow."""
     disk = view.disk
-    return view.stalled_since is not None or view.responses.slow or disk.slow or disk.stalls
+    return view.stalled_since is not None or view.responses.slow or disk.slow or disk.is_stalling
 
 
 def _disk_stalls(view: MemberView) -> bool:
     """Return whether the member's last fsyncs were very slow, or its database waits for one."""
     blocked = view.latest is not None and view.latest.database_blocked
     # A defragmentation blocks the database too, but does not set `stalled_since`.
-    return view.disk.stalls or (blocked and view.stalled_since is not None)
+    return view.disk.is_stalling or (blocked and view.stalled_since is not None)
 
 
 def _disk_is_much_slower(disk: Disk, peers: Iterable[MemberView]) -> bool:
     """Return whether `disk` is slow, while the disk of a peer is much faster."""
-    return disk.still_slow and any(
-        peer.disk.fast and SLOWDOWN_FACTOR * (peer.disk.latency or 0) <= (disk.latency or 0)
+    return disk.is_still_slow and any(
+        peer.disk.is_fast and SLOWDOWN_FACTOR * (peer.disk.latency or 0) <= (disk.latency or 0)
         for peer in peers
     )

@@ -22,28 +22,28 @@ from etcdmesos.cluster.state.protections import (
 )
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Settings
-from etcdmesos.cluster.state.target_notes import notes_of, with_notes
+from etcdmesos.cluster.state.target_notes import backup_notes_of, with_backup_notes
 from etcdmesos.units import exact_duration
 
 
-def in_force(model: Model) -> Protections:
+def effective_protections(model: Model) -> Protections:
     """Return the backup and reseed settings that decisions must use instead of the flags.
 
     Each is the safer of this scheduler's flag and the value in the record, so that a scheduler with
     other flags cannot weaken it unnoticed.
     """
-    return _merged(model.record.protections, model.settings)
+    return _safest_protections(model.record.protections, model.settings)
 
 
 @memoised
-def _merged(recorded: Protections, settings: Settings) -> Protections:
+def _safest_protections(recorded: Protections, settings: Settings) -> Protections:
     """Return the safer of the saved value and the flag, for each backup and reseed setting."""
     return recorded.merged(Protections.of(settings))
 
 
 def reseed_timeout(model: Model) -> float:
     """Return the longer of this scheduler's -reseed-timeout and the one saved in the record."""
-    return in_force(model).reseed_timeout or model.settings.reseed_timeout
+    return effective_protections(model).reseed_timeout or model.settings.reseed_timeout
 
 
 def with_protections(record: Record, model: Model) -> Record:
@@ -51,20 +51,20 @@ def with_protections(record: Record, model: Model) -> Record:
 
     They come from the record itself, from the flags, and from the manifests of the backups.
     """
-    merged = _merged(record.protections, model.settings)
+    merged = _safest_protections(record.protections, model.settings)
     cluster_existed = record.served or model.store.rebuilding
     target_is_new_to_record = merged.target and not record.protections.target
     if cluster_existed and target_is_new_to_record:
         # The target may have backups whose encryption keys the record does not list.
         merged = evolve(merged, keys_unknown=True)
-        record = with_notes(record, backups_unknown=model.store.rebuilding)
+        record = with_backup_notes(record, backups_unknown=model.store.rebuilding)
     model = model if record is model.record else evolve(model, record=record)
     if merged.keys_unknown and model.backups.catalogue is not None:
         merged = evolve(merged, keys_unknown=False)
         if newest_first := backups(model):
             merged = merged.merged(Protections(public_keys=newest_first[0].public_keys))
     stored, acknowledged_at = _protections_in_manifests(lineage_backups(model))
-    notes = notes_of(record)
+    notes = backup_notes_of(record)
     if merged.public_keys and notes.newest_backup:
         # Ignore the encryption keys in the manifests.  Otherwise an attacker who can write to the
         # target could add a key to a manifest, and read all later backups.
@@ -73,7 +73,7 @@ def with_protections(record: Record, model: Model) -> Record:
     if acknowledged_at >= notes.protections_acknowledged_at:
         merged = merged.merged(stored)
     if acknowledged_at > notes.protections_acknowledged_at:
-        record = with_notes(record, protections_acknowledged_at=acknowledged_at)
+        record = with_backup_notes(record, protections_acknowledged_at=acknowledged_at)
     return record if merged == record.protections else evolve(record, protections=merged)
 
 
@@ -98,10 +98,10 @@ def target_has_protections(model: Model) -> bool:
     If so, a lost record gets its backup and reseed settings back when it is rebuilt.
     """
     stored, acknowledged_at = _protections_in_manifests(lineage_backups(model))
-    if acknowledged_at < notes_of(model.record).protections_acknowledged_at:
+    if acknowledged_at < backup_notes_of(model.record).protections_acknowledged_at:
         return False  # the operator has accepted weaker settings since the last manifest
     # Merging changes nothing if the stored settings are at least as safe.
-    return stored.merged(manifest_protections(in_force(model))) == stored
+    return stored.merged(manifest_protections(effective_protections(model))) == stored
 
 
 def missing_flags(model: Model) -> tuple[str, ...]:
@@ -114,7 +114,9 @@ def _flags_to_match(own: Protections, cluster: Protections) -> Iterator[str]:
     yield from _flags_to_reach_target(own, cluster)
     yield from (f"-backup-public-key={k}" for k in cluster.public_keys if k not in own.public_keys)
     for retention in own.retentions:
-        for stricter in (other for other in cluster.retentions if not retention.covers(other)):
+        for stricter in (
+            other for other in cluster.retentions if not retention.keeps_as_much_as(other)
+        ):
             if stricter.keep != retention.keep:
                 yield f"-backup-keep={stricter.keep}"
             # The same number of backups covers less time if they are taken more often.

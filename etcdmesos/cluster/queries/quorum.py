@@ -29,7 +29,7 @@ def has_quorum(present: int, voters: int) -> bool:
     return present >= quorum(voters)
 
 
-def tolerated(voters: int) -> int:
+def tolerated_failures(voters: int) -> int:
     """Return how many of `voters` can fail at once without a loss of quorum."""
     return max(0, voters - quorum(voters))
 
@@ -55,14 +55,16 @@ A voter that the scheduler did not add is named "member <etcd ID>".
 
 
 @memoised
-def configurations(record: Record) -> tuple[Configuration, ...]:
+def possible_voter_sets(record: Record) -> tuple[Configuration, ...]:
     """Return each set of voters that etcd may be using: before and after a pending change.
 
     Changes that an operator made after the member list was last read are unknown.
     """
     recorded = frozenset(member.name for member in voters(record))
     foreign = frozenset(_foreign_name(member_id) for member_id in record.foreign_voters)
-    return tuple(sorted(set(_before_and_after(recorded | foreign, record.change)), key=sorted))
+    return tuple(
+        sorted(set(_voters_before_and_after(recorded | foreign, record.change)), key=sorted)
+    )
 
 
 def _foreign_name(member_id: str) -> str:
@@ -70,7 +72,7 @@ def _foreign_name(member_id: str) -> str:
     return f"member {member_id}"
 
 
-def _before_and_after(
+def _voters_before_and_after(
     voting: Configuration, change: MembershipChange | None
 ) -> Iterable[Configuration]:
     """Return the voters before and after `change`, which `voting` may or may not reflect."""
@@ -84,13 +86,13 @@ def _before_and_after(
 
 
 def quorum_impossible(
-    possible: Iterable[Configuration], dead: frozenset[str], held: frozenset[str]
+    voter_sets: Iterable[Configuration], dead: frozenset[str], held: frozenset[str]
 ) -> bool:
-    """Return whether every `possible` set of voters has too few left for a quorum.
+    """Return whether every `voter_sets` set of voters has too few left for a quorum.
 
     `dead` members have exited, and `held` members have their etcd kept stopped.
     """
-    return all(not has_quorum(len(config - dead - held), len(config)) for config in possible)
+    return all(not has_quorum(len(config - dead - held), len(config)) for config in voter_sets)
 
 
 def may_still_serve(

@@ -19,7 +19,7 @@ from etcdmesos.cluster.queries.members import (
     statuses,
 )
 from etcdmesos.cluster.queries.memo import memoised
-from etcdmesos.cluster.queries.quorum import configurations, has_quorum, quorum_impossible
+from etcdmesos.cluster.queries.quorum import has_quorum, possible_voter_sets, quorum_impossible
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.etcd.members import MemberHealth
@@ -27,15 +27,15 @@ from etcdmesos.mesos.tasks import ALIVE, TaskState
 
 
 @memoised
-def quorum_gone(model: Model, now: float) -> bool:
+def is_quorum_lost(model: Model, now: float) -> bool:
     """Return whether the cluster has served before, and shows no sign of a quorum now."""
     record = model.record
     if not record.served or _leader_reported(model, now):
         return False
     # If too many voters have exited, writes that were committed earlier prove nothing.
-    if quorum_impossible(configurations(record), dead_names(model), held=frozenset()):
+    if quorum_impossible(possible_voter_sets(record), dead_names(model), held=frozenset()):
         return True
-    committed = progressing(model, now) or _learner_follows(model, now)
+    committed = progressing(model, now) or _learner_saw_commits(model, now)
     # A member that refuses to report its status may have a leader.
     refused = any(refuses_status(model, member) for member in record.members)
     return not committed and not _mesos_reports_quorum(model) and not refused
@@ -53,7 +53,7 @@ def _leader_reported(model: Model, now: float) -> bool:
     )
 
 
-def _learner_follows(model: Model, now: float) -> bool:
+def _learner_saw_commits(model: Model, now: float) -> bool:
     """Return whether a learner saw commits between its last two probes, which proves a leader."""
     return any(
         health.learner and view.previous and health.commit_index > view.previous.commit_index
@@ -80,7 +80,8 @@ def _mesos_reports_quorum(model: Model) -> bool:
     is_healthy = _task_may_be_healthy if never_answered else _task_healthy
     unhealthy = frozenset(m.name for m in model.record.members if not is_healthy(model, m))
     return any(
-        has_quorum(len(config - unhealthy), len(config)) for config in configurations(model.record)
+        has_quorum(len(config - unhealthy), len(config))
+        for config in possible_voter_sets(model.record)
     )
 
 
@@ -103,5 +104,6 @@ def majority_reachable(model: Model) -> bool:
     """Return whether the executors of a quorum of voters accept commands."""
     reachable = {member.name for member in reachable_members(model)}
     return any(
-        has_quorum(len(config & reachable), len(config)) for config in configurations(model.record)
+        has_quorum(len(config & reachable), len(config))
+        for config in possible_voter_sets(model.record)
     )

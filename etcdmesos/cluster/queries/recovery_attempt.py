@@ -8,8 +8,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from etcdmesos.cluster.queries.addresses import is_readdressed
-from etcdmesos.cluster.queries.members import STOPPED, is_silent, last_report, reachable_members
+from etcdmesos.cluster.queries.addresses import has_new_address
+from etcdmesos.cluster.queries.members import (
+    ETCD_STOPPED_STATES,
+    is_silent,
+    last_report,
+    reachable_members,
+)
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record, task_number
 from etcdmesos.cluster.state.reseed import ReseedStage
@@ -17,11 +22,11 @@ from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import ExecutorState, Order, Report
 
-NOT_VOTING = (*STOPPED, ExecutorState.SEEDING, ExecutorState.SEEDED)
+NOT_VOTING_STATES = (*ETCD_STOPPED_STATES, ExecutorState.SEEDING, ExecutorState.SEEDED)
 """In these executor states a member cannot vote in the old cluster."""
 
 
-def report_of(model: Model, member: Member) -> Report | None:
+def recovery_report(model: Model, member: Member) -> Report | None:
     """Return the executor's last report about the current reseed or restore, or None.
 
     A report to an earlier scheduler (another epoch), or about an earlier attempt (another
@@ -37,24 +42,28 @@ def report_of(model: Model, member: Member) -> Report | None:
 
 def reports_state(model: Model, member: Member, *states: ExecutorState) -> bool:
     """Return whether the member reported one of `states` in the current reseed or restore."""
-    report = report_of(model, member)
+    report = recovery_report(model, member)
     return report is not None and report.standing in states
 
 
-def held_names(model: Model) -> frozenset[str]:
+def stopped_names(model: Model) -> frozenset[str]:
     """Return the members that have confirmed that they no longer vote in the old cluster.
 
     Their etcd is kept stopped (held) for a reseed, or is starting the new cluster.
     """
-    return frozenset(m.name for m in model.record.members if reports_state(model, m, *NOT_VOTING))
+    return frozenset(
+        m.name for m in model.record.members if reports_state(model, m, *NOT_VOTING_STATES)
+    )
 
 
-def not_held(model: Model) -> tuple[Member, ...]:
+def members_not_stopped(model: Model) -> tuple[Member, ...]:
     """Return the reachable members that have not confirmed that etcd is stopped."""
-    return tuple(m for m in reachable_members(model) if not reports_state(model, m, *STOPPED))
+    return tuple(
+        m for m in reachable_members(model) if not reports_state(model, m, *ETCD_STOPPED_STATES)
+    )
 
 
-def not_released(model: Model) -> tuple[Member, ...]:
+def unreleased_members(model: Model) -> tuple[Member, ...]:
     """Return the members whose etcd may still be stopped for a reseed that was abandoned.
 
     Members whose executors have failed to confirm a command are left out.
@@ -77,7 +86,9 @@ def is_released(model: Model, member: Member) -> bool:
     A member whose address has changed cannot rejoin, so its etcd stays stopped.  It counts as
     released.
     """
-    stays_held = is_readdressed(model, member) and reports_state(model, member, *STOPPED)
+    stays_held = has_new_address(model, member) and reports_state(
+        model, member, *ETCD_STOPPED_STATES
+    )
     return stays_held or reports_state(model, member, ExecutorState.UNHELD)
 
 
@@ -90,7 +101,7 @@ def reseed_pending(model: Model) -> bool:
         return True
     # The reseed was abandoned.  Each member must be told that its etcd may run again.
     reachable = {member.name for member in reachable_members(model)}
-    return any(member.name in reachable for member in not_released(model))
+    return any(member.name in reachable for member in unreleased_members(model))
 
 
 def seed_of(record: Record) -> Member | None:
@@ -128,14 +139,14 @@ def command_fields(model: Model, member: Member) -> dict[str, Any]:
 
 def needs_snapshot(model: Model, member: Member) -> bool:
     """Return whether the member has yet to try a snapshot for the reseed, and is not silent."""
-    report = report_of(model, member)
+    report = recovery_report(model, member)
     already_tried = report is not None and (
         report.snapshot is not None or command_failure(report, orders.TakeSnapshot)
     )
     return not already_tried and not is_silent(model, member)
 
 
-def awaiting_snapshot(model: Model) -> tuple[Member, ...]:
+def members_needing_snapshot(model: Model) -> tuple[Member, ...]:
     """Return the reachable members that have yet to try saving a snapshot for the reseed."""
     return tuple(member for member in reachable_members(model) if needs_snapshot(model, member))
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.launch_config import launched_with, program_versions
+from etcdmesos.cluster.queries.launch_config import known_launch_config, program_versions
 from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.queries.versions import (
     data_version_blocker,
@@ -39,10 +39,12 @@ def artifacts_with_quorum(model: Model, member: Member) -> Artifacts | None:
     """
     artifacts = artifacts_without_quorum(model, member) or model.settings.artifacts
     # Run the checks for a new member as if the flags were those that this restart would use.
-    proposed = evolve(model, settings=evolve(_keeping_capacity(model, member), artifacts=artifacts))
+    proposed = evolve(
+        model, settings=evolve(_settings_keeping_capacity(model, member), artifacts=artifacts)
+    )
     if quota_blocker(proposed) is not None:
         return None
-    version = parse_version(version_of(member))
+    version = parse_version(last_etcd_version(member))
     blocker = version_blocker(proposed) or raft_log_blocker(proposed, member, version)
     return artifacts if blocker is None else None
 
@@ -66,13 +68,13 @@ def artifacts_without_quorum(model: Model, member: Member) -> Artifacts | None:
             return artifacts
     if current_fits_data and rollout is not None and not rollout.stopped:
         return current  # the rollout will give every member this etcd anyway
-    old = parse_version(version_of(member))
+    old = parse_version(last_etcd_version(member))
     new = parse_version(current.etcd_version)
     minor_version_differs = old is not None and new is not None and old[:2] != new[:2]
     return None if minor_version_differs else current
 
 
-def image_for(model: Model, member: Member, attempts: int) -> str:
+def restart_image(model: Model, member: Member, attempts: int) -> str:
     """Return the container image for restarting `member` after `attempts` earlier restarts.
 
     An unplanned restart first uses the member's last image, because the configured image may be
@@ -83,7 +85,7 @@ def image_for(model: Model, member: Member, attempts: int) -> str:
     return member.launch_config.get("image", "")
 
 
-def version_of(member: Member) -> str:
+def last_etcd_version(member: Member) -> str:
     """Return the etcd version that last ran on the member's data, or "" if it is unknown."""
     version_and_hash = member.launch_config.get("etcd", "")  # such as "3.5.30 (1a2b3c4d)"
     if parse_version(version_and_hash) is None:
@@ -98,13 +100,13 @@ def _ran_same_etcd(member: Member, artifacts: Artifacts) -> bool:
     return artifacts.etcd_sha256 == member.artifact  # the hash of the etcd that it ran
 
 
-def _keeping_capacity(model: Model, member: Member) -> Settings:
+def _settings_keeping_capacity(model: Model, member: Member) -> Settings:
     """Return the current settings, with at least the disk and the quota that `member` had.
 
     A database that does not fit stops all writes.  Only a rollout reduces the capacity, because it
     checks the database's size first.
     """
-    settings, previous = model.settings, launched_with(model, member)
+    settings, previous = model.settings, known_launch_config(model, member)
     if member.renewal == BY_ROLLOUT:
         return settings
     disk = float(previous.get("disk", 0))
@@ -128,8 +130,8 @@ def resource_choices(model: Model, member: Member) -> Iterator[Settings]:
     """
     last_status = model.tasks.get(member.tasks[-1].id)
     restart = model.restarts.get(member.name)
-    settings = _keeping_capacity(model, member)
-    previous = launched_with(model, member)
+    settings = _settings_keeping_capacity(model, member)
+    previous = known_launch_config(model, member)
     if last_status is not None and last_status.reason == OUT_OF_MEMORY:
         # Double the memory with each restart.
         earlier_restarts = restart.tries if restart is not None else 0

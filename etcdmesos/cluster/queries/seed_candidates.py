@@ -10,8 +10,8 @@ from collections.abc import Iterable
 
 from attrs import frozen
 
-from etcdmesos.cluster.queries.members import STOPPED, is_learner
-from etcdmesos.cluster.queries.recovery_attempt import command_failure, report_of
+from etcdmesos.cluster.queries.members import ETCD_STOPPED_STATES, is_learner
+from etcdmesos.cluster.queries.recovery_attempt import command_failure, recovery_report
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import Reseed
@@ -25,7 +25,7 @@ class Candidate:
     """A candidate is a held member, with the data that a cluster started from it would have."""
 
     member: Member
-    position: LogPosition
+    log_position: LogPosition
     snapshot: SavedSnapshot | None
     """The new cluster would start from this snapshot, including what the change log has added.
 
@@ -46,11 +46,11 @@ class Candidate:
         """
         snapshot = self.snapshot
         applied, revision = (snapshot.applied_index, snapshot.revision) if snapshot else (0, 0)
-        newer_logs = sum(other.position.ahead_of(self.position) for other in among)
+        newer_logs = sum(other.log_position.ahead_of(self.log_position) for other in among)
         return (newer_logs, self.learner, -applied, -revision)
 
 
-def candidates(model: Model) -> list[Candidate]:
+def ranked_candidates(model: Model) -> list[Candidate]:
     """Return the members that could start the current reseed's new cluster, best first.
 
     A corrupt member's data is used only if the operator names that member.  If a backup will
@@ -76,8 +76,8 @@ def candidate_of(model: Model, member: Member) -> Candidate | None:
 
     Return None unless the member's etcd is stopped, and its data is not another cluster's.
     """
-    reseed, report = model.record.reseed, report_of(model, member)
-    if reseed is None or report is None or report.standing not in STOPPED:
+    reseed, report = model.record.reseed, recovery_report(model, member)
+    if reseed is None or report is None or report.standing not in ETCD_STOPPED_STATES:
         return None
     if report.cluster_id not in ("", model.record.cluster_id):
         return None
@@ -90,7 +90,9 @@ def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) ->
     if point is not None:
         # The backup replaces the data, so prefer a member that has already fetched it.
         fetched = snapshot if snapshot is not None and snapshot.sha256 == point.sha256 else None
-        return Candidate(member=member, position=LogPosition(), snapshot=fetched, learner=learner)
+        return Candidate(
+            member=member, log_position=LogPosition(), snapshot=fetched, learner=learner
+        )
     position = report.position
     if reseed.member and command_failure(report, orders.MeasureCopy):
         # Copying the data failed, so the snapshot lacks the raft log's uncommitted entries.  The
@@ -106,7 +108,7 @@ def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) ->
         complete = False  # a backup that the member fetched in an earlier attempt has no index
     return Candidate(
         member=member,
-        position=position,
+        log_position=position,
         # `extended` is the snapshot plus the newer writes from the change log.
         snapshot=(report.extended or snapshot) if complete else None,
         own_revision=snapshot.committed_revision if snapshot is not None else 0,

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from etcdmesos.cluster.queries.copies import installation
+from etcdmesos.cluster.queries.copies import backup_index
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import UNKNOWN_AGENT_PREFIX, Record, task_number
@@ -26,9 +26,9 @@ def newer_than_record(model: Model) -> tuple[str, ...]:
     record = model.record
     if record.uninstalling:
         return ()
-    names = [name for name in model.newer_than_record if is_newer(record, name)]
+    names = [name for name in model.newer_than_record if is_newer_than_record(record, name)]
     newest = record.next_generation - 1
-    names += [name for name, generation in generations(model) if generation > newest]
+    names += [name for name, generation in reported_generations(model) if generation > newest]
     return tuple(sorted({*names, *_unrecorded_seeds(model)}))
 
 
@@ -53,7 +53,7 @@ def _unrecorded_seeds(model: Model) -> Iterator[str]:
             yield task_id
 
 
-def is_newer(record: Record, name: str) -> bool:
+def is_newer_than_record(record: Record, name: str) -> bool:
     """Return whether the member or task `name` was created after `record` was saved.
 
     Members and tasks are numbered in order, so its number is then above those in the record.
@@ -77,12 +77,12 @@ def member_name(task_id: str) -> str:
     return match["member"] if match is not None else ""
 
 
-def generations(model: Model) -> Iterator[tuple[str, int]]:
+def reported_generations(model: Model) -> Iterator[tuple[str, int]]:
     """Yield (task ID or backup name, generation) for each executor and the newest backup.
 
     The generation numbers the clusters: each bootstrap, reseed and restore raises it.
     """
     for reports in (model.copies, model.reports):
         yield from ((task_id, report.generation) for task_id, report in reports.items())
-    if (newest := installation(model).newest) is not None:
+    if (newest := backup_index(model).newest) is not None:
         yield newest.name, newest.generation

@@ -12,7 +12,7 @@ from attrs import evolve
 from etcdmesos.cluster.state.record import Member, Record, Step
 from etcdmesos.cluster.state.settings import Settings
 
-OPTIONAL, ONLY = "optional", "only"
+TLS_OPTIONAL, TLS_ONLY = "optional", "only"
 
 
 def launch_tls_mode(record: Record, settings: Settings) -> str:
@@ -27,21 +27,23 @@ def launch_tls_mode(record: Record, settings: Settings) -> str:
         if member.step is not Step.REMOVING
     )
     configured = configured_tls_mode(settings)
-    return OPTIONAL if some_lack_certificate and configured else configured
+    return TLS_OPTIONAL if some_lack_certificate and configured else configured
 
 
 def configured_tls_mode(settings: Settings) -> str:
     """Return the TLS mode that the flags request: OPTIONAL, ONLY, or "" for no TLS."""
     if settings.tls is None:
         return ""
-    return OPTIONAL if settings.tls.optional else ONLY
+    return TLS_OPTIONAL if settings.tls.optional else TLS_ONLY
 
 
 def with_launch_tls(member: Member, record: Record, settings: Settings) -> Member:
     """Return the new `member` with a TLS mode in which all other members can reach it."""
     tls = launch_tls_mode(record, settings)
     # `certified` means that a member with http URLs has a certificate too.
-    return evolve(member, scheme="https" if tls == ONLY else "http", certified=tls == OPTIONAL)
+    return evolve(
+        member, scheme="https" if tls == TLS_ONLY else "http", certified=tls == TLS_OPTIONAL
+    )
 
 
 def with_restart_tls(member: Member, settings: Settings) -> Member:
@@ -64,7 +66,7 @@ def with_usable_tls(record: Record, settings: Settings) -> Record:
     def adjusted(member: Member) -> Member:
         """Return `member`, marked `certified` only if both it and this scheduler can use TLS."""
         mode = member.launch_config.get("tls")
-        has_certificate = member.certified or (member.scheme == "http" and mode == OPTIONAL)
+        has_certificate = member.certified or (member.scheme == "http" and mode == TLS_OPTIONAL)
         return evolve(member, certified=has_certificate and settings.tls is not None)
 
     return evolve(record, members=tuple(map(adjusted, record.members)))

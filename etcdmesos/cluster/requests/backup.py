@@ -10,8 +10,14 @@ from attrs import evolve
 
 from etcdmesos.backups.purpose import MANUAL
 from etcdmesos.cluster.reason import Reason, refusal
-from etcdmesos.cluster.replies import accepted, refused, request_blocker
-from etcdmesos.cluster.requests.order import LOST_IN_FAILOVER, Order, Result, failed, succeeded
+from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker
+from etcdmesos.cluster.requests.order import (
+    LOST_IN_FAILOVER,
+    PendingRequest,
+    Result,
+    failed,
+    succeeded,
+)
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.statemachine.context import event_of
@@ -37,9 +43,9 @@ def handle_restore_keys(context: Context) -> Context:
     """
     event = event_of(context, e.RestoreKeysAsked)
     if event.result:
-        return accepted(context, "the restore has ended")
+        return reply_accepted(context, "the restore has ended")
     if event.without_backup:
-        return accepted(context, "the restore begins without a backup")
+        return reply_accepted(context, "the restore begins without a backup")
     return _request_backup(context, before_restore=True)
 
 
@@ -49,7 +55,7 @@ def _request_backup(context: Context, *, before_restore: bool) -> Context:
     `before_restore` marks the backup as the one that can undo a restore of some keys.
     """
     if blocker := backup_request_blocker(context.model):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     view = context.model.backups
     view = evolve(
         view,
@@ -61,14 +67,14 @@ def _request_backup(context: Context, *, before_restore: bool) -> Context:
     )
     if context.model.phase == "recovering":
         when = "once Mesos has reported on all members (see etcd-mesos-ctl explain)"
-    elif view.run is not None and not view.run.is_of_leftover:
+    elif view.run is not None and not view.run.is_of_former_member:
         when = f"after the backup of {view.run.member} that is in progress"
     else:
         when = "as soon as a member is available"
-    return accepted(context.update(backups=view), f"a backup will start {when}")
+    return reply_accepted(context.update(backups=view), f"a backup will start {when}")
 
 
-def backup_result(order: Order, before: Model, after: Model, _now: float) -> Result | None:
+def backup_result(order: PendingRequest, before: Model, after: Model, _now: float) -> Result | None:
     """Return the result of the operator's request `backup now`, or None until its backup ends."""
     if order.predates_failover(after):
         return LOST_IN_FAILOVER
@@ -84,7 +90,9 @@ def backup_result(order: Order, before: Model, after: Model, _now: float) -> Res
     )
 
 
-def undo_backup_result(order: Order, before: Model, after: Model, now: float) -> Result | None:
+def undo_backup_result(
+    order: PendingRequest, before: Model, after: Model, now: float
+) -> Result | None:
     """Return the result of the backup that precedes `restore-keys`, or None until it finishes."""
     result = backup_result(order, before, after, now)
     if result is None or result.failed:

@@ -6,8 +6,8 @@ from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import (
-    accepted,
-    refused,
+    reply_accepted,
+    reply_refused,
     request_blocker,
 )
 from etcdmesos.cluster.restore.decisions import RESTORE, Cancelled
@@ -37,14 +37,14 @@ def cancel_restore_blocker(model: Model) -> Reason | None:
 def handle_cancel_restore(context: Context) -> Context:
     """Cancel the restore, so that the old members restart with any data left on their agents."""
     if blocker := request_blocker(context.model) or cancel_restore_blocker(context.model):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     if active_restore(context.model) is not None:
         context = decide(RESTORE, context, Cancelled())
     if not context.model.record.served:
         # The members predate this record, so it must be rebuilt; no new cluster may start.
         answer = "cancelled the restore: now start the scheduler with -rebuild-record"
-        return accepted(context.update_record(starts_from=Origin.ESTABLISHED), answer)
+        return reply_accepted(context.update_record(starts_from=Origin.ESTABLISHED), answer)
     answer = "cancelled the restore: the members restart as soon as their agents offer their data"
     if context.model.settings.restore.automatic:
         answer += "; otherwise -restore-policy=auto starts another restore"
-    return accepted(context.update_record(deferred_restore=None), answer)
+    return reply_accepted(context.update_record(deferred_restore=None), answer)

@@ -8,27 +8,27 @@ from __future__ import annotations
 
 from typing import Any
 
-from etcdmesos.change_log.controller import expire_reads, new_backup_reason
+from etcdmesos.change_log.controller import new_backup_reason, require_fresh_users_read
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.closing.decisions import CLOSURE, CloseAccepted, ReopenAccepted, ReopenForced
 from etcdmesos.cluster.corruption.comparing import may_be_corrupt, members_disagree
 from etcdmesos.cluster.decisions import decide
-from etcdmesos.cluster.queries.closing_alarm import is_closing
+from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.reason import Reason, mebibytes, refusal
 from etcdmesos.cluster.replies import (
-    accepted,
     phase_blocker,
-    refused,
     refused_dry_run,
+    reply_accepted,
+    reply_refused,
     request_blocker,
 )
-from etcdmesos.cluster.requests.order import Order, Result, failed, succeeded
+from etcdmesos.cluster.requests.order import PendingRequest, Result, failed, succeeded
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginClosing
-from etcdmesos.cluster.safety.operations import closed
+from etcdmesos.cluster.safety.operations import is_closed_to_writes
 from etcdmesos.cluster.state.closure import ClosureStage
 from etcdmesos.cluster.state.events import CloseAsked, ReopenAsked
 from etcdmesos.cluster.state.model import Context, Model
@@ -39,7 +39,7 @@ from etcdmesos.cluster.status.closing import (
 )
 from etcdmesos.statemachine.context import event_of
 
-MARK_STAYS = (
+STALE_MARK_WARNING = (
     "until the next change log segment is stored, a restore wrongly reports no missing writes"
 )
 MIN_FREE_QUOTA_BYTES = 10 * 1024 * 1024
@@ -49,7 +49,7 @@ replaces the closing alarm and allows deletes again."""
 
 def close_blocker(model: Model, now: float) -> Reason | None:
     """Return why the cluster cannot be made read-only, or None if it can be or already is."""
-    if closed(model):
+    if is_closed_to_writes(model):
         return None
     if not model.settings.change_log_interval:
         return refusal(NO_CHANGE_LOG_MESSAGE)
@@ -65,7 +65,7 @@ def _data_blocker(model: Model, now: float) -> Reason | None:
     """Return which alarm, corruption or lack of space forbids making etcd read-only, or None."""
     members = model.record.members
     for alarm in assess(model, now).alarms:
-        if not is_closing(alarm):  # `close` itself raises an alarm to stop writes
+        if not is_closing_alarm(alarm):  # `close` itself raises an alarm to stop writes
             return refusal(f"etcd has raised {alarm.kind}; resolve the alarm first")
     if members_disagree(model) or any(may_be_corrupt(model, member) for member in members):
         return refusal("the members' data differs; wait until the corrupt member is replaced")
@@ -90,7 +90,7 @@ def _change_log_blocker(model: Model) -> Reason | None:
     if log.base is None or log.cluster_id != model.record.cluster_id:
         return refusal("the change log has not started yet; try again after the first backup")
     drill = last_drill(model)  # a test restore; `log.base` is the backup that the log continues
-    if drill is not None and drill.backup == log.base.name and not drill.flawless:
+    if drill is not None and drill.backup == log.base.name and not drill.passed_with_intact_log:
         return refusal(f"{drill.backup} failed its drill; run etcd-mesos-ctl backup now")
     return None
 
@@ -103,11 +103,11 @@ def handle_close(context: Context) -> Context:
     """
     model = context.model
     if blocker := request_blocker(model) or close_blocker(model, context.now):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     plan = "stopping all writes, then storing the rest of the change log and marking it as closed"
     answer = "; ".join([plan, *_close_warnings(model)])
-    context = context.update(follower=expire_reads(model.follower))
-    return accepted(decide(CLOSURE, context, CloseAccepted()), answer)
+    context = context.update(follower=require_fresh_users_read(model.follower))
+    return reply_accepted(decide(CLOSURE, context, CloseAccepted()), answer)
 
 
 def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
@@ -122,7 +122,10 @@ def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
     backup_reason = new_backup_reason(log, closing=True)
     backup = f", and a new backup is taken, because {backup_reason}" if backup_reason else ""
     lines = [
-        f"the cluster has revision {revision}, and the backup target has revision {log.end}",
+        (
+            f"the cluster has revision {revision}, "
+            f"and the backup target has revision {log.restorable_revision}"
+        ),
         "1. an alarm makes every member reject writes; reads continue, and leases still run out",
         f"2. the rest of the change log is stored{backup}",
         "3. the log is marked as closed, so that -restore-from can tell that it has every write",
@@ -140,7 +143,7 @@ def _close_warnings(model: Model) -> list[str]:
     return [warning] if users is not None and users.enabled else []
 
 
-def close_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
+def close_result(_order: PendingRequest, _before: Model, after: Model, now: float) -> Result | None:
     """Return the result of `close`, or None until writes have stopped and are all backed up."""
     closure = after.record.closure
     if after.record.uninstalling:
@@ -160,7 +163,7 @@ def reopen_blocker(model: Model, *, force: bool) -> Reason | None:
 
     Reopening removes the "closed" mark from the change log, so it needs that log or `force`.
     """
-    if force or model.settings.change_log_interval or not closed(model):
+    if force or model.settings.change_log_interval or not is_closed_to_writes(model):
         return None
     return refusal(
         f"the closed mark cannot be removed, because {NO_CHANGE_LOG_MESSAGE}, "
@@ -173,17 +176,19 @@ def handle_reopen(context: Context) -> Context:
     model = context.model
     force = event_of(context, ReopenAsked).force
     if blocker := request_blocker(model) or reopen_blocker(model, force=force):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     if model.record.closure is None:
-        return accepted(context, "nothing to do: the cluster is not closed")
+        return reply_accepted(context, "nothing to do: the cluster is not closed")
     if force:
-        answer = f"allowing writes immediately; warning: {MARK_STAYS}; {TWO_CLUSTERS_WARNING}"
-        return accepted(decide(CLOSURE, context, ReopenForced()), answer)
+        answer = (
+            f"allowing writes immediately; warning: {STALE_MARK_WARNING}; {TWO_CLUSTERS_WARNING}"
+        )
+        return reply_accepted(decide(CLOSURE, context, ReopenForced()), answer)
     answer = (
         "removing the closed mark at the backup target, then allowing writes; warning: "
         f"{TWO_CLUSTERS_WARNING}"
     )
-    return accepted(decide(CLOSURE, context, ReopenAccepted()), answer)
+    return reply_accepted(decide(CLOSURE, context, ReopenAccepted()), answer)
 
 
 def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
@@ -192,7 +197,7 @@ def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
         return refused_dry_run(blocker)
     if model.record.closure is None:
         return refused_dry_run(refusal("the cluster is not closed"))
-    mark = f"may stay: {MARK_STAYS}" if force else "is removed"
+    mark = f"may stay: {STALE_MARK_WARNING}" if force else "is removed"
     lines = [
         f"1. the closed mark at the backup target {mark}",
         "2. the alarm is disarmed: clients can write, and the keys of expired leases are deleted",
@@ -201,7 +206,9 @@ def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
     return {"refused": "", "lines": lines}
 
 
-def reopen_result(_order: Order, _before: Model, after: Model, _now: float) -> Result | None:
+def reopen_result(
+    _order: PendingRequest, _before: Model, after: Model, _now: float
+) -> Result | None:
     """Return the result of the request `reopen`, or None until the cluster is writable again."""
     closure = after.record.closure
     if after.record.uninstalling:

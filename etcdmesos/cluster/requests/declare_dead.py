@@ -13,15 +13,15 @@ from attrs import evolve
 
 from etcdmesos.cluster.missing_data import stop_waiting_for_data
 from etcdmesos.cluster.observe.tasks import record_task_death
-from etcdmesos.cluster.queries.health import assess, serves_others
-from etcdmesos.cluster.queries.members import silent_for, statuses
-from etcdmesos.cluster.queries.quorum_loss import quorum_gone
+from etcdmesos.cluster.queries.health import assess, is_serving_or_leader
+from etcdmesos.cluster.queries.members import seconds_silent, statuses
+from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import (
-    accepted,
     member_blocker,
-    refused,
     refused_dry_run,
+    reply_accepted,
+    reply_refused,
     request_blocker,
 )
 from etcdmesos.cluster.reseed.quorum_watch import track_quorum_loss
@@ -59,9 +59,9 @@ def _liveness_blocker(model: Model, member: Member, now: float) -> Reason | None
                 f"{name} is running, according to its agent ({status.state.value}): stop its task "
                 "or, if the agent is dead too, wait until Mesos reports the agent as lost"
             )
-    if serves_others(member, assess(model, now)):
+    if is_serving_or_leader(member, assess(model, now)):
         return refusal(f"{name} is serving as part of the quorum")
-    if silent_for(model, member, now) <= model.settings.probe_patience:
+    if seconds_silent(model, member, now) <= model.settings.probe_patience:
         return refusal(
             f"{name} answered a moment ago, or has not been probed yet: try again in ten seconds"
         )
@@ -73,14 +73,16 @@ def handle_declare_dead(context: Context) -> Context:
     model = context.model
     names = event_of(context, e.DeclareDeadAsked).members
     if blocker := request_blocker(model) or declare_dead_blocker(model, context.now, names):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     for member in model.record.members:
         if member.name in names:
             context = context.update_member(with_placeholder_task(member))
     for status in declared_dead_statuses(model.record, names):
         if not model.known_dead(status.task_id):
             context = record_task_death(context, status)
-    return accepted(stop_waiting_for_data(context, names), f"declared {', '.join(names)} dead")
+    return reply_accepted(
+        stop_waiting_for_data(context, names), f"declared {', '.join(names)} dead"
+    )
 
 
 def declared_dead_statuses(record: Record, names: Iterable[str]) -> list[TaskStatus]:
@@ -126,7 +128,7 @@ def dry_run_of_declare_dead(model: Model, now: float, names: Sequence[str]) -> d
 
 def _describe_member(model: Model, member: Member, now: float) -> str:
     """Describe what the probes and Mesos say about whether `member` is alive."""
-    silence = silent_for(model, member, now)
+    silence = seconds_silent(model, member, now)
     health = f"has not answered for {silence:.0f} s" if silence else "answers"
     if model.has_exited(member):
         health = "is known to be dead"
@@ -154,7 +156,7 @@ def _describe_consequence(model: Model, now: float, names: Sequence[str]) -> str
         blocker = paused or gate.blocker(after, RestoreLost(), now)
         next_step = blocker or "it would be restored from its newest backup at once"
         return f"every member would be dead, and the cluster lost: {next_step}"
-    if quorum_gone(after, now):
+    if is_quorum_lost(after, now):
         after = track_quorum_loss(Context(model=after, event=TimerFired(), now=now)).model
         blocker = paused or gate.blocker(after, BeginReseed(), now)
         return f"quorum would be lost: {blocker or 'the cluster would be reseeded at once'}"

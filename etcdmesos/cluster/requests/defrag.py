@@ -10,13 +10,13 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Reason, mebibytes, refusal
 from etcdmesos.cluster.replies import (
-    accepted,
     phase_blocker,
-    refused,
     refused_dry_run,
+    reply_accepted,
+    reply_refused,
     request_blocker,
 )
-from etcdmesos.cluster.requests.order import LOST_IN_FAILOVER, Order, Result
+from etcdmesos.cluster.requests.order import LOST_IN_FAILOVER, PendingRequest, Result
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DefragmentMember
 from etcdmesos.cluster.state.events import DefragAsked
@@ -41,14 +41,16 @@ def handle_defrag(context: Context) -> Context:
     """Begin to compact and defragment, or join a run in progress that also compacts."""
     model = context.model
     if blocker := request_blocker(model):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     run_compacts = model.defrag is not None and not model.defrag.early  # early runs do not compact
     if run_compacts and (progress := defrag.current_defrag_step(model)):
-        return accepted(context, str(progress))
+        return reply_accepted(context, str(progress))
     if blocker := defrag_blocker(model, context.now):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     context = defrag.start_full_defrag(context)
-    return accepted(context, "compacting all history, then defragmenting the members one by one")
+    return reply_accepted(
+        context, "compacting all history, then defragmenting the members one by one"
+    )
 
 
 def dry_run_of_defrag(model: Model, now: float) -> dict[str, Any]:
@@ -72,7 +74,9 @@ def dry_run_of_defrag(model: Model, now: float) -> dict[str, Any]:
     return {"refused": "", "lines": lines}
 
 
-def defrag_result(order: Order, _before: Model, after: Model, _now: float) -> Result | None:
+def defrag_result(
+    order: PendingRequest, _before: Model, after: Model, _now: float
+) -> Result | None:
     """Return the result of `defrag`, or None while the defragmentation is in progress."""
     run = after.defrag
     if run is None or order.predates_failover(after):

@@ -9,7 +9,7 @@ from attrs import fields
 from etcdmesos.backups.source import redact_source
 from etcdmesos.cluster.requests.handlers import END_CONDITIONS, ends_when_accepted
 from etcdmesos.cluster.requests.order import (
-    Order,
+    PendingRequest,
 )
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.state.events import OperatorAsked
@@ -42,7 +42,7 @@ def request_entries(event: Event, step: Step[Model, Record]) -> Iterator[History
             yield HistoryEntry(kind=HistoryKind.ORDER, text=text, about=about)
 
 
-def order_of(about: Mapping[str, str | bool], at: float) -> Order | None:
+def pending_request_of(about: Mapping[str, str | bool], at: float) -> PendingRequest | None:
     """Rebuild an operator's unfinished request from its history entry.
 
     Return None if the request was refused, or was complete at once.  `about` holds the entry's
@@ -54,10 +54,14 @@ def order_of(about: Mapping[str, str | bool], at: float) -> Order | None:
         return None
     order_id = arguments.pop("order")
     by = arguments.pop("by")
-    return Order(id=order_id, operation=operation, arguments=arguments, by=by, at=at)
+    return PendingRequest(
+        id=order_id, operation=operation, arguments=arguments, by=by, requested_at=at
+    )
 
 
-def result_entry(order: Order, before: Model, after: Model, now: float) -> HistoryEntry | None:
+def result_entry(
+    order: PendingRequest, before: Model, after: Model, now: float
+) -> HistoryEntry | None:
     """Return the history entry for the result of the request `order`, or None until it has one."""
     if not after.may_change_record:
         return None

@@ -24,13 +24,13 @@ from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import (
-    accepted,
     phase_blocker,
-    refused,
     refused_dry_run,
+    reply_accepted,
+    reply_refused,
     request_blocker,
 )
-from etcdmesos.cluster.requests.order import Order, Result, failed, has_settled, succeeded
+from etcdmesos.cluster.requests.order import PendingRequest, Result, failed, has_settled, succeeded
 from etcdmesos.cluster.state.events import MoveOutAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.etcd.members import parse_etcd_url
@@ -44,18 +44,20 @@ def handle_move_in(context: Context) -> Context:
     """Begin to replace the external members with members on Mesos.  This cancels a move-out."""
     model = context.model
     if blocker := request_blocker(model):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     external = external_members(model.record)
     if external:
         answer = f"replacing {', '.join(member.name for member in external)} with members on Mesos"
     elif model.record.move is not None:
         answer = "all members will stay on Mesos"
     else:
-        return accepted(context, "nothing to do: all members run on Mesos")
-    return accepted(decide(MOVE, reset_failed_learners(context), MoveInAccepted()), answer)
+        return reply_accepted(context, "nothing to do: all members run on Mesos")
+    return reply_accepted(decide(MOVE, reset_failed_learners(context), MoveInAccepted()), answer)
 
 
-def move_in_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
+def move_in_result(
+    _order: PendingRequest, _before: Model, after: Model, now: float
+) -> Result | None:
     """Return the result of `move-in`, or None while members outside Mesos are being replaced."""
     record = after.record
     if record.is_moving_out:
@@ -109,14 +111,14 @@ def handle_move_out(context: Context) -> Context:
     model = context.model
     new_member = event_of(context, MoveOutAsked).member
     if blocker := request_blocker(model) or move_out_blocker(model, new_member):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     context = decide(MOVE, context, MoveOutAccepted())
     if not new_member:
         answer = "members on Mesos will be removed once external members have caught up"
-        return accepted(context, answer)
+        return reply_accepted(context, answer)
     name, _, peer_url = new_member.partition("=")
     answer = f"adding {name} to etcd's member list: start it with the command that status will show"
-    return accepted(
+    return reply_accepted(
         decide(MOVE, context, ExternalMemberInvited(name=name, peer_url=peer_url)), answer
     )
 

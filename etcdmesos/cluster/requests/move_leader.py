@@ -11,8 +11,14 @@ from etcdmesos.cluster.membership.leader_transfer import (
     transfer_leadership,
 )
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.replies import accepted, refused, request_blocker
-from etcdmesos.cluster.requests.order import LOST_IN_FAILOVER, Order, Result, failed, succeeded
+from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker
+from etcdmesos.cluster.requests.order import (
+    LOST_IN_FAILOVER,
+    PendingRequest,
+    Result,
+    failed,
+    succeeded,
+)
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import MoveLeader
 from etcdmesos.cluster.state.model import Context, Model
@@ -24,15 +30,17 @@ def handle_move_leader(context: Context) -> Context:
     model = context.model
     name = event_of(context, e.MoveLeaderAsked).member
     if blocker := request_blocker(model) or leader_transfer_blocker(model, context.now, name):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     state = assess(model, context.now)
     member = model.record.member(name) or best_successor(model, state, context.now)
     assert member is not None
     context = transfer_leadership(context, state, member)
-    return accepted(context, f"moving leadership to {member.name}")
+    return reply_accepted(context, f"moving leadership to {member.name}")
 
 
-def move_leader_result(order: Order, _before: Model, after: Model, now: float) -> Result | None:
+def move_leader_result(
+    order: PendingRequest, _before: Model, after: Model, now: float
+) -> Result | None:
     """Return the result of `move-leader`, or None until it fails or probes show the new leader."""
     if order.predates_failover(after):
         return LOST_IN_FAILOVER

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from attrs import frozen
 
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.members import silent_for
+from etcdmesos.cluster.queries.members import seconds_silent
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.reseed import CompletedReseed
 from etcdmesos.cluster.state.restore import CompletedRestore
@@ -23,7 +23,7 @@ Recoveries = Sequence[CompletedReseed] | Sequence[CompletedRestore]
 
 
 @frozen(kw_only=True)
-class Order:
+class PendingRequest:
     """A request that was accepted and has not ended."""
 
     id: str
@@ -34,7 +34,7 @@ class Order:
     """The arguments that differ from their defaults, as the history shows them."""
     by: str
     """The name of the operator's token, which may be empty."""
-    at: float
+    requested_at: float
     """The Unix time of the request."""
 
     @property
@@ -47,7 +47,7 @@ class Order:
         accepted_in_epoch, _, _ = self.id.partition(".")
         return accepted_in_epoch != str(model.record.epoch)
 
-    def has_completed(
+    def recovery_has_completed(
         self, before: Model, listed_before: Recoveries, listed_after: Recoveries
     ) -> bool:
         """Return whether a reseed or restore has completed since this request was made.
@@ -58,12 +58,12 @@ class Order:
         if not listed_after:
             return False
         completed_at = listed_after[-1].at
-        # After a failover, `completed_at` and `self.at` come from different clocks.  So first look
-        # for an entry that this step has added.
+        # After a failover, `completed_at` and `self.requested_at` come from different clocks.  So
+        # first look for an entry that this step has added.
         added_now = before.may_change_record and all(
             known.at != completed_at for known in listed_before
         )
-        return added_now or completed_at >= self.at - RECORD_PRECISION_SECONDS
+        return added_now or completed_at >= self.requested_at - RECORD_PRECISION_SECONDS
 
 
 @frozen
@@ -74,7 +74,7 @@ class Result:
     failed: bool
 
 
-EndCondition = Callable[[Order, Model, Model, float], Result | None]
+EndCondition = Callable[[PendingRequest, Model, Model, float], Result | None]
 """Takes an order, the models before and after a step, and the time.  Returns None until the order
 has ended."""
 
@@ -106,7 +106,8 @@ def has_settled(model: Model, now: float) -> bool:
     members = model.record.members
     member_missing = len(members) < model.record.target_size
     member_down = any(
-        model.has_exited(member) or silent_for(model, member, now) > model.settings.probe_patience
+        model.has_exited(member)
+        or seconds_silent(model, member, now) > model.settings.probe_patience
         for member in members
     )
     return assess(model, now).serving and (member_missing or member_down or model.phase == "paused")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from etcdmesos.cluster.migration.failures import adoption_retry_blocker, reset_failed_learners
 from etcdmesos.cluster.pause import end_pause
 from etcdmesos.cluster.reason import Reason, refusal
-from etcdmesos.cluster.replies import accepted, refused, request_blocker
-from etcdmesos.cluster.requests.order import Order, Result, succeeded
+from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker
+from etcdmesos.cluster.requests.order import PendingRequest, Result, succeeded
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Pause
@@ -29,7 +29,7 @@ def handle_pause(context: Context) -> Context:
     model = context.model
     event = event_of(context, e.PauseAsked)
     if blocker := request_blocker(model) or pause_request_blocker(model, event.seconds):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     since = model.unix_time(context.now)
     until = since + event.seconds if event.seconds else 0.0
     current = model.active_pause(context.now)
@@ -37,10 +37,12 @@ def handle_pause(context: Context) -> Context:
     pause = Pause(since=since, until=until, reason=reason)
     how_long = f"until {iso(until)}" if until else "until you resume it"
     note = "; work in progress will finish first" if model.phase != "paused" else ""
-    return accepted(context.update_record(pause=pause), f"pausing the scheduler {how_long}{note}")
+    return reply_accepted(
+        context.update_record(pause=pause), f"pausing the scheduler {how_long}{note}"
+    )
 
 
-def pause_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
+def pause_result(_order: PendingRequest, _before: Model, after: Model, now: float) -> Result | None:
     """Return the result of `pause` for the history, or None until the scheduler has resumed.
 
     `pause -wait` does not wait for this result: it returns as soon as the pause begins.
@@ -51,11 +53,11 @@ def pause_result(_order: Order, _before: Model, after: Model, now: float) -> Res
 def handle_resume(context: Context) -> Context:
     """End the pause, and continue the adoption of an external cluster if failures stopped it."""
     if blocker := request_blocker(context.model):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     adoption_stopped = adoption_retry_blocker(context.model) is not None
     context = reset_failed_learners(context)
     if context.model.active_pause(context.now) is not None:
-        return accepted(end_pause(context), "the scheduler has resumed")
+        return reply_accepted(end_pause(context), "the scheduler has resumed")
     if adoption_stopped:
-        return accepted(context, "resuming the adoption")
-    return accepted(context, "the scheduler is not paused")
+        return reply_accepted(context, "resuming the adoption")
+    return reply_accepted(context, "the scheduler is not paused")

@@ -11,13 +11,13 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.copies import backup_of
+from etcdmesos.cluster.queries.copies import leftover_backup_name
 from etcdmesos.cluster.queries.kept_data import kept_data_hosts
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import (
-    accepted,
-    refused,
     refused_dry_run,
+    reply_accepted,
+    reply_refused,
     request_blocker,
 )
 from etcdmesos.cluster.safety import gate
@@ -51,7 +51,7 @@ def handle_release(context: Context) -> Context:
     record = model.record
     names = event_of(context, ReleaseAsked).members
     if blocker := request_blocker(model) or release_blocker(model, names):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     context = retire_volumes(context, (lost for lost in record.lost_members if lost.name in names))
     for leftover in filter(None, map(record.leftover, names)):
         if not leftover.released:  # otherwise its volume was already freed for a new member
@@ -63,7 +63,7 @@ def handle_release(context: Context) -> Context:
             for lost in record.lost_members
         )
     )
-    return accepted(context, f"released the data of {', '.join(names)}: it will be deleted")
+    return reply_accepted(context, f"released the data of {', '.join(names)}: it will be deleted")
 
 
 def dry_run_of_release(model: Model, now: float, names: Sequence[str]) -> dict[str, Any]:
@@ -81,7 +81,7 @@ def _describe_deletion(model: Model, name: str, now: float) -> Iterator[str]:
         yield f"{describe_kept_data(model, name, now)}, and would be deleted now"
     if leftover is not None and leftover.removed_as_corrupt:
         yield f"{name} was removed as corrupt, and has no writes that the cluster lacks"
-    elif leftover is not None and backup_of(model, leftover):
+    elif leftover is not None and leftover_backup_name(model, leftover):
         yield f"backup {leftover.backup} would stay, but lost-writes would no longer list {name}"
     elif leftover is not None and (writes := count_unique_writes(leftover)):
         yield f"writes that only {name} has would be lost: {writes}"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.replies import accepted, member_blocker, refused, request_blocker
-from etcdmesos.cluster.requests.order import Order, Result, failed, has_settled, succeeded
+from etcdmesos.cluster.replies import member_blocker, reply_accepted, reply_refused, request_blocker
+from etcdmesos.cluster.requests.order import PendingRequest, Result, failed, has_settled, succeeded
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_OPERATOR
@@ -17,17 +17,19 @@ def handle_replace(context: Context) -> Context:
     model = context.model
     event = event_of(context, e.ReplaceAsked)
     if blocker := request_blocker(model) or member_blocker(model, event.member):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     member = model.record.member(event.member)
     assert member is not None
     if event.undo:
         context = context.update_member(evolve(member, leaving=""))
-        return accepted(context, f"{member.name} will not be replaced")
+        return reply_accepted(context, f"{member.name} will not be replaced")
     context = context.update_member(evolve(member, leaving=BY_OPERATOR))
-    return accepted(context, f"{member.name} will be removed once its replacement has joined")
+    return reply_accepted(context, f"{member.name} will be removed once its replacement has joined")
 
 
-def replace_result(order: Order, _before: Model, after: Model, now: float) -> Result | None:
+def replace_result(
+    order: PendingRequest, _before: Model, after: Model, now: float
+) -> Result | None:
     """Return the result of `replace`, or None while the replacement is in progress."""
     name = order.arguments["member"]
     member = after.record.member(name)

@@ -10,30 +10,30 @@ from typing import Any
 
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.health.availability import is_silent_without_report
-from etcdmesos.cluster.queries.copies import copy_of_member, log_end, newest_backup
+from etcdmesos.cluster.queries.copies import copy_of_member, newest_backup, newest_logged_revision
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import (
     dead_names,
     is_learner,
     is_unreachable,
-    only_learners,
     only_learners_reason,
     reachable_members,
-    silent_for,
+    seconds_silent,
+    survivors_if_all_learners,
 )
-from etcdmesos.cluster.queries.quorum import configurations, may_still_serve, quorum_impossible
-from etcdmesos.cluster.queries.quorum_loss import quorum_gone
-from etcdmesos.cluster.queries.recovery_attempt import held_names, seed_of
+from etcdmesos.cluster.queries.quorum import may_still_serve, possible_voter_sets, quorum_impossible
+from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost
+from etcdmesos.cluster.queries.recovery_attempt import seed_of, stopped_names
 from etcdmesos.cluster.queries.revisions import can_bump_revisions, highest_revision
 from etcdmesos.cluster.reason import Code, Reason, join_reasons, refusal
 from etcdmesos.cluster.replies import (
-    accepted,
     phase_blocker,
-    refused,
     refused_dry_run,
+    reply_accepted,
+    reply_refused,
     request_blocker,
 )
-from etcdmesos.cluster.requests.order import Order, Result, failed, succeeded
+from etcdmesos.cluster.requests.order import PendingRequest, Result, failed, succeeded
 from etcdmesos.cluster.reseed.decisions import RESEED, OperatorRequested, SeedFailed
 from etcdmesos.cluster.reseed.stages import begin_reseed, seed_exited_or_timed_out
 from etcdmesos.cluster.safety import gate
@@ -83,22 +83,24 @@ def handle_reseed(context: Context) -> Context:
     model = context.model
     name = event_of(context, ReseedAsked).member
     if blocker := request_blocker(model) or reseed_request_blocker(model, context.now, name):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     answer = f"reseeding from {name or 'the best survivor'}: see etcd-mesos-ctl status for progress"
     reseed = model.record.reseed
     if reseed is None or reseed.stage is ReseedStage.RELEASING:  # none, or an abandoned one
         context = begin_reseed(context, BY_REQUEST, unproven=True, by_operator=True, member=name)
-        return accepted(context, answer)
+        return reply_accepted(context, answer)
     if reseed.stage is ReseedStage.SEEDING:
         # A member is already starting the new cluster, but has exited or timed out.
         context = decide(RESEED, context, SeedFailed(why="was abandoned by the operator"))
-    return accepted(decide(RESEED, context, OperatorRequested(why=BY_REQUEST, member=name)), answer)
+    return reply_accepted(
+        decide(RESEED, context, OperatorRequested(why=BY_REQUEST, member=name)), answer
+    )
 
 
-def reseed_result(order: Order, before: Model, after: Model, now: float) -> Result | None:
+def reseed_result(order: PendingRequest, before: Model, after: Model, now: float) -> Result | None:
     """Return the result of `reseed`, or None until the reseed is complete or abandoned."""
     reseeds = after.record.reseeds
-    if order.has_completed(before, before.record.reseeds, reseeds):
+    if order.recovery_has_completed(before, before.record.reseeds, reseeds):
         return succeeded(describe_reseed(reseeds[-1]))
     if after.record.reseed is not None:
         return None
@@ -110,14 +112,14 @@ def dry_run_of_reseed(model: Model, now: float, member: str = "") -> dict[str, A
 
     The result includes the calculation of whether the old cluster could keep serving.
     """
-    voter_sets = configurations(model.record)
+    voter_sets = possible_voter_sets(model.record)
     dead = dead_names(model)
     stoppable = frozenset(survivor.name for survivor in _stoppable_members(model, now))
-    stopped = held_names(model) | stoppable
+    stopped = stopped_names(model) | stoppable
     old_quorum_impossible = quorum_impossible(voter_sets, dead, stopped)
     may_serve = [] if old_quorum_impossible else list(may_still_serve(voter_sets, dead, stopped))
     calculation = {
-        "quorum_gone": quorum_gone(model, now),
+        "quorum_gone": is_quorum_lost(model, now),
         "known_dead": sorted(dead),
         "in_reach": sorted(stoppable),
         "may_serve": may_serve,
@@ -151,13 +153,13 @@ def _describe_cluster(model: Model, now: float, may_serve: list[str]) -> list[st
         if latest := model.member_view(member.name).latest:
             line += f"; last seen at revision {latest.revision}, index {latest.commit_index}"
         lines.append(line)
-    sizes = sorted({len(voters) for voters in configurations(model.record)})
+    sizes = sorted({len(voters) for voters in possible_voter_sets(model.record)})
     lines.append(f"voters: {' or '.join(map(str, sizes))}")
     if may_serve:
         lines.append(f"a second cluster could serve: {', '.join(may_serve)} cannot be stopped")
     else:
         lines.append("no second cluster can serve once the reachable members are stopped")
-    if quorum_gone(model, now):
+    if is_quorum_lost(model, now):
         quorum = "is lost"
     else:
         quorum = "is not lost" if assess(model, now).serving else "loss is not confirmed yet"
@@ -167,7 +169,7 @@ def _describe_cluster(model: Model, now: float, may_serve: list[str]) -> list[st
 
 def _describe_health(model: Model, member: Member, now: float) -> str:
     """Return the end of a sentence such as "etcd-1 on host-a (voter) is dead"."""
-    silence = f"has been silent for {silent_for(model, member, now):.0f} s"
+    silence = f"has been silent for {seconds_silent(model, member, now):.0f} s"
     if model.has_exited(member):
         return "is dead"
     if is_silent_without_report(model, member, now):
@@ -177,7 +179,7 @@ def _describe_health(model: Model, member: Member, now: float) -> str:
             return "is unreachable, and may still serve"
         return "has not been reported by Mesos"
     note = "; it is a learner, so it may lack most of the data" if is_learner(model, member) else ""
-    if silent_for(model, member, now):
+    if seconds_silent(model, member, now):
         return f"{silence}, but its executor is reachable{note}"
     return f"is reachable, and its etcd would be stopped{note}"
 
@@ -194,7 +196,7 @@ def _describe_steps(model: Model, now: float, seed_name: str) -> list[str]:
         numbering = "with raised revisions"
     else:
         numbering = "with the snapshot's revisions, so clients may see them go back"
-    learners = only_learners(model)
+    learners = survivors_if_all_learners(model)
     warnings = [f"warning: {_learner_warning(model, learners)}"] if learners else []
     stoppable = ", ".join(member.name for member in _stoppable_members(model, now))
     return [
@@ -225,7 +227,7 @@ def _describe_change_log(model: Model, seed_name: str) -> list[str]:
     seed_revision = max(
         (copy_of_member(model, member).revision for member in candidates), default=0
     )
-    log_revision = log_end(model)
+    log_revision = newest_logged_revision(model)
     if not seed_revision or log_revision <= seed_revision:
         return ["before step 4, any newer revisions in the change log are added to the snapshot"]
     seen = f"{seed_name or 'the best survivor'} was last seen at revision {seed_revision}"

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from etcdmesos.cluster.reason import Reason, refusal
-from etcdmesos.cluster.replies import accepted, refused, request_blocker
-from etcdmesos.cluster.requests.order import Order, Result, failed, has_settled, succeeded
+from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker
+from etcdmesos.cluster.requests.order import PendingRequest, Result, failed, has_settled, succeeded
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Step
@@ -24,16 +24,16 @@ def handle_resize(context: Context) -> Context:
     model = context.model
     size = event_of(context, e.ResizeAsked).size
     if blocker := request_blocker(model) or resize_blocker(size):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     if size == model.record.target_size:
         state = "already has" if _has_target_size(model) else "is already being resized to"
-        return accepted(context, f"nothing to do: the cluster {state} {size} members")
+        return reply_accepted(context, f"nothing to do: the cluster {state} {size} members")
     change = "adding" if size > model.record.target_size else "removing"
     answer = f"{change} members one by one, until there are {size}"
-    return accepted(context.update_record(target_size=size), answer)
+    return reply_accepted(context.update_record(target_size=size), answer)
 
 
-def resize_result(order: Order, _before: Model, after: Model, now: float) -> Result | None:
+def resize_result(order: PendingRequest, _before: Model, after: Model, now: float) -> Result | None:
     """Return the result of `resize`, or None until the size is reached or changed again."""
     size = after.record.target_size
     if str(size) != order.arguments["size"]:

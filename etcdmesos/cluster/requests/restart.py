@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.membership.expiry import allow_interruption, certificate_blocker
+from etcdmesos.cluster.membership.expiry import certificate_blocker, save_restart_consent
 from etcdmesos.cluster.membership.planned_restart import planned_restart_blocker
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.reason import Reason
-from etcdmesos.cluster.replies import accepted, member_blocker, refused, request_blocker
-from etcdmesos.cluster.requests.order import Order, Result, failed, has_settled, succeeded
+from etcdmesos.cluster.replies import member_blocker, reply_accepted, reply_refused, request_blocker
+from etcdmesos.cluster.requests.order import PendingRequest, Result, failed, has_settled, succeeded
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_OPERATOR
@@ -35,17 +35,21 @@ def handle_restart(context: Context) -> Context:
     model = context.model
     name = event_of(context, e.RestartAsked).member
     if blocker := request_blocker(model) or restart_request_blocker(model, context.now, name):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     member = model.record.member(name)
     assert member is not None
     if member in expired_voters(model, context.now):
-        context = allow_interruption(context, member)
-        return accepted(context, f"{name} has expired certificates, and is being recovered")
+        context = save_restart_consent(context, member)
+        return reply_accepted(context, f"{name} has expired certificates, and is being recovered")
     context = context.update_member(evolve(member, renewal=BY_OPERATOR))
-    return accepted(context, f"{name} will be restarted with its data once all members are serving")
+    return reply_accepted(
+        context, f"{name} will be restarted with its data once all members are serving"
+    )
 
 
-def restart_result(order: Order, _before: Model, after: Model, now: float) -> Result | None:
+def restart_result(
+    order: PendingRequest, _before: Model, after: Model, now: float
+) -> Result | None:
     """Return the result of `restart`, or None until the member serves again or is removed."""
     name = order.arguments["member"]
     member = after.record.member(name)

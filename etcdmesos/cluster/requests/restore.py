@@ -27,7 +27,7 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.launch_config import program_versions
 from etcdmesos.cluster.queries.members import (
-    all_ended,
+    all_members_exited,
 )
 from etcdmesos.cluster.queries.revisions import (
     can_bump_revisions,
@@ -37,13 +37,19 @@ from etcdmesos.cluster.queries.revisions import (
 )
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import (
-    accepted,
     phase_blocker,
-    refused,
     refused_dry_run,
+    reply_accepted,
+    reply_refused,
     request_blocker,
 )
-from etcdmesos.cluster.requests.order import LOST_IN_FAILOVER, Order, Result, failed, succeeded
+from etcdmesos.cluster.requests.order import (
+    LOST_IN_FAILOVER,
+    PendingRequest,
+    Result,
+    failed,
+    succeeded,
+)
 from etcdmesos.cluster.restore import rollback
 from etcdmesos.cluster.restore.permission import (
     known_backup,
@@ -64,15 +70,15 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.units import iso
 
-_WITH_LEASED = (
+_LEASES_KEPT_NOTE = (
     "locks and other leased keys are restored too, so a former leader of an application can take "
     "over without an election; -without-leased prevents that"
 )
-_WITHOUT_LEASED = (
+_LEASES_DROPPED_NOTE = (
     "leases and their keys are left out, so applications lose their locks and elect their leaders "
     "again"
 )
-_TWO_HOLDERS = (
+_LOCK_WARNING = (
     "warning: a lock can have two holders at the same time, because its holder may not notice the "
     "loss for up to one TTL of its lease; to avoid that, stop the applications that use locks first"
 )
@@ -129,37 +135,37 @@ def handle_restore(context: Context) -> Context:
     """Begin to restore a lost cluster from the backup that the operator names."""
     model = context.model
     if blocker := request_blocker(model) or restore_request_blocker(model):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     source = _requested_source(context)
     if isinstance(source, Reason):
-        return refused(context, source)
+        return reply_refused(context, source)
     allow_older = _allows_older_backup(context)
     begun = begin_restore(
         context, source, "the operator requested it", older=allow_older, by_operator=True
     )
-    if model.phase == "lost" and not all_ended(model):
+    if model.phase == "lost" and not all_members_exited(model):
         # A member's task is still searching its agent for the data, and starts etcd if it finds
         # any.  Defer the restore until the search has finished.
         begun = context.update_record(restore=None, deferred_restore=begun.model.record.restore)
-    return accepted(begun, f"restoring from {source}: see etcd-mesos-ctl status for progress")
+    return reply_accepted(begun, f"restoring from {source}: see etcd-mesos-ctl status for progress")
 
 
 def handle_rollback(context: Context) -> Context:
     """Begin to prepare the rollback of a running cluster to the backup that the operator names."""
     model = context.model
     if blocker := request_blocker(model) or rollback_blocker(model, context.now):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     if (current := model.pending_rollback()) is not None:
         busy = refusal(f"the cluster is already being rolled back to {current.source}")
-        return refused(context, busy)
+        return reply_refused(context, busy)
     source = _requested_source(context)
     if isinstance(source, Reason):
-        return refused(context, source)
+        return reply_refused(context, source)
     answer = f"rolling the cluster back to {source}, after verifying it and taking an undo backup"
-    if source.newest and source.at is None and model.settings.change_log_interval:
+    if source.is_latest and source.at is None and model.settings.change_log_interval:
         # Without -at, a rollback restores only the snapshot, and ignores the change log.
         answer += f"; {SNAPSHOT_ONLY_NOTICE}"
-    return accepted(
+    return reply_accepted(
         rollback.begin_rollback(context, source, older=_allows_older_backup(context)), answer
     )
 
@@ -181,10 +187,10 @@ def _allows_older_backup(context: Context) -> bool:
     return event_of(context, RestoreAsked).older or context.model.settings.restore.older
 
 
-def restore_result(order: Order, before: Model, after: Model, now: float) -> Result | None:
+def restore_result(order: PendingRequest, before: Model, after: Model, now: float) -> Result | None:
     """Return the result of `restore`, or None while the restore is pending or in progress."""
     record = after.record
-    if order.has_completed(before, before.record.restores, record.restores):
+    if order.recovery_has_completed(before, before.record.restores, record.restores):
         restored = record.restores[-1]
         return succeeded(describe_restore(restored) + repeat_note(record.restores, restored))
     preparing = after.pending_rollback() is not None or record.deferred_restore is not None
@@ -225,15 +231,15 @@ def dry_run_of_restore(
         blocker = restore_request_blocker(model)
         steps = _restore_steps(model)
     if without_leased:
-        steps += [_WITHOUT_LEASED, _TWO_HOLDERS]
+        steps += [_LEASES_DROPPED_NOTE, _LOCK_WARNING]
     elif is_rollback:
-        steps.append(_WITH_LEASED)
+        steps.append(_LEASES_KEPT_NOTE)
     try:
         source = evolve(parse_backup_source(model, text), at=at)
         backup = None
         # Finding the right backup for a point in time would require reading the backup target.
         if source.name or at in (None, END):
-            backup = known_backup(model, source, living=is_rollback and at is None)
+            backup = known_backup(model, source, is_rollback=is_rollback and at is None)
     except (BadUsage, NoSuchBackup, DamagedBackup) as error:
         return {**refused_dry_run(blocker or refusal(str(error))), "backup": None}
     blocker = blocker or source_blocker(model, source) or moment_blocker(model, source, now)
@@ -273,13 +279,13 @@ def _describe_source(
     )
     if period is None:
         return _describe_backup(model, backup, backup.revision)
-    uses_log = source.at == END or (source.newest and not is_rollback)
+    uses_log = source.at == END or (source.is_latest and not is_rollback)
     if uses_log:
         extended = f"the change log extends it to revision {period.last}, as of {iso(period.until)}"
         return _describe_backup(model, backup, period.last, extended)
     log_hint = (
         SNAPSHOT_ONLY_NOTICE
-        if source.newest
+        if source.is_latest
         else f"-at=end would extend it to revision {period.last}"
     )
     return _describe_backup(model, backup, backup.revision, log_hint)

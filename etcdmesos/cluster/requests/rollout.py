@@ -14,13 +14,13 @@ from etcdmesos.cluster.backups.schedule import backup_problem
 from etcdmesos.cluster.membership.expiry import certificate_blocker
 from etcdmesos.cluster.reason import Code, Reason, refusal
 from etcdmesos.cluster.replies import (
-    accepted,
     phase_blocker,
-    refused,
     refused_dry_run,
+    reply_accepted,
+    reply_refused,
     request_blocker,
 )
-from etcdmesos.cluster.requests.order import Order, Result, failed, succeeded
+from etcdmesos.cluster.requests.order import PendingRequest, Result, failed, succeeded
 from etcdmesos.cluster.rollout.running import (
     outdated_voters,
     remove_rollout,
@@ -43,22 +43,22 @@ def handle_rollout(context: Context) -> Context:
     model = context.model
     event = event_of(context, RolloutAsked)
     if blocker := request_blocker(model):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     if event.action == "start":
         return _start(context, without_backup=event.without_backup)
     if event.action == "undo":
         return _undo(context)
     if blocker := _control_blocker(model, event.action):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     if event.action == "stop":
-        return accepted(
+        return reply_accepted(
             remove_rollout(context), "stopped the rollout; updated members are not rolled back"
         )
     assert model.record.rollout is not None
     paused = event.action == "pause"
     answer = "paused the rollout until you resume it" if paused else "resumed the rollout"
     rollout = evolve(model.record.rollout, paused=paused)
-    return accepted(context.update_record(rollout=rollout), answer)
+    return reply_accepted(context.update_record(rollout=rollout), answer)
 
 
 def _control_blocker(model: Model, action: str) -> Reason | None:
@@ -108,17 +108,17 @@ def _start(context: Context, *, without_backup: bool) -> Context:
     model = context.model
     if blocker := _start_blocker(model, context.now, without_backup=without_backup):
         if blocker.code is Code.UP_TO_DATE:
-            return accepted(remove_rollout(context), f"nothing to do: {blocker}")
-        return refused(context, blocker)
+            return reply_accepted(remove_rollout(context), f"nothing to do: {blocker}")
+        return reply_refused(context, blocker)
     names = ", ".join(outdated_voters(model))
     rollout = model.record.rollout
     if rollout is None or rollout.stopped:
         context = start_rollout(context, without_backup=without_backup)
-        return accepted(context, f"updating {names} one by one")
+        return reply_accepted(context, f"updating {names} one by one")
     if without_backup and not rollout.without_backup:
         context = context.update_record(rollout=evolve(rollout, without_backup=True))
-        return accepted(context, f"continuing to update {names}, even if backups fail")
-    return accepted(context, f"already updating {names}")
+        return reply_accepted(context, f"continuing to update {names}, even if backups fail")
+    return reply_accepted(context, f"already updating {names}")
 
 
 def _undo(context: Context) -> Context:
@@ -127,12 +127,12 @@ def _undo(context: Context) -> Context:
     if rollout is not None and rollout.undone and rollout.stopped in ("", UNDONE):
         # An undo was requested before: it is still running (""), or is complete (UNDONE).
         state = "has been undone" if rollout.stopped else "is already being undone"
-        return accepted(context, f"the rollout {state}")
+        return reply_accepted(context, f"the rollout {state}")
     if blocker := undo_blocker(context.model):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     context = start_rollout_undo(context)
     names = ", ".join(outdated_voters(context.model)) or "no member"
-    return accepted(context, f"rolling back {names} one by one")
+    return reply_accepted(context, f"rolling back {names} one by one")
 
 
 def dry_run_of_rollout(model: Model, now: float) -> dict[str, Any]:
@@ -147,7 +147,9 @@ def dry_run_of_rollout(model: Model, now: float) -> dict[str, Any]:
     return {"refused": "", "lines": lines}
 
 
-def rollout_result(order: Order, _before: Model, after: Model, _now: float) -> Result | None:
+def rollout_result(
+    order: PendingRequest, _before: Model, after: Model, _now: float
+) -> Result | None:
     """Return the result of `rollout start`, `resume` or `undo`, or None while the rollout runs.
 
     `rollout.stopped` is the reason for stopping, or UNDONE after a complete undo.  A rollout that

@@ -9,8 +9,8 @@ from attrs import evolve
 
 from etcdmesos.cluster.migration.members import uninstall_blocker
 from etcdmesos.cluster.reason import Reason, join_reasons, refusal
-from etcdmesos.cluster.replies import accepted, refused, request_blocker
-from etcdmesos.cluster.requests.order import Order, Result, succeeded
+from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker
+from etcdmesos.cluster.requests.order import PendingRequest, Result, succeeded
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.status.why import reasons
@@ -34,15 +34,17 @@ def handle_uninstall(context: Context) -> Context:
         or request_blocker(model)
         or uninstall_blocker(model.record)
     ):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     answer = (
         f"uninstalling cluster {name}: stopping its tasks, then removing its framework; the record "
         "is kept, so that no scheduler starts a new cluster"
     )
-    return accepted(context.update_record(uninstalling=True), answer)
+    return reply_accepted(context.update_record(uninstalling=True), answer)
 
 
-def uninstall_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
+def uninstall_result(
+    _order: PendingRequest, _before: Model, after: Model, now: float
+) -> Result | None:
     """Return the result of `uninstall`, or None until Mesos has removed the framework."""
     return succeeded(join_reasons(reasons(after, now))) if after.framework_uninstalled else None
 
@@ -64,10 +66,10 @@ def handle_forget(context: Context) -> Context:
     if blocker := (
         _cluster_name_blocker(model, name) or request_blocker(model) or forget_blocker(model)
     ):
-        return refused(context, blocker)
+        return reply_refused(context, blocker)
     answer = (
         f"archiving the record of cluster {name} and exiting; the next scheduler to start will "
         "bootstrap a new cluster"
     )
     task = evolve(model.operator_task, forget_requested=True)
-    return accepted(context.update(operator_task=task), answer)
+    return reply_accepted(context.update(operator_task=task), answer)

@@ -13,15 +13,15 @@ from attrs import evolve, frozen
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.backups.survivor import queue_survivor_backup
 from etcdmesos.cluster.decisions import Decision, Machine
-from etcdmesos.cluster.queries.addresses import readdressed_names
+from etcdmesos.cluster.queries.addresses import names_at_new_address
 from etcdmesos.cluster.queries.busy_members import copy_seconds, is_loading
-from etcdmesos.cluster.queries.recovery_attempt import held_names, report_of
+from etcdmesos.cluster.queries.recovery_attempt import recovery_report, stopped_names
 from etcdmesos.cluster.queries.revisions import highest_revision, revision_bump
-from etcdmesos.cluster.queries.seed_candidates import Candidate, candidates
+from etcdmesos.cluster.queries.seed_candidates import Candidate, ranked_candidates
 from etcdmesos.cluster.reseed.cutover import cut_over
 from etcdmesos.cluster.reseed.quorum_watch import clear_quorum_loss, reset_quorum_loss_timer
 from etcdmesos.cluster.safety import change_log
-from etcdmesos.cluster.state.model import Context, Model, ProgressView, without
+from etcdmesos.cluster.state.model import Context, Model, WriteProbeView, without
 from etcdmesos.cluster.state.reseed import Reseed, ReseedStage, SeedSnapshot
 from etcdmesos.cluster.state.restore import (
     NO_DETAILS,
@@ -276,7 +276,7 @@ def record_undo(context: Context) -> Context:
 def choose_backup(context: Context) -> Context:
     """Have the reseed start from a backup that is newer than any surviving member's data."""
     point = event_of(context, BackupPreferred).point
-    best_survivor = candidates(context.model)[0]
+    best_survivor = ranked_candidates(context.model)[0]
     # The best member's own revision shows how much the change log recovered.  0 means no log.
     uses_change_log = point.moment is not None
     survivor_revision = best_survivor.own_revision if uses_change_log else 0
@@ -291,7 +291,7 @@ def drop_backup(context: Context) -> Context:
     why = event_of(context, BackupDropped).why
     failures = _current_reseed(context).failures
     if why:
-        failures = {**failures, change_log.NOT_RESTORED: why}
+        failures = {**failures, change_log.BACKUP_REPLAY_FAILED: why}
     return context.update_reseed(point=None, survivor_revision=0, seed="", failures=failures)
 
 
@@ -320,13 +320,13 @@ def choose_seed(context: Context) -> Context:
     chosen = SeedSnapshot(
         sha256=snapshot.sha256,
         revision=snapshot.revision,
-        commit_index=best.position.commit_index,
-        last_index=best.position.last_index,
-        last_term=best.position.last_term,
+        commit_index=best.log_position.commit_index,
+        last_index=best.log_position.last_index,
+        last_term=best.log_position.last_term,
         tail=snapshot.tail if has_uncommitted_writes else None,
         bump=revision_bump(model, snapshot.revision, _current_reseed(context).generation),
     )
-    report = report_of(model, best.member)
+    report = recovery_report(model, best.member)
     uses_own_data = _current_reseed(context).point is None
     # A backup must have only committed writes, as the change log may continue it.
     if uses_own_data and chosen.tail is None:
@@ -350,7 +350,7 @@ def _record_change_log_result(context: Context, best: Candidate) -> Context:
     if uses_own_data:
         context = context.update_reseed(survivor_revision=_revision_before_extension(model, best))
     highest = max(model.record.highest_revision, change_log.last_revision(model))
-    fault = change_log.fault(model, best.member)
+    fault = change_log.describe_log_faults(model, best.member)
     return context.update_record(highest_revision=highest).update_reseed(log_fault=fault)
 
 
@@ -359,7 +359,7 @@ def _revision_before_extension(model: Model, best: Candidate) -> int:
 
     Return 0 if there was no replay, or if it did not change the revision.
     """
-    report = report_of(model, best.member)
+    report = recovery_report(model, best.member)
     original, extended = (report.snapshot, report.extended) if report else (None, None)
     if original is None or extended is None or extended.revision == original.revision:
         return 0
@@ -387,9 +387,11 @@ def discard_failed_seed(context: Context) -> Context:
         # The operator chose this member, so no other one will be tried.  Blame the change log
         # instead, because the member's own snapshot may still work.
         failure = {
-            change_log.NOT_EXTENDED: f"produced a seed member that failed: {reseed.seed} {why}"
+            change_log.SNAPSHOT_REPLAY_FAILED: (
+                f"produced a seed member that failed: {reseed.seed} {why}"
+            )
         }
-    if reseed.restarted and reseed.seed in readdressed_names(context.model):
+    if reseed.restarted and reseed.seed in names_at_new_address(context.model):
         # The seed's task was relaunched at a new address, where it would now run the old cluster's
         # etcd.  List it as `disobedient`, so that it is killed.  Its next task only holds the data.
         context = context.update_reseed(disobedient=(*reseed.disobedient, reseed.seed))
@@ -414,7 +416,7 @@ def release_members(context: Context) -> Context:
         # This reseed was a restore over a running cluster, so report that restore as failed.
         failed_rollback = Rollback(source=Source(name=point.name), since=context.now, failure=why)
         context = context.update(rollback=failed_rollback)
-    if stopped := held_names(context.model):
+    if stopped := stopped_names(context.model):
         # Probes and writes from before the members were stopped do not show that they serve again.
         context = _reset_write_probe(context)
         context = context.update(member_views=without(context.model.member_views, *stopped))
@@ -429,7 +431,7 @@ def remember_restarts(context: Context) -> Context:
 
     If they do not, the next reseed goes ahead instead of restarting them again.
     """
-    return _mark_restarted(context, held_names(context.model))
+    return _mark_restarted(context, stopped_names(context.model))
 
 
 def _mark_restarted(context: Context, names: Iterable[str]) -> Context:
@@ -481,7 +483,7 @@ def _start_new_generation(context: Context) -> Context:
 
 def _reset_write_probe(context: Context) -> Context:
     """Forget the last test write: a write from before etcd stopped does not show that it serves."""
-    return context.update(write_probe=ProgressView())
+    return context.update(write_probe=WriteProbeView())
 
 
 def is_rollback(context: Context) -> bool:

@@ -13,8 +13,8 @@ from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.decisions import decide
-from etcdmesos.cluster.queries.recovery_attempt import not_held
-from etcdmesos.cluster.queries.seed_candidates import Candidate, candidates
+from etcdmesos.cluster.queries.recovery_attempt import members_not_stopped
+from etcdmesos.cluster.queries.seed_candidates import Candidate, ranked_candidates
 from etcdmesos.cluster.reseed.decisions import (
     RESEED,
     BackupDropped,
@@ -23,13 +23,13 @@ from etcdmesos.cluster.reseed.decisions import (
 )
 from etcdmesos.cluster.reseed.timeouts import copy_timeout
 from etcdmesos.cluster.safety import change_log
-from etcdmesos.cluster.safety.seed_choice import newer_backup, revision_beyond
+from etcdmesos.cluster.safety.seed_choice import backup_revision_if_newer, newer_backup
 from etcdmesos.cluster.snapshot_download import backup_command_in_progress, max_snapshot_bytes
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage, UnreadBackup
-from etcdmesos.cluster.state.target_notes import notes_of
+from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.statemachine.context import event_of
 
 
@@ -44,9 +44,9 @@ def _best_candidate(model: Model) -> Candidate | None:
 
     Return None until etcd is stopped on all reachable members, or if that member has no snapshot.
     """
-    if not _in_stage(model, ReseedStage.HOLDING) or not_held(model):
+    if not _in_stage(model, ReseedStage.HOLDING) or members_not_stopped(model):
         return None
-    best = next(iter(candidates(model)), None)
+    best = next(iter(ranked_candidates(model)), None)
     return best if best is not None and best.snapshot is not None else None
 
 
@@ -84,9 +84,9 @@ def search_change_log(context: Context) -> Context:
     """
     model = context.model
     best = _best_candidate(model)
-    if best is None or not change_log.applies(model, best.member):
+    if best is None or not change_log.may_extend_snapshot(model, best.member):
         return context
-    search = change_log.search_for(model, best.member)
+    search = change_log.search_result_for(model, best.member)
     cluster_id = model.record.cluster_id
     if search is None:
         return context.ask(c.FindChanges(cluster_id=cluster_id, after=best.own_revision))
@@ -99,7 +99,7 @@ def _search_backup_target(context: Context, after: int) -> Context:
     """Search the stored change log for revisions above `after`, which a reseed could recover."""
     cluster_id = context.model.record.cluster_id
     suspect_logs = context.model.record.suspect_logs
-    newest_backup = notes_of(context.model.record).newest_backup
+    newest_backup = backup_notes_of(context.model.record).newest_backup
     return context.ask(
         c.FindStoredChanges(
             cluster_id=cluster_id, after=after, suspect_logs=suspect_logs, expected=newest_backup
@@ -178,7 +178,9 @@ def _backup_newer_than_survivors(model: Model) -> Manifest | None:
     best = _best_candidate(model)
     if best is None or best.snapshot is None:
         return None
-    if change_log.applies(model, best.member) and not change_log.search_for(model, best.member):
+    if change_log.may_extend_snapshot(model, best.member) and not change_log.search_result_for(
+        model, best.member
+    ):
         return None
     return newer_backup(model, best.member, best.snapshot)
 
@@ -187,7 +189,7 @@ def _source_for(model: Model, backup: Manifest) -> Source:
     """Return what the reseed restores: `backup`, plus its whole change log if that is usable."""
     assert model.record.reseed is not None
     log_enabled = model.settings.change_log_interval
-    log_usable = change_log.NOT_RESTORED not in model.record.reseed.failures
+    log_usable = change_log.BACKUP_REPLAY_FAILED not in model.record.reseed.failures
     return Source(name=backup.name, at=END if log_enabled and log_usable else None)
 
 
@@ -235,7 +237,7 @@ def handle_newer_backup_unreadable(context: Context, source: Source, reason: str
         return context
     if source != _source_for(model, backup):
         return context  # the reseed no longer waits for this backup
-    revision = revision_beyond(model, backup, best.snapshot)
+    revision = backup_revision_if_newer(model, backup, best.snapshot)
     if not revision:
         return context  # the backup has no revision that the member's snapshot lacks
     unread = UnreadBackup(
@@ -263,7 +265,9 @@ def handle_newer_backup_checked(context: Context, event: e.BackupChecked) -> Con
     uses_change_log = event.source.at is not None
     if uses_change_log and point.revision < min_useful_revision:
         why = f"reaches only revision {point.revision}"
-        return decide(RESEED, context, CandidateFailed(member=change_log.NOT_RESTORED, why=why))
+        return decide(
+            RESEED, context, CandidateFailed(member=change_log.BACKUP_REPLAY_FAILED, why=why)
+        )
     return decide(RESEED, context, BackupPreferred(point=point))
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.members import STOPPED, reachable_members
+from etcdmesos.cluster.queries.members import ETCD_STOPPED_STATES, reachable_members
 from etcdmesos.cluster.queries.recovery_attempt import (
     command_fields,
     is_released,
@@ -96,7 +96,11 @@ def _command_for(model: Model, member: Member, now: float) -> Order | None:
             return None
         return gate.seed_command(model, member, reseed.chosen.sha256, reseed.chosen.bump, now)
     # Every other member must stop its etcd and keep its data.
-    return None if reports_state(model, member, *STOPPED) else gate.hold_command(model, member, now)
+    return (
+        None
+        if reports_state(model, member, *ETCD_STOPPED_STATES)
+        else gate.hold_command(model, member, now)
+    )
 
 
 def fetch_backup_command(
@@ -122,7 +126,7 @@ def fetch_backup_command(
 def _extend_snapshot_command(model: Model, member: Member) -> orders.ExtendSnapshot | None:
     """Return the command to replay the change log into a snapshot, or None until it has a URL."""
     # `search.continuation` is the part of the log that is newer than the member's snapshot.
-    search = change_log.search_for(model, member)
+    search = change_log.search_result_for(model, member)
     if search is None or not model.restore_view.url:
         return None
     return orders.ExtendSnapshot(

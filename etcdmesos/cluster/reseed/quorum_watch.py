@@ -6,7 +6,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.queries.health import writes_stopped_at
 from etcdmesos.cluster.queries.members import reachable_members
-from etcdmesos.cluster.queries.quorum_loss import majority_reachable, quorum_gone
+from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost, majority_reachable
 from etcdmesos.cluster.state.model import Context, QuorumWatch
 
 
@@ -18,7 +18,7 @@ def track_quorum_loss(context: Context) -> Context:
     """
     model = context.model
     now = context.now
-    if not quorum_gone(model, now):
+    if not is_quorum_lost(model, now):
         return clear_quorum_loss(reset_quorum_loss_timer(context))
     loss = model.quorum_watch
     if loss is None or now - loss.seen_at > model.settings.watch_gap:

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from etcdmesos.cluster.queries.members import last_report, reachable_members
 from etcdmesos.cluster.safety import gate
-from etcdmesos.cluster.safety.acts import DeleteSetAside
+from etcdmesos.cluster.safety.acts import DeleteReseedFiles
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.tasks.messages import executor_message
-from etcdmesos.protocol.member_spec import oldest_to_keep
+from etcdmesos.protocol.member_spec import oldest_generation_to_keep
 from etcdmesos.protocol.orders import ExecutorState
 
 
@@ -46,11 +46,13 @@ def _cleanup_message(model: Model, member: Member, now: float) -> SendMessage | 
     """
     report = last_report(model, member)
     command = None
-    if report is not None and (oldest_generation := oldest_to_keep(report.kept)):
-        command = gate.discard_command(model, DeleteSetAside(member, before=oldest_generation), now)
+    if report is not None and (oldest_generation := oldest_generation_to_keep(report.kept)):
+        command = gate.discard_command(
+            model, DeleteReseedFiles(member, before=oldest_generation), now
+        )
     if command is None and (report is None or report.standing is ExecutorState.SEEDED):
         # With generation 0 nothing is deleted, but the executor reports its files.  The command
         # also tells the member that started the new cluster (SEEDED) that the reseed has succeeded.
         # Until then, that member keeps the files for returning to its old data.
-        command = gate.discard_command(model, DeleteSetAside(member, before=0), now)
+        command = gate.discard_command(model, DeleteReseedFiles(member, before=0), now)
     return None if command is None else executor_message(member, command)

@@ -12,7 +12,7 @@ from etcdmesos.cluster.decisions import NotYet
 from etcdmesos.cluster.queries.members import down_reason
 from etcdmesos.cluster.queries.recovery_attempt import (
     command_failure,
-    report_of,
+    recovery_report,
     seed_restarted,
     seed_started,
 )
@@ -64,7 +64,7 @@ def _failure_reason(model: Model, seed: Member, expired_timeout: float | None) -
     """
     if model.has_exited(seed):
         return f"exited while it was the seed member: {model.tasks[seed.tasks[-1].id].explanation}"
-    if why := command_failure(report_of(model, seed), orders.Seed):
+    if why := command_failure(recovery_report(model, seed), orders.Seed):
         return f"could not be restored: {why}"
     if seed_started(model, seed) and down_reason(model, seed) in (Down.CRASHING, Down.DATA_GONE):
         return f"could not run as the seed member: {model.tasks[seed.tasks[-1].id].cause}"
@@ -81,7 +81,7 @@ def seed_verification_blocker(model: Model, seed: Member) -> Reason | None:
     """Return why `seed` is not yet known to serve as a new one-member cluster, or None if it is."""
     health = _new_cluster_health(model, seed)
     listing = model.membership.member_list
-    progress = model.write_probe
+    probe = model.write_probe
     if health is None:
         return Reason(Code.SEED_SILENT)
     if health.learner or health.leader != health.member_id:
@@ -91,9 +91,9 @@ def seed_verification_blocker(model: Model, seed: Member) -> Reason | None:
     listed_ids = [entry.id for entry in listing.members]
     if listed_ids != [health.member_id] or listing.members[0].learner:
         return Reason(Code.SEED_LISTS_OTHERS)
-    seed_committed = progress.committed_via == seed.name and progress.committed_at is not None
-    if not seed_committed or progress.failing_since is not None:
-        return Reason(Code.SEED_COMMITS_NOTHING, said=progress.failure)
+    seed_committed = probe.committed_via == seed.name and probe.committed_at is not None
+    if not seed_committed or probe.failing_since is not None:
+        return Reason(Code.SEED_COMMITS_NOTHING, said=probe.failure)
     return None
 
 
@@ -103,7 +103,7 @@ def _new_cluster_health(model: Model, seed: Member) -> MemberHealth | None:
     Return None if its probes fail, or if the result is not known to come from the new cluster.
     """
     view = model.member_view(seed.name)
-    report = report_of(model, seed)
+    report = recovery_report(model, seed)
     health = view.latest
     if health is None or view.failing_since is not None:
         return None
@@ -135,10 +135,10 @@ def _request_member_list(context: Context, seed: Member, health: MemberHealth) -
 
 def _request_test_write(context: Context, seed: Member) -> Context:
     """Send a test write to the new cluster's first member, unless one succeeded or is pending."""
-    progress = context.model.write_probe
+    probe = context.model.write_probe
     probing = context.model.under_way(ProbeProgress)
-    if probing or (progress.committed_via == seed.name and progress.failing_since is None):
+    if probing or (probe.committed_via == seed.name and probe.failing_since is None):
         return context
-    if context.now < progress.next_probe_at:
-        return context.wake_by(progress.next_probe_at)
+    if context.now < probe.next_probe_at:
+        return context.wake_by(probe.next_probe_at)
     return context.ask(ProbeProgress(member=seed.name, client_url=seed.client_url))

@@ -14,29 +14,29 @@ from collections.abc import Callable, Mapping
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
-from etcdmesos.cluster.missing_data import look_for_data_if_awaited
+from etcdmesos.cluster.missing_data import search_for_data_if_awaited
 from etcdmesos.cluster.queries.members import (
-    STOPPED,
-    all_ended,
+    ETCD_STOPPED_STATES,
+    all_members_exited,
     only_learners_reason,
     reachable_members,
 )
 from etcdmesos.cluster.queries.missing_data import is_searching_for_data
 from etcdmesos.cluster.queries.protections import reseed_timeout
-from etcdmesos.cluster.queries.quorum_loss import majority_reachable, quorum_gone
+from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost, majority_reachable
 from etcdmesos.cluster.queries.recovery_attempt import (
-    awaiting_snapshot,
     command_failure,
-    not_held,
-    not_released,
-    report_of,
+    members_needing_snapshot,
+    members_not_stopped,
+    recovery_report,
     reports_state,
     reseed_pending,
     seed_of,
     seed_started,
+    unreleased_members,
 )
 from etcdmesos.cluster.queries.revisions import can_bump_revisions
-from etcdmesos.cluster.queries.seed_candidates import candidates
+from etcdmesos.cluster.queries.seed_candidates import ranked_candidates
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import decisions as d
 from etcdmesos.cluster.reseed import undo
@@ -95,7 +95,7 @@ def plan_reseed(context: Context) -> Context:
         )
     if reseed.stage is ReseedStage.HOLDING:
         # While etcd is kept stopped, look for data that is newer than the survivors'.
-        context = look_for_data_if_awaited(context, decision.blocker)
+        context = search_for_data_if_awaited(context, decision.blocker)
         context = search_change_log(context)
         context = check_newer_backup(context)
     if reseed.stage is ReseedStage.EXTENDING:
@@ -155,7 +155,11 @@ def _verify_started_seed(context: Context) -> Context:
 def _finish_if_released(context: Context) -> Context:
     """Remove an abandoned reseed from the record once all members may run etcd again."""
     reseed = context.model.record.reseed
-    if reseed is None or reseed.stage is not ReseedStage.RELEASING or not_released(context.model):
+    if (
+        reseed is None
+        or reseed.stage is not ReseedStage.RELEASING
+        or unreleased_members(context.model)
+    ):
         return context
     return decide(RESEED, context, d.Released())
 
@@ -169,12 +173,12 @@ def _next_decision(context: Context, reseed: Reseed) -> Decision | NotYet:
     The reasons to abandon the reseed are checked before the rules of its current stage.
     """
     model = context.model
-    if all_ended(model) and reseed.stage is not ReseedStage.SEEDING:
+    if all_members_exited(model) and reseed.stage is not ReseedStage.SEEDING:
         return d.AllMembersExited()
     still_preparing = reseed.stage not in (ReseedStage.SEEDING, ReseedStage.RELEASING)
     if still_preparing:
         # A rollback (`cluster_was_serving`) starts with a quorum, so a quorum does not end it.
-        if not reseed.cluster_was_serving and not quorum_gone(model, context.now):
+        if not reseed.cluster_was_serving and not is_quorum_lost(model, context.now):
             return d.QuorumReturned(why="the cluster has regained quorum")
         # A returning majority ends an automatic reseed.  A reseed that the operator requested ends
         # only if lost data has also turned up, because the operator could not know of that data.
@@ -208,7 +212,7 @@ def _confirmation_timeout(model: Model) -> float:
 def _decide_in_measuring(context: Context, _: Reseed) -> Decision | NotYet:
     """Continue the reseed once each responding member saved a snapshot, failed or timed out."""
     deadline = _stage_deadline(context.model, measure_timeout(context.model))
-    if awaiting_snapshot(context.model) and context.now < deadline:
+    if members_needing_snapshot(context.model) and context.now < deadline:
         return NotYet(deadline)
     return d.Measured()
 
@@ -221,7 +225,7 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     model = context.model
     timeout = _confirmation_timeout(context.model)
     reachable = reachable_members(model)
-    running = not_held(model)
+    running = members_not_stopped(model)
     # The `disobedient` members have already timed out, and are being killed.
     unconfirmed = [m for m in running if m.name not in reseed.disobedient]
     if not all(command_timed_out(context, member, timeout) for member in unconfirmed):
@@ -232,7 +236,7 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
         return d.Abandoned(why="no executor confirmed that etcd is stopped")
     if unconfirmed:
         return d.HoldUnconfirmed(members=tuple(member.name for member in unconfirmed))
-    outcome = decide_once_held(model, reseed, context.now)
+    outcome = decide_after_stop(model, reseed, context.now)
     if isinstance(outcome, Decision):
         return outcome
     if outcome.until is None and is_reading_newer_copy(model):
@@ -254,7 +258,7 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     return d.Abandoned(why=f"no seed member could start: {outcome.reason}")
 
 
-def decide_once_held(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
+def decide_after_stop(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
     """Return the reseed's next step, or what to wait for, once all members have stopped etcd.
 
     The best surviving member is chosen to start the new cluster.  Before that, it gets a snapshot
@@ -270,16 +274,16 @@ def decide_once_held(model: Model, reseed: Reseed, now: float) -> Decision | Wai
     if reseed.undo_pending:
         # A restore over a running cluster first backs up the data that it will replace.
         return undo.choose_undo_source(model, reseed, proven=proven)
-    best = next(iter(candidates(model)), None)
+    best = next(iter(ranked_candidates(model)), None)
     if best is None:
         corrupt = tuple(member.name for member in reachable_members(model) if member.corrupt)
         if corrupt and not reseed.failures:
             return d.Abandoned(why=str(Reason(Code.ONLY_CORRUPT_LEFT, members=corrupt)))
         return d.Abandoned(why=_no_candidate_reason(reseed))
-    if all(candidate.learner for candidate in candidates(model)) and not reseed.by_operator:
+    if all(candidate.learner for candidate in ranked_candidates(model)) and not reseed.by_operator:
         return d.Abandoned(why=str(only_learners_reason([best.member])))
     if best.snapshot is not None:
-        verdict = gate.permit(model, ChooseSeed(best.member, best.snapshot, best.position), now)
+        verdict = gate.permit(model, ChooseSeed(best.member, best.snapshot, best.log_position), now)
         if isinstance(verdict, Wait) and verdict.reason.code is Code.LOG_NEWER:
             return d.ExtensionNeeded(member=best.member.name)
         if isinstance(verdict, Wait):
@@ -298,7 +302,7 @@ def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
     """Wait until the member chosen for the reseed has a snapshot, or rule it out if that fails."""
     if reseed.undo_pending:
         # This snapshot only backs up the data that a restore will replace.
-        return undo.decide_while_saving(context, reseed)
+        return undo.decide_during_undo_backup(context, reseed)
     model = context.model
     member = context.model.record.member(reseed.seed)
     timeout = copy_timeout(model)
@@ -307,11 +311,13 @@ def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
     deadline = _stage_deadline(model, timeout)
     if member is None or model.has_exited(member):
         why = "exited while its data was being copied"
-    elif not reports_state(model, member, *STOPPED) and member not in reachable_members(model):
+    elif not reports_state(model, member, *ETCD_STOPPED_STATES) and member not in reachable_members(
+        model
+    ):
         why = "became unreachable while its data was being copied"
     elif reports_state(model, member, ExecutorState.HELD) and _has_snapshot(model, member):
         return d.Copied()
-    elif error := command_failure(report_of(model, member), command_type):
+    elif error := command_failure(recovery_report(model, member), command_type):
         why = f"could not be copied: {error}" if uses_own_data else f"has no backup: {error}"
     elif context.now < deadline:
         return NotYet(deadline)
@@ -330,8 +336,8 @@ def _was_last_chance_for_change_log(model: Model, reseed: Reseed, member: Member
     drops the backup and keeps the member, whose own snapshot the operator can still accept.
     """
     backup_uses_change_log = bool(reseed.survivor_revision)
-    is_fallback = change_log.NOT_EXTENDED in reseed.failures and backup_uses_change_log
-    candidate_members = [candidate.member for candidate in candidates(model)]
+    is_fallback = change_log.SNAPSHOT_REPLAY_FAILED in reseed.failures and backup_uses_change_log
+    candidate_members = [candidate.member for candidate in ranked_candidates(model)]
     only_candidate = candidate_members == [member] and member in reachable_members(model)
     return is_fallback and only_candidate and last_command_is(model, member, orders.FetchBackup)
 
@@ -351,8 +357,8 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
     if member not in reachable_members(model):
         return d.Extended()  # leave this stage, and compare the remaining candidates
     # `search.continuation` is the range of revisions to add to the snapshot.
-    search = change_log.search_for(model, member)
-    report = report_of(model, member)
+    search = change_log.search_result_for(model, member)
+    report = recovery_report(model, member)
     idle = reports_state(model, member, ExecutorState.HELD)
     deadline = _stage_deadline(model, copy_timeout(model))
     if search is None:  # an earlier scheduler began this stage
@@ -368,12 +374,14 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
     why = why or f"it took longer than {copy_timeout(model):g} s"
     why = f"could not be added to the snapshot of {member.name}: {why}"
     # Rule out the replay of the change log, and not the member.
-    return d.CandidateFailed(member=change_log.NOT_EXTENDED, why=why)
+    return d.CandidateFailed(member=change_log.SNAPSHOT_REPLAY_FAILED, why=why)
 
 
 def _has_snapshot(model: Model, member: Member) -> bool:
     """Return whether `member` is eligible to start the new cluster, and has a snapshot for that."""
-    return any(candidate.member == member and candidate.snapshot for candidate in candidates(model))
+    return any(
+        candidate.member == member and candidate.snapshot for candidate in ranked_candidates(model)
+    )
 
 
 def _decide_in_seeding(context: Context, _: Reseed) -> Decision | NotYet:
@@ -395,7 +403,7 @@ def _decide_in_releasing(context: Context, _: Reseed) -> Decision | NotYet:
     """
     model = context.model
     timeout = _confirmation_timeout(context.model)
-    unreleased = not_released(model)
+    unreleased = unreleased_members(model)
     reachable = reachable_members(model)
     timed_out = [
         m.name for m in unreleased if m in reachable and command_timed_out(context, m, timeout)

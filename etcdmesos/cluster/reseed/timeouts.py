@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from etcdmesos.cluster.queries.busy_members import copy_seconds
-from etcdmesos.cluster.queries.recovery_attempt import report_of
+from etcdmesos.cluster.queries.recovery_attempt import recovery_report
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 
@@ -29,6 +29,6 @@ def _extra_seconds_for_size(model: Model) -> float:
     if reseed is not None and reseed.backup_to_fetch is not None:
         min_bytes_per_second = model.settings.restore.slowest
         return reseed.backup_to_fetch.size / min_bytes_per_second
-    reports = [report_of(model, member) for member in model.record.members]
+    reports = [recovery_report(model, member) for member in model.record.members]
     snapshot_sizes = [report.snapshot.size for report in reports if report and report.snapshot]
     return max(copy_seconds(model), max(snapshot_sizes, default=0) // COPY_BYTES_PER_SECOND)

@@ -19,9 +19,9 @@ from etcdmesos.cluster.backups.survivor import start_undo_backup
 from etcdmesos.cluster.decisions import Decision, NotYet
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.members import reachable_members
-from etcdmesos.cluster.queries.quorum import configurations, has_quorum, quorum_impossible
-from etcdmesos.cluster.queries.recovery_attempt import command_failure, report_of
-from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of, candidates
+from etcdmesos.cluster.queries.quorum import has_quorum, possible_voter_sets, quorum_impossible
+from etcdmesos.cluster.queries.recovery_attempt import command_failure, recovery_report
+from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of, ranked_candidates
 from etcdmesos.cluster.reseed import decisions as d
 from etcdmesos.cluster.reseed.timeouts import copy_timeout
 from etcdmesos.cluster.state.model import Context, Model
@@ -35,7 +35,7 @@ def choose_undo_source(model: Model, reseed: Reseed, *, proven: bool) -> Decisio
     The earlier undo backup (`reseed.before`) may lack the writes made just before etcd was stopped.
     `proven`, which is only passed on, says that the old cluster certainly cannot serve.
     """
-    stopped_members = candidates(model)
+    stopped_members = ranked_candidates(model)
     if model.settings.backups is None:
         return d.Abandoned(why="this scheduler has no -backup-url for the undo backup")
     if not _overlaps_every_quorum(model, stopped_members):
@@ -53,7 +53,7 @@ def choose_undo_source(model: Model, reseed: Reseed, *, proven: bool) -> Decisio
     return d.UndoSaved(backup=reseed.before, warning=_missing_writes_warning(model, reseed.before))
 
 
-def decide_while_saving(context: Context, reseed: Reseed) -> Decision | NotYet:
+def decide_during_undo_backup(context: Context, reseed: Reseed) -> Decision | NotYet:
     """Before a restore replaces the data, wait for the chosen member's backup, or rule it out."""
     model = context.model
     member = model.record.member(reseed.seed)
@@ -69,7 +69,7 @@ def decide_while_saving(context: Context, reseed: Reseed) -> Decision | NotYet:
         if model.settings.backups is not None:
             transfer_timeout = model.settings.backups.timeout_for_size(source.snapshot.size)
             timeout += 2 * transfer_timeout  # upload and verify
-    elif failure := command_failure(report_of(model, member), MeasureCopy):
+    elif failure := command_failure(recovery_report(model, member), MeasureCopy):
         # Rule out only the member's data.  The member can still carry out the restore.
         return d.CandidateFailed(
             member=_copy_failure_key(member.name), why=f"cannot be copied: {failure}"
@@ -90,7 +90,7 @@ def plan_upload(context: Context, reseed: Reseed) -> Context:
     snapshot = source.snapshot
     snapshot_is_committed = snapshot.committed_revision == snapshot.revision
     committed = snapshot_is_committed or _log_is_committed(context.model, source)
-    term = source.position.last_term
+    term = source.log_position.last_term
     return start_undo_backup(context, source.member, snapshot, term, committed=committed)
 
 
@@ -99,39 +99,42 @@ def _log_is_committed(model: Model, source: Candidate) -> bool:
 
     By raft's rule, that is so if a quorum stored its last entry during that entry's own term.
     """
-    log_end = source.position
+    log_end = source.log_position
     holders = {
         member.name
         for member in model.record.members
-        if (report := report_of(model, member))
+        if (report := recovery_report(model, member))
         and 0 < log_end.last_term == report.last_term == report.term
         and report.last_index >= log_end.last_index
     }
     return all(
-        has_quorum(len(config & holders), len(config)) for config in configurations(model.record)
+        has_quorum(len(config & holders), len(config))
+        for config in possible_voter_sets(model.record)
     )
 
 
 def _has_every_write(model: Model, reseed: Reseed, source: Candidate) -> bool:
     """Return whether the stopped member `source` is known to have every acknowledged write."""
     members = model.record.members
-    stopped_members = candidates(model)
+    stopped_members = ranked_candidates(model)
     some_member_was_skipped = any(
         member.corrupt or _copy_failure_key(member.name) in reseed.failures for member in members
     )
     # Without a commit index, it is unknown how far the member's log reaches.
-    readable = [candidate for candidate in stopped_members if candidate.position.commit_index]
+    readable = [candidate for candidate in stopped_members if candidate.log_position.commit_index]
     if not some_member_was_skipped and readable == stopped_members:
         return True  # `source` was the best when it was chosen, even if others have been lost since
     # A quorum stored each acknowledged write.  So `source` has them all if every quorum includes a
     # member whose log is no newer than the log of `source`.
-    not_ahead = (other for other in readable if not other.position.ahead_of(source.position))
+    not_ahead = (
+        other for other in readable if not other.log_position.ahead_of(source.log_position)
+    )
     return _overlaps_every_quorum(model, not_ahead)
 
 
 def _missing_writes_warning(model: Model, backup: str) -> str:
     """Return the warning that `backup`, which can undo a rollback, may lack the last writes."""
-    manifest = copies.installation(model).by_name.get(backup)
+    manifest = copies.backup_index(model).by_name.get(backup)
     writes = f"writes after revision {manifest.revision}" if manifest else "the last writes"
     return f"the undo may lack {writes}, because the newest data was corrupt or could not be copied"
 
@@ -142,14 +145,14 @@ def _backup_containing(model: Model, reseed: Reseed, snapshot: SavedSnapshot) ->
     The backup taken before the rollback (`reseed.before`) will do if its change log reaches the
     snapshot's revision.  It is then restored with `-at=end`.  Otherwise `snapshot` is uploaded.
     """
-    backups = copies.installation(model).by_name
+    backups = copies.backup_index(model).by_name
     undo_backup = backups.get(reseed.before)
     # Without a change log, equal revisions prove too little: a change of users has no revision.
     log_trusted = model.settings.change_log_interval and not model.record.suspect_logs
     if (
         undo_backup
         and log_trusted
-        and last_reachable_revision(copies.stored_log(model), undo_backup.revision)
+        and last_reachable_revision(copies.stored_log_ranges(model), undo_backup.revision)
         >= snapshot.revision
     ):
         return undo_backup.name
@@ -160,7 +163,7 @@ def _overlaps_every_quorum(model: Model, held: Iterable[Candidate]) -> bool:
     """Return whether each acknowledged write is on at least one of the stopped members `held`."""
     names = frozenset(candidate.member.name for candidate in held)
     # If no quorum can form without these members, every quorum included one of them.
-    return quorum_impossible(configurations(model.record), dead=frozenset(), held=names)
+    return quorum_impossible(possible_voter_sets(model.record), dead=frozenset(), held=names)
 
 
 def _copy_failure_key(member: str) -> str:

@@ -22,7 +22,7 @@ from etcdmesos.cluster.state.elections import TermHistory
 from etcdmesos.cluster.state.model import (
     Context,
     Model,
-    ProgressView,
+    WriteProbeView,
     saved_final_statuses,
     without,
 )
@@ -130,7 +130,7 @@ class SeedVerified(Decision):
 def older_backup_allowed(context: Context) -> bool:
     """Return whether the restore asks for the newest backup, but may fall back to an older one."""
     restore = _current_restore(context)
-    return restore.older and restore.source.newest
+    return restore.older and restore.source.is_latest
 
 
 def has_attempts_left(context: Context) -> bool:
@@ -217,7 +217,7 @@ def launch_member(context: Context) -> Context:
     model = context.model
     generation = model.record.next_generation
     return launch_members_together(
-        context.update(write_probe=ProgressView()),
+        context.update(write_probe=WriteProbeView()),
         places,
         generation,
         restore=evolve(_current_restore(context), generation=generation),

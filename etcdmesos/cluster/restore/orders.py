@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.recovery_attempt import report_of
+from etcdmesos.cluster.queries.recovery_attempt import recovery_report
 from etcdmesos.cluster.reseed.orders import fetch_backup_command
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.model import Context, Model
@@ -19,7 +19,7 @@ from etcdmesos.protocol.orders import Order
 
 def has_fetched_backup(model: Model, member: Member, restore: Restore) -> bool:
     """Return whether the member has fetched and verified the snapshot to restore."""
-    report = report_of(model, member)
+    report = recovery_report(model, member)
     point = restore.point
     return (
         report is not None

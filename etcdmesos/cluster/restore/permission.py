@@ -24,27 +24,27 @@ from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state.events import BackupDamaged
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.target_notes import notes_of
+from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.errors import BadUsage
 
 _OLDER_BACKUP_ADVICE = "; to restore an older one, name it, or run etcd-mesos-ctl restore -older"
 """This advice is appended to the message about a damaged backup."""
 
 
-def describe_damage(damage: BackupDamaged, *, living: bool = False) -> str:
+def describe_damage(damage: BackupDamaged, *, is_rollback: bool = False) -> str:
     """Return a message that says what is damaged or missing, and what can be restored instead.
 
-    With `living`, the suggested command restores over a running cluster.
+    With `is_rollback`, the suggested command restores over a running cluster.
     """
     source = damage.source
     problem = f"{damage.name} {damage.reason}".strip()
-    wants_latest = source.own
+    wants_latest = source.is_own_latest
     last_intact_revision = damage.sound_until  # set only if the damage is in the change log
     if not last_intact_revision:
         return problem + (_OLDER_BACKUP_ADVICE if damage.name and wants_latest else "")
     source_args = [] if wants_latest else [str(evolve(source, at=None))]
     flags = [f"-at={last_intact_revision}"]
-    if living:
+    if is_rollback:
         flags.append("-over-living")
     if source.without_leased:
         flags.append("-without-leased")
@@ -70,7 +70,7 @@ def required_origin(model: Model, source: Source) -> str:
     backup target.  A new cluster may use any.
     """
     cluster_has_existed = model.record.served
-    restores_own_backup = cluster_has_existed and source.own
+    restores_own_backup = cluster_has_existed and source.is_own_latest
     return origin_of(model.record.framework_id) if restores_own_backup else ""
 
 
@@ -81,15 +81,15 @@ def expected_backup(model: Model, source: Source) -> str:
     older backup pass for the latest.
     """
     # `source.own` is true for a plain `latest`.
-    return notes_of(model.record).newest_backup if source.own else ""
+    return backup_notes_of(model.record).newest_backup if source.is_own_latest else ""
 
 
-def known_backup(model: Model, source: Source, *, living: bool = False) -> Manifest | None:
+def known_backup(model: Model, source: Source, *, is_rollback: bool = False) -> Manifest | None:
     """Return the backup that `source` names, according to the last listing of the backup target.
 
     The result is None if the backup is stored elsewhere.  It is also None for `latest` if several
     frameworks of this name qualify: only their change logs show which has the newest data.
-    `living` means a restore over a running cluster.  Raises NoSuchBackup and DamagedBackup.
+    `is_rollback` means a restore over a running cluster.  Raises NoSuchBackup and DamagedBackup.
     """
     if source.path or source.folder:
         return None
@@ -101,7 +101,7 @@ def known_backup(model: Model, source: Source, *, living: bool = False) -> Manif
         origin=required_origin(model, source),
         owner=model.record.framework_name,
         with_log=False,
-        into_running_cluster=living,
+        into_running_cluster=is_rollback,
     )
     repository = RepositoryView(catalogue)
     frameworks = {
@@ -138,7 +138,7 @@ def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
     moment = source.at
     log_reader = model.follower
     periods = restorable_windows(model)
-    if moment is None or not source.own or not periods or unlisted_logs(model):
+    if moment is None or not source.is_own_latest or not periods or unlisted_logs(model):
         return None
     catalogue = model.backups.catalogue
     origin = origin_of(model.record.framework_id)
@@ -147,7 +147,7 @@ def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
     ):
         return None  # earlier frameworks have logs too, which the log reader does not list
     # A cluster that responds may have newer revisions than the log reader has seen.
-    cluster_responds = log_reader.situation.member is not None
+    cluster_responds = log_reader.cluster.member is not None
     tail = log_reader.tail
     runs = [run for runs in log_reader.logs.values() for run in runs]
     if moment.revision:

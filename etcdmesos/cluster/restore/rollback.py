@@ -22,7 +22,7 @@ from etcdmesos.cluster.reason import Code, Reason, refusal
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
 from etcdmesos.cluster.restore.permission import describe_damage, expected_backup, required_origin
 from etcdmesos.cluster.safety import gate
-from etcdmesos.cluster.safety.acts import RestoreOverLiving
+from etcdmesos.cluster.safety.acts import RestoreOverRunning
 from etcdmesos.cluster.snapshot_download import backup_command_in_progress, max_snapshot_bytes
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupDamaged
@@ -78,7 +78,7 @@ def plan_rollback(context: Context) -> Context:
     context = context.update(rollback=request).wake_by(now + model.settings.watch_gap / 2)
     if request.point is None:
         return _request_backup_check(context, request)
-    blocker = gate.blocker(context.model, RestoreOverLiving(), now)
+    blocker = gate.blocker(context.model, RestoreOverRunning(), now)
     if blocker is None:
         assert model.backups.last is not None
         undo_backup = model.backups.last.name
@@ -194,9 +194,9 @@ def handle_rollback_backup_damaged(context: Context, damage: BackupDamaged) -> C
     """Skip the damaged backup if an older one is allowed, or else abandon the rollback."""
     request = context.model.pending_rollback()
     assert request is not None
-    if damage.name and request.source.newest and request.allow_older:
+    if damage.name and request.source.is_latest and request.allow_older:
         refused = {**request.refused, damage.name: damage.reason}
         return context.update(rollback=evolve(request, refused=refused))
-    failure = describe_damage(damage, living=True)
+    failure = describe_damage(damage, is_rollback=True)
     skipped = "; ".join(f"{name} {reason}" for name, reason in request.refused.items())
     return abandon_rollback(context, f"{failure}; skipped: {skipped}" if skipped else failure)

@@ -14,12 +14,16 @@ from attrs import evolve
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.membership.bootstrap import all_tasks_dead_or_unreachable
 from etcdmesos.cluster.membership.restartable import next_restart
-from etcdmesos.cluster.placement.offered import places_for, usable_offers
-from etcdmesos.cluster.queries.kept_data import blocking_placement, returned_data
+from etcdmesos.cluster.placement.offered import placements_for, usable_offers
+from etcdmesos.cluster.queries.kept_data import names_blocking_placement, names_with_returned_data
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import reachable_members
 from etcdmesos.cluster.queries.new_cluster import earlier_claims, new_cluster_blocker
-from etcdmesos.cluster.queries.recovery_attempt import command_failure, report_of, seed_started
+from etcdmesos.cluster.queries.recovery_attempt import (
+    command_failure,
+    recovery_report,
+    seed_started,
+)
 from etcdmesos.cluster.reseed.seed import SeedFailure, check_seed, plan_verification
 from etcdmesos.cluster.reseed.stages import plan_reseed
 from etcdmesos.cluster.restore import decisions as d
@@ -29,7 +33,7 @@ from etcdmesos.cluster.restore.permission import (
     expected_backup,
     required_origin,
 )
-from etcdmesos.cluster.safety.origin import earlier_backups_blocker, unchecked_flag_blocker
+from etcdmesos.cluster.safety.origin import earlier_backups_blocker, unlisted_target_blocker
 from etcdmesos.cluster.snapshot_download import (
     backup_command_in_progress,
     max_snapshot_bytes,
@@ -141,9 +145,9 @@ def _decide_in_launching(context: Context, restore: Restore) -> Decision | NotYe
         launch_at = max(launch_at, model.mesos.subscribed_at + model.settings.reconcile_first)
     if now < launch_at:
         return NotYet(launch_at)
-    blocker = new_cluster_blocker(model) or unchecked_flag_blocker(model)
+    blocker = new_cluster_blocker(model) or unlisted_target_blocker(model)
     if not blocker:
-        places = places_for(model, usable_offers(model, now), count=1, now=now)
+        places = placements_for(model, usable_offers(model, now), count=1, now=now)
         if places:
             return d.PlacementFound(places=places)
     return _decide_without_placement(model, restore, now)
@@ -154,7 +158,7 @@ def _decide_without_placement(model: Model, restore: Restore, now: float) -> Dec
 
     Those volumes may have data, so they are not destroyed before they have been searched again.
     """
-    blocking = blocking_placement(model, now)
+    blocking = names_blocking_placement(model, now)
     if not any(member.name in blocking for member in model.record.lost_members):
         return NotYet()
     # Mesos withholds a declined offer for `refuse` seconds.  Wait until it has repeated all such
@@ -163,7 +167,7 @@ def _decide_without_placement(model: Model, restore: Restore, now: float) -> Dec
     all_offers_seen_at = waiting_since + 2 * model.settings.refuse
     if now < all_offers_seen_at:
         return NotYet(all_offers_seen_at)
-    if returned_data(model, now):
+    if names_with_returned_data(model, now):
         return NotYet() if restore.by_operator else d.DataReturned()
     return d.DataSearchNeeded()
 
@@ -174,7 +178,7 @@ def _decide_in_fetching(context: Context, restore: Restore) -> Decision | NotYet
     member = context.model.record.members[0]
     if model.has_exited(member):
         return d.MemberFailed(why=_describe_exit(model, member))
-    if why := command_failure(report_of(model, member), orders.FetchBackup):
+    if why := command_failure(recovery_report(model, member), orders.FetchBackup):
         return d.MemberFailed(why=f"{member.name} on {member.hostname}: {why}")
     if has_fetched_backup(model, member, restore):
         return d.Fetched()
@@ -289,6 +293,6 @@ def _request_backup_check(context: Context, restore: Restore) -> Context:
             room=max_snapshot_bytes(context.model),
             # A trial starts a scratch etcd on the backup, which doubles the time to recover.  That
             # is worthwhile only if an older backup could be used instead.
-            trial=Trial.IF_POSSIBLE if restore.older and restore.source.newest else Trial.NONE,
+            trial=Trial.IF_POSSIBLE if restore.older and restore.source.is_latest else Trial.NONE,
         )
     )

@@ -10,13 +10,13 @@ from attrs import evolve
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.decisions import decide
-from etcdmesos.cluster.missing_data import look_for_data_if_awaited
+from etcdmesos.cluster.missing_data import search_for_data_if_awaited
 from etcdmesos.cluster.queries.missing_data import just_found_no_data
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore.decisions import RESTORE, Begun
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreLost, UseOriginFlag, Wait
-from etcdmesos.cluster.safety.origin import awaits_flag
+from etcdmesos.cluster.safety.origin import origin_flag_pending
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.cluster.volumes import retire_volumes
@@ -37,7 +37,7 @@ def begin_restore(
 def restore_if_new(context: Context) -> Context:
     """Begin to restore a new cluster that was started with -restore-from.  This is tried once."""
     settings = context.model.settings.restore
-    if settings.source is None or not awaits_flag(context.model):
+    if settings.source is None or not origin_flag_pending(context.model):
         return context
     if not gate.allows(context.model, UseOriginFlag(), context.now):
         return context
@@ -55,7 +55,7 @@ def restore_if_lost(context: Context) -> Context:
     """Restore a lost cluster from its newest backup, if -restore-policy and safety allow it."""
     verdict = gate.permit(context.model, RestoreLost(), context.now)
     if isinstance(verdict, Wait):
-        context = look_for_data_if_awaited(context, verdict.reason)
+        context = search_for_data_if_awaited(context, verdict.reason)
         return context if verdict.until is None else context.wake_by(verdict.until)
     if (deferred := context.model.record.deferred_restore) is not None:
         return _resume_deferred(context, deferred)

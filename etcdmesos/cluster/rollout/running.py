@@ -20,14 +20,14 @@ from etcdmesos.cluster.membership.planned_restart import in_restart_order, plann
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import (
+    config_differences,
     current_launch_config,
-    differences,
     needs_replacement,
 )
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason, join_reasons, member_death_reason, refusal
 from etcdmesos.cluster.rollout.undo import (
-    OTHER_FLAGS,
+    STOPPED_BY_OTHER_FLAGS,
     UNDONE,
     flag_settings_of,
     most_common_launch_config,
@@ -50,7 +50,7 @@ def outdated_voters(model: Model) -> dict[str, tuple[str, ...]]:
     """Return the names of the voters that a rollout would update, each with its differences."""
     model = with_own_flags(model)
     wanted = current_launch_config(model.record, model.settings)
-    changes_by_name = {m.name: differences(model, m, wanted) for m in voters(model.record)}
+    changes_by_name = {m.name: config_differences(model, m, wanted) for m in voters(model.record)}
     return {name: changes for name, changes in changes_by_name.items() if changes}
 
 
@@ -111,7 +111,7 @@ def plan_rollout(context: Context) -> Context:
         manual = model.settings.rolling_update is not RollingUpdate.AUTO
         if manual and goal != previous_goal:
             # A scheduler with other flags has taken over, perhaps a standby that was forgotten.
-            stopped = evolve(rollout, goal=previous_goal, stopped=OTHER_FLAGS)
+            stopped = evolve(rollout, goal=previous_goal, stopped=STOPPED_BY_OTHER_FLAGS)
             return _clear_update_marks(context).update_record(rollout=stopped)
         context = context.update_record(rollout=rollout)
     if stop_reason := _reason_to_stop(model):
@@ -202,7 +202,7 @@ def _is_obsolete(model: Model, rollout: Rollout) -> bool:
     """
     current_goal = rollout_goal(model.record, flag_settings_of(model))
     return (
-        rollout.stopped != OTHER_FLAGS
+        rollout.stopped != STOPPED_BY_OTHER_FLAGS
         and rollout.goal != current_goal
         and not outdated_voters(model)
     )

@@ -18,7 +18,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import (
-    MACHINE,
+    NEW_HOSTNAME_KEY,
     _launch_config,
     current_launch_config,
     etcd_options,
@@ -36,7 +36,7 @@ UNDONE = "it was undone"
 """This is `Rollout.stopped` after a completed undo.  It is stored, so the text must not change."""
 
 
-OTHER_FLAGS = "a scheduler with other flags or programs took over"
+STOPPED_BY_OTHER_FLAGS = "a scheduler with other flags or programs took over"
 """This is another stored value of `Rollout.stopped`.  The new scheduler may be a standby that the
 operator forgot to update.  It would revert the members and report that as the rollout, so the
 rollout stays stopped until the operator's next request."""
@@ -50,7 +50,9 @@ def most_common_launch_config(record: Record) -> Mapping[str, str]:
     """Return the most common launch config among the voters, or an empty one if none is known."""
     launch_configs = [m.launch_config for m in voters(record) if m.launch_config]
     # A dict cannot be counted, so count its sorted items.
-    counts = Counter(tuple(sorted(without(config, MACHINE).items())) for config in launch_configs)
+    counts = Counter(
+        tuple(sorted(without(config, NEW_HOSTNAME_KEY).items())) for config in launch_configs
+    )
     if not counts:
         return {}
     config_items, _count = counts.most_common(1)[0]

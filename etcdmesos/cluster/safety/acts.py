@@ -158,12 +158,12 @@ class RestoreLost(Act):
 
 
 @frozen
-class RestoreOverLiving(Act):
+class RestoreOverRunning(Act):
     """Stop a cluster that serves in order to restore a backup, at the operator's request."""
 
 
 @frozen
-class DeleteSetAside(Act):
+class DeleteReseedFiles(Act):
     """Delete what reseeds before the generation `before` left in the member's sandbox."""
 
     member: Member

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from etcdmesos.cluster.queries.alarms import CORRUPT, alarm_kinds, corrupt_ids
-from etcdmesos.cluster.queries.busy_members import defragmenting
+from etcdmesos.cluster.queries.busy_members import is_being_defragmented
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import down_reason
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
@@ -15,24 +15,24 @@ from etcdmesos.cluster.state.record import Member
 
 
 @frozen(kw_only=True)
-class Budget:
+class UnavailableVoters:
     """These are the names of the voters that are out of service."""
 
     down: tuple[str, ...]
     """These voters do not serve with a quorum, missed their last probe, or have corrupt data."""
     stopping: tuple[str, ...]
     """The tasks of these voters are being killed."""
-    busy: tuple[str, ...]
+    defragmenting: tuple[str, ...]
     """These voters are being defragmented."""
 
 
-def budget(model: Model, now: float) -> Budget:
+def unavailable_voters(model: Model, now: float) -> UnavailableVoters:
     """Return the voters that are out of service: down, being killed, or defragmenting."""
     health = assess(model, now)
     members = voters(model.record)
     damaged = corrupt_ids(model, now)
     serving = health.agreeing if health.serving else ()
-    return Budget(
+    return UnavailableVoters(
         down=tuple(
             m.name
             for m in members
@@ -41,7 +41,7 @@ def budget(model: Model, now: float) -> Budget:
             or m.id in damaged
         ),
         stopping=tuple(m.name for m in members if model.is_being_killed(m)),
-        busy=tuple(m.name for m in members if defragmenting(model, m)),
+        defragmenting=tuple(m.name for m in members if is_being_defragmented(model, m)),
     )
 
 
@@ -50,14 +50,14 @@ def disruption_blocker(model: Model, now: float, name: str = "") -> Reason | Non
 
     `name` is that voter, if it is known.  Its own slowness is no blocker.
     """
-    out_of_service = budget(model, now)
-    if out_of_service.busy:
-        return Reason(Code.DEFRAGMENTING, member=out_of_service.busy[0])
+    out_of_service = unavailable_voters(model, now)
+    if out_of_service.defragmenting:
+        return Reason(Code.DEFRAGMENTING, member=out_of_service.defragmenting[0])
     # A voter that etcd's CORRUPT alarm names may be replaced as soon as the members' data has been
     # compared, so no other voter may be out of service then.
     suspected = any(CORRUPT in alarm_kinds(model, member, now) for member in voters(model.record))
     # A voter whose disk has just begun to hang still counts as serving for a few seconds.
-    lagging = any(other != name for other in assess(model, now).performance.suspect)
+    lagging = any(other != name for other in assess(model, now).performance.lagging)
     if out_of_service.down or out_of_service.stopping or suspected or lagging:
         return Reason(Code.NOT_ALL_HEALTHY, size=len(voters(model.record)))
     return None
@@ -71,10 +71,10 @@ def serving_ids(model: Model, now: float) -> frozenset[str]:
     return agreeing_ids - corrupt_ids(model, now)
 
 
-def serves_without(model: Model, member: Member, now: float) -> bool:
+def quorum_serves_without(model: Model, member: Member, now: float) -> bool:
     """Return whether the other voters are a quorum, and committed a write since `member` failed."""
     _, failed_at = model.etcd_down[member.tasks[-1].id]
-    out_of_service = budget(model, now)
+    out_of_service = unavailable_voters(model, now)
     members = voters(model.record)
     unavailable = {member.name, *out_of_service.down, *out_of_service.stopping}
     serving = [m for m in members if m.name not in unavailable and down_reason(model, m) is None]

@@ -15,13 +15,13 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage
 
-NOT_EXTENDED = "the change log"
+SNAPSHOT_REPLAY_FAILED = "the change log"
 """This key means that the log could not be added to a survivor's snapshot."""
-NOT_RESTORED = "a backup with the change log"
+BACKUP_REPLAY_FAILED = "a backup with the change log"
 """This key means that a backup with the log did not help either."""
 
 
-def applies(model: Model, member: Member) -> bool:
+def may_extend_snapshot(model: Model, member: Member) -> bool:
     """Return whether a reseed may add the change log's writes to the snapshot of `member`.
 
     A corrupt member is excluded, because it may count its revisions differently.
@@ -31,7 +31,7 @@ def applies(model: Model, member: Member) -> bool:
     return bool(model.settings.change_log_interval) and seeds_from_member and not member.corrupt
 
 
-def followed(model: Model) -> bool:
+def was_kept_current(model: Model) -> bool:
     """Return whether this scheduler kept the change log up to date while the cluster served.
 
     If so, it knows the newest revision at the backup target without having to read the target.
@@ -60,7 +60,7 @@ def failed_search(model: Model) -> LogSearch | None:
     return search if search.attempt == (record.epoch, record.attempted_generation - 1) else None
 
 
-def search_for(model: Model, member: Member) -> LogSearch | None:
+def search_result_for(model: Model, member: Member) -> LogSearch | None:
     """Return how far the change log reaches past the member's snapshot, or None if not known."""
     search = last_search(model)
     candidate = candidate_of(model, member)
@@ -73,7 +73,9 @@ def search_for(model: Model, member: Member) -> LogSearch | None:
 def last_revision(model: Model) -> int:
     """Return the newest revision that the change log is known to have, or 0 without a log."""
     search = last_search(model)
-    return max(copies.log_end(model), search.continuation.end if search is not None else 0)
+    return max(
+        copies.newest_logged_revision(model), search.continuation.end if search is not None else 0
+    )
 
 
 def is_complete(model: Model, search: LogSearch) -> bool:
@@ -83,7 +85,7 @@ def is_complete(model: Model, search: LogSearch) -> bool:
         return True
     # Only memory was searched.  That is enough if this scheduler kept the log up to date, and the
     # last revision found is the log's known end.
-    return followed(model) and search.continuation.last >= last_revision(model)
+    return was_kept_current(model) and search.continuation.last >= last_revision(model)
 
 
 def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int) -> bool:
@@ -92,12 +94,12 @@ def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int
     The snapshot is at `revision`.  The caller has already found that the backup alone is not newer.
     """
     reseed = model.record.reseed
-    search = search_for(model, member)  # how far the log can extend the member's snapshot
-    if reseed is None or search is None or NOT_RESTORED in reseed.failures:
+    search = search_result_for(model, member)  # how far the log can extend the member's snapshot
+    if reseed is None or search is None or BACKUP_REPLAY_FAILED in reseed.failures:
         return False
     if search.continuation.last > revision:
         # The log has newer writes.  Use the backup only if adding them to the snapshot has failed.
-        return NOT_EXTENDED in reseed.failures
+        return SNAPSHOT_REPLAY_FAILED in reseed.failures
     # The log has no changes to etcd's users.  A backup later than the snapshot may have some.
     before_extension = search.continuation.after  # the revision without those added from the log
     return backup.revision > before_extension and _users_may_differ(model, backup, before_extension)
@@ -109,11 +111,11 @@ def _users_may_differ(model: Model, backup: Manifest, revision: int) -> bool:
     The change log does not contain such changes, but each change triggers a backup.  So `backup` is
     compared with the last backup before `revision` that was taken with a quorum.
     """
-    backups = copies.installation(model).backups_of_cluster(backup.cluster_id)
+    backups = copies.backup_index(model).backups_of_cluster(backup.cluster_id)
     earlier_backup = next(
         (older for older in backups if older.revision < revision and not older.survivor), None
     )
-    users_unknown = backup.users is not None and not backup.users.known
+    users_unknown = backup.users is not None and not backup.users.is_known
     return users_unknown or earlier_backup is None or earlier_backup.users != backup.users
 
 
@@ -125,15 +127,17 @@ def damaged_segments(model: Model) -> tuple[str, ...]:
     return tuple(name for name in reseed.failures if name.endswith(SEGMENT_SUFFIX))
 
 
-def fault(model: Model, seed: Member) -> str:
+def describe_log_faults(model: Model, seed: Member) -> str:
     """Describe why the new cluster's first member may lack writes of the change log, or ""."""
-    reseed, search = model.record.reseed, search_for(model, seed)
+    reseed, search = model.record.reseed, search_result_for(model, seed)
     assert reseed is not None
     faults = [f"{name} {reseed.failures[name]}" for name in damaged_segments(model)]
     if reseed.point is not None:  # the seed restores a backup instead of its own data
         return "; ".join(filter(None, [*faults, reseed.point.caveat]))
     # These keys mean that the log could not be added to a member's snapshot, or to a backup.
-    failed = (name for name in (NOT_EXTENDED, NOT_RESTORED) if name in reseed.failures)
+    failed = (
+        name for name in (SNAPSHOT_REPLAY_FAILED, BACKUP_REPLAY_FAILED) if name in reseed.failures
+    )
     faults += (f"{name} {reseed.failures[name]}" for name in failed)
     if search is not None and not is_complete(model, search):
         cause = search.failure or "it did not answer in time"

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from etcdmesos.certificates.contents import CLOCK_SKEW_SECONDS
 from etcdmesos.cluster.queries.expiry import (
-    answers,
+    answered_last_probe,
+    certificate_expired_at,
     certificate_report,
     certificate_view,
-    expired_at,
     expired_voters,
+    expiry_blocks_clients,
     is_starting,
-    locked_out,
-    may_serve_unseen,
+    may_serve_unobserved,
 )
 from etcdmesos.cluster.queries.own_data import has_usable_data, volume_role_blocker
 from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
-from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, version_of
+from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, last_etcd_version
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
 from etcdmesos.cluster.safety.operations import Operation, in_progress
@@ -31,7 +31,7 @@ def may_stop_expired(model: Model, member: Member, now: float) -> Verdict:
     A restart is the last resort, after the member has rejected a new certificate.  Members restart
     one at a time, and not while clients may still depend on their votes.
     """
-    if (reason := recovery_blocker(model, member, now)) is not None:
+    if (reason := expired_restart_blocker(model, member, now)) is not None:
         return Wait(reason)
     for operation in (Operation.RESTORE, Operation.RESEED, Operation.PAUSE):
         if in_progress(model, operation, now):
@@ -42,12 +42,14 @@ def may_stop_expired(model: Model, member: Member, now: float) -> Verdict:
         return Wait(Reason(Code.RENEWING_CERTIFICATE, member=member.name))
     all_voters = voters(model.record)
     for other in all_voters:
-        if _restarting(model, other, now):
+        if _is_still_restarting(model, other, now):
             return Wait(Reason(Code.RESTARTING_EXPIRED, member=other.name))
     # An expired member still votes over its existing connections.  Another member may be serving
     # clients although this scheduler cannot reach it, and may need that vote.
-    unseen = tuple(m.name for m in all_voters if may_serve_unseen(model, m, now))
-    if unseen and not has_quorum(sum(answers(model, m) for m in all_voters), len(all_voters)):
+    unseen = tuple(m.name for m in all_voters if may_serve_unobserved(model, m, now))
+    if unseen and not has_quorum(
+        sum(answered_last_probe(model, m) for m in all_voters), len(all_voters)
+    ):
         return Wait(Reason(Code.EXPIRY_UNCONFIRMED, members=unseen))
     if member.renewal != BY_OPERATOR and _interrupts_plain_clients(model, member, now):
         return Wait(Reason(Code.RESTART_INTERRUPTS_CLIENTS, member=member.name))
@@ -62,13 +64,13 @@ def _interrupts_plain_clients(model: Model, member: Member, now: float) -> bool:
     """
     all_voters = voters(model.record)
     expired = expired_voters(model, now)
-    voting = [m for m in all_voters if m in expired or answers(model, m)]
+    voting = [m for m in all_voters if m in expired or answered_last_probe(model, m)]
     other_votes = sum(m != member for m in voting)
     serving = has_quorum(len(voting), len(all_voters)) and any(m.scheme == "http" for m in voting)
     return serving and not has_quorum(other_votes, len(all_voters))
 
 
-def recovery_blocker(model: Model, member: Member, now: float) -> Reason | None:
+def expired_restart_blocker(model: Model, member: Member, now: float) -> Reason | None:
     """Return why this scheduler could not restart a member with expired certificates, or None."""
     tls, view = model.settings.tls, certificate_view(model, member)
     if view is not None and abs(view.clock_offset) >= CLOCK_SKEW_SECONDS:
@@ -78,13 +80,13 @@ def recovery_blocker(model: Model, member: Member, now: float) -> Reason | None:
     if not has_usable_data(model, member):
         return Reason(Code.DATA_GONE, members=(member.name,))
     if artifacts_without_quorum(model, member) is None:
-        ran = (version_of(member),)
+        ran = (last_etcd_version(member),)
         configured = model.settings.artifacts.etcd_version
         return Reason(Code.ETCD_OF_THE_DATA, members=(member.name,), ran=ran, given=configured)
     return volume_role_blocker(model, [member])
 
 
-def _restarting(model: Model, member: Member, now: float) -> bool:
+def _is_still_restarting(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` is still restarting, so that the next restart has to wait.
 
     Mesos may delete a sandbox that has no task, so members restart one at a time.  If a member's
@@ -102,9 +104,9 @@ def _restarting(model: Model, member: Member, now: float) -> bool:
     has_new_task = restart or is_starting(model, member)
     if not has_new_task or now >= launched_at + timeout:
         return False
-    if answers(model, member) or expired_at(model, member, now) is not None:
+    if answered_last_probe(model, member) or certificate_expired_at(model, member, now) is not None:
         return False  # the restart has succeeded, or has not helped
     if certificate_report(model, member) is None:
         return True
     # etcd answers only once it has a quorum, so during an outage a valid certificate must suffice.
-    return not locked_out(model, now)
+    return not expiry_blocks_clients(model, now)

@@ -79,28 +79,37 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
-from etcdmesos.backups.retention import Retention, expired
+from etcdmesos.backups.retention import Retention, expired_backup_names
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.agreement import all_voters_agree
 from etcdmesos.cluster.queries.alarms import CORRUPT
-from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing
+from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing_alarm
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.known_backups import missing_backups
-from etcdmesos.cluster.queries.launch_config import READS_ONLY, current_launch_config, differences
-from etcdmesos.cluster.queries.leftovers import ignores_hold
+from etcdmesos.cluster.queries.known_backups import describe_missing_backup
+from etcdmesos.cluster.queries.launch_config import (
+    READS_ONLY_KEY,
+    config_differences,
+    current_launch_config,
+)
+from etcdmesos.cluster.queries.leftovers import stop_is_overdue
 from etcdmesos.cluster.queries.members import down_reason, statuses
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.own_data import MAX_RESTARTS
-from etcdmesos.cluster.queries.protections import in_force
+from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.readiness import readiness_blocker
 from etcdmesos.cluster.queries.recovery_attempt import active_restore, command_fields, seed_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import acts, expiry, leftovers, origin, recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Act, Granted, Verdict, Wait
-from etcdmesos.cluster.safety.budget import disruption_blocker, serves_without, serving_ids
-from etcdmesos.cluster.safety.operations import Operation, closed, in_progress, operation_blocker
+from etcdmesos.cluster.safety.budget import disruption_blocker, quorum_serves_without, serving_ids
+from etcdmesos.cluster.safety.operations import (
+    Operation,
+    in_progress,
+    is_closed_to_writes,
+    operation_blocker,
+)
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.model import Context, Model, PendingKill, with_leftovers
 from etcdmesos.cluster.state.record import FormerMemberVolume, Member, Step
@@ -120,7 +129,7 @@ def permit(model: Model, act: Act, now: float) -> Verdict:
     if (reason := readiness_blocker(model)) is not None:
         return Wait(reason)
     # A closed cluster is read-only while it moves to another data centre.
-    if closed(model) and isinstance(act, _NOT_WHILE_CLOSED):
+    if is_closed_to_writes(model) and isinstance(act, _NOT_WHILE_CLOSED):
         return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=Operation.CLOSURE.value))
     return _RULES[type(act)](model, act, now)
 
@@ -142,7 +151,7 @@ _NOT_WHILE_CLOSED = (
     acts.RemoveFromCluster,
     acts.BeginReseed,
     acts.RestoreLost,
-    acts.RestoreOverLiving,
+    acts.RestoreOverRunning,
     acts.DisarmClosingAlarm,
 )
 
@@ -152,14 +161,14 @@ def _grant_unless(reason: Reason | None) -> Verdict:
     return Granted() if reason is None else Wait(reason)
 
 
-def _grant_if(decided: bool) -> Verdict:
+def _grant_if(condition: bool) -> Verdict:
     """Grant an act if its precondition holds, or else wait with a generic reason."""
-    return Granted() if decided else Wait(Reason(Code.NOT_DECIDED))
+    return Granted() if condition else Wait(Reason(Code.NOT_DECIDED))
 
 
 def _deny() -> Verdict:
     """Deny an act that no rule allows, without a more specific reason."""
-    return _grant_if(decided=False)
+    return _grant_if(condition=False)
 
 
 def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
@@ -171,7 +180,7 @@ def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
     if (leftover := record.leftover_of_task(act.task_id)) is not None:
         # The task keeps a former member's data.  Kill it only if its etcd cannot be stopped
         # otherwise, or to repeat an earlier kill.
-        return _grant_if(ignores_hold(model, leftover) or act.task_id in model.pending_kills)
+        return _grant_if(stop_is_overdue(model, leftover) or act.task_id in model.pending_kills)
     if member is None:
         return _may_stop_stray(model, act.task_id, now)
     reseed, restore = record.reseed, record.restore
@@ -187,7 +196,7 @@ def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
     if (
         ignores_reseed_stop
         or start_was_abandoned
-        or READS_ONLY in member.launch_config  # the task runs no etcd
+        or READS_ONLY_KEY in member.launch_config  # the task runs no etcd
         or act.task_id in model.pending_kills  # an earlier kill is repeated
     ):
         return Granted()
@@ -216,12 +225,12 @@ def _may_stop_failing(model: Model, member: Member, failure: Down, now: float) -
         failure is Down.DISK_FULL
         or recovering
         or model.active_pause(now) is not None
-        or closed(model)
+        or is_closed_to_writes(model)
     ):
         return _deny()
     if member.corrupt and failure is not Down.DATA_GONE:
         return _deny()  # its executor keeps the corrupt data
-    if failure is Down.DATA_GONE or serves_without(model, member, now):
+    if failure is Down.DATA_GONE or quorum_serves_without(model, member, now):
         return Granted()
     # The others are not known to serve, so the cluster may need this member's data.
     if failure is Down.CRASHING and model.record.reseed_failures:
@@ -241,7 +250,7 @@ def _other_flags_may_help(model: Model, member: Member) -> bool:
         return False
     killed = (s.state is TaskState.KILLED for m in model.record.members for s in statuses(model, m))
     between_tasks = any(killed) or any(map(model.is_being_killed, model.record.members))
-    return not between_tasks and bool(differences(model, member, wanted))
+    return not between_tasks and bool(config_differences(model, member, wanted))
 
 
 def _may_stop_stray(model: Model, task_id: str, now: float) -> Verdict:
@@ -326,7 +335,7 @@ def _may_disarm_closing_alarm(model: Model, act: acts.DisarmClosingAlarm, _now: 
     """
     of_other_cluster = act.alarm != closing_alarm(model.record.cluster_id)
     return _grant_if(
-        is_closing(act.alarm) and (of_other_cluster or model.record.closure is not None)
+        is_closing_alarm(act.alarm) and (of_other_cluster or model.record.closure is not None)
     )
 
 
@@ -341,7 +350,9 @@ def _may_disarm_etcd_alarm(model: Model, act: acts.DisarmEtcdAlarm, _now: float)
     corrupt_all_removed = bool(record.corrupt_removed) and not any(
         m.corrupt for m in record.members
     )
-    return _grant_if(corrupt_all_removed and all_voters_agree(model) and not is_closing(act.alarm))
+    return _grant_if(
+        corrupt_all_removed and all_voters_agree(model) and not is_closing_alarm(act.alarm)
+    )
 
 
 def _may_begin_reseed(model: Model, act: acts.BeginReseed, now: float) -> Verdict:
@@ -359,7 +370,7 @@ def _may_hold(model: Model, act: acts.HoldMember, _now: float) -> Verdict:
     return _grant_if(members_must_stop and act.member != seed_of(model.record))
 
 
-def _may_delete_set_aside(model: Model, act: acts.DeleteSetAside, now: float) -> Verdict:
+def _may_delete_reseed_files(model: Model, act: acts.DeleteReseedFiles, now: float) -> Verdict:
     """Grant deleting the old data that reseeds left, after the cluster has long been healthy."""
     healthy_long_enough = (
         model.phase == "healthy" and now - model.phase_since >= model.settings.keep_for
@@ -401,7 +412,7 @@ def expired_backups(model: Model) -> tuple[str, ...]:
     """Return the backups that are past their retention and no longer needed, oldest first."""
     settings = model.settings.backups
     catalogue = model.backups.catalogue
-    if settings is None or catalogue is None or missing_backups(model):
+    if settings is None or catalogue is None or describe_missing_backup(model):
         return ()
     # Keep the backups that undo a restore (`before`), hold a former member's data, are being
     # test-restored, or have the newest part of the change log.
@@ -409,15 +420,15 @@ def expired_backups(model: Model) -> tuple[str, ...]:
     needed |= {leftover.backup for leftover in model.record.leftovers}
     if (drilled := model.under_way(c.DrillBackup)) is not None:
         needed.add(drilled.manifest.name)
-    protections = in_force(model)
+    protections = effective_protections(model)
     if protections.change_log_interval:
         needed |= copies.backups_holding_newest_log(model)
     framework_hash = origin_of(model.record.framework_id)
-    return _expired(catalogue, settings, protections.retentions, framework_hash, needed)
+    return _deletable_backups(catalogue, settings, protections.retentions, framework_hash, needed)
 
 
 @memoised
-def _expired(
+def _deletable_backups(
     catalogue: Catalogue,
     settings: BackupSettings,
     retentions: tuple[Retention, ...],
@@ -434,7 +445,9 @@ def _expired(
     def expired_under(retention: Retention) -> tuple[str, ...]:
         # A longer gap between two backups means that a clock jumped, or that none were taken.
         max_gap = 2 * (retention.interval + settings.timeout_for_size(backup_size))
-        return expired(catalogue, retention.keep, framework_hash, max_gap, retention.interval)
+        return expired_backup_names(
+            catalogue, retention.keep, framework_hash, max_gap, retention.interval
+        )
 
     by_flags, *by_others = map(expired_under, dict.fromkeys((settings.retention, *retentions)))
     deletable = set(by_flags).intersection(*by_others) - needed
@@ -458,8 +471,8 @@ _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
     acts.StartSeed: lambda model, act, _: _grant_if(act.member == seed_of(model.record)),
     acts.DiscardSeed: recovery.may_discard_seed,
     acts.RestoreLost: lambda model, _, now: recovery.may_restore_lost(model, now),
-    acts.RestoreOverLiving: lambda model, _, now: recovery.may_restore_over_running(model, now),
-    acts.DeleteSetAside: _may_delete_set_aside,
+    acts.RestoreOverRunning: lambda model, _, now: recovery.may_restore_over_running(model, now),
+    acts.DeleteReseedFiles: _may_delete_reseed_files,
     acts.DestroyVolume: _may_destroy_volume,
     acts.HoldLeftover: lambda model, act, _: _grant_if(act.leftover in model.record.leftovers),
     acts.EvictLeftover: leftovers.may_evict,
@@ -611,7 +624,7 @@ def seed_command(
     )
 
 
-def discard_command(model: Model, act: acts.DeleteSetAside, now: float) -> orders.Order | None:
+def discard_command(model: Model, act: acts.DeleteReseedFiles, now: float) -> orders.Order | None:
     """Return the command to list the data that reseeds left in a sandbox, or None if not granted.
 
     The command also deletes the data of the generations below `act.before`.
@@ -639,7 +652,9 @@ def release_resources(context: Context, offer: Offer) -> Context | None:
     for volume in record.volumes_left:
         claim = evolve(record.claim_of(volume.member), framework_id=volume.framework_id)
         may_destroy = allows(model, acts.DestroyVolume(volume), context.now)
-        claimed = [r for r in offer.resources if _belongs_to(r, claim, with_data=may_destroy)]
+        claimed = [
+            r for r in offer.resources if _is_reserved_for(r, claim, with_volume=may_destroy)
+        ]
         # Save when Mesos was asked to destroy the volume.
         volumes.append(evolve(volume, asked=unix_now) if claimed and may_destroy else volume)
         released += claimed
@@ -658,13 +673,13 @@ def release_resources(context: Context, offer: Offer) -> Context | None:
     )
 
 
-def _belongs_to(resource: Resource, claim: Claim, *, with_data: bool) -> bool:
+def _is_reserved_for(resource: Resource, claim: Claim, *, with_volume: bool) -> bool:
     """Return whether `resource` is reserved for the member in `claim`.
 
-    That member's volume counts only if `with_data` is set.
+    That member's volume counts only if `with_volume` is set.
     """
     if volume_id(resource):
-        return with_data and volume_id(resource) == claim.volume_id
+        return with_volume and volume_id(resource) == claim.volume_id
     return claim_of(resource) == claim
 
 

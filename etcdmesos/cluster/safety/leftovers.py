@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.kept_data import blocking_placement, out_of_capacity
+from etcdmesos.cluster.queries.kept_data import names_blocking_placement, out_of_capacity
 from etcdmesos.cluster.queries.missing_data import just_found_no_data
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Granted, Verdict, Wait
@@ -12,7 +12,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover
 
 
-def expires(leftover: Leftover) -> bool:
+def can_expire(leftover: Leftover) -> bool:
     """Return whether a former member's data may be deleted after the time `leftover.until`.
 
     Data that may be the last copy of a write never expires.
@@ -26,11 +26,11 @@ def may_evict(model: Model, act: EvictLeftover, now: float) -> Verdict:
     The backup target must have a snapshot of the data.
     """
     leftover = act.leftover
-    backed_up = leftover.backup in copies.installation(model).by_name
+    backed_up = leftover.backup in copies.backup_index(model).by_name
     if (
         backed_up
         and out_of_capacity(model, now)
-        and leftover.name in blocking_placement(model, now)
+        and leftover.name in names_blocking_placement(model, now)
     ):
         return Granted()
     return Wait(Reason(Code.LEFTOVER_KEPT, member=leftover.name))
@@ -51,10 +51,10 @@ def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
     if act.by_operator or data_is_gone or cluster_has_all_its_writes:
         return Granted()
     kept = Reason(Code.LEFTOVER_KEPT, member=leftover.name)
-    if not expires(leftover):
+    if not can_expire(leftover):
         return Wait(kept)
     if unix_now < leftover.until:
         return Wait(kept, until=now + leftover.until - unix_now)
-    backed_up = leftover.backup in copies.installation(model).by_name
+    backed_up = leftover.backup in copies.backup_index(model).by_name
     expendable = backed_up or leftover.released or leftover.removed_as_corrupt
     return Granted() if expendable and assess(model, now).serving else Wait(kept)

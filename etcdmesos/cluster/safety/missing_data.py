@@ -9,7 +9,7 @@ from etcdmesos.cluster.queries.missing_data import (
     is_searching_for_data,
     just_found_no_data,
 )
-from etcdmesos.cluster.queries.own_data import may_turn_up
+from etcdmesos.cluster.queries.own_data import data_may_reappear
 from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Wait
@@ -33,7 +33,7 @@ def wait_for_data_search(model: Model, now: float, *, by_operator: bool = False)
         )
         for member in members
         if member.data_gone
-        and may_turn_up(model, member)
+        and data_may_reappear(model, member)
         and not just_found_no_data(model, member, now)
     }
     names = tuple(name for name, deadline in deadlines.items() if now < deadline)
@@ -63,7 +63,7 @@ def wait_for_more_data(model: Model, now: float) -> Wait | None:
     until = model.member_returned_at + reseed_timeout(model)
     members = model.record.members
     names = tuple(
-        m.name for m in members if may_turn_up(model, m) or is_searching_for_data(model, m)
+        m.name for m in members if data_may_reappear(model, m) or is_searching_for_data(model, m)
     )
     if now >= until or not names:
         return None

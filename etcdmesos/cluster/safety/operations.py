@@ -50,7 +50,7 @@ def operation_blocker(model: Model, operation: Operation, now: float) -> Reason 
     return None
 
 
-def closed(model: Model) -> bool:
+def is_closed_to_writes(model: Model) -> bool:
     """Return whether the cluster is, or is being made, read-only for a move to another site.
 
     During `reopen`, that holds until the "closed" marker is removed from the backup target.
@@ -59,7 +59,7 @@ def closed(model: Model) -> bool:
     return closure is not None and closure.stage is not ClosureStage.RESUMING
 
 
-def _restoring(model: Model, _now: float) -> bool:
+def _is_restoring(model: Model, _now: float) -> bool:
     """Return whether a backup is being restored, after a loss or over the running cluster."""
     reseed = model.record.reseed
     return active_restore(model) is not None or (reseed is not None and reseed.is_rollback)
@@ -70,20 +70,20 @@ def membership_changing(model: Model) -> bool:
     return model.record.change is not None or learner(model.record) is not None
 
 
-def restarting(model: Model, member: Member, now: float) -> bool:
+def is_in_planned_restart(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` was stopped for a planned restart, and is still expected back."""
     stopped = bool(member.renewal) and (model.has_exited(member) or model.is_being_killed(member))
     return stopped and reason_to_replace(model, member, now) is None
 
 
 def _any_member_restarting(model: Model, now: float) -> bool:
-    return any(restarting(model, member, now) for member in model.record.members)
+    return any(is_in_planned_restart(model, member, now) for member in model.record.members)
 
 
 _IN_PROGRESS: Mapping[Operation, Callable[[Model, float], bool]] = {
     Operation.UNINSTALL: lambda model, _: model.record.uninstalling,
-    Operation.CLOSURE: lambda model, _: closed(model),
-    Operation.RESTORE: _restoring,
+    Operation.CLOSURE: lambda model, _: is_closed_to_writes(model),
+    Operation.RESTORE: _is_restoring,
     Operation.RESEED: lambda model, _: reseed_pending(model),
     Operation.MEMBERSHIP: lambda model, _: membership_changing(model),
     Operation.RESTART: _any_member_restarting,

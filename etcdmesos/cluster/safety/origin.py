@@ -23,10 +23,10 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import Manifest, origin_in
 from etcdmesos.cluster.queries.new_cluster import (
-    awaits,
+    awaits_origin,
     empty_bootstrap_blocker,
     is_new,
-    namesake_blocker,
+    name_conflict_blocker,
     new_cluster_blocker,
 )
 from etcdmesos.cluster.reason import Code, Reason
@@ -35,9 +35,9 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin, Record
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import RunMode, Settings
-from etcdmesos.cluster.state.target_notes import notes_of, with_notes
+from etcdmesos.cluster.state.target_notes import backup_notes_of, with_backup_notes
 
-FAILING_TARGET, SLOW_TARGET = 60.0, 300.0
+FAILING_TARGET_SECONDS, SLOW_TARGET_SECONDS = 60.0, 300.0
 """A bootstrap waits this many seconds for the list of backups.
 
 The first value applies after a read has failed, and the second while the first read is in progress.
@@ -53,11 +53,11 @@ def may_bootstrap_empty(model: Model, now: float) -> Verdict:
     record = model.record
     if (reason := new_cluster_blocker(model)) is not None:
         return Wait(reason)
-    if not awaits(record, Origin.EMPTY):
+    if not awaits_origin(record, Origin.EMPTY):
         return Wait(empty_bootstrap_blocker(record))
     if (reason := earlier_backups_blocker(model)) is not None:
         return Wait(reason)
-    return wait_for_target(model, now) or Granted()
+    return wait_for_backup_list(model, now) or Granted()
 
 
 def may_use_origin_flag(model: Model, now: float) -> Verdict:
@@ -68,15 +68,15 @@ def may_use_origin_flag(model: Model, now: float) -> Verdict:
     """
     if (reason := new_cluster_blocker(model) or earlier_backups_blocker(model)) is not None:
         return Wait(reason)
-    return wait_for_target(model, now) or Granted()
+    return wait_for_backup_list(model, now) or Granted()
 
 
-def awaits_flag(model: Model) -> bool:
+def origin_flag_pending(model: Model) -> bool:
     """Return whether this scheduler has yet to act on its -restore-from or -adopt."""
     record, source = model.record, model.settings.restore.source
     if model.settings.adopt:
-        return awaits(record, Origin.ADOPTED)
-    if source is None or not awaits(record, Origin.BACKUP):
+        return awaits_origin(record, Origin.ADOPTED)
+    if source is None or not awaits_origin(record, Origin.BACKUP):
         return False
     restore = record.restore
     # A failed restore is tried again only if the flag now names another source.
@@ -91,7 +91,7 @@ def _restores_by_flag(record: Record) -> bool:
     return is_new(record) and restore.stage is not RestoreStage.FAILED
 
 
-def unchecked_flag_blocker(model: Model) -> Reason | None:
+def unlisted_target_blocker(model: Model) -> Reason | None:
     """Return a blocker if -restore-from would read the backup target before it has been listed.
 
     Only the list shows whether an earlier cluster has already used this flag.  A restore begins
@@ -110,7 +110,7 @@ def earlier_backups_blocker(model: Model) -> Reason | None:
     if not (names := unended_backups(model)):
         return None
     if model.record.origin is not Origin.EMPTY:
-        flag = notes_of(model.record).origin_flag
+        flag = backup_notes_of(model.record).origin_flag
         return Reason(Code.ORIGIN_FLAG_USED, backups=",".join(names), flag=flag)
     missing_flag = "-backup-url" if model.settings.backups is None else ""
     return Reason(Code.EARLIER_CLUSTER_HAS_BACKUPS, backups=",".join(names), flag=missing_flag)
@@ -124,7 +124,7 @@ def unended_backups(model: Model) -> tuple[str, ...]:
     """
     record = model.record
     not_started = is_new(record) and (record.restore is None or _restores_by_flag(record))
-    if record.origin is Origin.ESTABLISHED or not (not_started or awaits_flag(model)):
+    if record.origin is Origin.ESTABLISHED or not (not_started or origin_flag_pending(model)):
         return ()
     # Each backup's name contains the hash of its framework's ID.
     catalogue = model.backups.catalogue
@@ -136,27 +136,27 @@ def unended_backups(model: Model) -> tuple[str, ...]:
     names.update(
         backup.name
         for backup in model.endings.unended
-        if record.origin is Origin.EMPTY or _used_the_flag(model, backup, listed_id_hashes)
+        if record.origin is Origin.EMPTY or _used_same_origin_flag(model, backup, listed_id_hashes)
     )
     return tuple(sorted(name for name in names if not is_abandoned(model, name)))
 
 
-def _used_the_flag(model: Model, backup: Manifest, listed_id_hashes: set[str]) -> bool:
+def _used_same_origin_flag(model: Model, backup: Manifest, listed_id_hashes: set[str]) -> bool:
     """Return whether the cluster of `backup` used the -restore-from or -adopt that is given now.
 
     `listed_id_hashes` identifies the frameworks that have backups at this cluster's target.
     """
     if backup.origin_flags:
-        return notes_of(model.record).origin_flag in backup.origin_flags
+        return backup_notes_of(model.record).origin_flag in backup.origin_flags
     # Earlier versions stored only the name of the backup that was restored.
     source = model.settings.restore.source
     if source is None or source.at is not None or not backup.restored_from:
         return False
-    if source.newest:
+    if source.is_latest:
         # `latest` names no particular backup, so guess.  It is a match if the flag and the earlier
         # restore both take their backup from elsewhere.
-        return not source.own and origin_in(backup.restored_from) not in listed_id_hashes
-    return source.within_folder.name == backup.restored_from
+        return not source.is_own_latest and origin_in(backup.restored_from) not in listed_id_hashes
+    return source.without_folder.name == backup.restored_from
 
 
 def is_abandoned(model: Model, backup: str) -> bool:
@@ -168,7 +168,7 @@ def is_abandoned(model: Model, backup: str) -> bool:
     return backup in model.settings.start_empty or origin_in(backup) in model.endings.ended_origins
 
 
-def wait_for_target(model: Model, now: float) -> Wait | None:
+def wait_for_backup_list(model: Model, now: float) -> Wait | None:
     """Return a Wait while a new cluster must wait for the backups to be listed, or None.
 
     The list may show an earlier cluster with this name.  The wait is shorter once a read has
@@ -177,7 +177,7 @@ def wait_for_target(model: Model, now: float) -> Wait | None:
     view, since = model.backups, model.endings.reading_since
     if model.settings.backups is None or view.catalogue is not None:
         return None
-    timeout = FAILING_TARGET if view.failures else SLOW_TARGET
+    timeout = FAILING_TARGET_SECONDS if view.failures else SLOW_TARGET_SECONDS
     until = (now if since is None else since) + timeout
     reason = Reason(Code.CHECKING_FOR_BACKUPS, seconds=timeout, said=view.failure)
     return Wait(reason, until) if now < until else None
@@ -188,10 +188,10 @@ def with_origin(record: Record, settings: Settings) -> Record:
 
     Only a record that has no cluster yet is changed.
     """
-    if is_new(record) and settings.origin_flag not in ("", notes_of(record).origin_flag):
+    if is_new(record) and settings.origin_flag not in ("", backup_notes_of(record).origin_flag):
         # The flag is new or has changed, so forget the backups that blocked the previous flag.
         flag = settings.origin_flag if settings.backups else ""
-        record = with_notes(evolve(record, unended_backups=()), origin_flag=flag)
+        record = with_backup_notes(evolve(record, unended_backups=()), origin_flag=flag)
     if not is_new(record) or record.restore is not None:
         return record
     if settings.run_mode is RunMode.REBUILD:
@@ -212,8 +212,8 @@ def note_existing_cluster(context: Context) -> Context:
     model = context.model
     if (
         model.may_change_record
-        and awaits(model.record, Origin.EMPTY)
-        and namesake_blocker(model) is not None
+        and awaits_origin(model.record, Origin.EMPTY)
+        and name_conflict_blocker(model) is not None
     ):
         return context.update_record(starts_from=Origin.ESTABLISHED)
     return context

@@ -5,65 +5,65 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from etcdmesos.cluster.queries import copies
-from etcdmesos.cluster.queries.addresses import is_readdressed, readdressed_names
+from etcdmesos.cluster.queries.addresses import has_new_address, names_at_new_address
 from etcdmesos.cluster.queries.busy_members import is_loading
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, writes_stopped_at
-from etcdmesos.cluster.queries.known_backups import missing_backups
+from etcdmesos.cluster.queries.known_backups import describe_missing_backup
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import (
-    STOPPED,
+    ETCD_STOPPED_STATES,
     dead_names,
     down_reason,
     external_members,
     is_silent,
     is_unreachable,
-    only_learners,
     reachable_members,
     statuses,
+    survivors_if_all_learners,
 )
 from etcdmesos.cluster.queries.own_data import (
     MAX_RESTARTS,
-    has_data,
-    members_awaited,
+    describe_restart_wait,
+    exited_with_data,
+    members_expected_back,
     restart_blocker,
     restart_shortage_kind,
     start_blocked_until,
-    wait_for,
 )
-from etcdmesos.cluster.queries.protections import in_force, reseed_timeout
+from etcdmesos.cluster.queries.protections import effective_protections, reseed_timeout
 from etcdmesos.cluster.queries.quorum import (
     Configuration,
-    configurations,
     has_quorum,
     may_still_serve,
+    possible_voter_sets,
     quorum_impossible,
     voters,
 )
-from etcdmesos.cluster.queries.quorum_loss import quorum_gone
+from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost
 from etcdmesos.cluster.queries.recovery_attempt import (
     command_failure,
-    held_names,
-    report_of,
+    recovery_report,
     reports_state,
+    stopped_names,
 )
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.acts import DiscardSeed, Granted, Verdict, Wait
-from etcdmesos.cluster.safety.budget import budget
+from etcdmesos.cluster.safety.budget import unavailable_voters
 from etcdmesos.cluster.safety.missing_data import wait_for_data_search, wait_for_more_data
 from etcdmesos.cluster.safety.operations import Operation, operation_blocker
 from etcdmesos.cluster.safety.seed_choice import (
     backups_unreadable,
-    by_policy,
-    recently_lost,
-    unreadable_copy,
+    recently_lost_voters,
+    unreadable_copy_reason,
+    verdict_by_policy,
     wait_for_unread_backups,
 )
 from etcdmesos.cluster.state.model import Model, QuorumWatch
 from etcdmesos.cluster.state.placement import ShortageKind
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.target_notes import notes_of
+from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.protocol.member_spec import Down
 from etcdmesos.protocol.orders import Seed
 from etcdmesos.statemachine.asking import exponential_backoff
@@ -77,7 +77,7 @@ def may_reseed_for_operator(model: Model, now: float) -> Verdict:
     The request confirms only that unreachable members do not serve.  It does not replace the other
     conditions, such as the loss of quorum.
     """
-    if not quorum_gone(model, now):
+    if not is_quorum_lost(model, now):
         serving = assess(model, now).serving
         return Wait(Reason(Code.QUORUM_NOT_LOST if serving else Code.QUORUM_NOT_KNOWN_LOST))
     if model.settings.artifacts.restorer is None:
@@ -101,26 +101,26 @@ def may_reseed(model: Model, now: float) -> Verdict:
     recover with their own data.  It also waits while a newer copy may exist elsewhere.
     """
     settings, watch = model.settings, model.quorum_watch
-    if watch is not None and (awaited := members_awaited(model, now)):
+    if watch is not None and (awaited := members_expected_back(model, now)):
         # A restart with their own data loses no acknowledged write, but a reseed may.
-        return Wait(*wait_for(model, awaited, now))
+        return Wait(*describe_restart_wait(model, awaited, now))
     if isinstance(precondition := may_reseed_for_operator(model, now), Wait):
         return precondition
     if watch is None:
         return Wait(Reason(Code.QUORUM_NOT_LOST))
     if expired := expired_voters(model, now):
         return Wait(Reason(Code.EXPIRED_BEFORE_RESEED, members=tuple(m.name for m in expired)))
-    if in_force(model).manual_reseed:
+    if effective_protections(model).manual_reseed:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     blocker = _intact_data_blocker(model, now, "reseed") or _disk_or_crash_blocker(model, now)
     if blocker is not None:
         return Wait(blocker)
     if (copy_blocker := _unreadable_copy_blocker(model)) is not None:
         return Wait(copy_blocker)
-    if (policy_blocker := _policy_unknown(model)) is not None:
+    if (policy_blocker := _unknown_policy_blocker(model)) is not None:
         return Wait(policy_blocker)
     last_failure = model.record.reseed_setback
-    if learners := only_learners(model):
+    if learners := survivors_if_all_learners(model):
         names = tuple(m.name for m in learners)
         return Wait(Reason(Code.LEARNERS_NEED_CONSENT, members=names, said=last_failure))
     if all(member.corrupt for member in reachable_members(model)):
@@ -139,7 +139,7 @@ def may_reseed(model: Model, now: float) -> Verdict:
 def _unreadable_copy_blocker(model: Model) -> Reason | None:
     """Return why a backup or change log that cannot be read delays the reseed, or None."""
     failed_search = change_log.failed_search(model)
-    unreadable = unreadable_copy(model, failed_search)
+    unreadable = unreadable_copy_reason(model, failed_search)
     # A member with newer data may have returned since the last attempt.
     reachable_revision = max(
         copies.copy_of_member(model, member).revision for member in reachable_members(model)
@@ -149,17 +149,17 @@ def _unreadable_copy_blocker(model: Model) -> Reason | None:
     # An unreadable backup target is no risk if this scheduler kept the change log up to date: it
     # then knows the target's newest revision.
     target_may_be_newer = failed_search or (
-        backups_unreadable(model) and not change_log.followed(model)
+        backups_unreadable(model) and not change_log.was_kept_current(model)
     )
-    if target_may_be_newer and in_force(model).proven_reseed:
-        cause = failed_search.failure if failed_search else missing_backups(model)
+    if target_may_be_newer and effective_protections(model).proven_reseed:
+        cause = failed_search.failure if failed_search else describe_missing_backup(model)
         return Reason(Code.BACKUPS_UNREADABLE, said=cause)
     return None
 
 
 def _verdict_after_timeouts(model: Model, watch: QuorumWatch, now: float) -> Verdict:
     """Grant the reseed once all members and backups that may still return have had their time."""
-    verdict = _waited_long_enough(model, watch.waiting_since, now)
+    verdict = _reseed_timeout_verdict(model, watch.waiting_since, now)
     if isinstance(verdict, Wait):
         return verdict
     if wait := wait_for_more_data(model, now):
@@ -169,7 +169,8 @@ def _verdict_after_timeouts(model: Model, watch: QuorumWatch, now: float) -> Ver
     # Each voter that was just lost gets -reseed-timeout to return with its data.  A majority that
     # has just returned gets time to elect a leader.
     deadlines = [
-        model.member_lost_at[m.name] + reseed_timeout(model) for m in recently_lost(model, now)
+        model.member_lost_at[m.name] + reseed_timeout(model)
+        for m in recently_lost_voters(model, now)
     ]
     if watch.majority_reachable_since is not None:
         deadlines.append(
@@ -179,34 +180,34 @@ def _verdict_after_timeouts(model: Model, watch: QuorumWatch, now: float) -> Ver
     return Wait(Reason(Code.RESEED_TIMEOUT, left=until - now), until) if now < until else verdict
 
 
-def _policy_unknown(model: Model) -> Reason | None:
+def _unknown_policy_blocker(model: Model) -> Reason | None:
     """Block an automatic reseed while a rebuilt record has yet to learn its reseed policy.
 
     The lost record may have forbidden an automatic reseed.  The manifests of the backups have a
     copy of its policy.  Return None once they have been read, or if there is no backup target.
     """
     view = model.backups
-    if model.settings.backups is None or not notes_of(model.record).backups_unknown:
+    if model.settings.backups is None or not backup_notes_of(model.record).backups_unknown:
         return None
     if backups_unreadable(model):
-        return Reason(Code.BACKUPS_UNREADABLE, said=missing_backups(model) or view.failure)
+        return Reason(Code.BACKUPS_UNREADABLE, said=describe_missing_backup(model) or view.failure)
     return Reason(Code.BACKUPS_NOT_READ) if view.catalogue is None else None
 
 
-def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
+def _reseed_timeout_verdict(model: Model, since: float, now: float) -> Verdict:
     """Decide whether a reseed has waited long enough for voters that may only be unreachable.
 
     Such voters could serve as a second cluster.  -reseed-policy says whether that must be ruled out
     by proof, or whether -reseed-timeout after `since` is enough.
     """
     settings = model.settings
-    allow_unproven = not in_force(model).proven_reseed
-    configs = configurations(model.record)
+    allow_unproven = not effective_protections(model).proven_reseed
+    configs = possible_voter_sets(model.record)
     dead = dead_names(model)
     if quorum_impossible(configs, dead, held=frozenset()):
         return Granted(Reason(Code.TOO_MANY_DEAD), allow_unproven)
     reachable = frozenset(member.name for member in reachable_members(model))
-    readdressed = readdressed_names(model)
+    readdressed = names_at_new_address(model)
     unreachable = may_still_serve(configs, dead, held=reachable)
     # Waiting is pointless if no voter is missing, and too many cannot rejoin from a new address.
     all_present = not unreachable and not _loss_unreported(model)
@@ -280,7 +281,7 @@ def _disk_or_crash_blocker(model: Model, now: float) -> Reason | None:
     """Return a blocker if only slow or full disks, or etcd's crashes, prevent a quorum, or None."""
     if slow := assess(model, now).performance.stalling_disks:
         return Reason(Code.DISKS_TOO_SLOW, members=slow)
-    configs = configurations(model.record)
+    configs = possible_voter_sets(model.record)
     reachable = reachable_members(model)
     full = [member for member in reachable if down_reason(model, member) is Down.DISK_FULL]
     if _would_complete_quorum(model, full, configs):
@@ -328,15 +329,15 @@ def may_stop_old_cluster(model: Model) -> Verdict:
     automatic = not (reseed.by_operator or reseed.cluster_was_serving)
     # Check the policy again.  If the record was outdated when the reseed began, the backups'
     # manifests may have shown a stricter policy since then.
-    policy = in_force(model)
+    policy = effective_protections(model)
     if automatic and policy.manual_reseed:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if automatic and (intact := _majority_to_restart(model)):
         return Wait(Reason(Code.MAJORITY_INTACT, members=intact))
-    configs = configurations(model.record)
+    configs = possible_voter_sets(model.record)
     dead = dead_names(model)
-    held = held_names(model)
-    running_seeds = tuple(name for name in reseed.failed_seeds if not _stopped(model, name))
+    held = stopped_names(model)
+    running_seeds = tuple(name for name in reseed.failed_seeds if not _etcd_is_stopped(model, name))
     may_serve = tuple(dict.fromkeys([*may_still_serve(configs, dead, held), *running_seeds]))
     if quorum_impossible(configs, dead, held) and not running_seeds:
         return Granted(Reason(Code.NO_SECOND_CLUSTER))
@@ -357,22 +358,27 @@ def _majority_to_restart(model: Model) -> tuple[str, ...]:
     intact = frozenset(
         member.name
         for member in voters(model.record)
-        if (report := report_of(model, member))
+        if (report := recovery_report(model, member))
         and report.commit_index  # its raft log could be read
         and not down_reason(model, member)
-        and not is_readdressed(model, member)
+        and not has_new_address(model, member)
     )
     are_a_quorum = any(
-        has_quorum(len(config & intact), len(config)) for config in configurations(model.record)
+        has_quorum(len(config & intact), len(config))
+        for config in possible_voter_sets(model.record)
     )
     not_yet_restarted = intact.difference(model.restarted_intact)
     return tuple(sorted(intact)) if are_a_quorum and not_yet_restarted else ()
 
 
-def _stopped(model: Model, name: str) -> bool:
+def _etcd_is_stopped(model: Model, name: str) -> bool:
     """Return whether the member has left the record, has exited, or reports that etcd stopped."""
     member = model.record.member(name)
-    return member is None or model.has_exited(member) or reports_state(model, member, *STOPPED)
+    return (
+        member is None
+        or model.has_exited(member)
+        or reports_state(model, member, *ETCD_STOPPED_STATES)
+    )
 
 
 def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
@@ -382,9 +388,9 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
     it would lose any writes that it has accepted.
     """
     seed, record = act.seed, model.record
-    if command_failure(report_of(model, seed), Seed):
+    if command_failure(recovery_report(model, seed), Seed):
         return Granted()  # the command to start it failed
-    if model.has_exited(seed) and not has_data(model, seed):
+    if model.has_exited(seed) and not exited_with_data(model, seed):
         return Granted()  # its data is lost anyway
     restarts = model.restarts.get(seed.name)
     if seed not in reachable_members(model):
@@ -393,7 +399,7 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
             return Granted(may_have_writes)  # restarting it on its data keeps failing
         if restart_shortage_kind(model, seed) in (ShortageKind.CAPACITY, ShortageKind.ADDRESS):
             return Wait(may_have_writes)  # no timeout, as its data is on a reachable agent
-        return by_policy(model, may_have_writes, act.since, now)
+        return verdict_by_policy(model, may_have_writes, act.since, now)
     view = model.member_view(seed.name)
     report = copies.copy_report(model, seed)
     # The record still has the old cluster's ID, so any other ID is that of the seed's new cluster.
@@ -444,10 +450,10 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
     if reason is None and (strays := model.stray_tasks()):
         # Tasks that are no longer members are killed first, unless one has the newest copy.
         reason = Reason(Code.WAITING_FOR_END, members=tuple(sorted(strays)))
-    if reason is None and (lost := recently_lost(model, now)):
+    if reason is None and (lost := recently_lost_voters(model, now)):
         until = max(model.member_lost_at[member.name] for member in lost) + reseed_timeout(model)
         return Wait(Reason(Code.COPY_JUST_LOST, members=tuple(m.name for m in lost)), until)
-    if reason is None and (missing := missing_backups(model)):
+    if reason is None and (missing := describe_missing_backup(model)):
         reason = Reason(Code.BACKUPS_MISSING, said=missing)
     if reason is not None:
         return Wait(reason)
@@ -463,7 +469,7 @@ def may_restore_over_running(model: Model, now: float) -> Verdict:
     """
     if (other := operation_blocker(model, Operation.PREPARE_RESTORE, now)) is not None:
         return Wait(other)
-    if busy := budget(model, now).busy:
+    if busy := unavailable_voters(model, now).defragmenting:
         return Wait(Reason(Code.DEFRAGMENTING, member=busy[0]))
     rollback, view = model.pending_rollback(), model.backups
     requested_at = rollback.undo_requested_at if rollback is not None else None

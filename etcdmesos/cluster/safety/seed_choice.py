@@ -11,10 +11,14 @@ from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.queries import copies
-from etcdmesos.cluster.queries.known_backups import missing_backups
-from etcdmesos.cluster.queries.members import STOPPED, last_report, reachable_members
-from etcdmesos.cluster.queries.own_data import has_data
-from etcdmesos.cluster.queries.protections import backup_flags_blocker, in_force, reseed_timeout
+from etcdmesos.cluster.queries.known_backups import describe_missing_backup
+from etcdmesos.cluster.queries.members import ETCD_STOPPED_STATES, last_report, reachable_members
+from etcdmesos.cluster.queries.own_data import exited_with_data
+from etcdmesos.cluster.queries.protections import (
+    backup_flags_blocker,
+    effective_protections,
+    reseed_timeout,
+)
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of
 from etcdmesos.cluster.reason import Code, Reason
@@ -27,7 +31,7 @@ from etcdmesos.cluster.state.reseed import LogSearch, Reseed
 from etcdmesos.etcd.raft_log import shared_revision
 from etcdmesos.protocol.orders import SavedSnapshot
 
-_THE_LOG = "the change log"
+_CHANGE_LOG_NAME = "the change log"
 
 
 def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
@@ -36,7 +40,7 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     No reachable member, backup or change log may have newer data, unless the operator has named the
     source.
     """
-    reseed = _reseed(model)
+    reseed = _current_reseed(model)
     if reseed.cluster_was_serving:
         # A rollback is meant to use older data.  It only waits for the backup that can undo it.
         return Wait(Reason(Code.BACKING_UP_FIRST)) if reseed.undo_pending else Granted()
@@ -44,14 +48,18 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     restores_backup = reseed.point is not None
     if act.member.corrupt and not named_by_operator and not restores_backup:
         return Wait(Reason(Code.ONLY_CORRUPT_LEFT, members=(act.member.name,)))
-    log_verdict = _no_newer_log(model, act, now)
+    log_verdict = _grant_unless_log_is_newer(model, act, now)
     if isinstance(log_verdict, Wait) or named_by_operator:
         return log_verdict
     backup = newer_backup(model, act.member, act.snapshot)
-    newer_backup_revision = 0 if backup is None else revision_beyond(model, backup, act.snapshot)
-    if isinstance(verdict := _none_newer(model, act, newer_backup_revision), Wait):
+    newer_backup_revision = (
+        0 if backup is None else backup_revision_if_newer(model, backup, act.snapshot)
+    )
+    if isinstance(verdict := _grant_unless_copy_is_newer(model, act, newer_backup_revision), Wait):
         return verdict
-    lost = tuple(m.name for m in recently_lost(model, now) if not _known_not_newer(model, m, act))
+    lost = tuple(
+        m.name for m in recently_lost_voters(model, now) if not _known_not_newer(model, m, act)
+    )
     if lost and not reseed.by_operator:
         return Wait(Reason(Code.COPY_JUST_LOST, members=lost))
     # This scheduler may lack the flags to read the backups.  If it began the reseed itself, it has
@@ -61,17 +69,17 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     ):
         return wait
     if backup is None:
-        newer_copy_reason = _possibly_newer_copy(model, act)
+        newer_copy_reason = _possibly_newer_copy_blocker(model, act)
     else:
         revision_with_log = max(backup.revision, change_log.last_revision(model))
         code = Code.BACKUP_NEWER if revision_with_log == backup.revision else Code.BACKUP_WITH_LOG
         newer_copy_reason = Reason(code, backup=backup.name, revision=revision_with_log)
         if newer_backup_revision:  # the backup is known to be newer, so no timeout applies
-            return Wait(unreadable_copy(model, search=None) or newer_copy_reason)
+            return Wait(unreadable_copy_reason(model, search=None) or newer_copy_reason)
     verdict = (
         Granted()
         if newer_copy_reason is None
-        else by_policy(model, newer_copy_reason, model.reseed_view.since, now)
+        else verdict_by_policy(model, newer_copy_reason, model.reseed_view.since, now)
     )
     if isinstance(verdict, Wait):
         return verdict
@@ -83,16 +91,16 @@ def _wait_for_missing_data(model: Model, now: float) -> Wait | None:
 
     That data may be newer than the snapshot that the reseed would use.
     """
-    if _reseed(model).by_operator:
+    if _current_reseed(model).by_operator:
         return wait_for_data_search(model, now, by_operator=True)
     return wait_for_more_data(model, now) or wait_for_data_search(model, now)
 
 
-def _possibly_newer_copy(model: Model, act: ChooseSeed) -> Reason | None:
+def _possibly_newer_copy_blocker(model: Model, act: ChooseSeed) -> Reason | None:
     """Return a blocker if a backup or another member may be newer than `act.snapshot`, or None."""
-    by_operator = _reseed(model).by_operator
-    if _backups_unknown(model, act.snapshot.committed_revision):
-        backups_not_read = Reason(Code.BACKUPS_NOT_READ, said=missing_backups(model))
+    by_operator = _current_reseed(model).by_operator
+    if _may_have_unlisted_backup(model, act.snapshot.committed_revision):
+        backups_not_read = Reason(Code.BACKUPS_NOT_READ, said=describe_missing_backup(model))
         # An operator's reseed skips a target that has failed, but waits for a read in progress.
         return None if by_operator and backups_unreadable(model) else backups_not_read
     # These members have newer raft logs, but no snapshot yet that would show their revision.
@@ -104,18 +112,21 @@ def _possibly_newer_copy(model: Model, act: ChooseSeed) -> Reason | None:
     return Reason(Code.COPY_MAY_BE_NEWER, members=ahead, seed=act.member.name)
 
 
-def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
+def _grant_unless_log_is_newer(model: Model, act: ChooseSeed, now: float) -> Verdict:
     """Grant reseeding from `act.snapshot` unless the change log can still add writes to it."""
-    reseed = _reseed(model)
+    reseed = _current_reseed(model)
     name = act.member.name
     revision = act.snapshot.committed_revision
-    if not change_log.applies(model, act.member):
+    if not change_log.may_extend_snapshot(model, act.member):
         return Granted()
-    search = change_log.search_for(model, act.member)
+    search = change_log.search_result_for(model, act.member)
     if search is None:
         return Wait(Reason(Code.LOG_NOT_READ, member=name))
     # The log reaches past the snapshot, and adding its writes has not failed yet.
-    if search.continuation.last > revision and change_log.NOT_EXTENDED not in reseed.failures:
+    if (
+        search.continuation.last > revision
+        and change_log.SNAPSHOT_REPLAY_FAILED not in reseed.failures
+    ):
         return Wait(
             Reason(Code.LOG_NEWER, member=name, has=revision, revision=search.continuation.last)
         )
@@ -125,14 +136,14 @@ def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
     # Wait without a timeout for writes that are known to exist, unless the operator named the seed.
     log_known_newer = change_log.last_revision(model) > search.continuation.last
     if log_known_newer and not reseed.member:
-        return Wait(unreadable_copy(model, search) or log_not_read)
+        return Wait(unreadable_copy_reason(model, search) or log_not_read)
     # Newer writes are possible but not certain.  An operator's reseed skips a failed target.
     if search.failure and reseed.by_operator:
         return Granted()
-    return by_policy(model, log_not_read, model.reseed_view.since, now)
+    return verdict_by_policy(model, log_not_read, model.reseed_view.since, now)
 
 
-def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
+def unreadable_copy_reason(model: Model, search: LogSearch | None) -> Reason | None:
     """Return a blocker if a backup or the change log is newer than the members, but unreadable."""
     if (unread := model.unread_backup) is not None:
         return Reason(
@@ -149,7 +160,7 @@ def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
         return None  # reading the log failed, but only after every known revision was found
     return Reason(
         Code.NEWER_COPY_UNREADABLE,
-        holder=_THE_LOG,
+        holder=_CHANGE_LOG_NAME,
         has=change_log.last_revision(model),
         member=search.member,
         kept=search.continuation.last,
@@ -157,18 +168,18 @@ def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
     )
 
 
-def _backups_unknown(model: Model, revision: int) -> bool:
+def _may_have_unlisted_backup(model: Model, revision: int) -> bool:
     """Return whether the backup target may have an unlisted backup above `revision`."""
     unlisted = model.settings.backups is not None and model.backups.catalogue is None
     if not unlisted and not backups_unreadable(model):
         return False
     # If this scheduler kept the change log up to date, no backup is newer than the log's end.
-    return not change_log.followed(model) or revision < change_log.last_revision(model)
+    return not change_log.was_kept_current(model) or revision < change_log.last_revision(model)
 
 
 def newer_backup(model: Model, member: Member, snapshot: SavedSnapshot) -> Manifest | None:
     """Return the backup that the reseed should use instead of the member's snapshot, or None."""
-    reseed = _reseed(model)
+    reseed = _current_reseed(model)
     backup = copies.newest_backup(model, damaged=reseed.failures)
     # A backup may have been chosen already, or the operator may have named a member.
     source_is_fixed = reseed.point is not None or reseed.member
@@ -180,7 +191,7 @@ def newer_backup(model: Model, member: Member, snapshot: SavedSnapshot) -> Manif
     return None
 
 
-def revision_beyond(model: Model, backup: Manifest, snapshot: SavedSnapshot) -> int:
+def backup_revision_if_newer(model: Model, backup: Manifest, snapshot: SavedSnapshot) -> int:
     """Return the newest revision that `backup` and the change log can restore.
 
     Return 0 if `snapshot` already has that revision, so that they add nothing.
@@ -197,7 +208,7 @@ def _shared_revision(snapshot: SavedSnapshot, term: int) -> int:
     return shared_revision(snapshot.revision, snapshot.tail, term)
 
 
-def _none_newer(model: Model, act: ChooseSeed, backup_revision: int) -> Verdict:
+def _grant_unless_copy_is_newer(model: Model, act: ChooseSeed, backup_revision: int) -> Verdict:
     """Grant reseeding from `act.snapshot` unless a reachable copy of the data is newer.
 
     `backup_revision` is the revision of a backup that is newer than the snapshot, or 0.  Copies
@@ -227,12 +238,12 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
     # A newer raft log can have other writes at the same revisions, if a later leader replaced them.
     for other in _candidates_ahead(model, act):
         revision = other.snapshot.revision if other.snapshot else other.own_revision
-        term = other.position.last_term
+        term = other.log_position.last_term
         if term and revision > _shared_revision(act.snapshot, term):
             yield revision, other.member.name
-    search = change_log.search_for(model, act.member)
+    search = change_log.search_result_for(model, act.member)
     if search is not None and search.continuation.last > act.snapshot.committed_revision:
-        yield search.continuation.last, _THE_LOG
+        yield search.continuation.last, _CHANGE_LOG_NAME
     # A new member is empty until the leader has sent it the data.  Its data can therefore be older
     # than the snapshot from which this cluster was reseeded or restored.
     for recovery in model.record.recoveries:
@@ -244,16 +255,16 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
 def _candidates_ahead(model: Model, act: ChooseSeed) -> Iterator[Candidate]:
     """Return the stopped, reachable members whose raft logs are ahead of that of `act.member`."""
     others = filter(None, (candidate_of(model, member) for member in reachable_members(model)))
-    return (other for other in others if other.position.ahead_of(act.position))
+    return (other for other in others if other.log_position.ahead_of(act.position))
 
 
 def _known_not_newer(model: Model, member: Member, act: ChooseSeed) -> bool:
     """Return whether the last report of `member` proves that `act.snapshot` has all its writes."""
     report = last_report(model, member)
-    if report is None or report.standing not in STOPPED or not report.commit_index:
+    if report is None or report.standing not in ETCD_STOPPED_STATES or not report.commit_index:
         # Its revision is unknown.  Ignore it only if this reseed has already tried to start the new
         # cluster on it, and has given that up.
-        return member.name in _reseed(model).failed_seeds
+        return member.name in _current_reseed(model).failed_seeds
     if copies.copy_of_member(model, member).revision > act.snapshot.revision:
         return False
     snapshot = report.complete_snapshot
@@ -263,13 +274,13 @@ def _known_not_newer(model: Model, member: Member, act: ChooseSeed) -> bool:
     return seed_has_its_writes or not report.position.ahead_of(act.position)
 
 
-def by_policy(model: Model, reason: Reason, since: float, now: float) -> Verdict:
+def verdict_by_policy(model: Model, reason: Reason, since: float, now: float) -> Verdict:
     """Decide by -reseed-policy how long to wait for unreadable data that may be the newest.
 
     The policy `proven` waits without a deadline.  Otherwise the wait ends -reseed-timeout after
     `since`.  `reason` says where that data is.
     """
-    if in_force(model).proven_reseed:
+    if effective_protections(model).proven_reseed:
         return Wait(reason)
     until = since + reseed_timeout(model)
     return Wait(reason, until) if now < until else Granted(reason)
@@ -283,7 +294,7 @@ def wait_for_unread_backups(model: Model, since: float, now: float) -> Wait | No
     blocker = backup_flags_blocker(model)
     if blocker is None:
         return None
-    verdict = by_policy(model, blocker, since, now)
+    verdict = verdict_by_policy(model, blocker, since, now)
     return verdict if isinstance(verdict, Wait) else None
 
 
@@ -291,10 +302,10 @@ def backups_unreadable(model: Model) -> bool:
     """Return whether the backups could not be listed, or the newest known one is missing."""
     view = model.backups
     failed = model.settings.backups is not None and view.catalogue is None and view.failures > 0
-    return failed or bool(missing_backups(model))
+    return failed or bool(describe_missing_backup(model))
 
 
-def recently_lost(model: Model, now: float) -> list[Member]:
+def recently_lost_voters(model: Model, now: float) -> list[Member]:
     """Return the voters that may still have data and became unreachable within -reseed-timeout."""
     reachable = reachable_members(model)
     cutoff = now - reseed_timeout(model)
@@ -303,11 +314,11 @@ def recently_lost(model: Model, now: float) -> list[Member]:
         for member in voters(model.record)
         if member not in reachable
         and model.member_lost_at.get(member.name, -math.inf) > cutoff
-        and (has_data(model, member) or not model.has_exited(member))
+        and (exited_with_data(model, member) or not model.has_exited(member))
     ]
 
 
-def _reseed(model: Model) -> Reseed:
+def _current_reseed(model: Model) -> Reseed:
     """Return the reseed in progress, which must exist."""
     assert model.record.reseed is not None
     return model.record.reseed

@@ -31,7 +31,7 @@ class BackupStage(enum.Enum):
 
 
 @frozen(kw_only=True)
-class Survivor:
+class SnapshotToUpload:
     """A member without a quorum whose executor has saved a snapshot, which is to be uploaded.
 
     Usually a new cluster starts from that snapshot.  `leftover` and `undo` mark the other cases.
@@ -63,7 +63,7 @@ class BackupRun:
 
     That is the newest revision that clients may have seen or, for a survivor, its own.
     """
-    survivor: Survivor | None = None
+    survivor: SnapshotToUpload | None = None
     """The survivor whose snapshot is sent; None for a snapshot of a running member."""
     deadline: float
     """When the backup times out."""
@@ -93,7 +93,7 @@ class BackupRun:
     """The view's `before_restore` when this backup began."""
 
     @property
-    def is_of_leftover(self) -> bool:
+    def is_of_former_member(self) -> bool:
         """Return whether the backup saves the data of a former member."""
         # `survivor` is set if the snapshot was taken without a quorum.
         return self.survivor is not None and self.survivor.leftover
@@ -128,11 +128,11 @@ class BackupView:
     """The numbers of the operators' requests that are waiting for a backup to end."""
     token_refused_at: float | None = None
     """When etcd refused the token of the last backup; the next one waits for a new token."""
-    survivor: Survivor | None = None
+    survivor: SnapshotToUpload | None = None
     """The survivor whose snapshot is uploaded before any other backup.  It is tried once."""
     waiting_removal: tuple[str, float] | None = None
     """The name of the member whose removal waits for a backup, and since when it has waited."""
-    wanted_since: float | None = None
+    waiting_since: float | None = None
     """Since when the next backup has waited for a comparison of the members' data."""
     upload_prepared_at: float | None = None
     """When the target was last prepared; None if it never was."""

@@ -167,8 +167,8 @@ def _migrate_from_4(stored: Stored) -> Stored:
         ("members", _unpack_member),
         ("lost_members", _unpack_member),
         ("leftovers", _unpack_leftover),
-        ("reseeds", _unpack_reseeded),
-        ("restores", _unpack_restored),
+        ("reseeds", _unpack_completed_reseed),
+        ("restores", _unpack_completed_restore),
     ):
         if record.get(name):
             record[name] = [unpack(entry) for entry in record[name]]
@@ -191,7 +191,7 @@ def _unpack_leftover(leftover: Stored) -> Stored:
     return {**leftover, "member": _unpack_member(leftover["member"])}
 
 
-def _unpack_reseeded(reseed: Stored) -> Stored:
+def _unpack_completed_reseed(reseed: Stored) -> Stored:
     """Migrate a finished reseed from schema 4, which kept some fields as texts in `past`."""
     return _unpack_past(
         reseed,
@@ -200,7 +200,7 @@ def _unpack_reseeded(reseed: Stored) -> Stored:
     )
 
 
-def _unpack_restored(restore: Stored) -> Stored:
+def _unpack_completed_restore(restore: Stored) -> Stored:
     """Migrate a finished restore from schema 4, which kept fields as texts in `why` and `past`."""
     return _unpack_past(
         _unpack_why(restore), former="the former cluster was (.*)", before="backup (.*)"

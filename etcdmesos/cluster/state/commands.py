@@ -533,10 +533,10 @@ class CheckBackup(Paced):
     def request(self) -> Request:
         """Return the request that selects the backup in the repository that `source` names."""
         return Request(
-            source=self.source.within_folder,
+            source=self.source.without_folder,
             origin=self.origin,
             owner=self.owner,
-            any_owner=not self.source.own,
+            any_owner=not self.source.is_own_latest,
             refused=names_from_addresses(self.refused),
             with_log=self.with_log,
             into_running_cluster=self.living,

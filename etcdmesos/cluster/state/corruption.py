@@ -39,9 +39,9 @@ class ComparisonView:
     """When the comparison with that result began."""
     cluster_id: str = ""
     """The ID of the cluster that the last result is about."""
-    confirmed: frozenset[str] = frozenset()
+    confirmed_corrupt: frozenset[str] = frozenset()
     """The members that differed from the majority in the last result, for the second time."""
-    verified: Mapping[str, tuple[int, float]] = {}
+    last_agreed: Mapping[str, tuple[int, float]] = {}
     """The revision and the time at which each member last agreed with a majority, by name."""
     stored_hash: DataHash | None = None
     """The majority's hash that was last stored in the change log."""

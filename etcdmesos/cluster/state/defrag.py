@@ -19,7 +19,7 @@ class Defragmented:
     """The size at which etcd refuses writes; 0 if it is not known."""
 
     @property
-    def freed(self) -> int:
+    def freed_bytes(self) -> int:
         """Return by how many bytes the database shrank, or 0 if it grew.
 
         It can grow because the member applies the writes that it missed before it reports its size.
@@ -31,7 +31,7 @@ class Defragmented:
 class DefragRun:
     """One run that compacts the history, defragments each member, and disarms the alarms."""
 
-    began: float
+    started_at: float
     revision: int
     """The history before this revision is deleted; 0 in an early run."""
     early: bool = False

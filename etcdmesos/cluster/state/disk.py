@@ -49,20 +49,20 @@ class Disk:
         disk = evolve(disk, intervals=(*self.intervals, delta)[-SLOW_INTERVALS:])
         slow_count = sum(interval.mean >= SLOW_FSYNC_SECONDS for interval in disk.intervals)
         became_slow = slow_count == SLOW_INTERVALS
-        return evolve(disk, slow=became_slow or (self.slow and not disk.fast))
+        return evolve(disk, slow=became_slow or (self.slow and not disk.is_fast))
 
     @property
-    def still_slow(self) -> bool:
+    def is_still_slow(self) -> bool:
         """Return whether the disk is slow, and its last two intervals show no recovery."""
         return self.slow and any(last.mean >= SLOW_FSYNC_SECONDS for last in self.intervals[-2:])
 
     @property
-    def stalls(self) -> bool:
+    def is_stalling(self) -> bool:
         """Return whether the fsyncs of the last interval took long enough to make writes fail."""
         return bool(self.intervals) and self.intervals[-1].mean >= STALLING_FSYNC_SECONDS
 
     @property
-    def fast(self) -> bool:
+    def is_fast(self) -> bool:
         """Return whether the disk is known to be fast.  It can be neither slow nor fast."""
         latest = self.intervals[-FAST_INTERVALS:]
         return sum(interval.mean < FAST_FSYNC_SECONDS for interval in latest) == FAST_INTERVALS

@@ -39,7 +39,7 @@ from etcdmesos.cluster.state.record import Leftover, Member, Pause, Record
 from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage, UnreadBackup
 from etcdmesos.cluster.state.restore import RestoreView, Rollback
 from etcdmesos.cluster.state.settings import Settings
-from etcdmesos.cluster.state.slowness import Responses, SlowPeriod
+from etcdmesos.cluster.state.slowness import ResponseTimes, SlowPeriod
 from etcdmesos.etcd.members import MemberHealth, MemberList
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
@@ -193,7 +193,7 @@ class MemberView:
     """When to probe the member next."""
     growth: Growth = field(factory=Growth)
     disk: Disk = field(factory=Disk)
-    responses: Responses = field(factory=Responses)
+    responses: ResponseTimes = field(factory=ResponseTimes)
 
     @property
     def stalled_for(self) -> float:
@@ -205,7 +205,7 @@ NEVER_PROBED = MemberView()
 
 
 @frozen(kw_only=True)
-class ProgressView:
+class WriteProbeView:
     """The results of the write probe, which tests whether a quorum commits writes."""
 
     committed_at: float | None = None
@@ -300,7 +300,7 @@ class MembershipView:
     """How many attempts in a row at the current change failed or got no answer."""
     failure: str = ""
     """Why the last attempt failed."""
-    unsettled_since: float | None = None
+    too_early_since: float | None = None
     """Since when etcd has refused the current change because its members have not been connected
     for long enough.  For a while, such refusals do not count as failures."""
 
@@ -460,7 +460,7 @@ class Model(Stateful):
     """The last status of every known task, by task ID."""
     member_views: Mapping[str, MemberView] = {}
     """The results of probing each member, by member name."""
-    write_probe: ProgressView = ProgressView()
+    write_probe: WriteProbeView = WriteProbeView()
     availability: Availability = field(factory=Availability)
     terms: TermHistory = field(factory=TermHistory)
     membership: MembershipView = MembershipView()

@@ -52,7 +52,7 @@ class ShortageKind(enum.Enum):
 class Shortage:
     """A shortage keeps a member from restarting with its data."""
 
-    lack: ShortageKind
+    kind: ShortageKind
     text: str
     """The details are for operators.  No decision depends on them."""
 
@@ -80,7 +80,7 @@ class AgentFailures:
     """The failed members had these ports.  Another program may use them, so they are avoided."""
 
     @property
-    def avoided(self) -> bool:
+    def should_avoid(self) -> bool:
         """Return whether the agent seems broken, so that any other agent is better.
 
         One member that served and then exited says little about its agent.  Its replacement may run

@@ -59,8 +59,8 @@ class Protections:
         with_target = self if self.target else other
         retentions = self.retentions
         for new in other.retentions:
-            if not any(old.covers(new) for old in retentions):
-                retentions = (*(old for old in retentions if not new.covers(old)), new)
+            if not any(old.keeps_as_much_as(new) for old in retentions):
+                retentions = (*(old for old in retentions if not new.keeps_as_much_as(old)), new)
         # An interval of 0 means no change log, so it must not win as the shortest.
         intervals = filter(None, (self.change_log_interval, other.change_log_interval))
         return Protections(

@@ -22,7 +22,7 @@ LATE_SAMPLES_TO_STAY_SLOW = 4
 
 
 @frozen(kw_only=True)
-class Responses:
+class ResponseTimes:
     """The recent response times of one member."""
 
     next_sample_at: float = 0.0
@@ -45,7 +45,7 @@ class Responses:
         return evolve(self, delays=delays, late=late, slow=sum(late) >= threshold)
 
     @property
-    def late_delay(self) -> float:
+    def median_late_seconds(self) -> float:
         """Return the median seconds of the responses that were much slower than the peers'."""
         return statistics.median(
             delay for delay, is_late in zip(self.delays, self.late, strict=True) if is_late

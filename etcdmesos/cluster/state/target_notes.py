@@ -30,21 +30,21 @@ class TargetNotes:
 _NAMES = frozenset(fields_dict(TargetNotes))
 
 
-def notes_of(record: Record) -> TargetNotes:
+def backup_notes_of(record: Record) -> TargetNotes:
     """Return the notes about the backup target that are stored in `record.extensions`."""
     stored = {name: value for name, value in record.extensions.items() if name in _NAMES}
     return TargetNotes(**stored)
 
 
-def with_notes(record: Record, **changes: Any) -> Record:
+def with_backup_notes(record: Record, **changes: Any) -> Record:
     """Return `record` with these fields of its notes about the backup target changed."""
     # Every default is empty or zero, and notes that have their default are not stored.
-    notes = asdict(evolve(notes_of(record), **changes), filter=lambda _, value: bool(value))
-    extensions = {**without_notes(record).extensions, **notes}
+    notes = asdict(evolve(backup_notes_of(record), **changes), filter=lambda _, value: bool(value))
+    extensions = {**without_backup_notes(record).extensions, **notes}
     return record if extensions == record.extensions else evolve(record, extensions=extensions)
 
 
-def without_notes(record: Record) -> Record:
+def without_backup_notes(record: Record) -> Record:
     """Return `record` without the notes about the backup target in its `extensions`."""
     others = {name: value for name, value in record.extensions.items() if name not in _NAMES}
     return evolve(record, extensions=others)

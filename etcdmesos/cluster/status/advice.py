@@ -16,9 +16,9 @@ class FindingAdvice:
     """The explanation of one finding, or of several that share it."""
 
     names: tuple[str, ...]
-    means: str
+    meaning: str
     """What the finding means."""
-    do: str
+    remedy: str
     """What the operator should do about it."""
     reasons: tuple[str, ...]
     """The codes of the reasons that have the same advice."""
@@ -42,7 +42,7 @@ class Advice:
     def action(self, code: Code) -> str:
         """Return what the operator should do about `code`, or "" if its message is enough."""
         finding = self.finding_of(code)
-        return finding.do if finding else self.reasons.get(str(code), "")
+        return finding.remedy if finding else self.reasons.get(str(code), "")
 
     def message(
         self, code: Code, mark: Callable[[str], str], *, optional_parts: bool = True

@@ -59,7 +59,7 @@ def _has_low_index(model: Model, member: Member) -> bool:
     health = model.member_view(member.name).latest
     return (
         health is not None
-        and health.serving_voter
+        and health.is_serving_voter
         and health.cluster_id == model.record.cluster_id
         and 0 < health.commit_index < MIN_SEED_INDEX
     )

@@ -7,14 +7,14 @@ from typing import Any
 
 from etcdmesos.backups.drill import drill_json
 from etcdmesos.backups.manifest import Manifest
-from etcdmesos.backups.purpose import purpose
-from etcdmesos.backups.timelines import timelines
+from etcdmesos.backups.purpose import purpose_json
+from etcdmesos.backups.timelines import group_into_timelines
 from etcdmesos.cluster.backups.change_log import restorable_windows
 from etcdmesos.cluster.backups.checks import backup_check_problem
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.backups.schedule import backup_problem
-from etcdmesos.cluster.queries.copies import drills, installation
-from etcdmesos.cluster.queries.known_backups import missing_backups
+from etcdmesos.cluster.queries.copies import backup_index, drills
+from etcdmesos.cluster.queries.known_backups import describe_missing_backup
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.backups import BackupRun
 from etcdmesos.cluster.state.commands import DeleteBackup
@@ -25,12 +25,12 @@ from etcdmesos.cluster.status.change_log import change_log_changes, change_log_s
 def newest_backup_reason(model: Model) -> Reason | None:
     """Name the newest backup, or say why there is none.  Return None if backups are disabled."""
     settings = model.settings.backups
-    newest = installation(model).newest
+    newest = backup_index(model).newest
     if settings is None:
         return None
     if newest is None and model.backups.catalogue is None:
         return Reason(Code.BACKUPS_NOT_READ)
-    if missing := missing_backups(model):
+    if missing := describe_missing_backup(model):
         return Reason(Code.BACKUPS_MISSING, said=missing)
     if newest is None:
         return Reason(Code.NO_BACKUP, target=settings.target)
@@ -45,13 +45,13 @@ def backup_stats(model: Model, now: float) -> dict[str, Any] | None:
     view = model.backups
     if settings is None:
         return None
-    newest = installation(model).newest
+    newest = backup_index(model).newest
     return {
         "target": settings.target,
         "newest": _backup_json(model, newest) if newest else None,
         "last_drill": drill_json(last_drill(model)),
         "change_log": change_log_stats(model, now),
-        "count": len(installation(model).by_name) if view.catalogue else None,
+        "count": len(backup_index(model).by_name) if view.catalogue else None,
         "next_in_seconds": round(max(0.0, view.due_at - now), 1),
         "under_way": _backup_run_json(view.run) if view.run else None,
         "failures_in_a_row": view.failures,
@@ -68,7 +68,7 @@ def backup_list(model: Model) -> dict[str, Any]:
     view = model.backups
     backups = view.catalogue.backups if view.catalogue else ()
     # A timeline is one cluster's series of backups.
-    all_timelines = timelines(view.catalogue) if view.catalogue else ()
+    all_timelines = group_into_timelines(view.catalogue) if view.catalogue else ()
     restorable_periods = restorable_windows(model)
     return {
         "target": settings.target if settings else None,
@@ -111,7 +111,7 @@ def _backup_json(model: Model, manifest: Manifest) -> dict[str, Any]:
         "etcd_version": manifest.etcd_version,
         "survivor": manifest.survivor,
         "leftover": manifest.leftover,
-        **purpose(manifest, undo_backups),
+        **purpose_json(manifest, undo_backups),
         "drill": drill_json(drills(model).get(manifest.name)),
         **({"recipients": list(manifest.encryption.recipients)} if manifest.encryption else {}),
     }
@@ -139,7 +139,7 @@ def backup_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
         yield str(backup_check_problem(after)), True
     drill = after.drills.last
     if drill is not None and drill is not before.drills.last:
-        yield f"{drill.backup} {drill.result}", not drill.flawless
+        yield f"{drill.backup} {drill.result}", not drill.passed_with_intact_log
     old_view = before.backups
     view = after.backups
     if old_view is view:

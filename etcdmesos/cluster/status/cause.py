@@ -5,9 +5,9 @@ from __future__ import annotations
 from etcdmesos.cluster.corruption.comparing import members_disagree
 from etcdmesos.cluster.health.availability import failed_voters, is_absent_as_planned
 from etcdmesos.cluster.membership.departure import member_in_planned_removal
-from etcdmesos.cluster.queries.busy_members import defragmenting
+from etcdmesos.cluster.queries.busy_members import is_being_defragmented
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.members import silent_for
+from etcdmesos.cluster.queries.members import seconds_silent
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.model import Model
@@ -19,7 +19,7 @@ from etcdmesos.cluster.status.performance import describe_slowness
 _ROLLBACK_CAUSE = "an operator restored a backup over the running cluster"
 
 
-def cause(model: Model, now: float) -> str:
+def incident_cause(model: Model, now: float) -> str:
     """Return in one line why the cluster is at risk or down, or "" if no cause is known."""
     reseed = model.record.reseed
     if reseed is not None and reseed.is_rollback:
@@ -57,7 +57,7 @@ def _describe_absent_members(model: Model, now: float) -> str:
     dead_or_silent = [
         m
         for m in all_voters
-        if m not in planned and (model.has_exited(m) or silent_for(model, m, now))
+        if m not in planned and (model.has_exited(m) or seconds_silent(model, m, now))
     ]
     failed = dead_or_silent or failed_voters(model, now)
     descriptions = [_describe_failure(model, member, now) for member in failed]
@@ -75,7 +75,7 @@ def _describe_failure(model: Model, member: Member, now: float) -> str:
 
 def _describe_planned_work(model: Model, member: Member) -> str:
     """Describe the planned work for which the member is out of service."""
-    if defragmenting(model, member):
+    if is_being_defragmented(model, member):
         return f"{_name_and_host(member)} is being defragmented"
     work = "removed" if member.name == member_in_planned_removal(model.record) else "restarted"
     return f"{_name_and_host(member)} is being {work} as planned"

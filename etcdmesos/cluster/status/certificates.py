@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.expiry import (
+    certificate_expired_at,
     certificate_view,
-    expired_at,
     expired_voters,
     loaded_other_ca,
 )
@@ -60,7 +60,7 @@ def _member_expiries(
     """
     view = certificate_view(model, member)
     unix_now = model.unix_time(now)
-    if view is None or expired_at(model, member, now) is not None:
+    if view is None or certificate_expired_at(model, member, now) is not None:
         return  # a certificate that has already expired is reported by `diagnose_member`
     if view.report is None:
         wanted_ca = current_launch_config(model.record, model.settings)["authority"]

@@ -7,7 +7,7 @@ from typing import Any
 
 from etcdmesos.change_log.controller import new_backup_reason
 from etcdmesos.cluster.backups.change_log import restorable_windows
-from etcdmesos.cluster.queries.copies import log_end
+from etcdmesos.cluster.queries.copies import newest_logged_revision
 from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
@@ -26,7 +26,7 @@ def unstored_seconds(model: Model, now: float) -> float:
     seen_revisions = [revision_of(model, member) for member in record.members]
     if log.tail is not None:
         seen_revisions.append(log.tail.last)  # the newest revision in the scheduler's memory
-    all_stored = max(seen_revisions, default=0) <= log.end
+    all_stored = max(seen_revisions, default=0) <= log.restorable_revision
     if all_stored or log.cluster_id != record.cluster_id:
         return 0.0
     return max(0.0, now - log.complete_at)
@@ -57,7 +57,7 @@ def change_log_stats(model: Model, now: float) -> dict[str, Any] | None:
     return {
         "state": log.phase,
         "windows": restorable_periods,
-        "seen_revision": log_end(model),
+        "seen_revision": newest_logged_revision(model),
         "unstored_seconds": round(unstored_seconds(model, now), 1),
         "failure": log.store_failure or log.read_failure,
     }
@@ -70,7 +70,7 @@ def change_log_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]
     backup_just_requested = log.requested_at > old_log.requested_at and log.requests
     if backup_just_requested:
         # There is a gap if the next segment would begin after the end of the stored log.
-        has_gap = log.tail is not None and log.tail.stored > log.end
+        has_gap = log.tail is not None and log.tail.stored > log.restorable_revision
         yield f"the change log needs a new backup, because {new_backup_reason(log)}", has_gap
     clock_jump_already_reported = old_log.tail and old_log.tail.clock_step
     if log.tail and log.tail.clock_step and not clock_jump_already_reported:

@@ -11,7 +11,7 @@ from typing import Any
 
 from etcdmesos.change_log.controller import new_backup_reason
 from etcdmesos.cluster.closing.stages import users_check_pending, writes_may_continue
-from etcdmesos.cluster.queries.closing_alarm import is_closing
+from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm
 from etcdmesos.cluster.queries.health import assess, health_unknown
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.closure import ClosureStage
@@ -35,7 +35,7 @@ def closure_reason(model: Model, now: float) -> Reason | None:
     """
     closure = model.record.closure
     if closure is None:
-        has_closing_alarm = any(map(is_closing, assess(model, now).alarms))
+        has_closing_alarm = any(map(is_closing_alarm, assess(model, now).alarms))
         if has_closing_alarm:
             return Reason(Code.CLOSING_ALARM_LEFT, said=model.closing.failure)
         return None
@@ -75,7 +75,7 @@ def _stage_failure(model: Model, now: float) -> str:
     needs_backup = log.base is None or (writes_were_stopped and new_backup_reason(log))
     if needs_backup and model.backups.failures:
         return f"the backup failed: {model.backups.failure}"
-    no_member_to_watch = log.situation.member is None
+    no_member_to_watch = log.cluster.member is None
     if no_member_to_watch or (needs_backup and not health.serving):
         return "too few members answer"
     return f"the changes cannot be read: {log.read_failure}" if log.read_failure else ""

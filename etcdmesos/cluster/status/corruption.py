@@ -26,7 +26,7 @@ def corruption_reasons(model: Model) -> Iterator[tuple[str, Reason]]:
         revision = next((member_hash.revision for member_hash in comparison.hashes.values()), 0)
         evidence = tuple(
             _describe_evidence(comparison, name)
-            for name in sorted({*comparison.hashes, *comparison.disputed})
+            for name in sorted({*comparison.hashes, *comparison.suspect_members})
         )
         yield "", Reason(Code.NO_MAJORITY_AGREES, revision=revision, hashes=evidence)
 
@@ -52,7 +52,7 @@ def comparison_stats(model: Model) -> dict[str, Any] | None:
     view = model.comparison
     last = model.comparison.last_result
     return {
-        "at": iso(model.unix_time(view.last_result_started_at)) if last.conclusive else "",
+        "at": iso(model.unix_time(view.last_result_started_at)) if last.is_conclusive else "",
         "revision": next((member_hash.revision for member_hash in last.hashes.values()), None),
         "hashes": {name: member_hash.value for name, member_hash in sorted(last.hashes.items())},
         "failure": view.failure,

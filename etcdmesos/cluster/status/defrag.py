@@ -32,7 +32,7 @@ def defrag_stats(model: Model) -> dict[str, Any] | None:
     if run is None:
         return None
     return {
-        "began": iso(model.unix_time(run.began)),
+        "began": iso(model.unix_time(run.started_at)),
         "under_way": run.in_progress,
         "member": current_defrag_member(model),
         "left": list(run.remaining),
@@ -53,10 +53,10 @@ def _result_reason(result: Defragmented) -> Reason:
     before = mebibytes(result.before)
     after = mebibytes(result.after)
     # A database can grow, because the member applies the writes that it missed meanwhile.
-    grew_visibly = not result.freed and before != after
+    grew_visibly = not result.freed_bytes and before != after
     if grew_visibly:
         return Reason(Code.MEMBER_GREW, member=result.member, before=before, after=after)
-    amounts = {"freed": mebibytes(result.freed), "before": before, "after": after}
+    amounts = {"freed": mebibytes(result.freed_bytes), "before": before, "after": after}
     return Reason(Code.MEMBER_DEFRAGMENTED, member=result.member, **amounts)
 
 
@@ -67,7 +67,7 @@ def defrag_changes(before: Model, after: Model) -> Iterator[tuple[Reason, bool]]
     if run is None or run is old_run:
         return
     already_reported: tuple[Defragmented, ...] = ()
-    if old_run is not None and old_run.began == run.began:
+    if old_run is not None and old_run.started_at == run.started_at:
         already_reported = old_run.done
     else:
         # This is a new run.  An early run is one that began before the quota was reached.

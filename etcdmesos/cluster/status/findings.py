@@ -22,10 +22,10 @@ from etcdmesos.cluster.health.availability import (
     is_up,
     leader_transfer_settling,
 )
-from etcdmesos.cluster.queries.addresses import address_changed, is_readdressed
+from etcdmesos.cluster.queries.addresses import address_changed_reason, has_new_address
 from etcdmesos.cluster.queries.alarms import CORRUPT, NOSPACE
-from etcdmesos.cluster.queries.closing_alarm import is_closing
-from etcdmesos.cluster.queries.expiry import expired_at
+from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm
+from etcdmesos.cluster.queries.expiry import certificate_expired_at
 from etcdmesos.cluster.queries.health import (
     Assessment,
     assess,
@@ -57,7 +57,7 @@ from etcdmesos.cluster.status.proxies import SeenProxy, proxy_certificate_warnin
 from etcdmesos.cluster.status.reseed import quorum_loss_reasons
 from etcdmesos.cluster.status.space import quota_warnings, reseed_space_warnings
 from etcdmesos.cluster.status.starts import (
-    names_delay_cause,
+    has_delay_cause,
     not_started_reason,
     raised_memory_warnings,
 )
@@ -242,7 +242,7 @@ def _learner_findings(model: Model, now: float) -> Iterator[Finding]:
         dead_or_unreachable = any(
             status.dead or status.unreachable for status in statuses(model, member)
         )
-        start_delayed = finding.kind is FindingKind.STARTING and names_delay_cause(finding.reason)
+        start_delayed = finding.kind is FindingKind.STARTING and has_delay_cause(finding.reason)
         if dead_or_unreachable or (start_delayed and not responds):
             yield finding
 
@@ -281,9 +281,9 @@ def diagnose_member(model: Model, member: Member, now: float) -> Finding:
         )
         return _finding(FindingKind.OUT_OF_REACH, unreachable, name)
     # A new address does no harm to the member that starts a new cluster.
-    if is_readdressed(model, member) and member != seed_of(model.record):
-        return _finding(FindingKind.SILENT, address_changed(member), name)
-    if (until := expired_at(model, member, now)) is not None:
+    if has_new_address(model, member) and member != seed_of(model.record):
+        return _finding(FindingKind.SILENT, address_changed_reason(member), name)
+    if (until := certificate_expired_at(model, member, now)) is not None:
         expired = Reason(Code.MEMBER_EXPIRED, member=name, until=iso(until))
         return _finding(FindingKind.CERTIFICATE, expired, name)
     if status.state in (TaskState.STAGING, TaskState.STARTING):
@@ -355,7 +355,7 @@ def _alarm_findings(model: Model, health: Assessment, now: float) -> Iterator[Fi
     if model.record.closure is not None:
         attributed_kinds.add(CORRUPT)  # `close` stops writes by raising a CORRUPT alarm
     for alarm in health.alarms:
-        if is_closing(alarm) or alarm.kind not in _ALARM_FINDINGS:
+        if is_closing_alarm(alarm) or alarm.kind not in _ALARM_FINDINGS:
             continue
         # A member that does not know our auth token yet reports an alarm without a member ID.
         # Skip that alarm if another of the same kind is already accounted for.

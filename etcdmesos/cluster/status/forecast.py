@@ -20,7 +20,7 @@ from etcdmesos.cluster.membership.next_change import membership_change_blocker
 from etcdmesos.cluster.membership.slow_members import next_slow_replacement
 from etcdmesos.cluster.queries.failures import replacement_due_at
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.members import all_ended, silent_for, statuses
+from etcdmesos.cluster.queries.members import all_members_exited, seconds_silent, statuses
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason, join_reasons
 from etcdmesos.cluster.reseed.quorum_watch import track_quorum_loss
@@ -107,7 +107,9 @@ def forecast(model: Model, now: float) -> Forecast | None:
             return _alarm_forecast(model, now) if current.commits else _reseed_forecast(model, now)
         if replacement := _replacement_forecast(model, now):
             return replacement
-    if (progress := progress_of(model, now)) is not None and progress.at < len(progress.steps):
+    if (progress := progress_of(model, now)) is not None and progress.steps_done < len(
+        progress.steps
+    ):
         return _operation_forecast(model, progress, now)
     # The progress of `close` is also a finding, so `_wait_reasons` would leave it out.
     waits = reasons(model, now) if model.phase == "closed" else _wait_reasons(model, now)
@@ -156,7 +158,7 @@ def _replacement_forecast(model: Model, now: float) -> Forecast | None:
 
 def _operation_forecast(model: Model, progress: Progress, now: float) -> Forecast:
     """Describe the operation's current step, followed by its blocker or by the next step."""
-    is_rollout = progress.what == ROLLOUT
+    is_rollout = progress.operation == ROLLOUT
     rollout = model.record.rollout
     if is_rollout and not restarting_members(model, now) and (at := next_step_at(model, now)) > now:
         return Forecast(str(progress), at)  # the rollout waits between two members
@@ -173,7 +175,7 @@ def _operation_forecast(model: Model, progress: Progress, now: float) -> Forecas
     if is_rollout and rollout is not None:
         after_settling = f"{model.settings.rollout_settle:g}s after it is back,"
         connective = "once resumed," if rollout.paused else after_settling
-    later_steps = progress.steps[progress.at + 1 :]
+    later_steps = progress.steps[progress.steps_done + 1 :]
     return Forecast(f"{progress}; {connective} {later_steps[0]}" if later_steps else str(progress))
 
 
@@ -192,7 +194,7 @@ def _reseed_forecast(model: Model, now: float) -> Forecast:
     """
     if slow := assess(model, now).performance.stalling_disks:
         return Forecast(str(Reason(Code.DISKS_TOO_SLOW, members=slow)))
-    if all_ended(model) and (blocker := gate.blocker(model, BeginReseed(), now)):
+    if all_members_exited(model) and (blocker := gate.blocker(model, BeginReseed(), now)):
         # The scheduler waits for the members to restart with their data.
         return Forecast(join_reasons([blocker]))
     model, at = _assume_silent_members_lost(model, now)
@@ -217,7 +219,7 @@ def _assume_silent_members_lost(model: Model, now: float) -> tuple[Model, float]
     ]
     if not silent:
         return model, now
-    shortest_silence = min(silent_for(model, member, now) for member in silent)
+    shortest_silence = min(seconds_silent(model, member, now) for member in silent)
     reported_at = now + max(0.0, MESOS_DETECTION_SECONDS - shortest_silence)
     unreachable = (
         evolve(status, state=TaskState.UNREACHABLE)

@@ -61,7 +61,7 @@ from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.cluster.status.ignored_flags import ignored_flag_history
 from etcdmesos.cluster.status.leftovers import leftover_history
 from etcdmesos.cluster.status.performance import slow_leader_history
-from etcdmesos.cluster.status.progress import planned_work
+from etcdmesos.cluster.status.progress import describe_planned_work
 from etcdmesos.cluster.status.reseed import reseed_history
 from etcdmesos.cluster.status.restore import restore_history
 from etcdmesos.cluster.status.schedulers import scheduler_history
@@ -174,7 +174,7 @@ def _phase_history(before: Model, after: Model, now: float) -> Iterator[HistoryE
         return
     phase_reasons = reasons(after, now)
     availability = after.availability
-    explanation = planned_work(after, now) or join_reasons(phase_reasons)
+    explanation = describe_planned_work(after, now) or join_reasons(phase_reasons)
     text = f"{before.phase} -> {after.phase}: {explanation}"
     about: dict[str, str | bool] = {"phase": after.phase}
     if availability.commits or availability.state is not State.UNKNOWN:

@@ -9,17 +9,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from etcdmesos.cluster.queries.copies import backup_of
+from etcdmesos.cluster.queries.copies import leftover_backup_name
 from etcdmesos.cluster.queries.kept_data import (
-    blocking_placement,
     data_location,
     kept_data_hosts,
-    returned_data,
+    names_blocking_placement,
+    names_with_returned_data,
 )
-from etcdmesos.cluster.queries.leftovers import is_running, snapshot_of, view_of
+from etcdmesos.cluster.queries.leftovers import is_running, leftover_view_of, snapshot_of
 from etcdmesos.cluster.queries.revisions import REVISION_BUMP
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.leftovers import expires
+from etcdmesos.cluster.safety.leftovers import can_expire
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover, Record
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
@@ -37,7 +37,7 @@ def leftover_stats(model: Model) -> list[dict[str, Any]]:
             "revision": leftover.revision or None,
             "writes": count_unique_writes(leftover),
             "until": _expiry_time(leftover),
-            "backup": backup_of(model, leftover),
+            "backup": leftover_backup_name(model, leftover),
             "failure": leftover.failure or _upload_failure(model, leftover),
             "text": str(_leftover_reason(model, leftover)),
         }
@@ -47,7 +47,7 @@ def leftover_stats(model: Model) -> list[dict[str, Any]]:
 
 def _expiry_time(leftover: Leftover) -> str:
     """Return when the former member's data will be deleted, or "" if there is no deadline."""
-    return iso(leftover.until) if expires(leftover) else ""
+    return iso(leftover.until) if can_expire(leftover) else ""
 
 
 def _leftover_state(model: Model, leftover: Leftover) -> str:
@@ -77,7 +77,11 @@ def count_unique_writes(leftover: Leftover) -> int | None:
 
 def _upload_failure(model: Model, leftover: Leftover) -> str:
     """Return why the upload of a former member's data failed, or "" if it has not failed."""
-    return "" if backup_of(model, leftover) else view_of(model, leftover).upload_failure
+    return (
+        ""
+        if leftover_backup_name(model, leftover)
+        else leftover_view_of(model, leftover).upload_failure
+    )
 
 
 def _leftover_reason(model: Model, leftover: Leftover) -> Reason:
@@ -159,7 +163,9 @@ def _drop_explanation(model: Model, leftover: Leftover) -> str:
     cluster_start_revision = leftover.base
     if snapshot is not None and snapshot.revision <= cluster_start_revision:
         return ": it has no writes that this cluster lacks"
-    return f": backup {leftover.backup} has its data" if backup_of(model, leftover) else ""
+    return (
+        f": backup {leftover.backup} has its data" if leftover_backup_name(model, leftover) else ""
+    )
 
 
 def _leftover_entry(text: str, reason: str = "", *, warning: bool = False) -> HistoryEntry:
@@ -170,10 +176,12 @@ def _leftover_entry(text: str, reason: str = "", *, warning: bool = False) -> Hi
 def kept_data_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield the reasons why the kept data of former members leaves no room for a new member."""
     # During a restore, Mesos may offer the volumes of members that were thought to be lost.
-    if reappeared_members := returned_data(model, now):
+    if reappeared_members := names_with_returned_data(model, now):
         yield Reason(Code.DATA_IS_BACK, members=reappeared_members)
     names = tuple(
-        name for name in blocking_placement(model, now) if not _will_be_released_soon(model, name)
+        name
+        for name in names_blocking_placement(model, now)
+        if not _will_be_released_soon(model, name)
     )
     if names:
         kept = tuple(describe_kept_data(model, name, now) for name in names)
@@ -195,7 +203,7 @@ def _will_be_released_soon(model: Model, name: str) -> bool:
         return False
     if leftover.failure or _upload_failure(model, leftover):
         return False
-    if backup_of(model, leftover):
+    if leftover_backup_name(model, leftover):
         return True
     task_launched = leftover.launches > 0 and not leftover.task.ended
     has_task_to_upload = is_running(model, leftover) or task_launched
@@ -207,13 +215,15 @@ def describe_kept_data(model: Model, name: str, now: float) -> str:
     host = kept_data_hosts(model)[name]
     leftover = model.record.leftover(name)
     storage = "sandbox" if leftover is not None and not leftover.member.volume else "volume"
-    return f"the {storage} of {name} on {host} is kept until {kept_until(model, name, now)}"
+    return (
+        f"the {storage} of {name} on {host} is kept until {describe_kept_until(model, name, now)}"
+    )
 
 
-def kept_until(model: Model, name: str, now: float) -> str:
+def describe_kept_until(model: Model, name: str, now: float) -> str:
     """Return the end of the sentence "The former member's data is kept until ..."."""
     leftover = model.record.leftover(name)
-    if leftover is not None and not (expires(leftover) or leftover.member.data_gone):
+    if leftover is not None and not (can_expire(leftover) or leftover.member.data_gone):
         return "you release it"  # the data may be the last copy of a write, so it never expires
     kept_data = leftover or next(
         (volume for volume in model.record.volumes_left if volume.member == name), None

@@ -16,7 +16,7 @@ from etcdmesos.cluster.health.availability import (
     is_silent_without_report,
     voters_hidden_from_scheduler,
 )
-from etcdmesos.cluster.queries.expiry import locked_out
+from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.members import is_silent, reachable_members, statuses
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.state.availability import State
@@ -47,8 +47,12 @@ def mark_gone_advice(model: Model, now: float) -> dict[str, Any] | None:
 def _waits_for_quorum(model: Model, now: float) -> bool:
     """Return whether no quorum commits writes, and a reseed or restore has yet to begin."""
     current = availability(model, now)
-    # `locked_out` means that the outage is caused by expired certificates instead.
-    no_quorum = current.state is State.DOWN and not current.commits and not locked_out(model, now)
+    # `expiry_blocks_clients` means that the outage is caused by expired certificates instead.
+    no_quorum = (
+        current.state is State.DOWN
+        and not current.commits
+        and not expiry_blocks_clients(model, now)
+    )
     return no_quorum and model.phase in ("degraded", "reconfiguring")
 
 
@@ -57,16 +61,17 @@ def _lost_hosts(model: Model, now: float) -> dict[str, str]:
     live_agents = {
         member.agent_id
         for member in model.record.members
-        if member.tasks and not (model.has_exited(member) or _seems_off(model, member, now))
+        if member.tasks
+        and not (model.has_exited(member) or _machine_may_be_off(model, member, now))
     }
     return {
         member.agent_id: member.hostname
         for member in voters(model.record)
-        if _seems_off(model, member, now) and member.agent_id not in live_agents
+        if _machine_may_be_off(model, member, now) and member.agent_id not in live_agents
     }
 
 
-def _seems_off(model: Model, member: Member, now: float) -> bool:
+def _machine_may_be_off(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` is silent, and neither its executor nor its agent explains that."""
     if not is_silent(model, member) or member.name in voters_hidden_from_scheduler(model, now):
         return False

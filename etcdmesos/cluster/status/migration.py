@@ -21,7 +21,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Step
 from etcdmesos.cluster.status.ignored_flags import deferred_tls_warnings
 from etcdmesos.cluster.tasks.launch import initial_cluster
-from etcdmesos.etcd.members import bracketed, etcd_tls_options
+from etcdmesos.etcd.members import bracket_ipv6, etcd_tls_options
 
 
 def adoption_reasons(model: Model) -> Iterator[Reason]:
@@ -99,7 +99,7 @@ def external_start_command(model: Model) -> str:
         "initial-cluster": initial_cluster(model.record.members, listing),
         "initial-advertise-peer-urls": ",".join(member.peer_urls),
         "listen-peer-urls": f"{member.scheme}://{address}:{member.peer_port}",
-        "advertise-client-urls": f"{member.scheme}://{bracketed(member.host)}:{client_port}",
+        "advertise-client-urls": f"{member.scheme}://{bracket_ipv6(member.host)}:{client_port}",
         "listen-client-urls": f"{member.scheme}://{address}:{client_port}",
         "quota-backend-bytes": str(model.settings.quota_bytes),
         # The members in Mesos use pre-vote, but it is off by default in etcd 3.4.
@@ -138,4 +138,4 @@ def certificate_command(model: Model) -> str:
 def _listen_address(member: Member) -> str:
     """Return the member's IP address, or 0.0.0.0 if it has a host name, which etcd cannot bind."""
     is_ip_address = ":" in member.host or member.host.replace(".", "").isdigit()
-    return bracketed(member.host) if is_ip_address else "0.0.0.0"  # noqa: S104 (only a suggestion)
+    return bracket_ipv6(member.host) if is_ip_address else "0.0.0.0"  # noqa: S104 (only a suggestion)

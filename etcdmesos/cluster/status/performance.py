@@ -26,7 +26,7 @@ def slow_disk_warnings(model: Model, now: float) -> Iterator[tuple[str, Reason]]
     performance = assess(model, now).performance
     # A short stall is reported only if it explains why writes fail.
     report_stall = bool(performance.stalling_disks) and (
-        performance.stall_lasts or not availability(model, now).commits
+        performance.stall_is_prolonged or not availability(model, now).commits
     )
     for member in model.record.members:
         if (view := fresh_view(model, member, now)) is None:
@@ -36,7 +36,9 @@ def slow_disk_warnings(model: Model, now: float) -> Iterator[tuple[str, Reason]]
             details = {"milliseconds": round(1000 * (disk.latency or 0))}
         elif report_stall and member.name in performance.stalling_disks:
             # The duration is unknown until the first slow fsync has finished.
-            details = {"milliseconds": round(1000 * disk.intervals[-1].mean)} if disk.stalls else {}
+            details = (
+                {"milliseconds": round(1000 * disk.intervals[-1].mean)} if disk.is_stalling else {}
+            )
         else:
             continue
         yield member.name, Reason(Code.DISK_SLOW, **details, **_name_and_host(member))
@@ -46,7 +48,7 @@ def slow_member_warnings(model: Model, now: float) -> Iterator[tuple[str, Reason
     """Yield the name of each member that responds much later than the others, and the warning."""
     for member in model.record.members:
         if (view := fresh_view(model, member, now)) is not None and view.responses.slow:
-            milliseconds = round(1000 * view.responses.late_delay)
+            milliseconds = round(1000 * view.responses.median_late_seconds)
             reason = Reason(Code.MEMBER_SLOW, milliseconds=milliseconds, **_name_and_host(member))
             yield member.name, reason
 
@@ -58,7 +60,7 @@ def _name_and_host(member: Member) -> dict[str, str]:
 def describe_slowness(model: Model, now: float) -> str:
     """Return a clause such as "etcd-2 is slow" if slowness puts the cluster at risk, or ""."""
     performance = assess(model, now).performance
-    if performance.stall_lasts:
+    if performance.stall_is_prolonged:
         return "the disks are slow"
     if not performance.slow:
         return ""

@@ -43,10 +43,10 @@ ROLLOUT = "rollout"
 class Progress:
     """The steps of an operation, and how far it has got."""
 
-    what: str
+    operation: str
     """The name of the operation, such as "replacing a member"."""
     steps: tuple[str, ...]
-    at: int
+    steps_done: int
     """The number of steps that are done."""
 
     def __str__(self) -> str:
@@ -58,13 +58,13 @@ class Progress:
             {"text": text, "state": self._state_of_step(index)}
             for index, text in enumerate(self.steps)
         ]
-        return {"what": self.what, "steps": steps}
+        return {"what": self.operation, "steps": steps}
 
     def _state_of_step(self, index: int) -> str:
         """Return "done", "now" or "next" for the step `index`, which counts from 0."""
-        if index < self.at:
+        if index < self.steps_done:
             return "done"
-        return "now" if index == self.at else "next"
+        return "now" if index == self.steps_done else "next"
 
 
 def progress_of(model: Model, now: float) -> Progress | None:
@@ -73,7 +73,7 @@ def progress_of(model: Model, now: float) -> Progress | None:
     return None if describe is None else describe(model, now)
 
 
-def planned_work(model: Model, now: float) -> str:
+def describe_planned_work(model: Model, now: float) -> str:
     """Describe the planned work that makes the phase "degraded" without a failure, or return ""."""
     if model.phase != "degraded" or availability(model, now).state is not State.HEALTHY:
         return ""
@@ -89,7 +89,9 @@ def _bootstrap_progress(model: Model, _now: float) -> Progress | None:
     members = model.record.members
     size = model.record.target_size
     if any(member.step is Step.REMOVING for member in members):
-        return Progress("abandoning an attempt to start the cluster", ("stop its tasks",), at=0)
+        return Progress(
+            "abandoning an attempt to start the cluster", ("stop its tasks",), steps_done=0
+        )
     launched = not any(member.step is Step.LAUNCHING for member in members)
     steps = (
         f"find agents for {size} members",
@@ -111,7 +113,7 @@ def _running_cluster_progress(model: Model, now: float) -> Progress | None:
     change = record.change
     joining = learner(record)
     if change is not None and change.kind is ChangeKind.REMOVE and not change.member:
-        return Progress("removing an unknown member", (f"remove {change.id}",), at=0)
+        return Progress("removing an unknown member", (f"remove {change.id}",), steps_done=0)
     if (planned := _planned_change_progress(model, now)) is not None:
         return planned
     being_removed = next((m.name for m in record.members if m.step is Step.REMOVING), "")
@@ -120,7 +122,7 @@ def _running_cluster_progress(model: Model, now: float) -> Progress | None:
         name = joining.name if joining is not None else "a new member"
         if being_removed:
             steps = (f"remove {being_removed}", *_add_member_steps(name))
-            return Progress("replacing a member", steps, at=0)
+            return Progress("replacing a member", steps, steps_done=0)
         done = 0 if joining is None else _add_steps_done(model, joining)
         # Members are numbered from 1, so one has left if more numbers were used than members exist.
         has_lost_member = record.next_member > len(record.members) + 1
@@ -162,7 +164,7 @@ def _planned_change_progress(model: Model, now: float) -> Progress | None:
         # Only the removal is left.
         if not to_replace:
             return Progress(
-                "shrinking the cluster", (f"remove {being_removed or 'a member'}",), at=0
+                "shrinking the cluster", (f"remove {being_removed or 'a member'}",), steps_done=0
             )
         # The replacement is the member that was added last.  In a move out, it is external.
         external = external_members(record) if record.is_moving_out else ()
@@ -249,7 +251,9 @@ def _restart_progress(member: Member) -> Progress:
     """Return the progress of a member's planned restart."""
     steps = ("stop it", "start it with its data")
     still_marked_for_restart = bool(member.renewal)
-    return Progress(f"restarting {member.name}", steps, at=0 if still_marked_for_restart else 1)
+    return Progress(
+        f"restarting {member.name}", steps, steps_done=0 if still_marked_for_restart else 1
+    )
 
 
 def _relaunched_voters(rollout: Rollout, record: Record) -> list[Member]:
@@ -263,7 +267,9 @@ def _reseed_progress(model: Model, _now: float) -> Progress | None:
     if reseed is None:
         return None
     if reseed.stage is ReseedStage.RELEASING:
-        return Progress("abandoning a reseed", ("restart the members with their data",), at=0)
+        return Progress(
+            "abandoning a reseed", ("restart the members with their data",), steps_done=0
+        )
     seed = reseed.seed or "the best survivor"
     steps = (
         "compare the survivors' data",
@@ -288,7 +294,7 @@ def _restore_progress(model: Model, _now: float) -> Progress | None:
     if restore is None:
         return _rollback_progress(model)
     if restore.stage is RestoreStage.ENDING:
-        return Progress("abandoning a restore attempt", ("stop its task",), at=0)
+        return Progress("abandoning a restore attempt", ("stop its task",), steps_done=0)
     stages = {
         RestoreStage.CHOOSING: "check the backup",
         RestoreStage.LAUNCHING: "find an agent",
@@ -318,7 +324,7 @@ def _rollback_progress(model: Model) -> Progress | None:
     )
     if reseed is None or not reseed.is_rollback:
         backup_checked = request is not None and request.point is not None
-        return Progress("restoring a backup", steps, at=1 if backup_checked else 0)
+        return Progress("restoring a backup", steps, steps_done=1 if backup_checked else 0)
     # These stages correspond to the steps that follow the first two.
     stages = (ReseedStage.HOLDING, ReseedStage.COPYING, ReseedStage.SEEDING)
     # While the undo backup still lacks the last writes, show the step "stop the members".

@@ -28,7 +28,7 @@ class SeenProxy:
 
 def proxy_list(proxies: Sequence[SeenProxy], unix_now: float) -> list[dict[str, Any]]:
     """Return the field `proxies` of /v1/status, with the earliest expiry first."""
-    return [_proxy_json(proxy, unix_now) for proxy in sorted(proxies, key=_urgency)]
+    return [_proxy_json(proxy, unix_now) for proxy in sorted(proxies, key=_expiry_sort_key)]
 
 
 def proxy_certificate_warning(proxies: Sequence[SeenProxy], unix_now: float) -> Reason | None:
@@ -39,7 +39,7 @@ def proxy_certificate_warning(proxies: Sequence[SeenProxy], unix_now: float) -> 
     codes = {"expired": Code.PROXY_CERTIFICATE_EXPIRED, "expiring": Code.PROXY_CERTIFICATE_EXPIRES}
     for state, code in codes.items():
         if affected := [proxy for proxy in proxies if _certificate_state(proxy, unix_now) == state]:
-            first = min(affected, key=_urgency)
+            first = min(affected, key=_expiry_sort_key)
             return Reason(
                 code, count=len(affected), host=first.report.host, until=iso(_expiry(first))
             )
@@ -73,6 +73,6 @@ def _expiry(proxy: SeenProxy) -> float:
     return math.inf if expiry is None else expiry
 
 
-def _urgency(proxy: SeenProxy) -> tuple[float, str, str, str]:
+def _expiry_sort_key(proxy: SeenProxy) -> tuple[float, str, str, str]:
     """Return a sort key: the earliest certificate expiry first, with ties in a fixed order."""
     return _expiry(proxy), proxy.report.host, proxy.address, proxy.report.listen

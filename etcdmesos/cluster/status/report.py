@@ -123,7 +123,7 @@ def health(model: Model, now: float) -> tuple[bool, str]:
         summary = f"healthy: {len(state.agreeing)} of {state.voters} members"
         return True, summary + (f", but {problems}" if problems else "")
     if state.serving:
-        explanation = progress.planned_work(model, now) or why(model, now)
+        explanation = progress.describe_planned_work(model, now) or why(model, now)
         return True, f"serving, {model.phase}: {explanation}"
     return False, f"not serving, {model.phase}: {why(model, now)}"
 

@@ -13,12 +13,16 @@ from attrs import asdict, evolve
 
 from etcdmesos.cluster.health.availability import voters_hidden_from_scheduler
 from etcdmesos.cluster.queries.health import writes_stopped_at
-from etcdmesos.cluster.queries.members import last_report, silent_for, statuses
+from etcdmesos.cluster.queries.members import last_report, seconds_silent, statuses
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
-from etcdmesos.cluster.queries.recovery_attempt import awaiting_snapshot, not_held, not_released
+from etcdmesos.cluster.queries.recovery_attempt import (
+    members_needing_snapshot,
+    members_not_stopped,
+    unreleased_members,
+)
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.seed import seed_verification_blocker
-from etcdmesos.cluster.reseed.stages import decide_once_held, seed_exited_or_timed_out
+from etcdmesos.cluster.reseed.stages import decide_after_stop, seed_exited_or_timed_out
 from etcdmesos.cluster.safety import change_log, gate
 from etcdmesos.cluster.safety.acts import (
     BeginReseed,
@@ -35,8 +39,8 @@ from etcdmesos.cluster.state.restore import (
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.cluster.status.restore import (
     detailed_reason,
+    restore_history_entry,
     restore_point_fields,
-    restore_result,
 )
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
@@ -67,7 +71,7 @@ def unreported_loss_reasons(model: Model, now: float) -> Iterator[Reason]:
     This applies while too few voters answer for a quorum, but Mesos still reports running tasks.
     """
     all_voters = voters(model.record)
-    silent = [member for member in all_voters if silent_for(model, member, now)]
+    silent = [member for member in all_voters if seconds_silent(model, member, now)]
     running = _names(
         member
         for member in silent
@@ -89,7 +93,7 @@ def reseed_reasons(model: Model, now: float) -> tuple[Reason, ...]:
         return ()
     if reseed.stage is ReseedStage.RELEASING:
         abandoned = Reason(Code.RESEED_ABANDONED, said=reseed.why)
-        unreleased = _names(not_released(model))
+        unreleased = _names(unreleased_members(model))
         return (abandoned, Reason(Code.WAITING_FOR_RELEASE, members=unreleased))
     seed_failures = (
         Reason(Code.SEED_FAILED, member=name, said=failure)
@@ -108,7 +112,7 @@ def _names(members: Iterable[Member]) -> tuple[str, ...]:
 
 def _measuring_reasons(model: Model, _reseed: Reseed, _now: float) -> Iterator[Reason]:
     """Yield which survivors have yet to report a snapshot of their data."""
-    pending = _names(awaiting_snapshot(model))
+    pending = _names(members_needing_snapshot(model))
     if pending:
         yield Reason(Code.WAITING_FOR_SNAPSHOTS, members=pending)
     else:
@@ -117,10 +121,10 @@ def _measuring_reasons(model: Model, _reseed: Reseed, _now: float) -> Iterator[R
 
 def _holding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
     """Yield which members the reseed still has to stop, or else what blocks its next stage."""
-    if pending := _names(not_held(model)):
+    if pending := _names(members_not_stopped(model)):
         yield Reason(Code.WAITING_FOR_HOLD, members=pending)
         return
-    next_action = decide_once_held(model, reseed, now)
+    next_action = decide_after_stop(model, reseed, now)
     verdict = (
         next_action if isinstance(next_action, Wait) else gate.permit(model, StopOldCluster(), now)
     )
@@ -262,7 +266,7 @@ def recovery_history_entry(recovery: CompletedReseed | CompletedRestore) -> Hist
         }
         text = describe_reseed(recovery)
         return HistoryEntry(kind=HistoryKind.RESEED, text=text, warning=True, about=about)
-    return restore_result(recovery)
+    return restore_history_entry(recovery)
 
 
 def _reseed_change_texts(before: Record, after: Record) -> Iterator[str]:

@@ -20,8 +20,8 @@ from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.seed import seed_verification_blocker
 from etcdmesos.cluster.safety import gate
-from etcdmesos.cluster.safety.acts import DiscardSeed, RestoreOverLiving
-from etcdmesos.cluster.safety.origin import unchecked_flag_blocker
+from etcdmesos.cluster.safety.acts import DiscardSeed, RestoreOverRunning
+from etcdmesos.cluster.safety.origin import unlisted_target_blocker
 from etcdmesos.cluster.snapshot_download import backup_command_in_progress
 from etcdmesos.cluster.state.constraints import describe_exclusions
 from etcdmesos.cluster.state.model import Model
@@ -87,7 +87,7 @@ def pending_rollback_reasons(model: Model, now: float) -> Iterator[Reason]:
     yield Reason(Code.SET_BACK_SOON, source=str(request.source))
     if request.point is None:
         yield Reason(Code.CHECKING_BACKUP)
-    elif (blocker := gate.blocker(model, RestoreOverLiving(), now)) is not None:
+    elif (blocker := gate.blocker(model, RestoreOverRunning(), now)) is not None:
         yield blocker
 
 
@@ -98,7 +98,7 @@ def _launching_reasons(model: Model, restore: Restore, now: float) -> Iterator[R
     yield (
         restore_blocker(model)
         or new_cluster_blocker(model)
-        or unchecked_flag_blocker(model)
+        or unlisted_target_blocker(model)
         or Reason(Code.WAITING_FOR_ROOM, excluded=excluded_agents)
     )
 
@@ -333,7 +333,7 @@ def _rollback_json(model: Model) -> dict[str, Any] | None:
     }
 
 
-def restore_result(restored: CompletedRestore) -> HistoryEntry:
+def restore_history_entry(restored: CompletedRestore) -> HistoryEntry:
     """Return the history entry for a successful restore."""
     about = {"repair": _describe_restore_action(restored), "data": _describe_restore_data(restored)}
     text = describe_restore(restored)
@@ -350,7 +350,7 @@ def restore_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
         latest = after.record.restores[-1]
         # Each restore has its own generation, so an unknown one has completed in this step.
         if all(known.generation != latest.generation for known in before.record.restores):
-            yield restore_result(latest)
+            yield restore_history_entry(latest)
 
 
 def _restore_change_texts(before: Model, after: Model) -> Iterator[str]:

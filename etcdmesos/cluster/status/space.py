@@ -29,8 +29,8 @@ def quota_warnings(model: Model, health: Assessment, now: float) -> Iterator[tup
                 size=mebibytes(space.size),
                 quota=mebibytes(space.quota),
                 percent=100 * space.size // space.quota,
-                free=mebibytes(space.free),
-                outlook=(_growth_outlook(space.seconds_left),),
+                free=mebibytes(space.reclaimable_bytes),
+                outlook=(_growth_outlook(space.seconds_until_full),),
             )
             yield space.member, warning
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdmesos.cluster.queries.launch_config import RAISED_MEMORY
+from etcdmesos.cluster.queries.launch_config import RAISED_MEMORY_KEY
 from etcdmesos.cluster.queries.stale_record import member_name
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
@@ -36,7 +36,7 @@ def not_started_reason(
     return Reason(Code.MEMBER_STARTING, member=member.name, said=task_problem, **details)
 
 
-def names_delay_cause(reason: Reason) -> bool:
+def has_delay_cause(reason: Reason) -> bool:
     """Return whether a result of `not_started_reason` names a cause for the delay."""
     reported_problem = reason.about.get("said")
     likely_cause = reason.about.get("because")
@@ -71,7 +71,7 @@ def _delay_causes(
 def raised_memory_warnings(model: Model) -> Iterator[tuple[str, Reason]]:
     """Yield the name and a warning for each member whose memory was raised after an OOM kill."""
     for member in model.record.members:
-        raised = float(member.launch_config.get(RAISED_MEMORY, 0))
+        raised = float(member.launch_config.get(RAISED_MEMORY_KEY, 0))
         if raised > model.settings.memory:
             amounts = {"raised": f"{raised:g}", "limit": f"{model.settings.memory:g}"}
             yield member.name, Reason(Code.MEMORY_RAISED, member=member.name, **amounts)

@@ -10,7 +10,11 @@ from collections.abc import Iterator
 from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.cluster.queries.known_backups import ancestor_backup
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.origin import awaits_flag, earlier_backups_blocker, is_abandoned
+from etcdmesos.cluster.safety.origin import (
+    earlier_backups_blocker,
+    is_abandoned,
+    origin_flag_pending,
+)
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 
@@ -67,7 +71,7 @@ def _new_warnings(before: Model, after: Model) -> Iterator[Reason]:
     old_warnings = tuple(earlier_cluster_warnings(before))
     yield from (reason for reason in earlier_cluster_warnings(after) if reason not in old_warnings)
     launched = after.phase == "bootstrapping" and after.record.members and not before.record.members
-    restore_or_adoption_began = awaits_flag(before) and not awaits_flag(after)
+    restore_or_adoption_began = origin_flag_pending(before) and not origin_flag_pending(after)
     tried_to_read_target = after.endings.reading_since is not None
     target_unread = tried_to_read_target and after.backups.catalogue is None
     if (launched or restore_or_adoption_began) and target_unread:

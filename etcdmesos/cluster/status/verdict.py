@@ -12,14 +12,14 @@ from etcdmesos.cluster.health.availability import (
     seed_serves,
     voters_hidden_from_scheduler,
 )
-from etcdmesos.cluster.queries.expiry import locked_out
+from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.health import assess, fresh_view
-from etcdmesos.cluster.queries.members import refuses_status, silent_for
+from etcdmesos.cluster.queries.members import refuses_status, seconds_silent
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.status.cause import cause
+from etcdmesos.cluster.status.cause import incident_cause
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind, verdict_label
 from etcdmesos.cluster.status.performance import describe_slowness
 from etcdmesos.units import counted, iso, iso_ms
@@ -83,7 +83,7 @@ def _why_down(model: Model, now: float) -> str:
     all_voters = voters(model.record)
     if in_progress(model, Operation.RESTORE, now):
         return "a restore is in progress"
-    if locked_out(model, now):
+    if expiry_blocks_clients(model, now):
         return "the members' certificates have expired"
     if all(model.has_exited(member) for member in all_voters):
         return "all members are dead"
@@ -91,7 +91,7 @@ def _why_down(model: Model, now: float) -> str:
         return "a reseed is in progress"
     if assess(model, now).performance.stalling_disks:
         return "the disks are too slow"
-    if all(silent_for(model, m, now) or fresh_view(model, m, now) is None for m in all_voters):
+    if all(seconds_silent(model, m, now) or fresh_view(model, m, now) is None for m in all_voters):
         return "no member answers"
     return "no quorum"
 
@@ -124,6 +124,6 @@ def verdict_history(before: Model, after: Model, now: float) -> Iterator[History
         about["serving"] = current.commits
     warning = current.state in (State.AT_RISK, State.DOWN)
     if warning:
-        about["cause"] = cause(after, now) or _verdict_explanation(after, now)
+        about["cause"] = incident_cause(after, now) or _verdict_explanation(after, now)
     text = f"{verdict_label(current.state.value)}.  {_verdict_text(after, now)}"
     yield HistoryEntry(kind=HistoryKind.AVAILABILITY, text=text, warning=warning, about=about)

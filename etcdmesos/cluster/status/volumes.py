@@ -11,7 +11,7 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DestroyVolume
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.status.leftovers import kept_until
+from etcdmesos.cluster.status.leftovers import describe_kept_until
 
 
 def volumes(model: Model, now: float) -> list[dict[str, Any]]:
@@ -29,17 +29,17 @@ def _recorded_volumes(model: Model, now: float) -> Iterator[dict[str, Any]]:
     record = model.record
     for member in record.members:
         state = "member is dead" if model.has_exited(member) else "in use"
-        yield _row(member.name, member.hostname, member.volume, state)
+        yield _volume_json(member.name, member.hostname, member.volume, state)
     for member in (*record.lost_members, *_found_by_rebuild(model)):
-        until = kept_until(model, member.name, now)
-        yield _row(member.name, member.hostname, member.volume, "kept", until)
+        until = describe_kept_until(model, member.name, now)
+        yield _volume_json(member.name, member.hostname, member.volume, "kept", until)
     kept_hosts = kept_data_hosts(model)
     for volume in record.volumes_left:
         if volume.member in kept_hosts and not gate.allows(model, DestroyVolume(volume), now):
-            until = kept_until(model, volume.member, now)
-            yield _row(volume.member, volume.hostname, volume.size, "kept", until)
+            until = describe_kept_until(model, volume.member, now)
+            yield _volume_json(volume.member, volume.hostname, volume.size, "kept", until)
         else:
-            yield _row(volume.member, volume.hostname, volume.size, "to be destroyed")
+            yield _volume_json(volume.member, volume.hostname, volume.size, "to be destroyed")
 
 
 def _found_by_rebuild(model: Model) -> list[Member]:
@@ -60,10 +60,12 @@ def _volumes_of_lost_record(model: Model) -> Iterator[dict[str, Any]]:
     for agent in state.idle_volumes if state else ():
         for volume in agent.resources:
             for claim in earlier_claims(model, [volume]):
-                yield _row(claim.member, agent.hostname, volume.amount, "kept")
+                yield _volume_json(claim.member, agent.hostname, volume.amount, "kept")
 
 
-def _row(name: str, hostname: str, mebibytes: float, state: str, until: str = "") -> dict[str, Any]:
+def _volume_json(
+    name: str, hostname: str, mebibytes: float, state: str, until: str = ""
+) -> dict[str, Any]:
     """Describe one member's volume for /stats.  `until` says how long it is kept."""
     size = round(mebibytes)
     return {"member": name, "hostname": hostname, "size": size, "state": state, "until": until}

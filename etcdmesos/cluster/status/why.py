@@ -21,16 +21,21 @@ from etcdmesos.cluster.membership.departure import (
 from etcdmesos.cluster.membership.next_change import membership_change_blocker
 from etcdmesos.cluster.migration.adoption import wants_to_adopt
 from etcdmesos.cluster.placement import offered
-from etcdmesos.cluster.queries.expiry import locked_out
+from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.health import Assessment, assess, health_unknown
-from etcdmesos.cluster.queries.members import external_members, refuses_status, silent_for, statuses
+from etcdmesos.cluster.queries.members import (
+    external_members,
+    refuses_status,
+    seconds_silent,
+    statuses,
+)
 from etcdmesos.cluster.queries.own_data import restart_blocker
 from etcdmesos.cluster.queries.quorum import has_quorum, learner, voters
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.reason import Code, Reason, join_reasons
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BootstrapEmpty, RestoreLost, UseOriginFlag
-from etcdmesos.cluster.safety.origin import awaits_flag
+from etcdmesos.cluster.safety.origin import origin_flag_pending
 from etcdmesos.cluster.state.constraints import describe_exclusions
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_MOVE, ChangeKind, Step
@@ -105,7 +110,7 @@ def _recovering_reasons(model: Model, now: float) -> Iterator[Reason]:
 def _bootstrapping_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield what the start of a new cluster is waiting for, or why its attempt is abandoned."""
     members = model.record.members
-    if awaits_flag(model) and (blocker := gate.blocker(model, UseOriginFlag(), now)):
+    if origin_flag_pending(model) and (blocker := gate.blocker(model, UseOriginFlag(), now)):
         # The scheduler was started with -restore-from or -adopt, but may not act on that yet.
         if (restore_failure := abandoned_restore_reason(model)) is not None:
             yield restore_failure
@@ -134,7 +139,7 @@ def _bootstrapping_reasons(model: Model, now: float) -> Iterator[Reason]:
             yield from _previous_failure_reasons(model.bootstrap.last_failure)
 
 
-FIRST_ELECTION_TIMEOUT = 90.0
+FIRST_ELECTION_SECONDS = 90.0
 """The seconds that new members get to elect a leader: a minute to fetch etcd, and some elections.
 """
 
@@ -147,13 +152,13 @@ def _unconnected_member_reasons(model: Model, now: float) -> Iterator[Reason]:
     starting = tuple(
         member.name
         for member in model.record.members
-        if silent_for(model, member, now)
+        if seconds_silent(model, member, now)
         and any(
             status.state is TaskState.STARTING and status.healthy is not False
             for status in statuses(model, member)
         )
     )
-    late = now > model.start_attempt_since + FIRST_ELECTION_TIMEOUT
+    late = now > model.start_attempt_since + FIRST_ELECTION_SECONDS
     if late and len(starting) > 1 and has_quorum(len(starting), len(model.record.members)):
         yield Reason(Code.MEMBERS_APART, members=starting)
 
@@ -280,7 +285,7 @@ def _requested_change_reasons(model: Model, now: float) -> Iterator[Reason]:
 
 def _serving_count_reason(model: Model, health: Assessment, now: float) -> Reason:
     """Return how many members serve, or why the scheduler cannot tell."""
-    if locked_out(model, now):
+    if expiry_blocks_clients(model, now):
         return Reason(Code.CLIENTS_LOCKED_OUT)
     if health_unknown(model, health, now):
         return Reason(Code.CHECKING_MEMBERS)

@@ -9,8 +9,8 @@ from attrs import evolve, frozen
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries.launch_config import (
-    MACHINE,
-    ROLE,
+    NEW_HOSTNAME_KEY,
+    VOLUME_ROLE_KEY,
     _has_external_tls_peer,
     etcd_options,
 )
@@ -110,7 +110,7 @@ def with_task(
     """
     number = task_number(member.tasks[-1].id) + 1 if member.tasks else 1
     task_id = f"{member.name}-{number}"
-    new_hostname = {MACHINE: place.hostname} if place.hostname != member.hostname else {}
+    new_hostname = {NEW_HOSTNAME_KEY: place.hostname} if place.hostname != member.hostname else {}
     launch_config = {**(launched_with or {}), **_volume_role_entry(place), **new_hostname}
     address_changed = bool(member.tasks) and place.address != member.host
     task = RecordedTask(
@@ -134,7 +134,7 @@ def _volume_role_entry(place: Placement) -> dict[str, str]:
     if role == "*":
         # The disk is not reserved yet.  It will be, for the role that it was offered to.
         role = mesos_fields.get("allocation_info", {}).get("role", "")
-    return {ROLE: role}
+    return {VOLUME_ROLE_KEY: role}
 
 
 def initial_cluster(members: Iterable[Member], listing: MemberList | None = None) -> str:

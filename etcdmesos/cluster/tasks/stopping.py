@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from etcdmesos.cluster.queries.launch_config import READS_ONLY
+from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.queries.members import down_reason
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.safety import gate
@@ -31,10 +31,10 @@ def plan_kills(context: Context) -> Context:
     members_to_stop = (
         m
         for m in model.record.members
-        if m.step is Step.REMOVING or down_reason(model, m) or READS_ONLY in m.launch_config
+        if m.step is Step.REMOVING or down_reason(model, m) or READS_ONLY_KEY in m.launch_config
     )
     proposed = (
-        *_stop_acts(model, members_to_stop),
+        *_kill_proposals(model, members_to_stop),
         *map(StopTask.of, model.stray_tasks().values()),
         *kills_in_progress,
     )
@@ -49,12 +49,12 @@ def stop_tasks(context: Context, members: Iterable[Member], *, force: bool = Fal
 
     With `force`, their executors are shut down at once, instead of only after an ignored KILL.
     """
-    for act in _stop_acts(context.model, members, force=force):
+    for act in _kill_proposals(context.model, members, force=force):
         context = gate.stop_task(context, act)
     return context
 
 
-def _stop_acts(
+def _kill_proposals(
     model: Model, members: Iterable[Member], *, force: bool = False
 ) -> Iterator[StopTask]:
     """Return a `StopTask` for each task of `members` that is not known to be dead."""

@@ -47,7 +47,7 @@ class Proxy(Daemon):
         self._access = MasterAccess.read(config)
         self._files = read_tls_files(config)
         self._etcd = find_etcd(config)
-        self._front = fronts.describe(config, self._etcd)
+        self._front = fronts.front_settings(config, self._etcd)
 
     def _start(self, resources: ExitStack) -> Runtime[Model, None]:
         """Build the runtime, with the server for clients (the front), checks and cluster lookup."""
@@ -101,8 +101,8 @@ class Proxy(Daemon):
     def _mesos_locator(self, post: Post[Event], resources: ExitStack) -> FinderPort:
         """Return the port that finds the cluster through its scheduler and the Mesos master."""
         config, access = self._config, self._access
-        sessions = resources.enter_context(closing(access.sessions()))
-        detector = resources.enter_context(closing(access.detector(sessions)))
+        sessions = resources.enter_context(closing(access.new_sessions()))
+        detector = resources.enter_context(closing(access.start_detector(sessions)))
         headers = partial(report_headers, config.framework, self._front.listen, self._files)
         finder = cluster_finder(config, access, detector, self._files, self._etcd, headers)
         return FinderPort(post, finder)

@@ -19,7 +19,7 @@ from etcdmesos.adapters.proxy.tcp_front import TcpFront, connection_limit
 from etcdmesos.config.proxy import ProxyConfig
 from etcdmesos.daemons.proxy.step_log import log
 from etcdmesos.errors import BadUsage, Unavailable
-from etcdmesos.etcd.members import bracketed
+from etcdmesos.etcd.members import bracket_ipv6
 from etcdmesos.proxy.model import AUTO_SYNC, KEEPALIVE, Front, FrontKind
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Event
@@ -28,7 +28,7 @@ ANY_ADDRESS = ("0.0.0.0", "::", "[::]")  # noqa: S104 - only compared
 V2_PROXY_UNTIL = (3, 6)
 
 
-def describe(config: ProxyConfig, etcd: Path | None) -> Front:
+def front_settings(config: ProxyConfig, etcd: Path | None) -> Front:
     """Return the settings of the front, the server that clients connect to.
 
     `etcd` is its binary, or None for the built-in TCP forwarder.  Raises BadUsage and Unavailable.
@@ -57,7 +57,7 @@ def _address(config: ProxyConfig, wildcard_as: str = "") -> str:
     host, port = config.listen
     if wildcard_as and host in ANY_ADDRESS:
         host = wildcard_as
-    return f"{bracketed(host)}:{port}"
+    return f"{bracket_ipv6(host)}:{port}"
 
 
 def _tls_options(config: ProxyConfig) -> tuple[str, ...]:

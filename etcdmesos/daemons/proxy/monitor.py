@@ -30,7 +30,7 @@ class Monitor:
     def __init__(self, model: Model, files: ClientFiles | None) -> None:
         self._files = files
         self._status = Status(model=model)
-        self._rejection = ""
+        self._tls_failure_cause = ""
         """The file that explains why lookups fail, with the remedy."""
         self._inspect_files()
 
@@ -59,7 +59,7 @@ class Monitor:
     def _inspect_files(self) -> None:
         """Update the status with the TLS files' expiry and any problem, and log changes.
 
-        `_rejection` names the file that explains why cluster lookups fail, if one does.
+        `_tls_failure_cause` names the file that explains why cluster lookups fail, if one does.
         """
         files = self._files
         if files is None:
@@ -72,11 +72,13 @@ class Monitor:
         problem = files.problem(datetime.now(UTC).timestamp())
         # After a renewal, the failure may be that of a lookup with the previous files.
         if problem or renewed or not failure:
-            self._rejection = ""
+            self._tls_failure_cause = ""
         else:
             # A member's TLS alert is often lost when it resets the connection, so remember it.
-            self._rejection = files.cause_of(cluster_errors(failure)) or self._rejection
-        problem = problem or self._rejection
+            self._tls_failure_cause = (
+                files.cause_of(cluster_errors(failure)) or self._tls_failure_cause
+            )
+        problem = problem or self._tls_failure_cause
         self._status = evolve(old, certificate_expiry=expiry, certificate_problem=problem)
         if problem and problem != old.certificate_problem:
             log.error("cannot use a TLS file", extra={"why": problem})

@@ -6,7 +6,7 @@ import socket
 
 from etcdmesos.adapters.certificates.chain import client_expiry
 from etcdmesos.adapters.certificates.client_files import ClientFiles
-from etcdmesos.protocol.proxy_report import HEADER, ProxyReport, as_word, encode
+from etcdmesos.protocol.proxy_report import HEADER, ProxyReport, encode, sanitize_header_field
 from etcdmesos.version import VERSION
 
 
@@ -14,8 +14,8 @@ def report_headers(framework: str, listen: str, files: ClientFiles | None) -> di
     """Return the headers that tell the scheduler this proxy's address, version and TLS expiry."""
     report = ProxyReport(
         framework=framework,
-        host=as_word(socket.gethostname()),
-        listen=as_word(listen),
+        host=sanitize_header_field(socket.gethostname()),
+        listen=sanitize_header_field(listen),
         version=VERSION,
         certificate_expiry=client_expiry(files.identity()) if files else None,
     )

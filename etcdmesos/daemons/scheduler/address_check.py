@@ -28,7 +28,7 @@ class AddressCheck:
         self._checked = False
         if addresses.detected and isinstance(detector, ZooKeeperMaster):
             detector.on_change(self._check)
-            if master := detector.leading():
+            if master := detector.leader_address():
                 self._check(master)
 
     def _check(self, master: str) -> None:

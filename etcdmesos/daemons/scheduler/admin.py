@@ -23,7 +23,7 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.config.addresses import Addresses
 from etcdmesos.config.certificates import admin_identity
 from etcdmesos.config.scheduler_setup import SchedulerSetup
-from etcdmesos.etcd.members import bracketed
+from etcdmesos.etcd.members import bracket_ipv6
 from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import Event, Step
 
@@ -36,19 +36,21 @@ class AdminInterface:
     ) -> None:
         """`model` returns the current model, on any thread."""
         self._setup = setup
-        self._snapshot = lambda: (model(), time.monotonic())
+        self._model_and_time = lambda: (model(), time.monotonic())
         self._events = EventLog()
         self._log_step = step_log(self._events)
-        self._keeper = None if history is None else EventKeeper(self._events, history)
-        self._measuring = LoadMonitor(self._snapshot, history, setup.certificates.tls_identity)
+        self._event_saver = None if history is None else EventKeeper(self._events, history)
+        self._load_monitor = LoadMonitor(
+            self._model_and_time, history, setup.certificates.tls_identity
+        )
 
     def on_step(self, event: Event, before: Model, step: Step[Model, Record]) -> None:
         """Log a step.  Once this scheduler is active, start measuring load and saving events."""
         self._log_step(event, before, step)
         if step.model.may_change_record:
-            self._measuring.start()
-            if self._keeper is not None:
-                self._keeper.start()
+            self._load_monitor.start()
+            if self._event_saver is not None:
+                self._event_saver.start()
 
     def serve(
         self,
@@ -69,7 +71,7 @@ class AdminInterface:
         runtime.attach(operator)
         mesos_needs_login = bool(setup.master.credentials or config.mesos_cert_file)
         app = admin_app(
-            self._snapshot,
+            self._model_and_time,
             operator,
             setup.admin_tokens,
             self._events,
@@ -77,7 +79,7 @@ class AdminInterface:
             tls_identity=(lambda: identity) if identity else None,
             busy_seconds=lambda: runtime.busy_seconds,
             logs=MemberLogs(sandboxes, requires_token=mesos_needs_login),
-            measured=self._measuring.to_json,
+            measured=self._load_monitor.to_json,
             leased=LeasedKeys(snapshots, setup.etcd_user, setup.certificates.tls_identity),
         )
         server = HttpServer(
@@ -90,16 +92,16 @@ class AdminInterface:
         resources.callback(server.close)
         scheme = "https" if identity else "http"
         port = config.advertise_admin_port or server.port
-        return f"{scheme}://{bracketed(addresses.advertised)}:{port}"
+        return f"{scheme}://{bracket_ipv6(addresses.advertised)}:{port}"
 
     def stop_recording(self) -> None:
         """Save the remaining events, and stop measuring the cluster's load."""
-        if self._keeper is not None:
-            self._keeper.close()
-        self._measuring.close()
+        if self._event_saver is not None:
+            self._event_saver.close()
+        self._load_monitor.close()
 
     def delete_history(self) -> None:
         """Delete the history of an uninstalled cluster."""
         self.stop_recording()
-        if self._keeper is not None:
-            self._keeper.delete_history()
+        if self._event_saver is not None:
+            self._event_saver.delete_history()

@@ -32,8 +32,8 @@ def plan_adoption(setup: SchedulerSetup) -> AdoptionPlan:
     """
     log_warnings(setup)
     with (
-        closing(setup.master.sessions()) as sessions,
-        closing(setup.master.detector(sessions)) as detector,
+        closing(setup.master.new_sessions()) as sessions,
+        closing(setup.master.start_detector(sessions)) as detector,
     ):
         addresses = choose_addresses(setup.config, detector)
     version = format_version(find_programs(setup.config, setup.certificates).etcd_version)
@@ -43,7 +43,7 @@ def plan_adoption(setup: SchedulerSetup) -> AdoptionPlan:
     finder = Finder(
         user=setup.etcd_user,
         tls_identity=setup.certificates.external_tls_identity,
-        trial=setup.certificates.trial_member,
+        issue_trial_identity=setup.certificates.trial_member,
     )
     return inspect_cluster(setup.settings(artifacts), finder)
 

@@ -45,9 +45,9 @@ def open_artifact_port(
 
     The programs of earlier starts get names such as `etcd.1`.  Raises BadUsage and Unavailable.
     """
-    earlier = _keep_programs(config, programs)
+    earlier = _save_programs(config, programs)
     by_suffix = {"": programs} | {f".{number}": earlier[number] for number in earlier}
-    relay, intake, identity = Relay(), Intake(), _identity(config)
+    relay, intake, identity = Relay(), Intake(), _snapshot_tls_identity(config)
     server = ArtifactServer(
         {name + suffix: path for suffix in by_suffix for name, path in _files(by_suffix[suffix])},
         addresses.listen,
@@ -95,19 +95,19 @@ def _artifacts(programs: ProgramSet, suffix: str, server: ArtifactServer, host: 
     )
 
 
-def _identity(config: SchedulerConfig) -> Identity | None:
+def _snapshot_tls_identity(config: SchedulerConfig) -> Identity | None:
     """Create a self-signed TLS identity if backups are encrypted or members use a container image.
 
     In those cases, snapshots pass through the scheduler.
     """
     if not (config.backup_public_key or config.backup_private_key_file or config.container_image):
         return None
-    from etcdmesos.adapters.certificates.authority import self_signed  # slow to import
+    from etcdmesos.adapters.certificates.authority import self_signed_identity  # slow to import
 
-    return self_signed()
+    return self_signed_identity()
 
 
-def _keep_programs(config: SchedulerConfig, current: ProgramSet) -> dict[int, ProgramSet]:
+def _save_programs(config: SchedulerConfig, current: ProgramSet) -> dict[int, ProgramSet]:
     """Save the `current` binaries in -artifact-dir, and return earlier ones, newest as number 1.
 
     Errors are only logged: the scheduler still starts, but `rollout undo` lacks those binaries.

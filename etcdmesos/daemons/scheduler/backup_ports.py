@@ -8,7 +8,7 @@ from pathlib import Path
 
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.change_log.following import ChangeRecorder
-from etcdmesos.adapters.backups.change_log.following_port import ChangeLogPort, watcher
+from etcdmesos.adapters.backups.change_log.following_port import ChangeLogPort, watch_starter
 from etcdmesos.adapters.backups.checking import Checker, CheckPort
 from etcdmesos.adapters.backups.drill import DrillPort
 from etcdmesos.adapters.backups.forwarding import ForwardingBackupPort
@@ -37,9 +37,11 @@ class BackupServices:
             version=programs.etcd_version,
             folder=Path(config.scratch_dir) if config.scratch_dir else None,
         )
-        self._following = None
+        self._change_recorder = None
         if backups.open_target is not None:
-            self._following = ChangeRecorder(watcher(**setup.etcd_access), backups.open_target)
+            self._change_recorder = ChangeRecorder(
+                watch_starter(**setup.etcd_access), backups.open_target
+            )
 
     def snapshots(self) -> Snapshots:
         """Return a provider of snapshots for restores, from the backup target or another URL."""
@@ -50,7 +52,7 @@ class BackupServices:
             open_url=lambda folder: opener(*source_access(self._config, folder))(),
             cache=self._cache,
             keys=self._backups.private_keys,
-            recent=self._following.recent if self._following else lambda: None,
+            recent=self._change_recorder.recent if self._change_recorder else lambda: None,
         )
 
     def ports(self, post: Post[Event], server: ArtifactPort) -> Iterator[CommandPort[Command]]:
@@ -60,7 +62,7 @@ class BackupServices:
         """
         cluster, cache, target = self._config.cluster_name, self._cache, self._backups.open_target
         keys = self._backups.private_keys
-        if target is not None and self._following is not None:
+        if target is not None and self._change_recorder is not None:
             yield ForwardingBackupPort(
                 post,
                 target,
@@ -74,14 +76,14 @@ class BackupServices:
             over_http = self._config.backup_url.lower().startswith(("http:", "https:"))
             checker = partial(Checker, keys=keys, lists_deleted=over_http)
             yield CheckPort(post, lambda: checker(target(), cluster, cache))
-            yield ChangeLogPort(post, self._following)
+            yield ChangeLogPort(post, self._change_recorder)
             yield ChangesPort(
                 post,
                 relay=server.relay,
                 address=server.url,
                 opener=target,
                 cluster=cluster,
-                recent=self._following.recent,
+                recent=self._change_recorder.recent,
                 cache=cache,
                 keys=keys,
                 certificate=server.certificate,

@@ -7,7 +7,7 @@ import socket
 from etcdmesos.adapters.etcd.port import EtcdAdapter, EtcdHashing, EtcdMaintenance
 from etcdmesos.adapters.mesos.framework import FrameworkDescription
 from etcdmesos.adapters.mesos.master_detection import MasterDetector, ZooKeeperMaster
-from etcdmesos.adapters.mesos.sandbox_reading import LastWordsReader, Sandboxes, SandboxLister
+from etcdmesos.adapters.mesos.sandbox_reading import Sandboxes, SandboxLister, StderrTailReader
 from etcdmesos.adapters.mesos.scheduler import MesosScheduler
 from etcdmesos.adapters.mesos.state_reader import MasterStateReader
 from etcdmesos.cluster.state.constraints import is_region_aware
@@ -56,7 +56,7 @@ def mesos_ports(
         tls_identity=master.tls_identity,
     )
     return [
-        LastWordsReader(sandboxes, post),
+        StderrTailReader(sandboxes, post),
         SandboxLister(sandboxes, post),
         scheduler,
         state_reader,

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from attrs import evolve
 
 from etcdmesos.adapters.mesos.sandbox_reading import Sandboxes
-from etcdmesos.adapters.mesos.state_reader import wall_clock
+from etcdmesos.adapters.mesos.state_reader import wall_clock_offset
 from etcdmesos.adapters.stores.endings import StoreWithEndings
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.events import SchedulersSeen, StopAsked
@@ -82,8 +82,8 @@ class Scheduler(Daemon):
         with ExitStack() as on_error, ThreadPoolExecutor(1, "artifact-port") as pool:
             if self._store is not None:
                 on_error.callback(self._store.close)  # until the runtime owns it
-            sessions = resources.enter_context(closing(master.sessions()))
-            detector = resources.enter_context(closing(master.detector(sessions)))
+            sessions = resources.enter_context(closing(master.new_sessions()))
+            detector = resources.enter_context(closing(master.start_detector(sessions)))
             programs = find_programs(config, setup.certificates)
             addresses = choose_addresses(config, detector)
             opening = pool.submit(open_artifact_port, config, programs, addresses, resources)
@@ -144,7 +144,7 @@ class Scheduler(Daemon):
         self, controller: Controller, storage: Storage, artifacts: Artifacts
     ) -> Runtime[Model, Record]:
         settings = self._setup.settings(
-            artifacts, elected=storage.election is not None, wall_clock=wall_clock()
+            artifacts, elected=storage.election is not None, wall_clock=wall_clock_offset()
         )
         store = storage.store
         # `endings` stores notes about removed frameworks, until their backups are marked so.
@@ -184,7 +184,7 @@ class Scheduler(Daemon):
         if model.settings.run_mode is RunMode.UNINSTALL and outcome.status == 0:
             self._admin.delete_history()
             if isinstance(self._storage.election, ZooKeeperElection):
-                self._storage.election.dissolve()
+                self._storage.election.leave_and_delete()
         return outcome
 
 

@@ -47,12 +47,12 @@ class ZooKeeperElection:
     """The default Election.  With `guarded`, the record's ACLs are set before the winner acts."""
 
     def __init__(self, session: ZooKeeperSession, path: str, *, guarded: bool) -> None:
-        self._session, self._path, self._guarded = session, path, guarded
+        self._session, self._path, self._sets_acls = session, path, guarded
         self._resources = ExitStack()
 
     def start(self, post: Post[Event], contender: Contender, /) -> None:
         """Join the schedulers' leader election, and watch which others take part."""
-        if self._guarded:
+        if self._sets_acls:
             # The guard sets the ACLs of the saved state before it passes on an election win.
             guard = RecordGuard(self._session, self._path, post)
             self._resources.callback(guard.close)
@@ -67,10 +67,10 @@ class ZooKeeperElection:
     def close(self) -> None:
         self._resources.close()
 
-    def dissolve(self) -> None:
+    def leave_and_delete(self) -> None:
         """Leave the schedulers' leader election after an uninstall, and delete its znodes."""
         self.close()
-        self._election.dissolve()
+        self._election.leave_and_delete()
 
 
 @frozen(kw_only=True)
@@ -111,7 +111,7 @@ def open_storage(
         file_store = FileStore(directory, name)  # creates the folder, also for the history
         if store is None and election is None:
             # Without an election, a file lock keeps a second scheduler out.
-            file_store.hold()
+            file_store.take_scheduler_lock()
         return Storage(
             store=file_store if store is None else store,
             election=election,

@@ -15,10 +15,10 @@ from typing import Any
 from etcdmesos.local_mesos import process_tree
 from etcdmesos.local_mesos.apache.daemons import Agent, ApacheMesos
 from etcdmesos.local_mesos.calls import Refused
-from etcdmesos.local_mesos.contenders import Contenders
+from etcdmesos.local_mesos.contenders import MasterElection
 from etcdmesos.local_mesos.control_server import ControlServer, requested_agent, seconds_field
 from etcdmesos.local_mesos.event_loop import event_loop
-from etcdmesos.local_mesos.model.resources import duration
+from etcdmesos.local_mesos.model.resources import format_duration
 from etcdmesos.local_mesos.options import PORTS_PER_AGENT, Options
 
 Json = dict[str, Any]
@@ -29,7 +29,7 @@ _HTTP_TIMEOUT_SECONDS = 2.0
 class Control:
     """The control listener of one master and its agents."""
 
-    def __init__(self, mesos: ApacheMesos, contenders: Contenders | None, port: int) -> None:
+    def __init__(self, mesos: ApacheMesos, contenders: MasterElection | None, port: int) -> None:
         """Set up the fault-injection API on `port`.  `contenders` are the masters in ZooKeeper."""
         self._mesos = mesos
         self._contenders = contenders
@@ -181,7 +181,7 @@ class Control:
         await asyncio.to_thread(self._mesos.master.kill)
         if self._contenders is not None:
             await asyncio.sleep(session)
-            await self._contenders.hand_over()
+            await self._contenders.elect_next_master()
         await asyncio.sleep(down)
         await asyncio.to_thread(self._mesos.master.start)
         if self._contenders is not None:
@@ -235,10 +235,10 @@ def master_flags(options: Options) -> dict[str, str]:
     max_missed_pings = math.ceil(options.ping_timeout * options.ping_timeouts_max / ping_timeout)
     flags = {
         "registry": "replicated_log",
-        "allocation_interval": duration(options.allocation_interval),
-        "agent_ping_timeout": duration(ping_timeout),
+        "allocation_interval": format_duration(options.allocation_interval),
+        "agent_ping_timeout": format_duration(ping_timeout),
         "max_agent_ping_timeouts": str(max_missed_pings),
-        "agent_reregister_timeout": duration(options.reregister_timeout),
+        "agent_reregister_timeout": format_duration(options.reregister_timeout),
     }
     return flags | _domain_flag(options, 1)
 
@@ -249,11 +249,11 @@ def agent_flags(options: Options, number: int) -> dict[str, str]:
     flags = {
         "resources": f"cpus:{options.cpus};mem:{options.mem};disk:{options.disk};"
         f"ports:[{first}-{first + PORTS_PER_AGENT - 1}]",
-        "registration_backoff_factor": duration(options.registration_backoff),
-        "executor_registration_timeout": duration(options.executor_registration_timeout),
-        "executor_reregistration_timeout": duration(options.executor_reregistration_timeout),
-        "executor_shutdown_grace_period": duration(options.executor_shutdown_grace_period),
-        "recovery_timeout": duration(options.recovery_timeout),
+        "registration_backoff_factor": format_duration(options.registration_backoff),
+        "executor_registration_timeout": format_duration(options.executor_registration_timeout),
+        "executor_reregistration_timeout": format_duration(options.executor_reregistration_timeout),
+        "executor_shutdown_grace_period": format_duration(options.executor_shutdown_grace_period),
+        "recovery_timeout": format_duration(options.recovery_timeout),
     }
     if options.attributes:
         text = options.attributes[(number - 1) % len(options.attributes)]
@@ -305,7 +305,7 @@ class LocalMesos:
             self._apache.add_agent(address, agent_flags(options, number))
         self._contenders = None
         if options.zk:
-            self._contenders = Contenders(options.zk, 1, lambda: self.master, VERSION)
+            self._contenders = MasterElection(options.zk, 1, lambda: self.master, VERSION)
         port = options.effective_control_port()
         self._control = Control(self._apache, self._contenders, port)
         self._starting = asyncio.Lock()

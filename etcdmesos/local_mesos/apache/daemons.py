@@ -52,7 +52,7 @@ class Daemon:
     def start(self) -> None:
         """Start the process, and wait until it is healthy.  Raises OSError."""
         self.launch()
-        self.wait()
+        self.wait_until_healthy()
 
     def launch(self) -> None:
         """Start the process without waiting.  Raises OSError if its address is unavailable."""
@@ -88,7 +88,7 @@ class Daemon:
             raise OSError(f"Mesos can't listen on {self.address}: {error.strerror}") from None
         self.address = f"{host}:{self._reserving_socket.getsockname()[1]}"
 
-    def wait(self) -> None:
+    def wait_until_healthy(self) -> None:
         """Wait until the daemon is healthy.  Raises OSError if it exits or times out."""
         deadline = time.monotonic() + START_TIMEOUT_SECONDS
         while not self._is_healthy():
@@ -249,7 +249,7 @@ class ApacheMesos:
             agent.leader = self.master.address
             agent.launch()
         for server in (self.master, *self.agents):
-            server.wait()
+            server.wait_until_healthy()
 
     def restart_master(self) -> None:
         """Restart the master, wait until it is healthy, and announce it to the agents."""
@@ -269,7 +269,7 @@ class ApacheMesos:
         """Kill the master, the agents, the executors and all their child processes."""
         for server in (*self.agents, self.master):
             server.close()
-        process_tree.kill(set(), marks=(f"{self._work_dir}{os.sep}",))
+        process_tree.kill(set(), directories=(f"{self._work_dir}{os.sep}",))
         if self._watchdog is not None:
             self._watchdog.stop()
             self._watchdog = None

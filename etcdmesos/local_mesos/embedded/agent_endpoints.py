@@ -127,7 +127,7 @@ class AgentEndpoints:
 
     def _used_resources(self) -> Resources:
         active = [executor for executor in self._disk.executors.values() if executor.alive]
-        return resources.total(executor.amount() for executor in active)
+        return resources.total(executor.total_resources() for executor in active)
 
     def _framework_json(self, info: Json) -> Json:
         framework_id = info["id"]["value"]
@@ -322,7 +322,7 @@ def _executor_for_state(executor: Executor) -> Json:
         "source": info.get("source", ""),
         "container": executor.container_id,
         "directory": executor.sandbox,
-        "resources": resources.summary(executor.amount()),
+        "resources": resources.summary(executor.total_resources()),
         "role": executor.role,
     }
     if "labels" in info:
@@ -347,7 +347,7 @@ _OMITTED_FOR_QUEUED_TASKS = frozenset({"state", "statuses", "labels", "discovery
 
 def statistics(executor: Executor) -> Json:
     """Return the container's CPU and memory usage, summed over its processes."""
-    amount = executor.amount()
+    amount = executor.total_resources()
     ticks = os.sysconf("SC_CLK_TCK")
     user, system, memory = 0, 0, 0
     for pid in process_tree.container_pids({executor.process.pid}):

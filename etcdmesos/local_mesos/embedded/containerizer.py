@@ -31,7 +31,7 @@ from etcdmesos.local_mesos.fetching import (
 )
 from etcdmesos.local_mesos.model.executors import NEVER_STARTED
 from etcdmesos.local_mesos.model.process import AgentSettings, Stream
-from etcdmesos.local_mesos.model.resources import TaggedKind, duration, volume_of
+from etcdmesos.local_mesos.model.resources import TaggedKind, format_duration, volume_id_of
 from etcdmesos.local_mesos.model.tasks import AgentDisk, Executor, Task
 
 if TYPE_CHECKING:
@@ -136,7 +136,7 @@ class Containerizer:
     def start(self, executor: Executor) -> bool:
         """Start the executor's command in its sandbox, and return whether that succeeded."""
         sandbox = Path(executor.sandbox)
-        self._link_volumes(executor, executor.amount().scalars)
+        self._link_volumes(executor, executor.total_resources().scalars)
         command = executor.info.get("command", {})
         value = str(command.get("value", ""))
         if command.get("shell", True):
@@ -179,7 +179,7 @@ class Containerizer:
             "MESOS_CHECKPOINT": "1" if checkpoint else "0",
             "MESOS_DIRECTORY": sandbox,
             "MESOS_EXECUTOR_ID": executor.executor_id,
-            "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD": duration(
+            "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD": format_duration(
                 executor.grace_seconds(settings.shutdown_grace)
             ),
             "MESOS_FRAMEWORK_ID": executor.framework_id,
@@ -191,8 +191,10 @@ class Containerizer:
             "PWD": sandbox,
         }
         if checkpoint:
-            variables["MESOS_RECOVERY_TIMEOUT"] = duration(settings.recovery_timeout)
-            variables["MESOS_SUBSCRIPTION_BACKOFF_MAX"] = duration(settings.reregistration_timeout)
+            variables["MESOS_RECOVERY_TIMEOUT"] = format_duration(settings.recovery_timeout)
+            variables["MESOS_SUBSCRIPTION_BACKOFF_MAX"] = format_duration(
+                settings.reregistration_timeout
+            )
         command = executor.info.get("command", {})
         for variable in command.get("environment", {}).get("variables", []):
             variables[variable["name"]] = str(variable.get("value", ""))
@@ -241,7 +243,7 @@ class Containerizer:
         `kinds` are resource keys; those that are not volumes are skipped.
         """
         for kind in kinds:
-            if isinstance(kind, TaggedKind) and volume_of(kind):
+            if isinstance(kind, TaggedKind) and volume_id_of(kind):
                 folder = self._volume_folder(kind)
                 folder.mkdir(parents=True, exist_ok=True)
                 link = Path(executor.sandbox, kind.tags["disk"]["volume"]["container_path"])
@@ -257,7 +259,7 @@ class Containerizer:
         """Return the folder of the persistent volume whose resource key is `kind`."""
         assert isinstance(kind, TaggedKind)
         role = str(kind.tags["role"]).replace("/", " ")
-        return self.work_dir / "volumes/roles" / role / volume_of(kind)
+        return self.work_dir / "volumes/roles" / role / volume_id_of(kind)
 
 
 Json = dict[str, Any]

@@ -21,7 +21,7 @@ from etcdmesos.local_mesos.contenders import HOST
 from etcdmesos.local_mesos.embedded import state_endpoint
 from etcdmesos.local_mesos.embedded.agent_endpoints import AgentEndpoints
 from etcdmesos.local_mesos.embedded.containerizer import Containerizer
-from etcdmesos.local_mesos.embedded.link import Disturbances
+from etcdmesos.local_mesos.embedded.link import MessageFaults
 from etcdmesos.local_mesos.embedded.operator_api import OperatorApi
 from etcdmesos.local_mesos.model import agent, master, resources
 from etcdmesos.local_mesos.model.agent import RECOVERING
@@ -47,15 +47,15 @@ CLUSTER = "embedded"
 class _SchedulerStream(EventStream):
     """Events for a scheduler, which the control API may drop or delay."""
 
-    def __init__(self, stream_id: str, disturbances: Disturbances) -> None:
-        """`disturbances` are the injected rules that drop or delay this scheduler's events."""
+    def __init__(self, stream_id: str, message_faults: MessageFaults) -> None:
+        """`message_faults` are the injected rules that drop or delay this scheduler's events."""
         super().__init__({"mesos-stream-id": stream_id})
-        self._disturbances = disturbances
+        self._message_faults = message_faults
 
     def send(self, event: Json) -> None:
         """Send an event to the scheduler, unless an injected fault drops or delays it."""
         kind = event["type"].capitalize()
-        self._disturbances.deliver(kind, "to_scheduler", None, super().send, event)
+        self._message_faults.deliver(kind, "to_scheduler", None, super().send, event)
 
 
 class Master(master.Master):
@@ -70,13 +70,13 @@ class Master(master.Master):
         port: int,
         domain: Json | None,
         work_dir: str,
-        disturbances: Disturbances,
+        message_faults: MessageFaults,
     ) -> None:
-        """`domain` is the fault domain.  `disturbances` are rules that drop or delay messages."""
+        """`domain` is the fault domain.  `message_faults` are rules that drop or delay messages."""
         super().__init__(clock, random, settings, str(uuid.uuid4()), registry)
         self._domain = {"domain": domain} if domain else {}
         self._work_dir = work_dir
-        self._disturbances = disturbances
+        self._message_faults = message_faults
         self._endpoints = Endpoints("/master")
         self._listener = Listener(HOST, port, self._endpoints)
         self._add_endpoints()
@@ -129,7 +129,7 @@ class Master(master.Master):
             if call["type"] == "SUBSCRIBE":
                 calls.check_accept(headers.get("accept"))
                 return self._subscribe(call["subscribe"], headers.get("mesos-stream-id"))
-            framework_id = calls.identifier(call["framework_id"])
+            framework_id = calls.id_value(call["framework_id"])
             framework = self.calling_framework(framework_id, headers.get("mesos-stream-id"))
         except Refused as refusal:
             return text_response(refusal.status, refusal.text)
@@ -140,7 +140,7 @@ class Master(master.Master):
         if stream_id_header is not None:
             raise Refused(400, "Subscribe calls should not include the 'Mesos-Stream-Id' header")
         stream_id = str(uuid.uuid4())
-        stream = _SchedulerStream(stream_id, self._disturbances)
+        stream = _SchedulerStream(stream_id, self._message_faults)
         self.frameworks.subscribe(subscribe, stream, stream_id, self.info())
         return stream
 
@@ -273,15 +273,15 @@ class Agent(agent.Agent):
         disk: AgentDisk,
         containerizer: Containerizer,
         master: str,
-        aborted: Callable[[], None],
+        on_abort: Callable[[], None],
     ) -> None:
-        """Create the agent.  On a crash it calls `aborted`, which must then call `stop`.
+        """Create the agent.  On a crash it calls `on_abort`, which must then call `stop`.
 
         `disk` is the state that survives its restarts, and `master` is the master's host:port.
         """
         super().__init__(clock, random, settings, disk, containerizer)
         self._containerizer = containerizer
-        self._on_abort = aborted
+        self._on_abort = on_abort
         self._endpoints = Endpoints("/slave(1)")
         self._endpoints.intercept = self._reject_while_recovering
         self._endpoints.add("/api/v1/executor", self._executor_call)

@@ -45,7 +45,7 @@ class Files:
         endpoints.add("/files/download", self._download)
         endpoints.add("/files/debug", self._debug)
 
-    def attached(self) -> dict[str, str]:
+    def sandboxes_by_path(self) -> dict[str, str]:
         """Map each virtual or real path that clients may request to its sandbox."""
         table = {}
         for executor in self._executors():
@@ -59,7 +59,7 @@ class Files:
 
     def resolve(self, path: str) -> Path:
         """Return the real path for a request.  Raises FilesError unless it is in a sandbox."""
-        longest_first = sorted(self.attached().items(), key=lambda pair: -len(pair[0]))
+        longest_first = sorted(self.sandboxes_by_path().items(), key=lambda pair: -len(pair[0]))
         for virtual, real in longest_first:
             if path == virtual or path.startswith(virtual + "/"):
                 sandbox = Path(real).resolve()
@@ -131,7 +131,7 @@ class Files:
 
     async def _debug(self, request: Request) -> Response:
         """Serve /files/debug, which maps each path that clients may request to its sandbox."""
-        return json_response(request, dict(sorted(self.attached().items())))
+        return json_response(request, dict(sorted(self.sandboxes_by_path().items())))
 
     def operator_list(self, call: Json) -> Json:
         """Handle the operator API's LIST_FILES call."""

@@ -72,7 +72,7 @@ class Containers:
                 umask=0o022,
             )
         if self._watchdog is not None:
-            self._watchdog.started(process.pid)
+            self._watchdog.add_container(process.pid)
         loop = asyncio.get_running_loop()
         exited: asyncio.Future[int] = loop.create_future()
         container = self._running[process.pid] = Container(process.pid, sandbox, exited)
@@ -105,7 +105,7 @@ class Containers:
     def _on_exit(self, container: Container, status: int) -> None:
         del self._running[container.pid]
         if self._watchdog is not None:
-            self._watchdog.ended(container.pid)
+            self._watchdog.remove_container(container.pid)
         if not container.exited.done():
             container.exited.set_result(status)
 

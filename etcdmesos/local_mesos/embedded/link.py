@@ -52,7 +52,7 @@ class _Rule:
         return same_message and self.count > 0 and self.agent in (None, agent)
 
 
-class Disturbances:
+class MessageFaults:
     """Rules from the control API that drop or delay the next messages of a kind."""
 
     def __init__(self) -> None:
@@ -144,11 +144,11 @@ class ConnectionEnd:
 class Link:
     """The network path from one agent to the leading master."""
 
-    def __init__(self, agent_name: str, disturbances: Disturbances) -> None:
-        """Link an agent to the master.  `disturbances` are rules that drop or delay messages."""
+    def __init__(self, agent_name: str, message_faults: MessageFaults) -> None:
+        """Link an agent to the master.  `message_faults` are rules that drop or delay messages."""
         self.up = True
         self._agent_name = agent_name
-        self._disturbances = disturbances
+        self._message_faults = message_faults
         self._ends: tuple[ConnectionEnd, ...] = ()
 
     def connect(
@@ -168,10 +168,10 @@ class Link:
         self._ends = (*(end for end in self._ends if not end.closed), agent_end, master_end)
         return agent_end
 
-    def _send(self, direction: Direction, message: Any, arrive: Callable[[Any], object]) -> None:
-        """Pass `message` to `arrive`, unless an injected fault drops or delays it."""
+    def _send(self, direction: Direction, message: Any, deliver: Callable[[Any], object]) -> None:
+        """Pass `message` to `deliver`, unless an injected fault drops or delays it."""
         kind = type(message).__name__
-        self._disturbances.deliver(kind, direction, self._agent_name, arrive, message)
+        self._message_faults.deliver(kind, direction, self._agent_name, deliver, message)
 
     def cut(self) -> None:
         """Break all connections.  Messages in transit are lost, and both sides notice."""

@@ -13,12 +13,12 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from etcdmesos.local_mesos.contenders import HOST, Contenders
+from etcdmesos.local_mesos.contenders import HOST, MasterElection
 from etcdmesos.local_mesos.embedded.containerizer import Containerizer
 from etcdmesos.local_mesos.embedded.control import Control
 from etcdmesos.local_mesos.embedded.daemons import Agent, Master
 from etcdmesos.local_mesos.embedded.launcher import Containers
-from etcdmesos.local_mesos.embedded.link import ConnectionEnd, Disturbances, Link, LoopClock
+from etcdmesos.local_mesos.embedded.link import ConnectionEnd, Link, LoopClock, MessageFaults
 from etcdmesos.local_mesos.event_loop import event_loop
 from etcdmesos.local_mesos.model.records import Registry
 from etcdmesos.local_mesos.model.tasks import AgentDisk
@@ -60,7 +60,7 @@ class EmbeddedMesos:
         """Build the master and the agents' machines.  `options` are the fields of `Options`."""
         self.options = Options(**options)
         self.work_dir = Path(work_dir).resolve()
-        self.disturbances = Disturbances()
+        self.disturbances = MessageFaults()
         self.containers = Containers(self.work_dir)
         self.machines: dict[str, AgentMachine] = {}
         self._clock = LoopClock()
@@ -70,9 +70,9 @@ class EmbeddedMesos:
         self._registry = Registry()
         self._port = self.options.master_port
         self.leader = self._new_master()
-        self._contenders: Contenders | None = None
+        self._contenders: MasterElection | None = None
         if self.options.zk:
-            self._contenders = Contenders(
+            self._contenders = MasterElection(
                 self.options.zk, self.options.masters, lambda: self.master
             )
         self._control = Control(self, self.options.effective_control_port())
@@ -83,7 +83,7 @@ class EmbeddedMesos:
         """Create the disk, network link and containerizer that outlive an agent's restarts."""
         name = f"agent{number}"
         options = self.options
-        disk = AgentDisk(info=options.agent_info(number), total=options.total(number))
+        disk = AgentDisk(info=options.agent_info(number), total=options.agent_resources(number))
         link = Link(name, self.disturbances)
         containerizer = Containerizer(
             self.work_dir / name,
@@ -175,7 +175,7 @@ class EmbeddedMesos:
             machine.disk,
             machine.containerizer,
             self.master,
-            aborted=lambda: self._on_agent_aborted(name),
+            on_abort=lambda: self._on_agent_aborted(name),
         )
         await machine.agent.start()
 
@@ -226,7 +226,7 @@ class EmbeddedMesos:
             machine.link.cut()
         if self._contenders is not None:
             await asyncio.sleep(session)
-            self._port = await self._contenders.hand_over()
+            self._port = await self._contenders.elect_next_master()
         leader = self.leader = self._new_master()
         await asyncio.sleep(down)
         for machine in self.machines.values():

@@ -100,7 +100,7 @@ class OperatorApi:
         if not calls.has_field(call, "teardown.framework_id"):
             text = "Failed to validate master::Call: Expecting 'teardown' to be present"
             raise Refused(400, text)
-        framework_id = calls.identifier(call["teardown"]["framework_id"])
+        framework_id = calls.id_value(call["teardown"]["framework_id"])
         framework = self._records.frameworks.get(framework_id)
         if framework is None:
             raise Refused(400, "No framework found with specified ID")
@@ -111,7 +111,7 @@ class OperatorApi:
         if not calls.has_field(call, "mark_agent_gone.agent_id"):
             text = "Failed to validate master::Call: Expecting 'mark_agent_gone' to be present"
             raise Refused(400, text)
-        agent_id = calls.identifier(call["mark_agent_gone"]["agent_id"])
+        agent_id = calls.id_value(call["mark_agent_gone"]["agent_id"])
         self._leader.agents.mark_gone(agent_id)
         if agent_id not in self._records.registry.gone:
             raise Refused(404, f"Agent '{agent_id}' not found")

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from etcdmesos.local_mesos.calls import Refused, valid_uuid
+from etcdmesos.local_mesos.calls import Refused, is_valid_uuid
 from etcdmesos.local_mesos.model import messages
 from etcdmesos.local_mesos.model.executors import Executors
 from etcdmesos.local_mesos.model.messages import ExecutorToFramework, StatusUpdateManager
@@ -22,7 +22,7 @@ from etcdmesos.local_mesos.model.process import (
     Stream,
     Timer,
 )
-from etcdmesos.local_mesos.model.resources import volume_of
+from etcdmesos.local_mesos.model.resources import volume_id_of
 from etcdmesos.local_mesos.model.tasks import AgentDisk, Executor, Machine, Termination
 
 
@@ -270,7 +270,10 @@ class Agent(Daemon):
         """Apply a reservation or volume operation, and delete the data of destroyed volumes."""
         self.disk.total = self.disk.total - message.before + message.after
         for resource_key in message.before.scalars:
-            if volume_of(resource_key) and volume_of(resource_key) not in message.after.volumes():
+            if (
+                volume_id_of(resource_key)
+                and volume_id_of(resource_key) not in message.after.volume_ids()
+            ):
                 self._machine.delete_volume(resource_key)
 
 
@@ -310,7 +313,7 @@ class ExecutorCalls:
         """Handle SUBSCRIBE: attach the stream, take over pending updates and deliver tasks."""
         updates = [update["status"] for update in subscribe.get("unacknowledged_updates", ())]
         updates = [status for status in updates if "uuid" in status]
-        if not all(valid_uuid(status["uuid"]) for status in updates):
+        if not all(is_valid_uuid(status["uuid"]) for status in updates):
             # Mesos does not validate these updates, and crashes on an invalid UUID.
             self._agent.abort()
             return
@@ -364,7 +367,7 @@ class ExecutorCalls:
             status["container_status"] = self._container_status(executor, received)
             task.state = task.update_state = status["state"]
             task.update_uuid = status["uuid"]
-            task.record({**status, "timestamp": received.get("timestamp", 0.0)})
+            task.record_status({**status, "timestamp": received.get("timestamp", 0.0)})
             self._agent.updates.add(executor.framework_id, status)
             self._acknowledge(executor, status)
 

@@ -223,7 +223,7 @@ class Agents:
             **extra_fields,
         )
         task.state = state
-        task.record(status)
+        task.record_status(status)
         updated = {"framework_id": {"value": framework.id}, "status": status, "state": state}
         self._publish("TASK_UPDATED", updated)
         framework.send("UPDATE", {"status": status})

@@ -16,7 +16,7 @@ from etcdmesos.local_mesos.model.messages import (
     StatusUpdateAcknowledgement,
 )
 from etcdmesos.local_mesos.model.process import Json
-from etcdmesos.local_mesos.model.resources import duration
+from etcdmesos.local_mesos.model.resources import format_duration
 from etcdmesos.local_mesos.model.tasks import AgentDisk, Executor, Machine, Task, Termination
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ class Executors:
 
     def _registration_timed_out(self, executor: Executor) -> None:
         if executor.phase == "registering" and not self._agent.recovering:
-            seconds = duration(self._agent.settings.registration_timeout)
+            seconds = format_duration(self._agent.settings.registration_timeout)
             executor.termination = Termination(
                 reason="REASON_EXECUTOR_REGISTRATION_TIMEOUT",
                 message=f"Executor did not register within {seconds}",
@@ -141,7 +141,7 @@ class Executors:
 
     def on_reregistration_timeout(self, executor: Executor) -> None:
         """Destroy an executor that did not subscribe again after the agent's restart."""
-        seconds = duration(self._agent.settings.reregistration_timeout)
+        seconds = format_duration(self._agent.settings.reregistration_timeout)
         executor.termination = Termination(
             state="TASK_GONE",
             reason="REASON_EXECUTOR_REREGISTRATION_TIMEOUT",
@@ -255,7 +255,7 @@ class Executors:
             uuid=self._machine.new_uuid(),
         )
         task.state = status["state"]
-        task.record(status)
+        task.record_status(status)
         executor.launched.setdefault(task.id, task)
         self._agent.updates.add(executor.framework_id, status)
 

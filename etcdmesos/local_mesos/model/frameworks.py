@@ -224,7 +224,7 @@ class TaskCalls:
         framework.send("UPDATE", {"status": status})
 
     def _apply_update(self, agent: AgentRecord, task: Task, update: StatusUpdate) -> None:
-        task.record(update.status)
+        task.record_status(update.status)
         # Use the latest state, so that a terminal task frees its resources even while the scheduler
         # still has earlier updates to acknowledge.
         task.state = update.latest_state

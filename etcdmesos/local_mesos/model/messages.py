@@ -222,7 +222,7 @@ class StatusUpdateManager:
             stream.interval = 0.0
             self._forward(stream)
 
-    def repeat(self, task_id: str) -> bool:
+    def resend_now(self, task_id: str) -> bool:
         """Resend a task's pending update before its retry is due.  Return whether one was sent."""
         for (_, stream_task_id), stream in self._streams.items():
             if stream_task_id == task_id and not self.paused:

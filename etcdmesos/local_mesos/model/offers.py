@@ -23,7 +23,7 @@ _MIN_CPUS = 0.01
 _MIN_MEM = 32.0
 
 
-def allocatable(free: Resources) -> bool:
+def is_allocatable(free: Resources) -> bool:
     """Return whether the resources reach the minimum for an offer."""
     return free.scalar("cpus") >= _MIN_CPUS or free.scalar("mem") >= _MIN_MEM
 
@@ -103,13 +103,13 @@ class Allocator:
         for agent in agents:
             free = records.available(agent)
             offered_elsewhere = agent.hostname in records.registry.offered_elsewhere
-            if offered_elsewhere or not allocatable(free):
+            if offered_elsewhere or not is_allocatable(free):
                 continue
             if len(demands) > 1:
                 demands.sort(key=self._drf_sort_key)
             for framework, role in demands:
                 for_role = free.allocatable_to(role)
-                if allocatable(for_role) and not self._is_filtered(
+                if is_allocatable(for_role) and not self._is_filtered(
                     framework, role, agent, for_role
                 ):
                     offer = self._create_offer(framework, role, agent, for_role)
@@ -205,7 +205,7 @@ class Allocator:
         seconds = filters.get("refuse_seconds", DEFAULT_REFUSE_SECONDS)
         if seconds < 0:
             seconds = DEFAULT_REFUSE_SECONDS
-        if seconds > 0 and not unused.empty():
+        if seconds > 0 and not unused.is_empty():
             # A filter lasts at least one interval, or it would expire before the next allocation.
             lifetime = max(min(seconds, _REFUSE_SECONDS_MAX), self._interval)
             offer_filter = Filter(unused, self._daemon.clock.now + lifetime)

@@ -65,7 +65,7 @@ def check_conversion(change: Conversion, offered: Resources, agent_total: Resour
     """Raise ValueError if an operation's `change` exceeds the offer or reuses a persistence ID."""
     if not offered.contains(change.before):
         raise ValueError("Invalid operation: the resources are not contained in what was offered")
-    if (change.after.volumes() - change.before.volumes()) & agent_total.volumes():
+    if (change.after.volume_ids() - change.before.volume_ids()) & agent_total.volume_ids():
         raise ValueError("Persistence ID is already used")
 
 

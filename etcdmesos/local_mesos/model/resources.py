@@ -65,7 +65,7 @@ def role_of(kind: str) -> str:
     return str(kind.tags.get("role", UNRESERVED_ROLE))
 
 
-def volume_of(kind: str) -> str:
+def volume_id_of(kind: str) -> str:
     """Return the persistence ID in the resource key `kind`, or "" if it is not a volume."""
     if not isinstance(kind, TaggedKind):
         return ""
@@ -141,7 +141,7 @@ class Resources:
                 return False
         return True
 
-    def empty(self) -> bool:
+    def is_empty(self) -> bool:
         """Return whether there are no resources at all."""
         return not any(self.scalars.values()) and not any(self.ranges.values())
 
@@ -150,7 +150,7 @@ class Resources:
         # Scalars are stored in thousandths.
         return sum(n for kind, n in self.scalars.items() if name_of(kind) == name) / 1000
 
-    def kinds(self) -> list[str]:
+    def sorted_keys(self) -> list[str]:
         """Return the resource keys in Mesos' order, with plain unreserved resources first."""
 
         def sort_key(kind: str) -> tuple[bool, int, str]:
@@ -192,9 +192,9 @@ class Resources:
             {kind: ranges for kind, ranges in self.ranges.items() if role_of(kind) in roles},
         )
 
-    def volumes(self) -> frozenset[str]:
+    def volume_ids(self) -> frozenset[str]:
         """Return the IDs of the persistent volumes among these resources."""
-        return frozenset(filter(None, map(volume_of, self.scalars)))
+        return frozenset(filter(None, map(volume_id_of, self.scalars)))
 
 
 NONE = Resources()
@@ -219,7 +219,7 @@ def parse(resources: Iterable[JsonView]) -> Resources:
     scalars: dict[str, int] = {}
     ranges: dict[str, tuple[Range, ...]] = {}
     for resource in resources:
-        kind = _kind(resource)
+        kind = _resource_key(resource)
         type_ = resource.get("type")
         if type_ == "SCALAR":
             amount = round(float(resource["scalar"]["value"]) * 1000)
@@ -247,7 +247,7 @@ def tags_of(resource: JsonView) -> Json:
     return tags
 
 
-def _kind(resource: JsonView) -> str:
+def _resource_key(resource: JsonView) -> str:
     """Return a JSON resource's key: its name, with any role, reservation and disk fields."""
     name = str(resource.get("name", ""))
     tags = tags_of(resource)
@@ -266,7 +266,7 @@ def render(resources: Resources, *, role: str | None = None, allocated: bool = F
     each resource gets an `allocation_info` that names `role`.
     """
     rendered: list[Json] = []
-    for kind in resources.kinds():
+    for kind in resources.sorted_keys():
         item: Json = {"name": name_of(kind)}
         if kind in resources.ranges:
             item["type"] = "RANGES"
@@ -290,7 +290,7 @@ def format_scalar(value: float) -> str:
     return f"{value:.3f}".rstrip("0").rstrip(".")
 
 
-def duration(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """Format a duration as Mesos does: `4secs`, `15mins`, `1.5secs`."""
     for size, unit in ((604800, "weeks"), (86400, "days"), (3600, "hrs"), (60, "mins")):
         if seconds >= size and seconds % size == 0:
@@ -307,7 +307,7 @@ def _range_text(ranges: tuple[Range, ...], separator: str) -> str:
 def describe(resources: Resources, role: str) -> str:
     """Format resources as in Mesos' messages: `cpus(allocated: *):1; mem(allocated: *):1024`."""
     parts = []
-    for kind in resources.kinds():
+    for kind in resources.sorted_keys():
         if kind in resources.ranges:
             value = _range_text(resources.ranges[kind], ", ")
         else:
@@ -316,7 +316,7 @@ def describe(resources: Resources, role: str) -> str:
         reserved = (
             "" if owner_role == UNRESERVED_ROLE else f"(reservations: [(DYNAMIC,{owner_role})])"
         )
-        volume = f"[{volume_of(kind)}]" if volume_of(kind) else ""
+        volume = f"[{volume_id_of(kind)}]" if volume_id_of(kind) else ""
         parts.append(f"{name_of(kind)}(allocated: {role}){reserved}{volume}:{value}")
     return "; ".join(parts)
 
@@ -325,7 +325,7 @@ def summary(resources: Resources) -> Json:
     """Return the short form that /state uses, like `{"disk":0.0,"mem":0.0,"gpus":0.0,...}`."""
     result: Json = {name: resources.scalar(name) for name in ("disk", "mem", "gpus", "cpus")}
     ranges: dict[str, tuple[Range, ...]] = {}
-    for kind in resources.kinds():
+    for kind in resources.sorted_keys():
         if kind in resources.ranges:
             name = name_of(kind)
             ranges[name] = _merge_ranges((*ranges.get(name, ()), *resources.ranges[kind]))

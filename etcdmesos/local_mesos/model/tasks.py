@@ -121,7 +121,7 @@ class Task:
         """Return a copy of the task for the agent to report when it registers."""
         return Task(self.framework_id, self.info, self.role, self.state, list(self.statuses))
 
-    def record(self, status: JsonView) -> None:
+    def record_status(self, status: JsonView) -> None:
         """Store a status without its data.  It replaces the last one if the state is the same."""
         kept = {name: value for name, value in status.items() if name != "data"}
         if self.statuses and self.statuses[-1]["state"] == kept["state"]:
@@ -149,7 +149,7 @@ class Task:
             "state": self.state,
             "resources": resources.summary(self.amount),
             "role": self.role,
-            "statuses": [_status_for_state(status) for status in self.statuses],
+            "statuses": [_status_for_state_endpoint(status) for status in self.statuses],
         }
         if "labels" in self.info:
             result["labels"] = self.info["labels"].get("labels", [])
@@ -178,7 +178,7 @@ class Task:
         return result | {name: self.info[name] for name in copied if name in self.info}
 
 
-def _status_for_state(status: JsonView) -> Json:
+def _status_for_state_endpoint(status: JsonView) -> Json:
     """Reduce a TaskStatus to the fields that the /state endpoint shows."""
     result: Json = {"state": status["state"], "timestamp": status.get("timestamp", 0.0)}
     if "labels" in status:
@@ -262,7 +262,7 @@ class Executor:
         period = self.info.get("shutdown_grace_period")
         return period["nanoseconds"] / 1e9 if period else default
 
-    def amount(self) -> Resources:
+    def total_resources(self) -> Resources:
         """Return the resources of the executor and of its non-terminal tasks."""
         own = resources.parse(self.info.get("resources", ()))
         active = [task.amount for task in self.launched.values() if not task.terminal]

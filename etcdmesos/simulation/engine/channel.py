@@ -14,7 +14,7 @@ from typing import Any
 from etcdmesos.simulation.engine.clock import Timer
 from etcdmesos.simulation.engine.network import Message, Network
 
-__all__ = ["Channel", "Channels", "End"]
+__all__ = ["Channel", "ChannelEnd", "Channels"]
 
 RETRANSMIT_TIMEOUT_SECONDS = 924.0
 """Linux stops retransmitting after this time (tcp_retries2 = 15)."""
@@ -25,14 +25,14 @@ class Channels:
 
     def __init__(self, network: Network) -> None:
         self.network = network
-        self._blocked_ends: dict[int, End] = {}
+        self._blocked_ends: dict[int, ChannelEnd] = {}
         network.on_change.append(self._retry_blocked)
 
     def open(self, client: str, server: str) -> Channel:
         """Connect two endpoints.  The caller must check that they can reach each other."""
         return Channel(self, client, server)
 
-    def mark_blocked(self, end: End) -> None:
+    def mark_blocked(self, end: ChannelEnd) -> None:
         """Remember that a cut link or a power loss keeps `end` from receiving its messages."""
         self._blocked_ends[id(end)] = end
 
@@ -42,7 +42,7 @@ class Channels:
             end.deliver_due()
 
 
-class End:
+class ChannelEnd:
     """One end of a connection.  `on_end` is called when the peer closes it, or it is reset."""
 
     __slots__ = (
@@ -50,7 +50,7 @@ class End:
         "closed", "endpoint", "on_end", "other",
     )  # fmt: skip
 
-    other: End
+    other: ChannelEnd
 
     def __init__(self, channels: Channels, endpoint: str) -> None:
         self.endpoint = endpoint
@@ -152,7 +152,7 @@ class Channel:
     __slots__ = ("client", "server")
 
     def __init__(self, channels: Channels, client: str, server: str) -> None:
-        self.client = End(channels, client)
-        self.server = End(channels, server)
+        self.client = ChannelEnd(channels, client)
+        self.server = ChannelEnd(channels, server)
         self.client.other = self.server
         self.server.other = self.client

@@ -129,7 +129,7 @@ class ProcessClock:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._deferred_calls: deque[tuple[Callable[..., object], Any]] = deque()
-        self._stopped = False
+        self._paused = False
         self._exited = False
 
     @property
@@ -137,9 +137,9 @@ class ProcessClock:
         return self._clock.now
 
     @property
-    def stopped(self) -> bool:
+    def paused(self) -> bool:
         """Whether the process is paused."""
-        return self._stopped
+        return self._paused
 
     def call_after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
         """Pass `function(*arguments)` to `run` in `delay` seconds."""
@@ -149,23 +149,23 @@ class ProcessClock:
         """Call `function(*arguments)` now, or when the process resumes, unless it has exited."""
         if self._exited:
             return
-        if self._stopped:
+        if self._paused:
             self._deferred_calls.append((function, arguments))
         else:
             function(*arguments)
 
-    def stop(self) -> None:
+    def pause(self) -> None:
         """Pause the process, like SIGSTOP."""
-        self._stopped = True
+        self._paused = True
 
     def resume(self) -> None:
         """Resume the process, like SIGCONT, and make the deferred calls."""
-        self._stopped = False
-        while self._deferred_calls and not self._stopped:
+        self._paused = False
+        while self._deferred_calls and not self._paused:
             function, arguments = self._deferred_calls.popleft()
             self.run(function, *arguments)
 
-    def end(self) -> None:
+    def mark_exited(self) -> None:
         """Mark the process as exited, and drop the deferred calls."""
         self._exited = True
         self._deferred_calls.clear()

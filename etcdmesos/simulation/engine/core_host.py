@@ -167,7 +167,7 @@ class CoreHost(Generic[M, R]):
     def _shut_down(self) -> None:
         self._alive = False
         self._events.clear()
-        self._core.urgent.clear()
+        self._core.urgent_events.clear()
         self._turn = None
         for timer in (self._timer, self._loop_timer):
             if timer is not None:
@@ -196,8 +196,8 @@ class CoreHost(Generic[M, R]):
             while self._runnable:
                 if self._turn is not None:
                     self._advance_turn(self._turn)
-                elif self._core.urgent:
-                    self._begin_turn(self._core.urgent.popleft(), self.now)
+                elif self._core.urgent_events:
+                    self._begin_turn(self._core.urgent_events.popleft(), self.now)
                 elif self._events:
                     self._begin_turn(self._events.popleft(), self.now)
                 else:
@@ -223,7 +223,7 @@ class CoreHost(Generic[M, R]):
         wake_at = self._core.wake_at
         if not self._runnable or wake_at is None:
             return  # `_loop` sets the timer again when the process continues
-        if not self._events and not self._core.urgent:
+        if not self._events and not self._core.urgent_events:
             # Rounding errors from the offset must not make the timer fire before `wake_at`.
             self._begin_turn(TimerFired(), max(self.now, wake_at))
         self._loop()

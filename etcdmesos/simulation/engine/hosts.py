@@ -19,21 +19,21 @@ from etcdmesos.simulation.judging import ImpossibleWorld, Runaway
 from etcdmesos.statemachine.faults import QUICK_RESTART
 from etcdmesos.statemachine.step import Command, Event, TimerFired
 
-__all__ = ["Disk", "Host", "Hosts", "OnDisk", "Process", "Supervised"]
+__all__ = ["Disk", "DiskContent", "Host", "Hosts", "Process", "Supervised"]
 
 FSYNC_SECONDS = (0.0005, 0.003)
 """The range from which the duration of an fsync on a healthy disk is drawn uniformly."""
 DISK_POLL_SECONDS = 0.25
 """A delayed fsync ends at most this many seconds after its disk has recovered."""
-STARVED_PERIOD = 0.5
-STARVED_SLICE = 0.05
+STARVED_PERIOD_SECONDS = 0.5
+STARVED_SLICE_SECONDS = 0.05
 """A starved process runs for this many seconds at the start of each period."""
 
 
-class OnDisk(Protocol):
+class DiskContent(Protocol):
     """An object that can be stored on a disk."""
 
-    def copy(self) -> OnDisk:
+    def copy(self) -> DiskContent:
         """Return an independent copy, like `cp -r`."""
         ...
 
@@ -63,37 +63,39 @@ class Disk:
     """`sync` takes this many seconds more.  The delay is infinite while the disk hangs."""
     full: bool = False
     """Whether the disk lacks the space for another snapshot or copy."""
-    on_delete: Callable[[str, OnDisk], None] | None = field(default=None, repr=False)
+    on_delete: Callable[[str, DiskContent], None] | None = field(default=None, repr=False)
     """A hook that receives the path and the content of each deleted entry."""
-    taken_over: set[str] = field(factory=set, init=False)
+    moved_paths: set[str] = field(factory=set, init=False)
     """The paths from which a later task has taken the data, leaving a note in their sandbox."""
     orphaned: set[str] = field(factory=set, init=False)
     """The folders that Mesos has deleted and forgotten."""
-    _content: dict[str, OnDisk] = field(factory=dict)
-    _hidden: dict[str, OnDisk] = field(factory=dict)
+    _content: dict[str, DiskContent] = field(factory=dict)
+    _unmounted: dict[str, DiskContent] = field(factory=dict)
     _links: dict[str, str] = field(factory=dict)
 
     def unmount(self) -> None:
         """Hide everything on the disk."""
-        self._hidden.update(self._content)
+        self._unmounted.update(self._content)
         self._content.clear()
 
-    def mount(self) -> list[OnDisk]:
+    def mount(self) -> list[DiskContent]:
         """Make the hidden contents visible again, and return them."""
-        hidden, self._hidden = self._hidden, {}
+        hidden, self._unmounted = self._unmounted, {}
         self._content = {**hidden, **self._content}
         return list(hidden.values())
 
-    def all_contents(self) -> dict[str, OnDisk]:
+    def all_contents(self) -> dict[str, DiskContent]:
         """Return all contents by path, including hidden ones."""
-        return {**self._hidden, **self._content}
+        return {**self._unmounted, **self._content}
 
     def orphan(self, folder: str) -> None:
         """Mark `folder` as forgotten by Mesos, and drop its unmounted contents for good."""
         self.orphaned.add(folder)
         prefix = f"{folder}/"
-        self._hidden = {
-            path: content for path, content in self._hidden.items() if not path.startswith(prefix)
+        self._unmounted = {
+            path: content
+            for path, content in self._unmounted.items()
+            if not path.startswith(prefix)
         }
 
     def link(self, folder: str, target: str) -> None:
@@ -107,11 +109,11 @@ class Disk:
                 return target + path[len(folder) :]
         return path
 
-    def read(self, path: str) -> OnDisk | None:
+    def read(self, path: str) -> DiskContent | None:
         """Return the content at `path`, or None if there is none."""
         return self._content.get(self.resolve(path))
 
-    def write(self, path: str, content: OnDisk) -> None:
+    def write(self, path: str, content: DiskContent) -> None:
         """Store `content` at `path`.  Raises ImpossibleWorld if other content is there."""
         path = self.resolve(path)
         if path in self._content and self._content[path] is not content:
@@ -177,16 +179,16 @@ class Host:
     starved: bool = False
     """etcd and the scheduler's probes get only a tenth of the CPU time here."""
 
-    def next_run(self, time: float) -> float:
+    def next_cpu_time(self, time: float) -> float:
         """Return the first moment from `time` on at which a process here gets the CPU."""
-        if not self.starved or time % STARVED_PERIOD < STARVED_SLICE:
+        if not self.starved or time % STARVED_PERIOD_SECONDS < STARVED_SLICE_SECONDS:
             return time
-        return (time // STARVED_PERIOD + 1) * STARVED_PERIOD
+        return (time // STARVED_PERIOD_SECONDS + 1) * STARVED_PERIOD_SECONDS
 
     def cpu_wait(self) -> float:
         """Return how many seconds a process here has to wait for the CPU now."""
         now = self.network.clock.now
-        return self.next_run(now) - now
+        return self.next_cpu_time(now) - now
 
     def power_off(self) -> None:
         """Kill all processes at once.  The disk keeps the data that was synced."""
@@ -333,7 +335,7 @@ class Supervised(Generic[M, R]):
         """Pause the process, like SIGSTOP."""
         if self._core is not None and self._clock is not None:
             self._core.pause()
-            self._clock.stop()
+            self._clock.pause()
 
     def resume(self) -> None:
         """Resume the process, like SIGCONT."""

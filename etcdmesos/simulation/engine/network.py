@@ -76,7 +76,7 @@ class Exchange:
     _timeout_failure: CallFailure = CallFailure.NO_CONNECTION
 
     @property
-    def open(self) -> bool:
+    def is_open(self) -> bool:
         """Whether the caller still waits."""
         return self._done is not None
 
@@ -110,16 +110,16 @@ class Network:
         self.random = random
         self.fate: Fate | None = None
         """The injected fault that delays or drops messages, if there is one."""
-        self.late_probability = 0.0
+        self.retransmit_probability = 0.0
         """The probability that TCP retransmits a message once its cut link heals."""
-        self.late_within = 15.0
+        self.retransmit_seconds = 15.0
         """The seconds after which TCP stops retransmitting a message."""
         self.on_change: list[Callable[[], None]] = []
         """The hooks to call when links are cut or healed, or an endpoint goes down or up."""
         self._down: dict[str, bool] = {}
         # Links are (source, target).  A retransmission is (expiry time, function, arguments).
-        self._cut: dict[tuple[str, str], bool] = {}
-        self._slow: dict[tuple[str, str], float] = {}
+        self._cut_links: dict[tuple[str, str], bool] = {}
+        self._extra_latency: dict[tuple[str, str], float] = {}
         self._retransmissions: dict[
             tuple[str, str], list[tuple[float, Callable[..., object], Any]]
         ] = {}
@@ -189,27 +189,27 @@ class Network:
 
     def heal_all(self) -> None:
         """Repair all cut and slow links.  Endpoints that are down stay down."""
-        self._slow.clear()
-        self._set_cuts(list(self._cut), False)
+        self._extra_latency.clear()
+        self._set_cuts(list(self._cut_links), False)
 
-    def slow(self, a: str, b: str, seconds: float) -> None:
+    def set_extra_latency(self, a: str, b: str, seconds: float) -> None:
         """Set the extra latency between `a` and `b`, in both directions."""
-        self._slow[a, b] = self._slow[b, a] = seconds
+        self._extra_latency[a, b] = self._extra_latency[b, a] = seconds
 
     def is_open(self, source: str, target: str) -> bool:
         """Return whether `source` can send to `target` now."""
         if self._down[source] or self._down[target]:
             return False
-        return source == target or (source, target) not in self._cut
+        return source == target or (source, target) not in self._cut_links
 
     def is_cut(self, a: str, b: str) -> bool:
         """Return whether the link between `a` and `b` is cut in either direction."""
-        return (a, b) in self._cut or (b, a) in self._cut
+        return (a, b) in self._cut_links or (b, a) in self._cut_links
 
-    def impaired(self) -> set[tuple[str, str]]:
+    def impaired_links(self) -> set[tuple[str, str]]:
         """Return the pairs of endpoints whose link is cut or slow.  Each pair is sorted."""
-        slow = (link for link, seconds in self._slow.items() if seconds)
-        return {(min(link), max(link)) for link in (*self._cut, *slow)}
+        slow = (link for link, seconds in self._extra_latency.items() if seconds)
+        return {(min(link), max(link)) for link in (*self._cut_links, *slow)}
 
     def connected(self, a: str, b: str) -> bool:
         """Return whether a TCP connection between `a` and `b` can work.
@@ -222,7 +222,11 @@ class Network:
         """Draw the seconds that a message takes from `source` to `target`."""
         shortest, longest = LATENCY_SECONDS
         seconds = shortest + (longest - shortest) * self.random.random()
-        return seconds + self._slow.get((source, target), 0.0) if self._slow else seconds
+        return (
+            seconds + self._extra_latency.get((source, target), 0.0)
+            if self._extra_latency
+            else seconds
+        )
 
     # Messages
 
@@ -252,7 +256,7 @@ class Network:
     ) -> None:
         # `is_open` is inlined, because this is the hottest code of the simulation.
         down = self._down
-        if (source, target) in self._cut or down[source] or down[target]:
+        if (source, target) in self._cut_links or down[source] or down[target]:
             self._lose(source, target, function, arguments)
         else:
             function(*arguments)
@@ -261,10 +265,10 @@ class Network:
         self, source: str, target: str, function: Callable[..., object], arguments: Any
     ) -> None:
         """Drop a blocked message, or sometimes keep it to retransmit when its link heals."""
-        if not self.late_probability or self._down[source] or self._down[target]:
+        if not self.retransmit_probability or self._down[source] or self._down[target]:
             return
-        if self.random.random() < self.late_probability:
-            expires = self.clock.now + self.late_within
+        if self.random.random() < self.retransmit_probability:
+            expires = self.clock.now + self.retransmit_seconds
             self._retransmissions.setdefault((source, target), []).append(
                 (expires, function, arguments)
             )
@@ -322,9 +326,9 @@ class Network:
         """Cut the one-way `links`, or heal them and resend their pending messages."""
         for link in links:
             if not cut:
-                self._cut.pop(link, None)
+                self._cut_links.pop(link, None)
             elif link[0] != link[1]:
-                self._cut[link] = True
+                self._cut_links[link] = True
         if not cut:
             for link in links:
                 self._retransmit(link)

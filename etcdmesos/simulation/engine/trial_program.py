@@ -116,14 +116,14 @@ class Program(Supervised[Any, Any]):
         self.broken_invariant: Violation | None = None
         """The first invariant that a variant broke while that was tolerated."""
         self._tolerant = False
-        self._delays = world.apart("delays")
-        self._quiet_at = 0.0
+        self._delay_random = world.apart("delays")
+        self._delays_end_at = 0.0
         """The time by which every delayed command has arrived or expired."""
         self._requests: list[Event] = []
         """The events from `send` whose result is not saved yet."""
-        self._posted: list[Event] = []
+        self._posted_events: list[Event] = []
         """The events from `post` whose result is not saved yet."""
-        self._unsaved: list[Event] = []
+        self._unsaved_events: list[Event] = []
         """The events that this process has taken since the record was last up to date."""
         # Each unfinished command, with the state that requested it.
         self._pending_commands: list[tuple[Command, str]] = []
@@ -153,9 +153,9 @@ class Program(Supervised[Any, Any]):
         return [command for command in due_later if type(command) not in due_now]
 
     @property
-    def busy(self) -> bool:
+    def has_pending_work(self) -> bool:
         """Whether a request or a delayed command may still change something."""
-        until = max(self._quiet_at, self.last_request_at)
+        until = max(self._delays_end_at, self.last_request_at)
         return bool(self._requests) or self._world.clock.now <= until
 
     @property
@@ -167,10 +167,10 @@ class Program(Supervised[Any, Any]):
     @property
     def lost_events(self) -> int:
         """At the end of a run, the number of posted events that had no lasting effect."""
-        return len(self._posted)
+        return len(self._posted_events)
 
     @property
-    def idle(self) -> bool:
+    def has_done_nothing(self) -> bool:
         """Whether the run has tested nothing so far.
 
         The controller is still in its first state, and has sent no command or has missed an event.
@@ -179,7 +179,7 @@ class Program(Supervised[Any, Any]):
 
     def post(self, event: Event) -> None:
         """Deliver an event if the process is running."""
-        self._posted.append(event)
+        self._posted_events.append(event)
         if not self.running:
             self._trace(f"is down, and misses {event}")
         super().post(event)
@@ -196,12 +196,12 @@ class Program(Supervised[Any, Any]):
 
     def mark_events_durable(self) -> None:
         """Note that the results of all processed events will survive a crash."""
-        for event in self._unsaved:
+        for event in self._unsaved_events:
             if event in self._requests:
                 self._requests.remove(event)
-            elif event in self._posted:
-                self._posted.remove(event)
-        self._unsaved = []
+            elif event in self._posted_events:
+                self._posted_events.remove(event)
+        self._unsaved_events = []
 
     def start(self) -> None:
         """Start a process if possible, and repeat the requests whose result is not saved."""
@@ -240,7 +240,7 @@ class Program(Supervised[Any, Any]):
 
     def _create_process(self, clock: ProcessClock) -> CoreHost[Any, Any]:
         world = self._world
-        self._unsaved = []
+        self._unsaved_events = []
         self._pending_commands = []
         self.environment.process_started()
         model = type(world).start(world.record, world.clock.now)
@@ -266,7 +266,7 @@ class Program(Supervised[Any, Any]):
             self._trace(f"{model.phase} -> {step.model.phase}, after {event}")
         world.see(Stepped(event=event, before=model, step=step))
         self._wake_at = step.wake_at
-        self._unsaved.append(event)
+        self._unsaved_events.append(event)
         if step.save is None and getattr(step.model, "save_at", None) is None:
             self.mark_events_durable()
         return step
@@ -349,13 +349,17 @@ class Program(Supervised[Any, Any]):
         if self._world.healed or isinstance(command, self.environment.instant):
             return 0.0
         arrived_by = self._world.clock.now + self.max_command_delay + 2 * CALL_TIMEOUT_SECONDS
-        self._quiet_at = max(self._quiet_at, arrived_by)
-        return self._delays.uniform(0.0, self.max_command_delay)
+        self._delays_end_at = max(self._delays_end_at, arrived_by)
+        return self._delay_random.uniform(0.0, self.max_command_delay)
 
     def draw_lost_request_delay(self, command: Command) -> float:
         """Draw the seconds until a lost request arrives.  Half of them expire before that."""
-        delay = self._delays.uniform(0.0, 2 * min(command.longest_delay, 2 * CALL_TIMEOUT_SECONDS))
-        self._quiet_at = max(self._quiet_at, self._world.clock.now + delay + self.max_command_delay)
+        delay = self._delay_random.uniform(
+            0.0, 2 * min(command.longest_delay, 2 * CALL_TIMEOUT_SECONDS)
+        )
+        self._delays_end_at = max(
+            self._delays_end_at, self._world.clock.now + delay + self.max_command_delay
+        )
         return delay
 
     def serve_commands(self, machine: str) -> None:

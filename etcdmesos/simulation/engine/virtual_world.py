@@ -150,7 +150,7 @@ class VirtualWorld:
         for repair in repairs.values():
             repair()
         self.network.fate = None
-        self.network.late_probability = 0.0
+        self.network.retransmit_probability = 0.0
         self.network.heal_all()
 
     def _repair_hosts(self) -> None:

@@ -76,7 +76,7 @@ def cause_failure(world: World, failure: str, task_id: str, seconds: float) -> N
     """
     if world.healed:
         return
-    executor = world.executors.with_task(task_id)
+    executor = world.executors.find_by_task(task_id)
     if failure == "scheduler":
         world.scheduler.kill()
     elif executor is None:

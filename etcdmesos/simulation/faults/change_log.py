@@ -131,11 +131,11 @@ class OperatorGoesBack(Fault):
     group = GROUP
 
     def available(self, world: World) -> bool:
-        return bool(world.ledger.acknowledged) and bool(world.operator.restorable())
+        return bool(world.ledger.acknowledged) and bool(world.operator.restorable_backups())
 
     def inject(self, world: World) -> None:
         """Restore to a past moment: over the live cluster (odd `pick`), or after killing it."""
-        at = world.operator.moment(self.pick // 2)
+        at = world.operator.choose_restore_moment(self.pick // 2)
         if self.pick % 2:
             world.operator.restore(over_living=True, at=at)
         else:

@@ -31,7 +31,7 @@ class DataDiffers(Fault):
         """Corrupt one value on one member, and sometimes raise etcd's CORRUPT alarm."""
         candidates = _etcds_with_keys(world)
         process = chosen(candidates, self.pick)
-        process.flip(chosen(_keys_on_disk(process), self.pick))
+        process.corrupt_value(chosen(_keys_on_disk(process), self.pick))
         alarm = chosen(ALARMS, self.pick // len(candidates))
         others = [voter for voter in process.raft.state.voters if voter != process.member_id]
         if alarm == "none" or not others:

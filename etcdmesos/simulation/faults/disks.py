@@ -69,7 +69,7 @@ def fill_disk(world: World, host: Host, seconds: float) -> None:
         if freed:
             return
         if world.mesos.disks[host.name].daemon is not None:
-            world.executors.collect_finished(host)
+            world.executors.delete_finished_sandboxes(host)
         world.clock.call_after(DISK_WATCH_INTERVAL, collect_sandboxes)
 
     def free() -> None:

@@ -87,7 +87,7 @@ class MemberStarved(DiskHangs):
 
     def inject(self, world: World) -> None:
         """Leave one member's machine short of CPU time for a while."""
-        starve(world, chosen(_serving_hosts(world), self.pick), _duration(self))
+        starve_of_cpu(world, chosen(_serving_hosts(world), self.pick), _duration(self))
 
 
 @frozen(kw_only=True)
@@ -96,7 +96,7 @@ class SchedulerStarved(DiskHangs):
 
     def inject(self, world: World) -> None:
         """Leave the scheduler's machine short of CPU time for a while."""
-        starve(world, world.scheduler.host, _duration(self))
+        starve_of_cpu(world, world.scheduler.host, _duration(self))
 
 
 @frozen(kw_only=True)
@@ -110,7 +110,7 @@ class MemberDistant(DiskHangs):
         def set_distance(seconds: float) -> None:
             for endpoint in world.network.endpoints:
                 if endpoint != host.name:
-                    world.network.slow(host.name, endpoint, seconds)
+                    world.network.set_extra_latency(host.name, endpoint, seconds)
 
         set_distance(DISTANCE_SECONDS)
         world.undo_after(_duration(self), lambda: set_distance(0.0))
@@ -128,7 +128,7 @@ def delay_disks(world: World, hosts: list[Host], delay: float, seconds: float) -
     world.undo_after(seconds, lambda: set_delay(0.0))
 
 
-def starve(world: World, host: Host, seconds: float) -> None:
+def starve_of_cpu(world: World, host: Host, seconds: float) -> None:
     """Leave the machine a tenth of its CPU time for the next `seconds`."""
     host.starved = True
     world.undo_after(seconds, lambda: setattr(host, "starved", False))

@@ -192,7 +192,7 @@ def erase_data(world: World, agent: str) -> None:
     host = world.hosts[agent]
     folders = {path.partition("/data/")[0].partition("/aside/")[0] for path in host.disk.paths}
     for folder in sorted(folders):
-        world.executors.collect(host, folder)
+        world.executors.delete_sandbox(host, folder)
 
 
 # Machines that vanish without closing their connections, so requests to them must time out.

@@ -314,15 +314,17 @@ class MajorityWithoutEtcd(Fault):
         kill()
 
 
-def kill_majority(world: World, pick: int, within: float, *, leave: int = 1) -> list[ExecutorHost]:
-    """Kill a majority of the containers over `within` seconds, and return the survivors.
+def kill_majority(
+    world: World, pick: int, spread_seconds: float, *, leave: int = 1
+) -> list[ExecutorHost]:
+    """Kill a majority of the containers over `spread_seconds` seconds, and return the survivors.
 
     The random number `pick` selects the victims: a bare majority, or all but `leave`.
     """
     running = list(world.executors.running)
     victims = choose_majority(running, pick, leave)
     for number, executor in enumerate(victims):
-        world.clock.call_after(within * number / len(victims), executor.kill)
+        world.clock.call_after(spread_seconds * number / len(victims), executor.kill)
     return [executor for executor in running if executor not in victims]
 
 

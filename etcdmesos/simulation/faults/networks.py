@@ -98,8 +98,8 @@ class LinkSlow(Fault):
         """Add 0.1 to 2 s of latency between two random machines for `seconds`."""
         network = world.network
         a, b = _choose_pair(network.endpoints, self.pick)
-        network.slow(a, b, 0.1 + self.pick % 20 / 10)
-        world.undo_after(self.seconds, lambda: network.slow(a, b, 0.0))
+        network.set_extra_latency(a, b, 0.1 + self.pick % 20 / 10)
+        world.undo_after(self.seconds, lambda: network.set_extra_latency(a, b, 0.0))
 
 
 @frozen(kw_only=True)
@@ -141,15 +141,15 @@ class LateAfterCuts(Fault):
 
     def available(self, world: World) -> bool:
         """Return whether this fault is not already active."""
-        return not world.network.late_probability
+        return not world.network.retransmit_probability
 
     def inject(self, world: World) -> None:
         """For a while, deliver half of the messages on a cut link when it heals, as TCP may."""
         network = world.network
-        network.late_probability = 0.5
+        network.retransmit_probability = 0.5
 
         def undo() -> None:
-            network.late_probability = 0.0
+            network.retransmit_probability = 0.0
 
         world.undo_after(self.seconds * 4, undo)
 

@@ -279,4 +279,4 @@ class MovedOut(Fault):
 def _powered_external_hosts(world: World) -> list[Host]:
     if world.outsiders is None:
         return []
-    return [host for host in world.hosts.all() if world.outsiders.has(host.name) and host.up]
+    return [host for host in world.hosts.all() if world.outsiders.has_host(host.name) and host.up]

@@ -91,9 +91,9 @@ class StaggeredPowerCut(Fault):
         gap = MISSED_WRITES * world.options.write_pause
         outage_seconds = long_outage_seconds(world, self.pick, self.seconds)
         first_returns_after = gap * len(others) + self.seconds
-        _power_cut(world, first, 0.0, first_returns_after)
+        _schedule_power_cut(world, first, 0.0, first_returns_after)
         for number, host in enumerate(others, 1):
-            _power_cut(
+            _schedule_power_cut(
                 world,
                 host,
                 gap * number,
@@ -119,12 +119,12 @@ class SurvivorOlderThanBackup(Fault):
         # Without the pause, the scheduler would replace the member that is behind.
         world.operator.pause(round(others_fail_after) + 1)
         world.clock.call_after(lag_seconds, world.operator.back_up)
-        _power_cut(world, first, 0.0, others_fail_after + 1.0)
+        _schedule_power_cut(world, first, 0.0, others_fail_after + 1.0)
         reseed_seconds = (
             5 * world.options.ping_timeout + world.initial_settings.reseed_timeout + 60.0
         )
         for host in others:
-            _power_cut(
+            _schedule_power_cut(
                 world, host, others_fail_after, others_fail_after + reseed_seconds + self.seconds
             )
 
@@ -135,7 +135,7 @@ def _hosts_in_failure_order(world: World, pick: int) -> list[str]:
     return [first, *(host for host in hosts_with_executors(world) if host != first)]
 
 
-def _power_cut(world: World, host: str, off_after: float, on_after: float) -> None:
+def _schedule_power_cut(world: World, host: str, off_after: float, on_after: float) -> None:
     """Power `host` off and on again.  Both delays are in seconds from now."""
 
     def cut() -> None:

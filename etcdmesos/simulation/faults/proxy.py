@@ -91,7 +91,7 @@ class AdminPortBlocked(Fault):
         proxy.firewalls += 1
         world.undo_after(MIN_FAULT_SECONDS + self.seconds, unblock)
         majority_killed = MajorityKilled(pick=self.pick // 2, seconds=0.0)
-        if self.pick % 2 and (backups := world.operator.restorable()):
+        if self.pick % 2 and (backups := world.operator.restorable_backups()):
             world.operator.restore(backups[-1].name, over_living=True)
         elif majority_killed.available(world):
             majority_killed.inject(world)

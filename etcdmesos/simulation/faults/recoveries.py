@@ -298,13 +298,13 @@ class BackupRots(Fault):
 
     def available(self, world: World) -> bool:
         """Return whether there is a restorable backup that this fault could damage."""
-        return bool(world.operator.restorable())
+        return bool(world.operator.restorable_backups())
 
     def inject(self, world: World) -> None:
         """Damage or delete the newest intact backup, or one time in four the newest two."""
         assert world.storage is not None
         count = 2 if self.pick % 4 == 0 else 1
-        for manifest in world.operator.restorable()[-count:]:
+        for manifest in world.operator.restorable_backups()[-count:]:
             world.storage.damage_snapshot(manifest.name, gone=self.pick % 3 == 0)
             world.say(BACKUP_ENDPOINT, f"{manifest.name} is damaged")
 
@@ -321,7 +321,7 @@ class OperatorRestores(Fault):
 
     def inject(self, world: World) -> None:
         """Request a restore of a random backup (odd `pick`) or of the newest one."""
-        backups = world.operator.restorable()
+        backups = world.operator.restorable_backups()
         if backups and self.pick % 2:
             world.operator.restore(chosen(backups, self.pick // 2).name)
         else:
@@ -337,11 +337,11 @@ class OperatorSetsBack(Fault):
     group = "set_backs"
 
     def available(self, world: World) -> bool:
-        return bool(world.operator.restorable())
+        return bool(world.operator.restorable_backups())
 
     def inject(self, world: World) -> None:
         """Restore over the running cluster, usually with a random failure at a random stage."""
-        backups = world.operator.restorable()
+        backups = world.operator.restorable_backups()
         world.operator.restore(chosen(backups, self.pick).name, over_living=True)
         # Split the random `pick` into independent choices.  The delay is 0 to 0.7 s.
         kind = _ROLLBACK_COMMANDS[self.pick // 8 % len(_ROLLBACK_COMMANDS)]

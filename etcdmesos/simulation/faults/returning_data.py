@@ -33,7 +33,8 @@ class DisksMountedLate(Fault):
             boot_without_disk(world, host)
             restart_agent = self.pick // 2 % 2 == 0
             world.undo_after(
-                outage_seconds + number * self.seconds, partial(mount, world, host, restart_agent)
+                outage_seconds + number * self.seconds,
+                partial(mount_data_disk, world, host, restart_agent),
             )
 
 
@@ -70,7 +71,7 @@ def boot_without_disk(world: World, host: str) -> None:
     world.undo_after(BOOT_SECONDS, partial(world.mesos.power_on, host))
 
 
-def mount(world: World, host: str, restart_agent: bool = False) -> None:
+def mount_data_disk(world: World, host: str, restart_agent: bool = False) -> None:
     """Make the hidden data of a machine visible again."""
     world.observer.copies.on_late_mount(world.hosts[host].disk.mount())
     if restart_agent:

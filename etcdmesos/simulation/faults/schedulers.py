@@ -303,7 +303,7 @@ class SavesUnknown(Fault):
 
     def available(self, world: World) -> bool:
         """Return whether no other fault is disturbing ZooKeeper's writes."""
-        return world.zookeeper.fate is None
+        return world.zookeeper.write_fault is None
 
     def inject(self, world: World) -> None:
         """For `seconds`, lose ZooKeeper writes and their responses at random."""
@@ -314,9 +314,9 @@ class SavesUnknown(Fault):
             return random.random() < 0.5, random.random() < 0.5
 
         def undo() -> None:
-            world.zookeeper.fate = None
+            world.zookeeper.write_fault = None
 
-        world.zookeeper.fate = fate
+        world.zookeeper.write_fault = fate
         world.undo_after(self.seconds, undo)
 
 
@@ -326,13 +326,13 @@ class StoreSlow(Fault):
 
     def available(self, world: World) -> bool:
         """Return whether ZooKeeper is not already slowed down."""
-        return world.zookeeper.stall == 0.0
+        return world.zookeeper.stall_seconds == 0.0
 
     def inject(self, world: World) -> None:
         """Delay every ZooKeeper request by 0.5 to 7.5 s, for `seconds`."""
-        world.zookeeper.stall = 0.5 + self.pick % 8
+        world.zookeeper.stall_seconds = 0.5 + self.pick % 8
 
         def undo() -> None:
-            world.zookeeper.stall = 0.0
+            world.zookeeper.stall_seconds = 0.0
 
         world.undo_after(self.seconds, undo)

@@ -17,7 +17,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.simulation.facts import HeadlineRead
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
-from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import hex_id
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
@@ -97,14 +97,14 @@ class ClientWatch:
         if all(leader.raft.state.alarms for leader in leaders):
             return False
         leader, *others = leaders
-        if others or self._abandoned(leader) or not self.undisturbed(leader):
+        if others or self._is_in_replaced_cluster(leader) or not self.is_fault_free(leader):
             return None
         return True
 
-    def _abandoned(self, leader: EtcdProcess) -> bool:
+    def _is_in_replaced_cluster(self, leader: EtcdProcess) -> bool:
         """Return whether `leader` is in neither the current cluster nor its pending successor."""
         record = self._world.ledger.saved_record
-        if record is None or record.cluster_id in ("", hexadecimal(leader.cluster_id)):
+        if record is None or record.cluster_id in ("", hex_id(leader.cluster_id)):
             return False
         seed = seed_of(record)
         return seed is None or seed.name != leader.options.name
@@ -127,7 +127,7 @@ class ClientWatch:
             and (peer is leader or self._world.network.connected(peer.host.name, leader.host.name))
         ]
 
-    def undisturbed(self, leader: EtcdProcess, *endpoints: str) -> bool:
+    def is_fault_free(self, leader: EtcdProcess, *endpoints: str) -> bool:
         """Return whether the leader's voters are ready and have healthy disks, and all links
         between them, the scheduler and the machines in `endpoints` work."""
         quorum = self.connected_voters(leader)
@@ -140,7 +140,7 @@ class ClientWatch:
         hosts = {self._world.scheduler.host.name, *endpoints, *(m.host.name for m in members)}
         if network.fate is not None:  # an injected fault delays or drops messages
             return False
-        return not any(a in hosts and b in hosts for a, b in network.impaired())
+        return not any(a in hosts and b in hosts for a, b in network.impaired_links())
 
 
 def _knows_members(model: Model) -> bool:

@@ -23,14 +23,14 @@ from etcdmesos.mesos.resources import volume_id
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation import facts as f
-from etcdmesos.simulation.engine.hosts import Host, OnDisk
+from etcdmesos.simulation.engine.hosts import DiskContent, Host
 from etcdmesos.simulation.engine.network import address_of
 from etcdmesos.simulation.observers.reach_watch import ReachWatch
 from etcdmesos.simulation.oracles.books import sandbox_of
 from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT as BACKUPS
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory, Snapshot
-from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import hex_id
 from etcdmesos.statemachine.step import Command, Event
 
 if TYPE_CHECKING:
@@ -55,10 +55,10 @@ class _StoredData:
 
 def _has_wrong_values(data: DataDirectory) -> bool:
     """Return whether a fault has silently corrupted values in this data directory."""
-    return bool(data.log.base.damage(data.cluster_id))
+    return bool(data.log.base.corruptions_from(data.cluster_id))
 
 
-def _readdressed(stored: _StoredData) -> bool:
+def _has_outdated_address(stored: _StoredData) -> bool:
     """Return whether the member list in this data has an outdated address for its machine."""
     listed = stored.data.state().members.get(stored.data.member_id)
     return listed is not None and address_of(listed.peer_urls[0])[0] != stored.host.address
@@ -70,33 +70,33 @@ class CopyWatch:
     def __init__(self, world: World, members: MemberWatch) -> None:
         self._world = world
         self._members = members
-        self.reach = ReachWatch(world)
+        self.reachability = ReachWatch(world)
         self._clusters: list[int] = []
         """The cluster IDs, in the order in which the clusters started."""
-        self._announced = -1
+        self._announced_index = -1
         """The position of the newest cluster that clients were directed to."""
         self._census_by_seed: dict[str, f.Census] = {}
         """The copies that existed when each seed command was first sent, by its token."""
-        self._undo = ""
+        self._undo_backup = ""
         """The backup that the last seed's scheduler offers as the undo of its rollback."""
         self._uncopyable: set[str] = set()
         """The keys in data that could not be copied since the last request for a rollback."""
         self._launched_tokens: list[str] = []
         """The tokens that tasks were launched with, oldest first."""
-        self._abandoned: set[str] = set()
+        self._abandoned_tokens: set[str] = set()
         """The tokens of bootstraps after which a later cluster has begun.  If one of them still
         begins, it replaces nothing."""
         self._from_backups: set[str] = set()
         """Tokens of the seeds that were restored from backups."""
-        self._released: set[str] = set()
+        self._released_paths: set[str] = set()
         """Sandboxes whose tasks the product has ended, and data that it removes, by path."""
         self._released_volumes: set[str] = set()
         self._destroyed: list[_StoredData] = []
         """What the product destroyed while no quorum had a copy of its own."""
         self._declared_gone: set[DataDirectory] = set()
-        self._unnoticed_until: dict[OnDisk, float] = {}
-        self._created: dict[DataDirectory, float] = {}
-        self._forgotten_since = math.inf
+        self._unnoticed_until: dict[DiskContent, float] = {}
+        self._created_at: dict[DataDirectory, float] = {}
+        self._record_rolled_back_to = math.inf
         """A fault has destroyed what the record said of data that was created after this time."""
 
     # What the product does
@@ -115,12 +115,12 @@ class CopyWatch:
             )
         if any(isinstance(command, c.SendMessage) for command in fact.step.commands):
             reseed = fact.step.model.record.reseed
-            self._undo = reseed.before if reseed is not None else ""
-        if self._announced < len(self._clusters) - 1:
+            self._undo_backup = reseed.before if reseed is not None else ""
+        if self._announced_index < len(self._clusters) - 1:
             self._detect_announcement(fact)
         if fact.step.model.phase == "healthy":
-            self._forgotten_since = math.inf
-            self.reach.on_cluster_healthy()
+            self._record_rolled_back_to = math.inf
+            self.reachability.on_cluster_healthy()
 
     def _on_request_accepted(self, request: Event, *, serving: bool) -> None:
         """Note which data the operator agrees to lose with this accepted request.
@@ -165,14 +165,14 @@ class CopyWatch:
             # The scheduler can neither restart nor read an external member.
             managed = copy.host.name in self._world.mesos.agents
             if managed and isinstance(request, e.DeclareDeadAsked):
-                self.reach.on_declared_dead(copy.host)
+                self.reachability.on_declared_dead(copy.host)
             else:
                 folders.add(sandbox_of(copy.path))
         self._declared_gone |= {item.data for item in stored if sandbox_of(item.path) in folders}
 
     def _detect_announcement(self, fact: f.Stepped) -> None:
         """Ask `/members`, as a client does, whether a newer cluster serves."""
-        newer = self._clusters[self._announced + 1 :]
+        newer = self._clusters[self._announced_index + 1 :]
         ready = [p for p in self._world.etcd.processes if p.ready and p.cluster_id in newer]
         if not ready:
             return
@@ -180,9 +180,9 @@ class CopyWatch:
         urls = {m["clientURL"] for m in report.members(fact.before, fact.now) if m["serving"]}
         for process in ready:
             position = self._clusters.index(process.cluster_id)
-            if process.options.client_url in urls and position > self._announced:
-                self._announced = position
-                cluster = hexadecimal(process.cluster_id)
+            if process.options.client_url in urls and position > self._announced_index:
+                self._announced_index = position
+                cluster = hex_id(process.cluster_id)
                 now = self._world.clock.now
                 self._world.see(f.ClusterAnnounced(cluster=cluster, now=now))
 
@@ -195,8 +195,8 @@ class CopyWatch:
         message = orders.decode(command.data) if isinstance(command, c.SendMessage) else None
         if isinstance(message, orders.Seed) and message.token not in self._census_by_seed:
             census = self.census()
-            if self._undo:
-                undo = self._world.observer.log.keys_saved_with(self._undo)
+            if self._undo_backup:
+                undo = self._world.observer.log.keys_saved_with(self._undo_backup)
                 census = evolve(census, undo=undo, uncopyable=frozenset(self._uncopyable))
             logged = tuple(self._copies_with_change_log())
             self._census_by_seed[message.token] = evolve(census, copies=(*census.copies, *logged))
@@ -206,7 +206,7 @@ class CopyWatch:
                     executor.container.executor_id == message.task_id
                     and executor.core.model.record.held
                 ):
-                    self.reach.on_hold_released(executor.container.host)
+                    self.reachability.on_hold_released(executor.container.host)
         for task in command.tasks if isinstance(command, c.Launch) else ():
             if (token := MemberSpec.from_json(task.data).token) not in self._launched_tokens:
                 self._launched_tokens.append(token)
@@ -219,22 +219,22 @@ class CopyWatch:
             # A member's executor has the id of its task.
             target = command.task_id if isinstance(command, c.Kill) else command.executor_id
             containers = (executor.container for executor in self._world.executors.running)
-            self._released |= {
+            self._released_paths |= {
                 container.sandbox for container in containers if container.executor_id == target
             }
 
     def on_voluntary_exit(self, sandbox: str) -> None:
         """Blame etcd-mesos for a later loss of `sandbox`, because its executor exits by itself."""
-        self._released.add(sandbox)
+        self._released_paths.add(sandbox)
 
     def before_executor_deletes(self, path: str) -> None:
         """Blame etcd-mesos, and not a fault, for the coming deletion of `path`."""
-        self._released.add(path)
+        self._released_paths.add(path)
 
     def on_snapshot_restored(self, token: str, snapshot: Snapshot) -> None:
         """Note whether the new cluster with this `token` is being made from a backup."""
         storage = self._world.storage
-        if storage is not None and storage.was_sent(snapshot):
+        if storage is not None and storage.is_from_backup(snapshot):
             self._from_backups.add(token)
 
     # What happens to the data
@@ -242,21 +242,21 @@ class CopyWatch:
     def on_entry_applied(self, process: EtcdProcess) -> None:
         """Report a new cluster when one of its members applies the first entry."""
         if process.directory is not None:
-            self._created.setdefault(process.directory, self._world.clock.now)
+            self._created_at.setdefault(process.directory, self._world.clock.now)
         if process.cluster_id in self._clusters or process.options.name == f.NAMESAKE:
             return
         token = process.options.token
-        if token in self._abandoned:
+        if token in self._abandoned_tokens:
             return
         if token in self._launched_tokens:
             # Earlier tokens that no seed has used belong to abandoned bootstraps.
             earlier_tokens = self._launched_tokens[: self._launched_tokens.index(token)]
-            self._abandoned.update(set(earlier_tokens) - self._census_by_seed.keys())
+            self._abandoned_tokens.update(set(earlier_tokens) - self._census_by_seed.keys())
         census = self._census_by_seed.get(token) or self.census()
         self._clusters.append(process.cluster_id)
         self._world.see(
             f.ClusterBegan(
-                cluster=hexadecimal(process.cluster_id),
+                cluster=hex_id(process.cluster_id),
                 keys=frozenset(process.raft.state.keys),
                 seeded=token in self._census_by_seed,
                 from_backup=token in self._from_backups,
@@ -264,12 +264,12 @@ class CopyWatch:
             )
         )
 
-    def on_copy_failed(self, data: OnDisk | None) -> None:
+    def on_copy_failed(self, data: DiskContent | None) -> None:
         """Note that a fault has prevented a snapshot of a stopped member's data."""
         if isinstance(data, DataDirectory):
             self._uncopyable.update(data.logged_keys())
 
-    def on_late_mount(self, contents: list[OnDisk]) -> None:
+    def on_late_mount(self, contents: list[DiskContent]) -> None:
         """Give the scheduler time to notice the data directories on a disk mounted late."""
         for content in contents:
             if isinstance(content, DataDirectory):
@@ -277,33 +277,37 @@ class CopyWatch:
 
     def on_agent_gone(self, host: Host) -> None:
         """Write off the data on a machine whose agent the operator has marked as gone."""
-        self._declared_gone |= {stored.data for stored in self._on_disks() if stored.host is host}
+        self._declared_gone |= {
+            stored.data for stored in self._intact_directories() if stored.host is host
+        }
 
     def on_record_rolled_back(self, time: float) -> None:
         """Note that a fault has reset the scheduler's record to `time`, so it omits newer data."""
-        self._forgotten_since = min(self._forgotten_since, time)
+        self._record_rolled_back_to = min(self._record_rolled_back_to, time)
 
-    def on_deleted(self, host: Host, path: str, content: OnDisk) -> None:
+    def on_deleted(self, host: Host, path: str, content: DiskContent) -> None:
         """Report an intact data directory that was deleted because of etcd-mesos, not a fault."""
-        if not isinstance(content, DataDirectory) or not self._intact(content):
+        if not isinstance(content, DataDirectory) or not self._is_intact(content):
             return
         folder = sandbox_of(path)
         volume = folder.rpartition("/")[2] in self._released_volumes
         # A disk that is wiped while its machine is off is a fault, whatever was on it.
-        if not host.up or not (volume or self._released & {folder, path}):
+        if not host.up or not (volume or self._released_paths & {folder, path}):
             return
         if _has_wrong_values(content):
-            member = hexadecimal(content.member_id)
+            member = hex_id(content.member_id)
             now = self._world.clock.now
             self._world.see(f.DamagedDataDestroyed(member=member, now=now))
         stored = _StoredData(host, path, content, destroyed=True)
-        in_use = self._in_use(content)
+        in_use = self._is_in_use(content)
         needed = in_use and not self._others_are_a_quorum(content)
         # Deleting a current member's sandbox is harmless while a quorum still has its data.
         if in_use and not needed and not volume:
             return
         former = (
-            self._as_copy(other) for other in self._on_disks() if not self._in_use(other.data)
+            self._as_copy(other)
+            for other in self._intact_directories()
+            if not self._is_in_use(other.data)
         )
         copy = self._as_copy(stored)
         others = (*self._durable_copies(), *(() if in_use else former))
@@ -323,14 +327,14 @@ class CopyWatch:
 
     def census(self) -> f.Census:
         """Return the data directories and backups from which a new cluster could be made now."""
-        self.reach.poll()
+        self.reachability.poll()
         return f.Census(
             now=self._world.clock.now,
             copies=tuple(self._copies()),
             majority=self._intact_majority(),
         )
 
-    def served(self) -> tuple[str, frozenset[str] | None]:
+    def serving_cluster(self) -> tuple[str, frozenset[str] | None]:
         """Return the ID and keys of the newest cluster that has a leader, or ("", None)."""
         leaders = [
             p
@@ -340,12 +344,14 @@ class CopyWatch:
         if not leaders:
             return "", None
         newest = max(leaders, key=lambda p: (self._clusters.index(p.cluster_id), p.raft.term))
-        return hexadecimal(newest.cluster_id), frozenset(newest.raft.state.keys)
+        return hex_id(newest.cluster_id), frozenset(newest.raft.state.keys)
 
-    def readable(self) -> Iterator[frozenset[str]]:
+    def readable_key_sets(self) -> Iterator[frozenset[str]]:
         """Yield the keys in each data directory or backup that an operator could read now."""
         yield from (copy.keys for copy in self._durable_copies() if copy.reachable)
-        yield from (self._as_copy(stored).keys for stored in self._on_disks() if stored.host.up)
+        yield from (
+            self._as_copy(stored).keys for stored in self._intact_directories() if stored.host.up
+        )
 
     def can_rebuild(self) -> bool:
         """Return whether a lost record could be rebuilt from a current member's data.
@@ -354,16 +360,18 @@ class CopyWatch:
         """
         held = {executor.container.sandbox for executor in self._world.executors.running}
         folders = (
-            sandbox_of(stored.path) for stored in self._on_disks() if self._in_use(stored.data)
+            sandbox_of(stored.path)
+            for stored in self._intact_directories()
+            if self._is_in_use(stored.data)
         )
         return any("volumes/" in folder or folder in held for folder in folders)
 
-    def _on_disks(self) -> Iterator[_StoredData]:
+    def _intact_directories(self) -> Iterator[_StoredData]:
         """Yield the intact data directories on all machines."""
         for host in self._world.hosts.all():
             for path in host.disk.paths:
                 data = host.disk.read(path)
-                if isinstance(data, DataDirectory) and self._intact(data):
+                if isinstance(data, DataDirectory) and self._is_intact(data):
                     yield _StoredData(host, path, data)
 
     def _can_be_found(self, stored: _StoredData) -> bool:
@@ -372,7 +380,7 @@ class CopyWatch:
         Until the cluster is healthy again, a forgotten sandbox is known only through the executor
         that runs in it.  Mesos always shows a volume.
         """
-        if stored.destroyed or self._created.get(stored.data, 0.0) < self._forgotten_since:
+        if stored.destroyed or self._created_at.get(stored.data, 0.0) < self._record_rolled_back_to:
             return True
         folder = sandbox_of(stored.path)
         if "volumes/" in folder:
@@ -380,9 +388,9 @@ class CopyWatch:
         held = any(
             folder == executor.container.sandbox for executor in self._world.executors.running
         )
-        return held and not self.reach.absence(stored.host.name).ongoing
+        return held and not self.reachability.outage(stored.host.name).ongoing
 
-    def _intact(self, data: DataDirectory) -> bool:
+    def _is_intact(self, data: DataDirectory) -> bool:
         """Return whether a data directory is non-empty, undamaged and usable for a recovery.
 
         It is unusable if the operator has declared it gone or its disk was only just mounted,
@@ -392,9 +400,9 @@ class CopyWatch:
         written_off = (unnoticed or data in self._declared_gone) and data.holder is None
         return not data.empty and not data.damaged and not written_off
 
-    def _in_use(self, data: DataDirectory) -> bool:
+    def _is_in_use(self, data: DataDirectory) -> bool:
         """Return whether the data's member is still listed, in a cluster that was not replaced."""
-        current = self._clusters[max(self._announced, 0) :]
+        current = self._clusters[max(self._announced_index, 0) :]
         return data.cluster_id in current and self._members.is_listed(
             data.cluster_id, data.member_id
         )
@@ -405,9 +413,9 @@ class CopyWatch:
 
     def _copies_by_cluster(self) -> Iterator[tuple[f.Copy, int]]:
         """Yield the current members' usable data and all backups, each with its cluster ID."""
-        for stored in (*self._on_disks(), *self._destroyed):
+        for stored in (*self._intact_directories(), *self._destroyed):
             sound = not _has_wrong_values(stored.data)
-            if sound and self._in_use(stored.data) and self._can_be_found(stored):
+            if sound and self._is_in_use(stored.data) and self._can_be_found(stored):
                 yield self._as_copy(stored), stored.data.cluster_id
         storage = self._world.storage
         if storage is None:
@@ -422,7 +430,7 @@ class CopyWatch:
         for copy, cluster in self._copies_by_cluster():
             keys = copy.keys
             if self._world.initial_settings.change_log_interval:
-                keys = log.extend_keys(keys, hexadecimal(cluster), stored=True, in_memory=False)
+                keys = log.extend_keys(keys, hex_id(cluster), stored=True, in_memory=False)
             if not copy.destroyed:
                 yield evolve(copy, keys=keys)
 
@@ -435,15 +443,15 @@ class CopyWatch:
         if not self._world.initial_settings.change_log_interval:
             return
         log = self._world.observer.log
-        target = self.reach.absence(BACKUPS)
+        target = self.reachability.outage(BACKUPS)
         for copy, cluster in self._copies_by_cluster():
-            keys = log.extend_keys(copy.keys, hexadecimal(cluster), stored=False)
+            keys = log.extend_keys(copy.keys, hex_id(cluster), stored=False)
             name = f"{copy.name} with the scheduler's change log"
             yield evolve(copy, name=name, keys=keys, member="")
             yield evolve(
                 copy,
                 name=f"{copy.name} with the stored change log",
-                keys=log.extend_keys(copy.keys, hexadecimal(cluster), stored=True),
+                keys=log.extend_keys(copy.keys, hex_id(cluster), stored=True),
                 reachable=copy.reachable and not target.ongoing,
                 away=max(copy.away, target.seconds),
                 member="",
@@ -461,7 +469,7 @@ class CopyWatch:
 
     def _copy_at(self, endpoint: str, name: str, keys: frozenset[str]) -> f.Copy:
         """Describe a copy of the cluster's data at `endpoint`, with that machine's reachability."""
-        absence = self.reach.absence(endpoint)
+        absence = self.reachability.outage(endpoint)
         return f.Copy(
             name=name,
             keys=keys,
@@ -474,7 +482,7 @@ class CopyWatch:
         self, cluster: int, destroyed: tuple[_StoredData, ...]
     ) -> dict[int, _StoredData]:
         """Return a cluster's findable and `destroyed` data directories, by member ID."""
-        stored = (*destroyed, *filter(self._can_be_found, self._on_disks()))
+        stored = (*destroyed, *filter(self._can_be_found, self._intact_directories()))
         return {item.data.member_id: item for item in stored if item.data.cluster_id == cluster}
 
     def _intact_majority(self) -> tuple[str, ...]:
@@ -483,21 +491,21 @@ class CopyWatch:
         Each member uses the member list that it has applied, so they must be a quorum in those
         lists too.
         """
-        if self._announced < 0:
+        if self._announced_index < 0:
             return ()
-        cluster = self._clusters[self._announced]
+        cluster = self._clusters[self._announced_index]
         voters = self._members.voters(cluster)
         stored = self._data_by_member(cluster, tuple(self._destroyed))
         own_lists = {
             voter: set(stored[voter].data.state().voters)
             for voter in voters & stored.keys()
-            if not _readdressed(stored[voter])
+            if not _has_outdated_address(stored[voter])
         }
         for size in range(quorum(len(voters)), len(own_lists) + 1):
             for group in itertools.combinations(sorted(own_lists), size):
                 hosts = tuple(sorted(stored[voter].host.name for voter in group))
                 lists = (own_lists[voter] for voter in group)
                 agreed = all(len(ids.intersection(group)) >= quorum(len(ids)) for ids in lists)
-                if agreed and self.reach.can_work_together(hosts):
+                if agreed and self.reachability.can_work_together(hosts):
                     return hosts
         return ()

@@ -14,7 +14,7 @@ from etcdmesos.simulation.faults.corruption import DataDiffers
 from etcdmesos.simulation.oracles.knowledge import FRESH_INTERVALS
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
-from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import hex_id
 from etcdmesos.simulation.simulated.etcd.state import CORRUPT
 
 if TYPE_CHECKING:
@@ -49,15 +49,15 @@ class DamageWatch:
         if not process.serving_peers or not (self._last_reported or process.raft.state.flips):
             return
         cluster = process.cluster_id
-        member = hexadecimal(process.member_id)
-        own_damage = process.raft.state.damage(cluster)
+        member = hex_id(process.member_id)
+        own_damage = process.raft.state.corruptions_from(cluster)
         last = self._last_reported.get(cluster)
         if last is None and not own_damage:
             return
         damage = {**(last.damage if last is not None else {}), member: own_damage}
         fact = DamageChanged(
-            cluster=hexadecimal(cluster),
-            voters=frozenset(map(hexadecimal, self._members.voters(cluster))),
+            cluster=hex_id(cluster),
+            voters=frozenset(map(hex_id, self._members.voters(cluster))),
             damage={member_id: flips for member_id, flips in damage.items() if flips},
         )
         if fact != last:
@@ -66,19 +66,23 @@ class DamageWatch:
 
     def damaged_source(self, snapshot: Snapshot) -> str:
         """Return the ID of the snapshot's member if the snapshot has a wrong value, or ""."""
-        return hexadecimal(snapshot.member_id) if snapshot.state.damage(snapshot.cluster_id) else ""
+        return (
+            hex_id(snapshot.member_id)
+            if snapshot.state.corruptions_from(snapshot.cluster_id)
+            else ""
+        )
 
-    def outvoted(self) -> tuple[str, ...]:
+    def detectably_corrupt_voters(self) -> tuple[str, ...]:
         """Return the corrupt voters that a hash comparison with a sound majority would find."""
         voters = self.voters() if self._last_reported else []
-        damaged = [voter for voter in voters if voter.raft.state.damage(voter.cluster_id)]
+        damaged = [voter for voter in voters if voter.raft.state.corruptions_from(voter.cluster_id)]
         if not damaged or not self._may_compare(voters):
             return ()
         size = len(self._members.voters(damaged[0].cluster_id))
         intact_majority = has_quorum(len(voters) - len(damaged), size)
         return tuple(voter.options.name for voter in damaged) if intact_majority else ()
 
-    def split(self) -> bool:
+    def has_no_agreeing_majority(self) -> bool:
         """Return whether the voters' data differs, and no majority has the same."""
         voters = self.voters() if self._last_reported else []
         # Voters have the same data if they have the same corruptions (`flips`).
@@ -94,9 +98,9 @@ class DamageWatch:
         raised = any(voter.raft.state.has_alarm(CORRUPT) for voter in voters)
         return raised and self._may_compare(voters)
 
-    def comparable_since(self, time: float) -> bool:
+    def was_detectable_since(self, time: float) -> bool:
         """Return whether every hash comparison since `time` would have found the corruption."""
-        if not self.outvoted():
+        if not self.detectably_corrupt_voters():
             return False
         self._detect_disturbance()
         detection_delay = (
@@ -106,7 +110,7 @@ class DamageWatch:
 
     def voters(self) -> list[EtcdProcess]:
         """Return the running voters of the newest cluster that has a leader."""
-        cluster_hex, _keys = self._world.observer.copies.served()
+        cluster_hex, _keys = self._world.observer.copies.serving_cluster()
         cluster = int(cluster_hex or "0", 16)
         members = (p for p in self._world.etcd.processes if p.ready and p.cluster_id == cluster)
         return [member for member in members if member.member_id in self._members.voters(cluster)]
@@ -141,13 +145,13 @@ class DamageWatch:
         """Return whether nothing keeps the scheduler from getting every voter's data hash."""
         world = self._world
         network = self._world.network
-        if not voters or network.fate is not None or network.impaired():
+        if not voters or network.fate is not None or network.impaired_links():
             return False
         all_running = len(voters) == len(self._members.voters(voters[0].cluster_id))
         slow = any(voter.host.disk.impaired for voter in voters)
         paused = (
             any(voter.paused for voter in voters)
-            or not world.observer.copies.reach.scheduler_can_act()
+            or not world.observer.copies.reachability.scheduler_can_act()
         )
         return all_running and not slow and not paused and self._may_compare(voters)
 

@@ -58,7 +58,7 @@ class GrayWatch:
             return
         self._measure_progress(leaders[0], voters)
         self._measure_disks(leaders[0], voters)
-        for name, seconds in self._stuck_for().items():
+        for name, seconds in self._seconds_stuck().items():
             if name in assess(scheduler.model, scheduler.now).agreeing:
                 world.see(f.ServingReported(member=name, stuck_for=seconds))
 
@@ -87,7 +87,7 @@ class GrayWatch:
         fast = sum(not voter.host.disk.impaired for voter in voters)
         earlier = self._lagging
         self._lagging = {}
-        if not has_quorum(fast, len(leader.raft.state.voters)) or self._hides_status(leader):
+        if not has_quorum(fast, len(leader.raft.state.voters)) or self._auth_blocks_status(leader):
             return
         for voter in voters:
             applied = voter.raft.state.applied
@@ -96,7 +96,7 @@ class GrayWatch:
             elif applied < leader.raft.commit:
                 self._lagging[voter] = (applied, self._world.clock.now)
 
-    def _hides_status(self, leader: EtcdProcess) -> bool:
+    def _auth_blocks_status(self, leader: EtcdProcess) -> bool:
         """Return whether etcd's authentication keeps the scheduler from reading commit indexes."""
         world = self._world
         may_read = world.has_etcd_user or world.etcd.serves_pages_without_login
@@ -115,7 +115,7 @@ class GrayWatch:
         self._intact_for = self._intact_for + POLL_SECONDS if intact else 0.0
         self._slow_disks = delay > 0.0
 
-    def _stuck_for(self) -> dict[str, float]:
+    def _seconds_stuck(self) -> dict[str, float]:
         """Return for how many seconds each voter that is behind has applied nothing, by name."""
         return {
             voter.options.name: self._world.clock.now - since
@@ -129,7 +129,7 @@ class GrayWatch:
         if fact.step.model.record.epoch != fact.before.record.epoch:
             return  # a record that was loaded has the decisions of another scheduler
         for name in _planned_stops(fact):
-            others = {other: s for other, s in self._stuck_for().items() if other != name}
+            others = {other: s for other, s in self._seconds_stuck().items() if other != name}
             world.see(f.StopPlanned(member=name, others_stuck_for=others))
         for name in (*_demoted_for_slowness(fact), *_marked_for_slowness(fact)):
             world.see(f.SlownessBlamed(member=name, fast_for=self._fast_for[name]))

@@ -23,7 +23,7 @@ from etcdmesos.simulation.simulated.backups.storage import UNIX_START, Storage
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 from etcdmesos.simulation.simulated.etcd.log import Entry, Kind
-from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import hex_id
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.backups.watch import Watch
@@ -56,7 +56,7 @@ class LogWatch:
         self._world = world
         self.random = world.apart("change log")
         self.watches: list[Watch] = []
-        self.misread: set[tuple[int, str]] = set()
+        self.corrupt_writes: set[tuple[int, str]] = set()
         """Revisions and keys from a member with another history.  No scheduler can know that when
         it stores them, but they must not be restored once the member is found."""
         self._history: defaultdict[str, dict[int, str]] = defaultdict(dict)
@@ -64,15 +64,15 @@ class LogWatch:
         self._first_revision: dict[str, int] = {}
         """The first revision of each cluster."""
         self._committed_at: dict[str, float] = {}
-        self._late: set[str] = set()
-        self._delivered: dict[str, float] = {}
+        self._late_keys: set[str] = set()
+        self._delivered_at: dict[str, float] = {}
         """The time at which a watch last delivered each key to a scheduler."""
         self._only_in_memory: dict[str, int] = {}
         """The delivered keys that no segment has yet, each with that scheduler's process."""
         self._disturbed_at = 0.0
-        self._faults = 0
-        self._arrived: list[Segment] = []
-        self._suspect: list[SuspectLog] = []
+        self._fault_count = 0
+        self._stored_segments: list[Segment] = []
+        self._suspect_logs: list[SuspectLog] = []
 
     @property
     def _storage(self) -> Storage:
@@ -86,9 +86,9 @@ class LogWatch:
         if not self._world.initial_settings.change_log_interval:
             return
         state = process.raft.state
-        history = self._history[hexadecimal(process.cluster_id)]
-        if hexadecimal(process.cluster_id) not in self._first_revision:
-            self._first_revision[hexadecimal(process.cluster_id)] = state.revision
+        history = self._history[hex_id(process.cluster_id)]
+        if hex_id(process.cluster_id) not in self._first_revision:
+            self._first_revision[hex_id(process.cluster_id)] = state.revision
             history.update(state.written_after(0))
         if (
             entry.kind is Kind.PUT
@@ -100,58 +100,58 @@ class LogWatch:
         elif entry.kind in (Kind.USERS, Kind.PASSWORD):
             self.note_disturbance()
         for watch in self.watches:
-            watch.applied(process)
+            watch.on_entry_applied(process)
 
     def on_watch_response(self, process: EtcdProcess) -> None:
         """Note the committed writes that a watched member still lacks when it responds."""
         revision = process.raft.state.revision
-        history = self._history[hexadecimal(process.cluster_id)]
+        history = self._history[hex_id(process.cluster_id)]
         cutoff = self._world.clock.now - MAX_LAG_SECONDS
         while (revision := revision + 1) in history:
             if self._committed_at.get(history[revision], math.inf) < cutoff:
-                self._late.add(history[revision])
+                self._late_keys.add(history[revision])
 
     def on_delivered(self, keys: Iterable[str]) -> None:
         """Note that a watch delivers these writes to the scheduler."""
         for key in keys:
-            self._delivered[key] = self._world.clock.now
+            self._delivered_at[key] = self._world.clock.now
             self._only_in_memory[key] = self._world.scheduler.process
 
     def _known_delivery_times(self) -> dict[str, float]:
         """Return when each key reached a scheduler, omitting keys lost with a former one."""
         active = self._world.scheduler.process
         unstored = self._only_in_memory
-        return {k: at for k, at in self._delivered.items() if unstored.get(k, active) == active}
+        return {k: at for k, at in self._delivered_at.items() if unstored.get(k, active) == active}
 
     def on_suspect_logs(self, parts: Iterable[SuspectLog]) -> None:
         """Note the parts of the change log that the scheduler suspects of corruption.
 
         A restore may lack their writes, but only if a member of that cluster really was corrupt.
         """
-        damaged = self._world.ledger.damage.present
-        self._suspect = [part for part in parts if part.cluster_id in damaged]
-        for part in self._suspect:
+        damaged = self._world.ledger.damage.current_by_cluster
+        self._suspect_logs = [part for part in parts if part.cluster_id in damaged]
+        for part in self._suspect_logs:
             stored = (file.segment for file in self._storage.segments.stored())
             starts = (segment.extent.after for segment in stored if self._is_suspect(segment))
             last_trusted_revision = min([part.after, *starts])
             # Stop expecting the writes from the first suspect revision onwards.
             for revision, key in self._history[part.cluster_id].items():
                 if revision > last_trusted_revision:
-                    self._delivered.pop(key, None)
+                    self._delivered_at.pop(key, None)
 
     def _is_suspect(self, segment: Segment) -> bool:
         """Return whether the scheduler suspects that `segment` came from a corrupt member."""
-        return any(part.covers(segment.cluster_id, segment.extent) for part in self._suspect)
+        return any(part.covers(segment.cluster_id, segment.extent) for part in self._suspect_logs)
 
     def note_disturbance(self) -> None:
         """Note an event that justifies an early change log segment, or an extra backup."""
         self._disturbed_at = self._world.clock.now
 
-    def calm_since(self) -> float:
+    def last_disturbance_time(self) -> float:
         """Return when an event, such as a new fault, last justified extra segments or backups."""
         faults = sum(self._world.faults_injected.values())
-        if faults != self._faults:
-            self._faults = faults
+        if faults != self._fault_count:
+            self._fault_count = faults
             self.note_disturbance()
         return self._disturbed_at
 
@@ -166,8 +166,8 @@ class LogWatch:
         written = keys_by_revision(segment.revisions)
         committed = {number: history[number] for number in written if number in history}
         # The scheduler cannot know yet that a write came from a corrupt member, so accept those.
-        committed |= dict(self.misread & written.items())
-        self._arrived.append(segment)
+        committed |= dict(self.corrupt_writes & written.items())
+        self._stored_segments.append(segment)
         for key in written.values():
             self._only_in_memory.pop(key, None)
         self._world.say("backups", f"{stored.folder}/{stored.file} is stored")
@@ -179,7 +179,7 @@ class LogWatch:
                 written=written,
                 committed=committed,
                 now=self._world.clock.now,
-                calm_since=self.calm_since(),
+                calm_since=self.last_disturbance_time(),
             )
         )
 
@@ -230,7 +230,7 @@ class LogWatch:
         active scheduler has in memory.
         """
         port = self._world.scheduler.change_log if in_memory else None
-        recent = port.following.recent() if port is not None else None
+        recent = port.recorder.recent() if port is not None else None
         segments = self._readable_segments() if stored else []
         if recent:
             segments.append(recent)
@@ -243,7 +243,7 @@ class LogWatch:
         fault has damaged them since."""
         for manifest, snapshot in self._storage.committed_backups():
             if manifest.name == backup:
-                segments = () if manifest.leftover else self._arrived
+                segments = () if manifest.leftover else self._stored_segments
                 logged = writes_following(snapshot.revision, segments, manifest.cluster_id)
                 return frozenset({*snapshot.state.keys, *logged.values()})
         return frozenset()
@@ -268,7 +268,9 @@ class LogWatch:
         snapshot = built or base_snapshot
         history = self._history[base.cluster_id]
         sent_at = self._world.workload.sent_at
-        to_the_end = source.at == END or (source.at is None and source.newest and command.with_log)
+        to_the_end = source.at == END or (
+            source.at is None and source.is_latest and command.with_log
+        )
         logged: dict[int, str] = {}
         if to_the_end and not base.leftover:
             segments = self._readable_segments()
@@ -287,7 +289,7 @@ class LogWatch:
                 begun_at={key: sent_at[key] for key in snapshot.state.keys if key in sent_at},
                 delivered_at=self._known_delivery_times(),
                 closed=point.closed,
-                late=frozenset(self._late),
+                late=frozenset(self._late_keys),
                 logged=logged,
             )
         )
@@ -306,7 +308,7 @@ class LogWatch:
 
     # At rest
 
-    def at_rest(self) -> f.LogAtRest | None:
+    def final_state(self) -> f.LogAtRest | None:
         """Return what the newest backup and the change log could restore at the end of a run.
 
         Return None if the log is disabled, or cannot be expected to be up to date.

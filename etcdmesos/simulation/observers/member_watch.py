@@ -16,7 +16,7 @@ from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.oracles.knowledge import readdressed_members
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.log import CONFIGURATION_KINDS, Entry
-from etcdmesos.simulation.simulated.etcd.members import READY_PERCENT, Member, hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import READY_PERCENT, Member, hex_id
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
@@ -75,7 +75,7 @@ class MemberWatch:
         committed_entries = max(leader_commits) - start
         if applied_entries * 100 >= READY_PERCENT * committed_entries:
             self._caught_up.add(member_id)
-            self._world.see(f.LearnerCaughtUp(member=hexadecimal(member_id)))
+            self._world.see(f.LearnerCaughtUp(member=hex_id(member_id)))
 
     def _report_change(
         self, entry: Entry, before: dict[int, Member], after: dict[int, Member]
@@ -86,18 +86,16 @@ class MemberWatch:
         member = after.get(member_id) or before.get(member_id)
         if member is None or before.get(member_id) == after.get(member_id):
             return  # the entry had no effect: it is a duplicate, or invalid
-        by_hand = self._world.operator.changed
+        by_hand = self._world.operator.manual_changes
         url = member.peer_urls[0]
         managed = [m for m in after.values() if not by_hand.intersection(m.peer_urls)]
-        self._world.say(
-            "etcd's list", f"{kind} {hexadecimal(member_id)} at {url}: {len(after)} listed"
-        )
+        self._world.say("etcd's list", f"{kind} {hex_id(member_id)} at {url}: {len(after)} listed")
         self._world.see(
             f.MembersChanged(
                 kind=kind,
-                member=hexadecimal(member_id),
+                member=hex_id(member_id),
                 learner=member.learner,
-                by_hand=url in by_hand or hexadecimal(member_id) in by_hand,
+                by_hand=url in by_hand or hex_id(member_id) in by_hand,
                 listed=len(managed),
             )
         )
@@ -113,7 +111,7 @@ class MemberWatch:
 
     # At rest
 
-    def listed(self, record: Record | None) -> tuple[Member, ...]:
+    def member_list(self, record: Record | None) -> tuple[Member, ...]:
         """Return etcd's member list of the recorded cluster, or nothing if it is unknown."""
         if record is None or not record.cluster_id:
             return ()
@@ -136,13 +134,13 @@ class MemberWatch:
             for m in record.members
             if m.name in with_data
             or any(task.id in alive for task in m.tasks)
-            or (m.outside is not None and not m.tasks and self._external_member_starts(m.name))
+            or (m.outside is not None and not m.tasks and self._can_external_start(m.name))
         }
         remaining_urls -= {
             m.peer_url for m in record.members if m.name in readdressed_members(record)
         }
         lists = [tuple(p.raft.state.members.values()) for p in self._running_members(record)]
-        lists = [self.listed(record), *lists]
+        lists = [self.member_list(record), *lists]
         voter_lists = [
             voters for members in lists if (voters := [m for m in members if not m.learner])
         ]
@@ -154,14 +152,14 @@ class MemberWatch:
             and all(_lacks_quorum(voters, remaining_urls) for voters in local_lists)
         )
 
-    def _external_member_starts(self, name: str) -> bool:
+    def _can_external_start(self, name: str) -> bool:
         """Return whether this member outside Mesos is able to start its etcd."""
         external = self._world.outsiders
         return external is not None and external.can_start(name)
 
     def _running_members(self, record: Record) -> list[EtcdProcess]:
         running = (p for p in self._world.etcd.processes if p.serving_peers)
-        return [p for p in running if hexadecimal(p.cluster_id) == record.cluster_id]
+        return [p for p in running if hex_id(p.cluster_id) == record.cluster_id]
 
 
 def _lacks_quorum(voters: list[Member], remaining_urls: set[str]) -> bool:

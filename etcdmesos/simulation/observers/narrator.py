@@ -40,7 +40,7 @@ class Narrator:
     def __init__(self, trace: Trace) -> None:
         self._trace = trace
 
-    def stepped(
+    def trace_step(
         self, process: int, event: Event, before: Model, step: Step[Model, Record], now: float
     ) -> None:
         """Trace one step: its event, its save, its commands and any change of phase."""

@@ -39,7 +39,7 @@ from etcdmesos.simulation.simulated.backups.storage import UploadedSnapshot
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory, Snapshot
 from etcdmesos.simulation.simulated.etcd.log import Entry, Kind
-from etcdmesos.simulation.simulated.etcd.members import cluster_id, hexadecimal, initial_members
+from etcdmesos.simulation.simulated.etcd.members import cluster_id, hex_id, initial_members
 from etcdmesos.simulation.simulated.executor.host import find_data
 from etcdmesos.simulation.simulated.mesos.master import Call
 from etcdmesos.statemachine.step import Event, Step
@@ -156,7 +156,7 @@ class Observer:
         view.model = step.model
         if isinstance(event, MessageReceived):
             self._on_executor_message(task_id, event, before, step.model)
-        if isinstance(event, MemberProbed) and event.health.serving_voter:
+        if isinstance(event, MemberProbed) and event.health.is_serving_voter:
             view.served = True
         if before.phase != step.model.phase:
             self._world.say(f"executor {task_id}", f"{before.phase} -> {step.model.phase}")
@@ -201,19 +201,19 @@ class Observer:
 
     # The backup target
 
-    def on_backup_completed(self, manifest: Manifest, taken: UploadedSnapshot | None) -> None:
-        """Report that a manifest was written.  `taken` is None if the snapshot is not intact."""
+    def on_backup_completed(self, manifest: Manifest, upload: UploadedSnapshot | None) -> None:
+        """Report that a manifest was written.  `upload` is None if the snapshot is not intact."""
         self._world.say("backups", f"{manifest.name} is verified")
         self._world.see(
             f.BackupCompleted(
                 manifest=manifest,
-                sound=taken is not None,
-                revision=taken.snapshot.revision if taken is not None else 0,
-                learner=taken is not None and taken.learner,
-                damaged=self.damage.damaged_source(taken.snapshot) if taken is not None else "",
-                comparable=taken is not None and self.damage.comparable_since(taken.at),
+                sound=upload is not None,
+                revision=upload.snapshot.revision if upload is not None else 0,
+                learner=upload is not None and upload.learner,
+                damaged=self.damage.damaged_source(upload.snapshot) if upload is not None else "",
+                comparable=upload is not None and self.damage.was_detectable_since(upload.taken_at),
                 now=self._world.clock.now,
-                calm_since=self.log.calm_since(),
+                calm_since=self.log.last_disturbance_time(),
             )
         )
 
@@ -227,9 +227,9 @@ class Observer:
         self._world.say("backups", f"{removed.name} is {outcome}")
         self._world.see(removed)
 
-    def on_segment_stored(self, filed: StoredSegment) -> None:
+    def on_segment_stored(self, segment: StoredSegment) -> None:
         """Report that a complete change log segment has arrived at the target."""
-        self.log.on_segment_stored(filed)
+        self.log.on_segment_stored(segment)
 
     def before_folder_removed(self, folder: str) -> None:
         """Report that a folder of segments is about to be deleted."""
@@ -277,7 +277,7 @@ class Observer:
                 held=view.held,
                 forced=process.options.force_new_cluster,
                 founds=data is None and process.options.initial_cluster_state == "new",
-                cluster_id=hexadecimal(data.cluster_id) if data is not None else "",
+                cluster_id=hex_id(data.cluster_id) if data is not None else "",
                 voters=len(data.state().voters) if data is not None else 0,
             )
         )
@@ -288,7 +288,7 @@ class Observer:
         self.copies.on_entry_applied(process)
         self.log.on_entry_applied(process, entry)
         if entry.kind is Kind.PUT and (key := entry.data[0]) not in self._committed_writes:
-            cluster = hexadecimal(process.cluster_id)
+            cluster = hex_id(process.cluster_id)
             write = f.WriteAcknowledged(key=key, token=token, index=index, cluster=cluster)
             self._committed_writes[key] = write
         self._members.on_entry_applied(process, index, entry)
@@ -296,13 +296,13 @@ class Observer:
         is_leader = process.raft.leadership is not None
         generation = self._generations.get(token, self._newest_generation)
         if is_leader and generation < self._newest_generation:
-            by_hand = bool(self._world.operator.changed)
+            by_hand = bool(self._world.operator.manual_changes)
             self._world.see(f.Committed(token=token, by_hand=by_hand))
 
     def _is_external(self, process: EtcdProcess) -> bool:
         """Return whether this etcd runs on a machine outside Mesos."""
         external = self._world.outsiders
-        return external is not None and external.has(process.host.name)
+        return external is not None and external.has_host(process.host.name)
 
     def _token_of(self, process: EtcdProcess) -> str:
         """Return the token of the process's cluster.
@@ -382,14 +382,14 @@ class Observer:
         """Report a new leader's keys, so that an oracle can look for lost acknowledged writes."""
         if self._world.ledger.acknowledged:
             token = self._token_of(process)
-            cluster = hexadecimal(process.cluster_id)
+            cluster = hex_id(process.cluster_id)
             self._world.see(
                 f.LeaderElected(token=token, cluster=cluster, keys=_keys_in_log(process))
             )
 
     # At rest
 
-    def uninstalled(self) -> f.Uninstalled:
+    def state_after_uninstall(self) -> f.Uninstalled:
         """Return what is left of the cluster after an uninstall."""
         mesos = self._world.mesos
         record = self._world.ledger.saved_record
@@ -397,10 +397,12 @@ class Observer:
         return f.Uninstalled(
             record_exists=record is not None,
             alive=frozenset(e.first_task.id for e in mesos.executors()),
-            reserved=tuple(name for name, disk in offered.items() if self._must_free(disk.total)),
+            reserved=tuple(
+                name for name, disk in offered.items() if self._has_own_reservation(disk.total)
+            ),
         )
 
-    def _must_free(self, total: Resources) -> bool:
+    def _has_own_reservation(self, total: Resources) -> bool:
         """Return whether an agent's resources have a reservation that an uninstall must free.
 
         Reservations of an earlier framework, whose record was lost, are exempt.
@@ -410,17 +412,17 @@ class Observer:
         lost = self._world.ledger.other_frameworks
         return any(claim is None or claim.framework_id not in lost for claim in claims)
 
-    def data_at_rest(self) -> f.DataAtRest:
+    def final_data(self) -> f.DataAtRest:
         """Return the keys that clients can read now, and what all disks and backups hold."""
-        cluster, keys = self.copies.served()
+        cluster, keys = self.copies.serving_cluster()
         return f.DataAtRest(cluster=cluster, keys=keys, census=self.copies.census())
 
-    def settled(self) -> f.Settled:
+    def final_state(self) -> f.Settled:
         """Return the world's current state, for the oracles that check the end of a run."""
         world = self._world
         alive = {e.first_task.id for e in world.mesos.executors()}
         record = world.ledger.saved_record
-        listed = self._members.listed(record)
+        listed = self._members.member_list(record)
         lost_majority = self._members.lost_majority(record, alive, self._members_with_data(record))
         return f.Settled(
             now=world.scheduler.now,
@@ -430,7 +432,7 @@ class Observer:
             lost_majority=lost_majority,
             namesake=world.neighbour is not None,
             rebuildable=self.copies.can_rebuild(),
-            commits=self.copies.served()[1] is not None,
+            commits=self.copies.serving_cluster()[1] is not None,
             voters=sum(not member.learner for member in listed) if listed else None,
             listed=len(listed) if listed else None,
             leaders=sum(
@@ -444,8 +446,8 @@ class Observer:
             restorable=world.operator.can_restore(),
             restored_on_demand=world.options.restore_answered,
             never_joined=self._never_joined(record),
-            damaged=self.damage.outvoted(),
-            split=self.damage.split(),
+            damaged=self.damage.detectably_corrupt_voters(),
+            split=self.damage.has_no_agreeing_majority(),
             corrupt_alarm=self.damage.alarm_raised(),
         )
 
@@ -455,7 +457,7 @@ class Observer:
         if record is None or external is None:
             return frozenset()
         names = (member.name for member in record.members if member.outside is not None)
-        return frozenset(name for name in names if not external.joined(name))
+        return frozenset(name for name in names if not external.has_joined(name))
 
     def _members_with_data(self, record: Record | None) -> frozenset[str]:
         """Return the members whose data is on their machines, even if they were declared dead."""
@@ -495,7 +497,7 @@ class Observer:
         members = record.members if record is not None else ()
         tasks = [t.id for m in members for t in m.tasks if t.id in alive]
         for task_id in tasks:
-            executor = self._world.executors.with_task(task_id)
+            executor = self._world.executors.find_by_task(task_id)
             if executor is None or (model := executor.core.model).spec is None:
                 continue
             path = f"{model.settings.sandbox}/{model.data_directory}"
@@ -508,7 +510,9 @@ class Observer:
         """Return the keys that the recorded cluster's leader has applied, or None without one."""
         ledger = self._world.ledger
         token = (
-            record.cluster_token_for(ledger.first_generation(record.generation)) if record else ""
+            record.cluster_token_for(ledger.original_generation(record.generation))
+            if record
+            else ""
         )
         leaders = [
             p
@@ -525,8 +529,10 @@ class Observer:
         mismatches = []
         for executor in self._world.mesos.executors():
             for task_id, task in executor.launched.items():
-                running = self._world.executors.with_task(task_id)
-                reported = running.core.model.last_reported_status[0] if running is not None else ""
+                running = self._world.executors.find_by_task(task_id)
+                reported = (
+                    running.core.model.last_reported_status.state if running is not None else ""
+                )
                 if reported and task.state.value != reported:
                     mismatches.append(f"{task_id} ({reported}, the agent has {task.state.value})")
         return tuple(mismatches)

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.engine.hosts import Host
     from etcdmesos.simulation.world import World
 
-__all__ = ["POLL_SECONDS", "Absence", "ReachWatch"]
+__all__ = ["POLL_SECONDS", "Outage", "ReachWatch"]
 
 POLL_SECONDS = 1.0
 DETECTION_SECONDS = 10.0
@@ -28,7 +28,7 @@ DETECTION_SECONDS = 10.0
 
 
 @define
-class Absence:
+class Outage:
     """The latest outage of a machine, a link or the backup target.  Brief returns do not end it."""
 
     began: float = -math.inf
@@ -39,30 +39,30 @@ class Absence:
     longest: float = 0.0
     """The longest outage so far, in seconds."""
 
-    def note(self, now: float, *, absent: bool, watched: float) -> None:
+    def update(self, now: float, *, down: bool, watched: float) -> None:
         """Start, extend or end the outage with the result of one reachability poll.
 
         `watched` is the number of seconds since the last poll, or 0 if no scheduler can act.
         """
-        self.ongoing = absent
-        if not absent:
+        self.ongoing = down
+        if not down:
             self.visibly_back_for += watched
             return
-        if self.over:
+        if self.is_over:
             self.began = now
         self.ended = now
         self.visibly_back_for = 0.0
         self.longest = max(self.longest, self.seconds)
 
     @property
-    def over(self) -> bool:
+    def is_over(self) -> bool:
         """Return whether the outage ended long enough ago for a scheduler to have noticed."""
         return self.visibly_back_for >= DETECTION_SECONDS
 
     @property
     def seconds(self) -> float:
         """Return an upper bound on the outage's duration, or 0 once it is over."""
-        return 0.0 if self.over else self.ended - self.began + 2 * POLL_SECONDS
+        return 0.0 if self.is_over else self.ended - self.began + 2 * POLL_SECONDS
 
 
 class ReachWatch:
@@ -73,21 +73,25 @@ class ReachWatch:
         self._polled_at = 0.0
         # Three kinds of outage: an unreachable endpoint, a machine whose etcd hangs or whose disk
         # is impaired, and an impaired link between two endpoints.
-        self._absences: defaultdict[str, Absence] = defaultdict(Absence)
-        self._frozen: defaultdict[str, Absence] = defaultdict(Absence)
-        self._cuts: defaultdict[tuple[str, str], Absence] = defaultdict(Absence)
+        self._outages: defaultdict[str, Outage] = defaultdict(Outage)
+        self._hangs: defaultdict[str, Outage] = defaultdict(Outage)
+        self._link_outages: defaultdict[tuple[str, str], Outage] = defaultdict(Outage)
         self._restarted: set[Host] = set()
         world.clock.call_after(POLL_SECONDS, self._tick)
 
-    def absence(self, endpoint: str) -> Absence:
+    def outage(self, endpoint: str) -> Outage:
         """Return the latest outage of a machine, or of the backup target."""
-        return self._absences[endpoint]
+        return self._outages[endpoint]
 
     def can_work_together(self, hosts: tuple[str, ...]) -> bool:
         """Return whether etcds on these machines could recently run and reach each other."""
-        each_works = all(self._absences[host].over and self._frozen[host].over for host in hosts)
+        each_works = all(
+            self._outages[host].is_over and self._hangs[host].is_over for host in hosts
+        )
         pairs = itertools.combinations(sorted(set(hosts)), 2)
-        return each_works and all(self._cuts[pair].over for pair in pairs if pair in self._cuts)
+        return each_works and all(
+            self._link_outages[pair].is_over for pair in pairs if pair in self._link_outages
+        )
 
     def _tick(self) -> None:
         self._world.clock.call_after(POLL_SECONDS, self._tick)
@@ -100,22 +104,22 @@ class ReachWatch:
         watched = now - self._polled_at if self.scheduler_can_act() else 0.0
         self._polled_at = now
         schedulers = [scheduler.host for scheduler in world.schedulers]
-        frozen = self._hanging_again()
+        frozen = self._hosts_hung_after_restart()
         for host in world.hosts.all():
             if host in schedulers:
                 continue
-            self._absences[host.name].note(now, absent=not self._reachable(host), watched=watched)
+            self._outages[host.name].update(now, down=not self._reachable(host), watched=watched)
             stalled = host in frozen or host.disk.impaired
-            self._frozen[host.name].note(now, absent=stalled, watched=watched)
+            self._hangs[host.name].update(now, down=stalled, watched=watched)
         if world.storage is not None:
-            self._absences[BACKUPS].note(now, absent=not self._target_works(), watched=watched)
-        impaired = world.network.impaired()
-        for pair in impaired | self._cuts.keys():
-            self._cuts[pair].note(now, absent=pair in impaired, watched=watched)
+            self._outages[BACKUPS].update(now, down=not self._target_works(), watched=watched)
+        impaired = world.network.impaired_links()
+        for pair in impaired | self._link_outages.keys():
+            self._link_outages[pair].update(now, down=pair in impaired, watched=watched)
 
     def on_declared_dead(self, host: Host) -> None:
         """Backdate the machine's outage by the reseed timeout, which `declare-dead` skips."""
-        self._absences[host.name].began -= self._world.initial_settings.reseed_timeout
+        self._outages[host.name].began -= self._world.initial_settings.reseed_timeout
 
     def on_hold_released(self, host: Host) -> None:
         """Note that the scheduler restarts the etcd that it had stopped on this machine."""
@@ -125,7 +129,7 @@ class ReachWatch:
         """Forget which etcds were restarted, so that a later hang counts as curable again."""
         self._restarted.clear()
 
-    def _hanging_again(self) -> set[Host]:
+    def _hosts_hung_after_restart(self) -> set[Host]:
         """Return the machines where etcd hangs even after a restart.
 
         Any other etcd that hangs could run if it were restarted.
@@ -138,7 +142,7 @@ class ReachWatch:
         }
         paused = {process.host for process in world.etcd.processes if process.paused}
         # An etcd that hung and is now kept stopped (held) still counts as hanging.
-        still_frozen = {host for host in held if self._frozen[host.name].ongoing}
+        still_frozen = {host for host in held if self._hangs[host.name].ongoing}
         return (paused & self._restarted) | still_frozen
 
     def scheduler_can_act(self) -> bool:
@@ -166,7 +170,7 @@ class ReachWatch:
             return False
         if host.disk.stalled_until > world.clock.now or host.disk.delay == math.inf:
             return False
-        if self._absences[host.name].ongoing and not self._registered(disk.agent_id):
+        if self._outages[host.name].ongoing and not self._registered(disk.agent_id):
             return False
         executors = [
             executor for executor in world.executors.running if executor.container.host is host

@@ -37,7 +37,7 @@ from etcdmesos.simulation.oracles.restore_ledger import (
     BackupLedger,
     ChangeLogLedger,
     RestoreLedger,
-    is_regular,
+    is_regular_backup,
 )
 
 OFFER_CONSUMING_COMMANDS = (c.Launch, c.DestroyVolumes, c.Decline)
@@ -109,24 +109,24 @@ class Ledger:
     writer_of_epoch: dict[int, int] = field(factory=dict)
     launched: dict[str, int] = field(factory=dict)
     """The generation in which each task ID was launched."""
-    agent_of: dict[str, str] = field(factory=dict)
+    agent_of_task: dict[str, str] = field(factory=dict)
     agents: dict[str, Offer] = field(factory=dict)
     """The last offer of each agent.  It shows the true attributes, whatever the record says."""
     generation_of: dict[str, int] = field(factory=dict)
     """The generation of every member that was ever saved, by name."""
     directory_of: dict[str, str] = field(factory=dict)
-    member_of: dict[str, str] = field(factory=dict)
+    member_of_directory: dict[str, str] = field(factory=dict)
     """The member that owns each data directory."""
     with_data: set[str] = field(factory=set)
     """Members whose etcd has run long enough to have data."""
     deleted_sandboxes: set[str] = field(factory=set)
     """Sandboxes that agents have deleted, as "host:path"."""
     generation_of_token: dict[str, int] = field(factory=dict)
-    caught_up: set[str] = field(factory=set)
+    caught_up_learners: set[str] = field(factory=set)
     """Ids of learners that once had caught up with their leader."""
     removed_members: set[str] = field(factory=set)
     """The names of members that have left the saved record."""
-    last_members: dict[str, set[str]] = field(factory=dict)
+    members_of_replaced_cluster: dict[str, set[str]] = field(factory=dict)
     """The members that left only because a reseed or restore replaced their cluster, by its ID."""
     running_etcds: dict[str, RunningEtcd] = field(factory=dict)
     """etcd processes by executor."""
@@ -176,11 +176,11 @@ class Ledger:
         """
         return self.last_record_by_process.get(process, self.saved_record)
 
-    def first_generation(self, generation: int) -> int:
+    def original_generation(self, generation: int) -> int:
         """Return a cluster's original generation, which rebuilding a lost record renumbers."""
         return self.renumbered.get(generation, generation)
 
-    def is_attempt(self, generation: int) -> bool:
+    def is_pending_generation(self, generation: int) -> bool:
         """Return whether `generation` is that of a reseed or restore that has not taken effect."""
         current = self.saved_record.generation if self.saved_record is not None else 0
         return generation > current and generation not in self.restores.ever_current
@@ -214,7 +214,7 @@ class Ledger:
     def _last_acknowledged_revision(self) -> int:
         """Return the highest revision that the current cluster has acknowledged to a client."""
         current = (
-            self.first_generation(self.saved_record.generation)
+            self.original_generation(self.saved_record.generation)
             if self.saved_record is not None
             else 0
         )
@@ -258,13 +258,13 @@ def _note_command(ledger: Ledger, fact: f.CommandSent) -> None:
         knowledge.member_list_current = False
         knowledge.change_sent_since_save = True
         if isinstance(fact.command, c.AddLearner):
-            knowledge.added.add(fact.command.member)
+            knowledge.requested_learners.add(fact.command.member)
     elif isinstance(fact.command, c.Launch):
         generation = ledger.saved_record.generation if ledger.saved_record else 0
         for task in fact.command.tasks:
-            knowledge.launched.add(task.id)
+            knowledge.launched_tasks.add(task.id)
             ledger.launched[task.id] = generation
-            ledger.agent_of[task.id] = task.agent_id
+            ledger.agent_of_task[task.id] = task.agent_id
             spec = MemberSpec.from_json(task.data)
             if spec.restores and spec.data_from:
                 ledger.readers.add(task.id)
@@ -279,7 +279,7 @@ def _note_save(ledger: Ledger, fact: f.Stored) -> None:
         removed = {m.name for m in before.members} - kept
         ledger.removed_members |= removed
         if before.served and before.generation != fact.record.generation:
-            ledger.last_members[before.cluster_id] = removed
+            ledger.members_of_replaced_cluster[before.cluster_id] = removed
     ledger.highest_member_limit = max(ledger.highest_member_limit, member_limit(fact.record))
     ledger.saved_record = fact.record
     ledger.writer = fact.process
@@ -303,7 +303,7 @@ def _note_reseed(ledger: Ledger, before: Record | None, after: Record) -> None:
         report = after.reseeds[-1] if after.reseeds else None
         if report is not None and report.generation == after.generation:
             committed = CommittedReseed(after.generation, before.reseed, report)
-            ledger.committed_reseeds[ledger.first_generation(before.generation)] = committed
+            ledger.committed_reseeds[ledger.original_generation(before.generation)] = committed
     reseed = after.reseed
     if reseed is None:
         return
@@ -342,7 +342,7 @@ def _note_etcd_start(ledger: Ledger, fact: f.EtcdStarted) -> None:
         ledger.with_data.add(fact.member)
         ledger.generation_of_cluster.setdefault(fact.cluster_id, fact.generation)
     ledger.directory_of.setdefault(fact.member, fact.directory)
-    ledger.member_of.setdefault(fact.directory, fact.member)
+    ledger.member_of_directory.setdefault(fact.directory, fact.member)
     ledger.generation_of_token.setdefault(fact.token, fact.generation)
 
 
@@ -360,13 +360,13 @@ def _note_status_update(ledger: Ledger, fact: f.UpdateSent) -> None:
 
 
 def _note_learner_caught_up(ledger: Ledger, fact: f.LearnerCaughtUp) -> None:
-    ledger.caught_up.add(fact.member)
+    ledger.caught_up_learners.add(fact.member)
 
 
 def _note_acknowledged_write(ledger: Ledger, fact: f.WriteAcknowledged) -> None:
     """Remember a write, so that oracles can detect its loss or a reuse of its revision."""
-    ledger.acknowledged[fact.key] = ledger.data.revisions[fact.revision] = fact
-    ledger.data.written_to.add(fact.cluster)
+    ledger.acknowledged[fact.key] = ledger.data.write_by_revision[fact.revision] = fact
+    ledger.data.clusters_with_writes.add(fact.cluster)
 
 
 def _note_accepted_loss(ledger: Ledger, fact: f.LossAccepted) -> None:
@@ -401,7 +401,7 @@ def _note_data_moved(ledger: Ledger, fact: f.DataMoved) -> None:
         # Another task takes the data over.
         member = fact.target.rpartition("/")[2]
         ledger.directory_of[member] = target
-        ledger.member_of[target] = member
+        ledger.member_of_directory[target] = member
     ledger.set_aside_data.pop(source, None)
     if "/aside/" in fact.target:
         ledger.set_aside_data[target] = fact.content
@@ -409,12 +409,12 @@ def _note_data_moved(ledger: Ledger, fact: f.DataMoved) -> None:
 
 def _note_backup_completed(ledger: Ledger, fact: f.BackupCompleted) -> None:
     """Note a finished backup: its time, whether it is intact, and whether quorum was lost."""
-    if is_regular(fact.manifest):
-        ledger.log.backed_up_at.append(fact.now)
+    if is_regular_backup(fact.manifest):
+        ledger.log.backup_times.append(fact.now)
     if fact.sound:
         ledger.restores.verified_backups[fact.manifest.name] = fact.manifest
     if fact.manifest.survivor:
-        ledger.backups.survivors.add(fact.manifest.name)
+        ledger.backups.taken_without_quorum.add(fact.manifest.name)
 
 
 def _note_existing_backup(ledger: Ledger, fact: f.BackupFound) -> None:
@@ -429,7 +429,7 @@ def _note_backup_removed(ledger: Ledger, fact: f.BackupRemoved) -> None:
 def _note_empty_segment(ledger: Ledger, fact: f.SegmentArrived) -> None:
     """Note when a change log segment without writes is stored, to check that this stays rare."""
     if not fact.written:
-        ledger.log.empty_at.setdefault(fact.backup, []).append(fact.now)
+        ledger.log.empty_segment_times.setdefault(fact.backup, []).append(fact.now)
 
 
 def _note_forced_reopen(ledger: Ledger, _: f.ReopenForced) -> None:
@@ -439,7 +439,7 @@ def _note_forced_reopen(ledger: Ledger, _: f.ReopenForced) -> None:
 
 def _note_snapshot_built(ledger: Ledger, fact: f.SnapshotBuilt) -> None:
     """Remember a snapshot that was built for a restore, to check later what is restored."""
-    ledger.log.built[fact.sha256] = fact
+    ledger.log.built_snapshots[fact.sha256] = fact
 
 
 def _note_data_restored(ledger: Ledger, fact: f.DataRestored) -> None:
@@ -452,7 +452,7 @@ _FACT_HANDLERS: dict[type[f.Fact], Callable[[Ledger, Any], None]] = {
     f.CommandSent: _note_command,
     f.Stored: _note_save,
     f.Erased: _note_record_erased,
-    f.RecordReplaced: lost_saves.record_replaced,
+    f.RecordReplaced: lost_saves.note_record_replaced,
     f.EtcdStarted: _note_etcd_start,
     f.EtcdEnded: _note_etcd_exit,
     f.UpdateSent: _note_status_update,

@@ -18,7 +18,7 @@ from etcdmesos.simulation.facts import (
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Ledger, oracle
 from etcdmesos.simulation.oracles.data import format_keys
-from etcdmesos.simulation.oracles.restore_ledger import is_regular
+from etcdmesos.simulation.oracles.restore_ledger import is_regular_backup
 
 MAX_DELIVERY_SECONDS = 4.0
 """Seconds that a write may take from its acknowledgement to the scheduler."""
@@ -137,7 +137,7 @@ def idle_clusters_store_little(ledger: Ledger, fact: SegmentArrived) -> Iterator
     """Check that the scheduler seldom stores an empty change log segment in a fault-free period."""
     # `calm_since` is the last disturbance, which would excuse extra segments.
     since = max(fact.calm_since, fact.now - IDLE_SECONDS)
-    earlier = [at for at in ledger.log.empty_at.get(fact.backup, ()) if at > since]
+    earlier = [at for at in ledger.log.empty_segment_times.get(fact.backup, ()) if at > since]
     if not fact.written and len(earlier) + 1 >= IDLE_SEGMENTS:
         yield f"{len(earlier) + 1} empty segments are stored within {fact.now - earlier[0]:.0f} s"
 
@@ -146,9 +146,9 @@ def idle_clusters_store_little(ledger: Ledger, fact: SegmentArrived) -> Iterator
 def backups_are_not_endless(ledger: Ledger, fact: BackupCompleted) -> Iterator[str]:
     """Check that the change log does not trigger backup after backup in a fault-free period."""
     settings = ledger.settings.backups
-    if settings is None or not settings.change_log_interval or not is_regular(fact.manifest):
+    if settings is None or not settings.change_log_interval or not is_regular_backup(fact.manifest):
         return
     since = max(fact.calm_since, fact.now - settings.interval)
-    earlier = [at for at in ledger.log.backed_up_at if at > since]
+    earlier = [at for at in ledger.log.backup_times if at > since]
     if len(earlier) + 1 >= BACKUPS_IN_A_ROW:
         yield f"{len(earlier) + 1} backups are taken within {fact.now - earlier[0]:.0f} s"

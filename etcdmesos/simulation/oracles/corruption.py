@@ -22,7 +22,7 @@ from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Ledger, oracle
 from etcdmesos.simulation.oracles.knowledge import CORRUPT
 
-OPERATOR_DISARMS = (Code.ALARM_UNCONFIRMED, Code.ALARM_NEEDS_OPERATOR)
+MANUAL_DISARM_CODES = (Code.ALARM_UNCONFIRMED, Code.ALARM_NEEDS_OPERATOR)
 
 
 @oracle(Invariant.CORRUPTION, Stored)
@@ -37,11 +37,15 @@ def only_the_damaged_are_marked(ledger: Ledger, fact: Stored) -> Iterator[str]:
     if cluster in damage.majority_damaged:
         return
     for member in fact.record.members:
-        if not member.corrupt or member.id in damage.marked or member.id in damage.ever_damaged:
+        if (
+            not member.corrupt
+            or member.id in damage.marked_corrupt
+            or member.id in damage.ever_damaged
+        ):
             continue
-        if member.id not in ledger.knowledge_of(fact.process).corrupt_alarms():
+        if member.id not in ledger.knowledge_of(fact.process).ids_in_corrupt_alarms():
             yield f"{member.name} is marked as corrupt, but its data is intact"
-        elif others := _overlooked_voters(ledger, fact.process, cluster):
+        elif others := _detectably_damaged_voters(ledger, fact.process, cluster):
             yield (
                 f"{member.name} is marked because the alarm names it, but the damage is in {others}"
             )
@@ -55,18 +59,18 @@ def alarms_outlast_the_damage(ledger: Ledger, fact: CommandSent) -> Iterator[str
     record = ledger.record_of(fact.process)
     if not isinstance(command, DisarmAlarm) or command.alarm.kind != CORRUPT or record is None:
         return
-    voters = _overlooked_voters(ledger, fact.process, record.cluster_id)
+    voters = _detectably_damaged_voters(ledger, fact.process, record.cluster_id)
     if voters and record.cluster_id not in ledger.damage.majority_damaged:
         yield f"CORRUPT is disarmed while {voters} votes with a wrong value"
 
 
-def _overlooked_voters(ledger: Ledger, process: int, cluster: str) -> str:
+def _detectably_damaged_voters(ledger: Ledger, process: int, cluster: str) -> str:
     """Return the damaged voters that the scheduler could have found, separated by commas.
 
     Voters that were still intact when it compared them during the alarm are left out.
     """
     damage = ledger.damage
-    damaged_at_comparison = damage.at_comparison.get(process, damage.ever_damaged)
+    damaged_at_comparison = damage.damaged_at_comparison.get(process, damage.ever_damaged)
     return ", ".join(sorted(damage.damaged_voters(cluster) & damaged_at_comparison))
 
 
@@ -108,7 +112,7 @@ def corruption_problem(fact: Settled, model: Model) -> str:
         return ""
     alarms = (reason for reason in reasons(model, fact.now) if reason.code is Code.ALARM_CORRUPT)
     asks_operator = any(
-        step.code in OPERATOR_DISARMS for reason in alarms for step in reason.about["remedy"]
+        step.code in MANUAL_DISARM_CODES for reason in alarms for step in reason.about["remedy"]
     )
     return "" if asks_operator else "CORRUPT is still raised"
 
@@ -144,7 +148,11 @@ def the_marked_are_no_seeds(ledger: Ledger, fact: Stored) -> Iterator[str]:
     if reseed is None or reseed.stage is not ReseedStage.SEEDING or reseed.point is not None:
         return
     seed = fact.record.member(reseed.seed)
-    if seed is not None and seed.id in damage.marked and seed.name not in damage.requested_seeds:
+    if (
+        seed is not None
+        and seed.id in damage.marked_corrupt
+        and seed.name not in damage.requested_seeds
+    ):
         yield f"{seed.name} is chosen as the seed member, but was marked as corrupt"
 
 
@@ -157,5 +165,5 @@ def damaged_data_is_kept(ledger: Ledger, fact: DamagedDataDestroyed) -> Iterator
     if removed_at is None or record is None or record.uninstalling:
         return
     if (kept_for := fact.now - removed_at) < ledger.settings.keep_for:
-        name = ledger.damage.marked[fact.member]
+        name = ledger.damage.marked_corrupt[fact.member]
         yield f"the data of {name} is destroyed {kept_for:.0f} s after its removal as corrupt"

@@ -22,19 +22,19 @@ __all__ = ["DamageLedger"]
 class DamageLedger:
     """The corruption in all clusters of a world.  Members are etcd IDs unless stated otherwise."""
 
-    present: dict[str, f.DamageChanged] = field(factory=dict)
+    current_by_cluster: dict[str, f.DamageChanged] = field(factory=dict)
     """The current damage of each cluster."""
     ever_damaged: set[str] = field(factory=set)
     """Members that have had a wrong value."""
     majority_damaged: set[str] = field(factory=set)
     """Clusters in which a majority of the voters has had the same wrong values."""
-    at_comparison: dict[int, set[str]] = field(factory=dict)
+    damaged_at_comparison: dict[int, set[str]] = field(factory=dict)
     """A copy of `ever_damaged` from each scheduler's last comparison, if CORRUPT was
     raised.
     """
     hashes: dict[int, Mapping[str, DataHash]] = field(factory=dict)
     """The hashes from each scheduler's last comparison of several members, by member name."""
-    marked: dict[str, str] = field(factory=dict)
+    marked_corrupt: dict[str, str] = field(factory=dict)
     """The names of the members that were saved as corrupt, by ID."""
     marked_before_upload: set[str] = field(factory=set)
     """The members that were marked as corrupt when the last backup began."""
@@ -45,12 +45,12 @@ class DamageLedger:
 
     def damaged_voters(self, cluster: str) -> set[str]:
         """Return the cluster's voters that have a wrong value now."""
-        fact = self.present.get(cluster)
+        fact = self.current_by_cluster.get(cluster)
         return set() if fact is None else fact.damage.keys() & fact.voters
 
     def note_damage(self, fact: f.DamageChanged) -> None:
         """Note which members have wrong values, and whether a majority has the same ones."""
-        self.present[fact.cluster] = fact
+        self.current_by_cluster[fact.cluster] = fact
         self.ever_damaged |= fact.damage.keys()
         voters_per_damage = Counter(
             fact.damage[voter] for voter in self.damaged_voters(fact.cluster)
@@ -68,20 +68,24 @@ class DamageLedger:
     def note_command(self, fact: f.CommandSent, knowledge: SchedulerKnowledge) -> None:
         """Note who is damaged or marked corrupt when a comparison, backup or removal starts."""
         command = fact.command
-        if isinstance(command, HashMembers) and knowledge.corrupt_alarms():
-            self.at_comparison[fact.process] = set(self.ever_damaged)
+        if isinstance(command, HashMembers) and knowledge.ids_in_corrupt_alarms():
+            self.damaged_at_comparison[fact.process] = set(self.ever_damaged)
         elif isinstance(command, HashMembers):
-            self.at_comparison.pop(fact.process, None)
+            self.damaged_at_comparison.pop(fact.process, None)
         elif isinstance(command, PrepareUpload):
-            self.marked_before_upload = set(self.marked)
-        elif isinstance(command, RemoveMember) and command.id in self.marked:
+            self.marked_before_upload = set(self.marked_corrupt)
+        elif isinstance(command, RemoveMember) and command.id in self.marked_corrupt:
             self.removed_at.setdefault(command.id, fact.now)
 
     def keep_marks_of(self, members: Iterable[Member]) -> None:
         """Keep only the `corrupt` flags of `members`.  The others were lost with the record."""
-        self.marked = {member.id: member.name for member in members if member.corrupt}
-        self.removed_at = {key: at for key, at in self.removed_at.items() if key in self.marked}
+        self.marked_corrupt = {member.id: member.name for member in members if member.corrupt}
+        self.removed_at = {
+            key: at for key, at in self.removed_at.items() if key in self.marked_corrupt
+        }
 
     def note_save(self, record: Record) -> None:
         """Note the members that a saved record marks as corrupt."""
-        self.marked |= {member.id: member.name for member in record.members if member.corrupt}
+        self.marked_corrupt |= {
+            member.id: member.name for member in record.members if member.corrupt
+        }

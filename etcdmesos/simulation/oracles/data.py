@@ -57,8 +57,8 @@ def acknowledged_writes_are_kept(
     if isinstance(fact, CopyDestroyed):
         yield from _check_destroyed_copy(ledger, fact)
     elif isinstance(fact, DataAtRest):
-        yield from _check_data_at_rest(ledger, fact)
-    elif isinstance(fact, ClusterAnnounced) or fact.cluster not in ledger.data.written_to:
+        yield from _check_final_data(ledger, fact)
+    elif isinstance(fact, ClusterAnnounced) or fact.cluster not in ledger.data.clusters_with_writes:
         yield from _check_initial_data(ledger, fact.cluster)
 
 
@@ -74,7 +74,7 @@ def _check_initial_data(ledger: Ledger, cluster: str) -> Iterator[str]:
     def usable(copy: Copy, write: WriteAcknowledged) -> bool:
         """Return whether the scheduler should have recovered `write` from this disk or backup."""
         if any(
-            _consent_covers(ledger, consent, began, copy, write) for consent in beginning.accepted
+            _consent_covers(ledger, consent, began, copy, write) for consent in beginning.consents
         ):
             return False
         # `destroyed` means by etcd-mesos, which is no excuse.  `away` is seconds unreachable.
@@ -106,14 +106,14 @@ def _consent_covers(
         # A reseed from a named member gives up the data of all others.
         return copy.member != request.member
     # A plain reseed gives up only unreachable data, and an unfinished reseed's writes.
-    return copy.away > 0 or _seed_abandoned(ledger, consent, write)
+    return copy.away > 0 or _went_to_abandoned_reseed(ledger, consent, write)
 
 
-def _seed_abandoned(ledger: Ledger, consent: Consent, write: WriteAcknowledged) -> bool:
+def _went_to_abandoned_reseed(ledger: Ledger, consent: Consent, write: WriteAcknowledged) -> bool:
     """Return whether `write` went to a new cluster that was never announced to clients, and that
     the operator gave up by requesting another reseed."""
     position = ledger.data.position(write.cluster)
-    unannounced_at_request = consent.announced < position < consent.cluster_count
+    unannounced_at_request = consent.announced_position < position < consent.cluster_count
     return consent.fact.request == "reseed" and unannounced_at_request
 
 
@@ -144,12 +144,14 @@ def lost_writes_stay_recoverable(ledger: Ledger, fact: CopyDestroyed) -> Iterato
     """
     data = ledger.data
     writes = ledger.acknowledged.values()
-    lacking = (w for w in writes if data.was_left_behind(w) and w.key not in data.rolled_back)
-    if not data.has_accepted("uninstall") and (lost := _keys_without_other_copy(fact, lacking)):
+    lacking = (
+        w for w in writes if data.was_lost_in_recovery(w) and w.key not in data.rolled_back_keys
+    )
+    if not data.has_consent("uninstall") and (lost := _keys_without_other_copy(fact, lacking)):
         yield f"the product destroyed {fact.copy.name}; the cluster lacks {format_keys(lost)}"
 
 
-def _check_data_at_rest(ledger: Ledger, fact: DataAtRest) -> Iterator[str]:
+def _check_final_data(ledger: Ledger, fact: DataAtRest) -> Iterator[str]:
     """Report the acknowledged writes that are missing without an excuse at the end of a run."""
     data = ledger.data
     copies = fact.census.copies
@@ -173,7 +175,7 @@ def _check_data_at_rest(ledger: Ledger, fact: DataAtRest) -> Iterator[str]:
 
     def usable(copy: Copy, write: WriteAcknowledged) -> bool:
         """Return whether the scheduler should have recovered `write` from this disk or backup."""
-        if any(_seed_abandoned(ledger, consent, write) for consent in data.accepted):
+        if any(_went_to_abandoned_reseed(ledger, consent, write) for consent in data.consents):
             return False
         return copy.destroyed or copy.longest_away < ledger.settings.reseed_timeout
 
@@ -183,8 +185,8 @@ def _check_data_at_rest(ledger: Ledger, fact: DataAtRest) -> Iterator[str]:
 def _required_writes(ledger: Ledger) -> list[WriteAcknowledged]:
     """Return the writes that must still exist: not lost earlier, and none after an uninstall."""
     data = ledger.data
-    writes = () if data.has_accepted("uninstall") else ledger.acknowledged.values()
-    return [write for write in writes if not data.was_left_behind(write)]
+    writes = () if data.has_consent("uninstall") else ledger.acknowledged.values()
+    return [write for write in writes if not data.was_lost_in_recovery(write)]
 
 
 def _report_avoidable_loss(
@@ -214,8 +216,8 @@ def intact_majorities_are_kept(ledger: Ledger, fact: ClusterBegan) -> Iterator[s
     A majority is intact if a restart, time or disk space would give it a quorum.
     """
     # A request for a restore excuses only a cluster that was made from a backup.
-    requests = (consent.fact.request for consent in ledger.data.accepted)
-    if ledger.data.announced is None:
+    requests = (consent.fact.request for consent in ledger.data.consents)
+    if ledger.data.last_announcement is None:
         return  # there is no earlier cluster to replace
     if any(fact.from_backup or "restore" not in request for request in requests):
         return
@@ -233,11 +235,11 @@ def revisions_never_go_back(ledger: Ledger, fact: WriteAcknowledged) -> Iterator
     data = ledger.data
     if restorer is None or not restorer.bumps:
         return
-    if (duplicate := data.revisions.get(fact.revision)) is not None:
+    if (duplicate := data.write_by_revision.get(fact.revision)) is not None:
         yield f"revision {fact.revision} was issued twice: for {duplicate.key} and for {fact.key}"
-    if fact.cluster in data.written_to:
+    if fact.cluster in data.clusters_with_writes:
         return
-    for write in data.revisions.values():
+    for write in data.write_by_revision.values():
         earlier = data.position(write.cluster) < data.position(fact.cluster)
         if earlier and write.revision > fact.revision:
             prefix = f"{fact.key} has revision {fact.revision}"
@@ -249,7 +251,7 @@ def volumes_of_members_stay(ledger: Ledger, fact: CopyDestroyed) -> Iterator[str
     """Check that no volume is destroyed that holds the data of a listed member, unless an operator
     has released it or uninstalls the cluster."""
     data = ledger.data
-    if fact.volume and fact.in_use and data.announced and not data.has_accepted("uninstall"):
+    if fact.volume and fact.in_use and data.last_announcement and not data.has_consent("uninstall"):
         yield f"the volume with {fact.copy.name} is destroyed, but holds a member's data"
 
 

@@ -16,7 +16,7 @@ class Consent:
     fact: f.LossAccepted
     cluster_count: int
     """The number of clusters that had started.  The request covers only their writes."""
-    announced: int
+    announced_position: int
     """The position of the cluster that clients were directed to."""
 
 
@@ -27,7 +27,7 @@ class ClusterStart:
     fact: f.ClusterBegan
     position: int
     """The number of clusters that started before this one."""
-    accepted: tuple[Consent, ...]
+    consents: tuple[Consent, ...]
     """The operator's requests that applied at that time."""
 
 
@@ -36,15 +36,15 @@ class DataLedger:
     """The succession of clusters in one world, and the losses that the operator has accepted."""
 
     clusters: dict[str, ClusterStart] = field(factory=dict)
-    announced: f.ClusterAnnounced | None = None
+    last_announcement: f.ClusterAnnounced | None = None
     """The newest cluster that clients were directed to."""
-    accepted: tuple[Consent, ...] = ()
+    consents: tuple[Consent, ...] = ()
     """The requests that apply now.  Each expires when a later cluster is announced."""
-    rolled_back: set[str] = field(factory=set)
+    rolled_back_keys: set[str] = field(factory=set)
     """Keys that the operator has rolled back, if the undo had them or a fault prevented that."""
-    written_to: set[str] = field(factory=set)
+    clusters_with_writes: set[str] = field(factory=set)
     """Clusters that have acknowledged a write."""
-    revisions: dict[int, f.WriteAcknowledged] = field(factory=dict)
+    write_by_revision: dict[int, f.WriteAcknowledged] = field(factory=dict)
     """Writes by revision, since the last bootstrap: an empty cluster begins at revision 1."""
 
     def position(self, cluster: str) -> int:
@@ -54,9 +54,9 @@ class DataLedger:
 
     def note_cluster(self, fact: f.ClusterBegan) -> None:
         """Note a new cluster.  Revisions start over unless it comes from a reseed or restore."""
-        self.clusters[fact.cluster] = ClusterStart(fact, len(self.clusters), self.accepted)
+        self.clusters[fact.cluster] = ClusterStart(fact, len(self.clusters), self.consents)
         if not fact.seeded:
-            self.revisions.clear()
+            self.write_by_revision.clear()
 
     def note_announcement(self, fact: f.ClusterAnnounced) -> None:
         """Note that clients are now directed to a new cluster.
@@ -64,37 +64,37 @@ class DataLedger:
         The operator's permissions to lose writes expire if they were given before it started.
         """
         census = self.clusters[fact.cluster].fact.census
-        self.rolled_back -= self.clusters[fact.cluster].fact.keys
-        if self.has_accepted("restore -over-living"):
-            self.rolled_back |= census.undo | census.uncopyable
-        self.announced = fact
+        self.rolled_back_keys -= self.clusters[fact.cluster].fact.keys
+        if self.has_consent("restore -over-living"):
+            self.rolled_back_keys |= census.undo | census.uncopyable
+        self.last_announcement = fact
         position = self.position(fact.cluster)
-        self.accepted = tuple(
-            consent for consent in self.accepted if consent.cluster_count > position
+        self.consents = tuple(
+            consent for consent in self.consents if consent.cluster_count > position
         )
 
     def note_consent(self, fact: f.LossAccepted) -> None:
         """Note an operator's request that may lose writes, or its cancellation."""
         if fact.request == "restore -cancel":
-            self.accepted = tuple(
-                consent for consent in self.accepted if consent.fact.request != "restore"
+            self.consents = tuple(
+                consent for consent in self.consents if consent.fact.request != "restore"
             )
             return
-        announced = self.position(self.announced.cluster) if self.announced else -1
-        self.accepted += (Consent(fact, len(self.clusters), announced),)
+        announced = self.position(self.last_announcement.cluster) if self.last_announcement else -1
+        self.consents += (Consent(fact, len(self.clusters), announced),)
 
-    def has_accepted(self, request: str) -> bool:
+    def has_consent(self, request: str) -> bool:
         """Return whether the operator's consent to data loss by `request` still applies."""
-        return any(consent.fact.request == request for consent in self.accepted)
+        return any(consent.fact.request == request for consent in self.consents)
 
-    def was_left_behind(self, write: f.WriteAcknowledged) -> bool:
+    def was_lost_in_recovery(self, write: f.WriteAcknowledged) -> bool:
         """Return whether the cluster that clients now use started without this earlier write.
 
         Either the loss was checked at that start, or the replaced cluster accepted the write while
         it was cut off.
         """
-        if self.announced is None:
+        if self.last_announcement is None:
             return False
-        beginning = self.clusters[self.announced.cluster]
+        beginning = self.clusters[self.last_announcement.cluster]
         earlier = self.position(write.cluster) < beginning.position
         return earlier and write.key not in beginning.fact.keys

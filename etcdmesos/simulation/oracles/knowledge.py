@@ -85,12 +85,12 @@ class SchedulerKnowledge:
     change_sent_since_save: bool = False
     """Whether it has requested a membership change since it last saved the record."""
     subscribed: bool = False
-    subscriptions: int = 0
+    subscription_count: int = 0
     reconciled_tasks: set[str] = field(factory=set)
     """Tasks whose status has arrived in this subscription."""
     master_state: MasterState | None = None
     """The master's state, if it was read in this subscription."""
-    machines: tuple[MachineWindow, ...] = ()
+    maintenance_schedule: tuple[MachineWindow, ...] = ()
     """The maintenance schedule, as last read."""
     held_offers: set[str] = field(factory=set)
     """The offers of this subscription that were not used, declined or rescinded."""
@@ -98,13 +98,13 @@ class SchedulerKnowledge:
     """Tasks that Mesos, the operator or the record called terminal, or whose launch failed."""
     proven_dead: set[str] = field(factory=set)
     """The reported dead tasks that have certainly exited, and are not just presumed gone."""
-    abandoned: set[str] = field(factory=set)
+    lost_tasks: set[str] = field(factory=set)
     """Tasks whose agent has unregistered."""
-    started: set[str] = field(factory=set)
+    started_tasks: set[str] = field(factory=set)
     served_tokens: set[str] = field(factory=set)
     """Tokens of generations of which a member was seen serving."""
-    launched: set[str] = field(factory=set)
-    alive: set[str] = field(factory=set)
+    launched_tasks: set[str] = field(factory=set)
+    live_tasks: set[str] = field(factory=set)
     """Tasks whose last status in this subscription shows that they are alive."""
     healthy_tasks: set[str] = field(factory=set)
     """Tasks whose last status is TASK_RUNNING, and not unhealthy."""
@@ -132,7 +132,7 @@ class SchedulerKnowledge:
     """The membership change that was requested and has no outcome yet."""
     rebuilt_epoch: int = 0
     """The epoch of the last record that this process has rebuilt."""
-    added: set[str] = field(factory=set)
+    requested_learners: set[str] = field(factory=set)
     """Members whose addition was requested."""
 
     def saw_catch_up(self, learner: str) -> bool:
@@ -144,7 +144,7 @@ class SchedulerKnowledge:
         voters = [
             health
             for health in healths
-            if health.serving_voter and health.cluster_id == learner_health.cluster_id
+            if health.is_serving_voter and health.cluster_id == learner_health.cluster_id
         ]
         return bool(voters) and all(
             health.commit_index <= learner_health.applied_index for health in voters
@@ -154,9 +154,9 @@ class SchedulerKnowledge:
         """Return the IDs of the members that recently responded as serving voters."""
         since = self.now - FRESH_INTERVALS * settings.probe_interval - 1e-6
         healths = [probe.health for probe in self.last_probes.values() if probe.at >= since]
-        return {health.member_id for health in healths if health.serving_voter}
+        return {health.member_id for health in healths if health.is_serving_voter}
 
-    def corrupt_alarms(self) -> set[str]:
+    def ids_in_corrupt_alarms(self) -> set[str]:
         """Return the member IDs in the CORRUPT alarms that members have reported."""
         alarms = (alarm for probe in self.last_probes.values() for alarm in probe.health.alarms)
         return {alarm.member_id for alarm in alarms if alarm.kind == CORRUPT}
@@ -240,7 +240,7 @@ def _on_member_probed(
     knowledge.current_probes[event.member] = response
     knowledge.denying_access.discard(event.member)
     member = before.record.member(event.member)
-    if event.health.serving_voter and member and member.step.value != "removing":
+    if event.health.is_serving_voter and member and member.step.value != "removing":
         knowledge.served_tokens.add(before.record.cluster_token)
     same_cluster = event.health.cluster_id == before.record.cluster_id
     # Members keep reporting a dead leader until the next election.
@@ -250,7 +250,7 @@ def _on_member_probed(
     )
     if reports_leader(event.health) and same_cluster and not leader_is_dead:
         knowledge.quorum_possible_at = knowledge.now
-    if event.health.serving_voter:
+    if event.health.is_serving_voter:
         _note_quorum_members(knowledge, event.health, before.record, settings)
 
 
@@ -295,23 +295,23 @@ def _on_subscribed(knowledge: SchedulerKnowledge, _: e.Subscribed) -> None:
     """Forget what the last subscription showed, and restart the wait before a reseed."""
     knowledge.subscribed = True
     knowledge.quorum_possible_at = knowledge.now
-    knowledge.subscriptions += 1
+    knowledge.subscription_count += 1
     knowledge.reconciled_tasks = set()
     knowledge.held_offers = set()
     knowledge.master_state = None
-    knowledge.alive = set()
+    knowledge.live_tasks = set()
 
 
 def _on_disconnected(knowledge: SchedulerKnowledge, _: e.Disconnected) -> None:
     knowledge.subscribed = False
     knowledge.held_offers = set()
     knowledge.master_state = None
-    knowledge.alive = set()
+    knowledge.live_tasks = set()
 
 
 def _on_master_state(knowledge: SchedulerKnowledge, event: e.MasterStateRead) -> None:
     """Keep the master's state, unless it was requested in an earlier subscription."""
-    if event.subscription == knowledge.subscriptions:
+    if event.subscription == knowledge.subscription_count:
         knowledge.master_state = event.state
 
 
@@ -320,7 +320,7 @@ def _on_catalogue(knowledge: SchedulerKnowledge, event: e.CatalogueRead) -> None
 
 
 def _on_maintenance_schedule(knowledge: SchedulerKnowledge, event: e.MaintenanceRead) -> None:
-    knowledge.machines = event.machines
+    knowledge.maintenance_schedule = event.machines
 
 
 def _on_offers(knowledge: SchedulerKnowledge, event: e.OffersReceived) -> None:
@@ -337,22 +337,22 @@ def _on_task_update(knowledge: SchedulerKnowledge, event: e.TaskUpdated) -> None
     knowledge.reconciled_tasks.add(status.task_id)
     if status.state is TaskState.ERROR and "duplicate ID" in status.message:
         return  # only a second launch failed; the first task may still run
-    knowledge.alive.discard(status.task_id)
+    knowledge.live_tasks.discard(status.task_id)
     if status.terminal:
         knowledge.reported_dead.add(status.task_id)
     if status.dead:
         knowledge.proven_dead.add(status.task_id)
     elif status.state in ALIVE and status.task_id not in knowledge.proven_dead:
-        knowledge.alive.add(status.task_id)
+        knowledge.live_tasks.add(status.task_id)
         knowledge.reported_dead.discard(status.task_id)
-        knowledge.abandoned.discard(status.task_id)
+        knowledge.lost_tasks.discard(status.task_id)
     if status.state is TaskState.LOST:
-        knowledge.abandoned.add(status.task_id)
+        knowledge.lost_tasks.add(status.task_id)
     knowledge.healthy_tasks.discard(status.task_id)
     if status.state is TaskState.RUNNING and status.healthy is not False:
         knowledge.healthy_tasks.add(status.task_id)
     if status.state in STARTED:
-        knowledge.started.add(status.task_id)
+        knowledge.started_tasks.add(status.task_id)
     if status.state in (TaskState.STARTING, TaskState.RUNNING):
         if not knowledge.reachable_tasks:
             knowledge.quorum_possible_at = knowledge.now
@@ -376,7 +376,7 @@ def _note_quorum_members(
         for name in voters
         if (probe := knowledge.last_probes.get(name)) is not None
         and probe.at >= since
-        and probe.health.serving_voter
+        and probe.health.is_serving_voter
         and (probe.health.cluster_id, probe.health.leader, probe.health.term)
         == (health.cluster_id, health.leader, health.term)
     ]
@@ -441,7 +441,9 @@ def _learn_from_record(knowledge: SchedulerKnowledge, loaded: Record | None) -> 
         t.id for t in tasks if t.ended and TaskState(t.ended) not in PRESUMED_GONE
     }
     if loaded is not None and loaded.change is not None:
-        knowledge.added.add(loaded.change.member)  # an earlier scheduler may have requested it
+        knowledge.requested_learners.add(
+            loaded.change.member
+        )  # an earlier scheduler may have requested it
 
 
 def dead_members(knowledge: SchedulerKnowledge, record: Record) -> set[str]:

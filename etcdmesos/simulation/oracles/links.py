@@ -188,7 +188,7 @@ def nothing_changes_without_links(ledger: Ledger, fact: Stepped) -> Iterator[str
         recorded
         - knowledge.reconciled_tasks
         - knowledge.reported_dead
-        - knowledge.launched
+        - knowledge.launched_tasks
         - launched
     )
     if unreconciled and not all(

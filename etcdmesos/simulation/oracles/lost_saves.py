@@ -32,15 +32,15 @@ Each framework counts these from 1.
 
 def before_save(ledger: Ledger, fact: f.Stored) -> None:
     """Before oracles check a save, adjust their history for a lost or rolled-back record."""
-    _follow_framework(ledger, fact.record)
+    _switch_framework_history(ledger, fact.record)
     if ledger.is_rebuild(fact):
-        _record_rebuilt(ledger, fact.record)
+        _note_record_rebuilt(ledger, fact.record)
     elif ledger.record_replaced:
-        _reuse_names(ledger, fact.record)
-        _reuse_generation(ledger, fact.record)
+        _forget_reused_names(ledger, fact.record)
+        _forget_reused_generation(ledger, fact.record)
 
 
-def record_replaced(ledger: Ledger, fact: f.RecordReplaced) -> None:
+def note_record_replaced(ledger: Ledger, fact: f.RecordReplaced) -> None:
     """Reset the oracles' history to match a record that a fault has rolled back or deleted."""
     record = fact.record
     ledger.record_replaced = True
@@ -51,33 +51,33 @@ def record_replaced(ledger: Ledger, fact: f.RecordReplaced) -> None:
         n: writer for n, writer in ledger.writer_of_epoch.items() if n <= epoch
     }
     if record is not None:
-        _follow_framework(ledger, record)
-        _continue_from(ledger, record)
+        _switch_framework_history(ledger, record)
+        _reset_ledger_to(ledger, record)
         ledger.removed_members -= {
             member.name for member in (*record.members, *record.lost_members)
         }
 
 
-def _record_rebuilt(ledger: Ledger, record: Record) -> None:
+def _note_record_rebuilt(ledger: Ledger, record: Record) -> None:
     """Note a rebuilt record, which describes an existing cluster under a new generation."""
-    _continue_from(ledger, record)
+    _reset_ledger_to(ledger, record)
     if not record.cluster_id:
         return
-    ledger.removed_members -= ledger.last_members.pop(record.cluster_id, set())
+    ledger.removed_members -= ledger.members_of_replaced_cluster.pop(record.cluster_id, set())
     first = ledger.generation_of_cluster.get(record.cluster_id, record.generation)
     ledger.renumbered[record.generation] = first
     ledger.generation_of_token.setdefault(record.cluster_token, record.generation)
     ledger.restores.ever_current.add(first)
 
 
-def _continue_from(ledger: Ledger, record: Record) -> None:
+def _reset_ledger_to(ledger: Ledger, record: Record) -> None:
     """Make the oracles compare later saves with this rolled-back or rebuilt `record`."""
     ledger.saved_record = record
-    ledger.restores.lost = record.lost_members
+    ledger.restores.lost_members = record.lost_members
     for member in (*record.members, *record.lost_members):
         ledger.generation_of[member.name] = member.generation
     ledger.damage.keep_marks_of(_current_and_former_members(record))
-    ledger.forgotten_names = set(_names_after(ledger, record))
+    ledger.forgotten_names = set(_names_newer_than(ledger, record))
     attempts = {*ledger.seeds, *ledger.restores.attempts}
     ledger.forgotten_generations = {attempt for attempt in attempts if attempt > record.generation}
     ledger.forgotten_generations.discard(_seed_generation(record))
@@ -87,7 +87,7 @@ def _current_and_former_members(record: Record) -> tuple[Member, ...]:
     return (*record.members, *record.lost_members, *(kept.member for kept in record.leftovers))
 
 
-def _names_after(ledger: Ledger, record: Record) -> Iterator[str]:
+def _names_newer_than(ledger: Ledger, record: Record) -> Iterator[str]:
     """Yield the used member names and task IDs that are too new for `record` to know of."""
     members = filter(OWN_MEMBER_NAME.fullmatch, ledger.generation_of)
     yield from (name for name in members if task_number(name) >= record.next_member)
@@ -99,7 +99,7 @@ def _names_after(ledger: Ledger, record: Record) -> Iterator[str]:
             yield task_id
 
 
-def _reuse_names(ledger: Ledger, record: Record) -> None:
+def _forget_reused_names(ledger: Ledger, record: Record) -> None:
     """Forget the earlier use of names that were lost with a record, if `record` reuses them."""
     names = {member.name for member in record.members}
     names |= {task.id for member in _current_and_former_members(record) for task in member.tasks}
@@ -115,7 +115,7 @@ def _reuse_names(ledger: Ledger, record: Record) -> None:
             group.discard(name)
 
 
-def _reuse_generation(ledger: Ledger, record: Record) -> None:
+def _forget_reused_generation(ledger: Ledger, record: Record) -> None:
     """Forget a reseed or restore that was lost with a record, once its generation is reused."""
     generation = _seed_generation(record)
     if generation in ledger.forgotten_generations:
@@ -135,7 +135,7 @@ def _seed_generation(record: Record) -> int:
     return 0
 
 
-def _follow_framework(ledger: Ledger, record: Record) -> None:
+def _switch_framework_history(ledger: Ledger, record: Record) -> None:
     """Swap in the ledger's history of the record's Mesos framework, if that has changed.
 
     Each framework numbers its members and generations from 1.  A record without members is ignored.

@@ -31,7 +31,9 @@ def names_are_used_once(ledger: Ledger, fact: Stored) -> Iterator[str]:
     before = ledger.saved_record
     for member in record.members:
         previous = ledger.generation_of.get(member.name, member.generation)
-        if previous != member.generation and not _is_committed_seed(before, record, member.name):
+        if previous != member.generation and not _completes_reseed_from(
+            before, record, member.name
+        ):
             yield f"{member.name} of generation {previous} is used again in {member.generation}"
     if before is not None and record.next_member < before.next_member:
         yield f"the next member's number went back from {before.next_member}"
@@ -55,7 +57,7 @@ def rebuilt_records_fit_what_runs(ledger: Ledger, fact: Stored) -> Iterator[str]
             yield f"the rebuilt record would use the name of {running.member} again"
 
 
-def _is_committed_seed(before: Record | None, after: Record, name: str) -> bool:
+def _completes_reseed_from(before: Record | None, after: Record, name: str) -> bool:
     """Return whether the save completes a reseed from the data of member `name`."""
     reseed = before.reseed if before is not None else None
     return reseed is not None and (name, after.generation) == (reseed.seed, reseed.generation)
@@ -76,7 +78,7 @@ def data_belongs_to_one_member(ledger: Ledger, fact: EtcdStarted) -> Iterator[st
     directory = ledger.directory_of.get(fact.member, fact.directory)
     if directory != fact.directory:
         yield f"{fact.member} starts in {fact.directory}, but its data is in {directory}"
-    member = ledger.member_of.get(fact.directory, fact.member)
+    member = ledger.member_of_directory.get(fact.directory, fact.member)
     if member != fact.member:
         yield f"{fact.member} starts on the data of {member}"
     generation = ledger.generation_of_token.get(fact.token, fact.generation)
@@ -187,7 +189,7 @@ def launches_stay_within_the_size(ledger: Ledger, fact: CommandSent) -> Iterator
     member_names = {task_id.rpartition("-")[0] for task_id in may_run}
     if len(member_names) > limit:
         yield f"{len(may_run)} tasks may run: {', '.join(sorted(may_run))}"
-    agents = [ledger.agent_of[task_id] for task_id in may_run - pending]
+    agents = [ledger.agent_of_task[task_id] for task_id in may_run - pending]
     agents += [task.agent_id for task in fact.command.tasks]
     if ledger.settings.single_instance_per_agent and len(set(agents)) < len(agents):
         yield f"two tasks are on one agent: {', '.join(sorted(agents))}"
@@ -251,7 +253,7 @@ def serving_is_noted(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
     same_cluster = record.cluster_id in ("", event.health.cluster_id) and record.restore is None
     if member is None or member.step is Step.REMOVING or not same_cluster:
         return
-    if event.health.serving_voter and not fact.step.model.record.served:
+    if event.health.is_serving_voter and not fact.step.model.record.served:
         yield f"{event.member} is serving, but the record does not say that the cluster has served"
 
 
@@ -395,7 +397,7 @@ def only_the_hopeless_are_given_up(ledger: Ledger, fact: Stepped) -> Iterator[st
 def _count_started_members(
     task_ids_per_member: list[set[str]], knowledge: SchedulerKnowledge
 ) -> int:
-    return sum(bool(ids & knowledge.started) for ids in task_ids_per_member)
+    return sum(bool(ids & knowledge.started_tasks) for ids in task_ids_per_member)
 
 
 # Oracles on external members, which the scheduler can neither hold nor start.
@@ -528,7 +530,7 @@ def _count_agreeing_members(
     for member in model.record.members:
         probe = knowledge.last_probes.get(member.name)
         dead = any(task.id in knowledge.proven_dead for task in member.tasks)
-        if probe is None or dead or now - probe.at > max_age or not probe.health.serving_voter:
+        if probe is None or dead or now - probe.at > max_age or not probe.health.is_serving_voter:
             continue
         votes[probe.health.cluster_id, probe.health.leader] += 1
     return max(votes.values(), default=0)

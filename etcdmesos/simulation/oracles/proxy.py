@@ -17,9 +17,9 @@ def a_proxy_serves_only_its_cluster(ledger: Ledger, fact: ProxyServed | Stored) 
     """Check that no write through the proxy reaches the wrong cluster: another framework's, that of
     a reseed or restore that is later abandoned, or one whose successor it has already served."""
     if isinstance(fact, Stored):
-        yield from _abandoned_seeds(ledger, fact.record.cluster_id)
+        yield from _check_abandoned_clusters(ledger, fact.record.cluster_id)
         return
-    committed = ledger.proxy.committed
+    committed = ledger.proxy.saved_clusters
     previous = ledger.proxy.last_served.get(fact.process, "")
     if fact.cluster not in ledger.data.clusters:
         yield f"the proxy serves cluster {fact.cluster}, which belongs to another framework"
@@ -27,9 +27,9 @@ def a_proxy_serves_only_its_cluster(ledger: Ledger, fact: ProxyServed | Stored) 
         yield f"the proxy has gone back from cluster {previous} to the replaced {fact.cluster}"
 
 
-def _abandoned_seeds(ledger: Ledger, saved: str) -> Iterator[str]:
+def _check_abandoned_clusters(ledger: Ledger, saved: str) -> Iterator[str]:
     """Report proxied writes to a reseeded or restored cluster that was abandoned for `saved`."""
-    for cluster in sorted(ledger.proxy.served.difference(ledger.proxy.committed)):
+    for cluster in sorted(ledger.proxy.served_clusters.difference(ledger.proxy.saved_clusters)):
         beginning = ledger.data.clusters[cluster]
         if beginning.fact.seeded and beginning.position < ledger.data.position(saved):
             yield f"the proxy has served the seed {cluster}, which is abandoned for {saved}"

@@ -11,9 +11,9 @@ from etcdmesos.simulation import facts as f
 class ProxyLedger:
     """The IDs of the clusters that the proxy has served, and of those that it should serve."""
 
-    committed: list[str] = field(factory=list)
+    saved_clusters: list[str] = field(factory=list)
     """The clusters that a scheduler has saved as current.  Each has replaced those before it."""
-    served: set[str] = field(factory=set)
+    served_clusters: set[str] = field(factory=set)
     """The clusters that have acknowledged a write through the proxy."""
     last_served: dict[int, str] = field(factory=dict)
     """The last of these for each process of the proxy."""
@@ -21,7 +21,7 @@ class ProxyLedger:
     @property
     def current(self) -> str:
         """Return the cluster that no other has replaced, or "" if none has served yet."""
-        return self.committed[-1] if self.committed else ""
+        return self.saved_clusters[-1] if self.saved_clusters else ""
 
     def note_save(self, cluster: str, *, rebuilt: bool) -> None:
         """Make a newly saved cluster ID the current one.
@@ -29,12 +29,12 @@ class ProxyLedger:
         A former cluster becomes current again only if a lost record was `rebuilt` from it, not if
         the record was rolled back.
         """
-        if rebuilt and cluster in self.committed:
-            self.committed.remove(cluster)
-        if cluster and cluster not in self.committed:
-            self.committed.append(cluster)
+        if rebuilt and cluster in self.saved_clusters:
+            self.saved_clusters.remove(cluster)
+        if cluster and cluster not in self.saved_clusters:
+            self.saved_clusters.append(cluster)
 
     def note_write(self, fact: f.ProxyServed) -> None:
         """Note an acknowledged write."""
-        self.served.add(fact.cluster)
+        self.served_clusters.add(fact.cluster)
         self.last_served[fact.process] = fact.cluster

@@ -10,7 +10,7 @@ import json
 from base64 import b64decode
 from collections.abc import Iterator, Mapping
 
-from etcdmesos.cluster.queries.launch_config import AMOUNTS
+from etcdmesos.cluster.queries.launch_config import RESOURCE_KEYS
 from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.rollout.undo import UNDONE
 from etcdmesos.cluster.state.commands import AddLearner, Launch, PromoteLearner, RemoveMember
@@ -27,7 +27,7 @@ from etcdmesos.simulation.oracles.knowledge import (
     readdressed_members,
 )
 
-KINDS: dict[type[MembershipCommand], ChangeKind] = {
+CHANGE_KINDS: dict[type[MembershipCommand], ChangeKind] = {
     AddLearner: ChangeKind.ADD,
     PromoteLearner: ChangeKind.PROMOTE,
     RemoveMember: ChangeKind.REMOVE,
@@ -105,12 +105,16 @@ def learners_have_caught_up(ledger: Ledger, fact: CommandSent | MembersChanged) 
     The scheduler cannot know what was committed after the voters' last responses.
     """
     if isinstance(fact, MembersChanged):
-        if fact.kind == "promote" and not fact.by_hand and fact.member not in ledger.caught_up:
+        if (
+            fact.kind == "promote"
+            and not fact.by_hand
+            and fact.member not in ledger.caught_up_learners
+        ):
             yield f"{fact.member} is a voter, but has not caught up"
     elif isinstance(fact.command, PromoteLearner):
         learner = fact.command.id
         knowledge = ledger.knowledge_of(fact.process)
-        if learner not in ledger.caught_up and not knowledge.saw_catch_up(learner):
+        if learner not in ledger.caught_up_learners and not knowledge.saw_catch_up(learner):
             yield f"{_describe(fact.command)}, but the learner has not caught up"
 
 
@@ -122,7 +126,7 @@ def the_dead_leave_first(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     record = ledger.record_of(fact.process)
     if not isinstance(command, AddLearner) or record is None or knowledge.member_list is None:
         return
-    if command.member in knowledge.added:
+    if command.member in knowledge.requested_learners:
         return  # this is a retry, and a voter may have died since the first attempt
     for member in record.members:
         ids = {task.id for task in member.tasks}
@@ -198,7 +202,7 @@ def changes_are_on_record(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     if change is None:
         yield f"{_describe(command)}, but the record has no change"
         return
-    if (change.kind, change.member) != (KINDS[type(command)], command.member):
+    if (change.kind, change.member) != (CHANGE_KINDS[type(command)], command.member):
         yield f"{_describe(command)}, but the saved change is {change.kind.value} {change.member}"
     elif isinstance(command, AddLearner):
         member = record.member(command.member)
@@ -233,7 +237,7 @@ def only_the_failed_are_removed(ledger: Ledger, fact: CommandSent) -> Iterator[s
     dead = bool(ids) and ids <= knowledge.proven_dead  # an external member has no tasks
     if dead or _counts_as_corrupt(ledger, fact, member) or _removes_surplus_member(ledger, fact):
         return
-    presumed_dead = bool(ids) and ids <= knowledge.reported_dead | knowledge.abandoned
+    presumed_dead = bool(ids) and ids <= knowledge.reported_dead | knowledge.lost_tasks
     timeout = ledger.settings.probe_patience if presumed_dead else ledger.settings.member_timeout
     served_at = knowledge.in_quorum_at.get(member.name)
     if served_at is not None and knowledge.now - served_at < timeout - 0.001:
@@ -272,7 +276,7 @@ def _counts_as_corrupt(ledger: Ledger, fact: CommandSent, member: Member) -> boo
     """
     if ledger.settings.compare_interval:
         return member.corrupt
-    return member.id in ledger.knowledge_of(fact.process).corrupt_alarms()
+    return member.id in ledger.knowledge_of(fact.process).ids_in_corrupt_alarms()
 
 
 def _removes_surplus_member(ledger: Ledger, fact: CommandSent) -> bool:
@@ -288,7 +292,7 @@ def _removes_surplus_member(ledger: Ledger, fact: CommandSent) -> bool:
 
 def _describe(command: MembershipCommand) -> str:
     member = command.member or (command.id if isinstance(command, RemoveMember) else "")
-    return f"the scheduler asks to {KINDS[type(command)].value} {member}"
+    return f"the scheduler asks to {CHANGE_KINDS[type(command)].value} {member}"
 
 
 # Oracles on planned work: drained agents, maintenance, and rollouts that are undone.
@@ -332,7 +336,7 @@ def drains_are_heard(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
 @oracle(Invariant.MAINTENANCE, Stepped)
 def machines_are_left_in_time(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that members on machines in the last maintenance schedule are marked to leave."""
-    machines = ledger.knowledge_of(fact.process).machines
+    machines = ledger.knowledge_of(fact.process).maintenance_schedule
     model = fact.step.model
     if not machines or fact.before.phase != model.phase or model.phase not in REPLACEMENT_PHASES:
         return
@@ -388,4 +392,4 @@ def _launch_settings(member: Member) -> list[str]:
 def _resources_differ(member: Member, former: Mapping[str, str]) -> bool:
     """Return whether the member's last task has other resources than the settings `former`."""
     launch_config = member.tasks[-1].given if member.tasks else {}
-    return any(launch_config.get(name) != former.get(name) for name in AMOUNTS)
+    return any(launch_config.get(name) != former.get(name) for name in RESOURCE_KEYS)

@@ -302,7 +302,7 @@ def holds_come_before_seeds(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     reseed = ledger.seeds.get(fact.generation)
     if record is None or reseed is None or not reseed.proven:
         return
-    if not ledger.is_attempt(fact.generation):
+    if not ledger.is_pending_generation(fact.generation):
         return
     running = {
         etcd.member
@@ -323,7 +323,7 @@ def seeds_are_new_clusters(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     of no other attempt may run.
     """
     record = ledger.saved_record
-    if record is None or not record.served or not ledger.is_attempt(fact.generation):
+    if record is None or not record.served or not ledger.is_pending_generation(fact.generation):
         return
     if fact.generation in ledger.restores.attempts:
         return  # see `restored_clusters_are_new`

@@ -23,7 +23,7 @@ __all__ = [
     "RestoreAttempt",
     "RestoreLedger",
     "decode_backup_command",
-    "is_regular",
+    "is_regular_backup",
     "restore_in_progress",
 ]
 
@@ -35,7 +35,7 @@ RESTORE_EVENTS = (BackupChecked, RestoreAsked)
 class Ancestry:
     """The origin of the data of a cluster that a reseed or restore has created."""
 
-    base: int
+    source_generation: int
     """The generation that the data came from, or 0 for another framework's backup."""
 
 
@@ -53,17 +53,17 @@ class RestoreLedger:
 
     verified_backups: dict[str, Manifest] = field(factory=dict)
     """The backups that were intact when their manifest was written, by name."""
-    checked: dict[int, set[str]] = field(factory=dict)
+    checked_sha256s: dict[int, set[str]] = field(factory=dict)
     """The SHA-256 of the snapshots that each scheduler process has read back intact."""
-    requested: set[int] = field(factory=set)
+    processes_with_request: set[int] = field(factory=set)
     """The scheduler processes that have received a restore request."""
-    later_flags: set[Source] = field(factory=set)
+    later_restore_sources: set[Source] = field(factory=set)
     """The operator has restarted the schedulers with these values of -restore-from."""
     rollback_requests: dict[int, int] = field(factory=dict)
     """The highest acknowledged revision at each scheduler's last rollback request."""
     rollbacks: set[int] = field(factory=set)
     """The generations that were made from a backup while old members were still running."""
-    lost: tuple[Member, ...] = ()
+    lost_members: tuple[Member, ...] = ()
     """The members of the cluster that was lost, as they were when the last restore began."""
     attempts: dict[int, RestoreAttempt] = field(factory=dict)
     """The attempts by generation."""
@@ -78,9 +78,9 @@ class RestoreLedger:
         """Note a checked backup or a restore request that a scheduler process has received."""
         event = fact.event
         if isinstance(event, BackupChecked):
-            self.checked.setdefault(process, set()).add(event.point.sha256)
+            self.checked_sha256s.setdefault(process, set()).add(event.point.sha256)
         elif isinstance(event, RestoreAsked):
-            self.requested.add(process)
+            self.processes_with_request.add(process)
             # The scheduler rejects a second request while it prepares the first.
             if event.over_living and fact.before.pending_rollback() is None:
                 self.rollback_requests[process] = acknowledged_revision
@@ -90,7 +90,7 @@ class RestoreLedger:
         self.ever_current.add(after.generation)
         restore = after.restore
         if restore is not None and restore_in_progress(before) is None:
-            self.lost = after.lost_members
+            self.lost_members = after.lost_members
         if restore is not None and restore.stage in (RestoreStage.FETCHING, RestoreStage.SEEDING):
             member = after.members[0].name if after.members else ""
             self.attempts.setdefault(restore.generation, RestoreAttempt(restore, member))
@@ -110,16 +110,16 @@ class RestoreLedger:
     def inherit(self, other: RestoreLedger) -> None:
         """Copy the backups and requests from `other`, since they outlive a Mesos framework."""
         self.verified_backups = other.verified_backups
-        self.checked = other.checked
-        self.requested = other.requested
+        self.checked_sha256s = other.checked_sha256s
+        self.processes_with_request = other.processes_with_request
 
-    def from_a_backup(self, generation: int) -> bool:
+    def is_from_backup(self, generation: int) -> bool:
         """Return whether the cluster of that generation was made from a backup."""
         return generation in self.attempts or generation in self.rollbacks
 
     def restored_since(self, generation: int) -> bool:
         """Return whether the cluster of a later generation was made from a backup."""
-        return any(other > generation for other in self.ancestry if self.from_a_backup(other))
+        return any(other > generation for other in self.ancestry if self.is_from_backup(other))
 
 
 def restore_in_progress(record: Record | None) -> Restore | None:
@@ -140,7 +140,7 @@ class BackupLedger:
     """The names of the backups that upload an existing snapshot from a sandbox."""
     in_progress: dict[int, str] = field(factory=dict)
     """The backup that each scheduler has requested, and neither verified nor abandoned."""
-    survivors: set[str] = field(factory=set)
+    taken_without_quorum: set[str] = field(factory=set)
     """The names of the verified backups that are marked as taken without a quorum."""
 
     def note_command(self, fact: CommandSent, record: Record | None) -> None:
@@ -169,15 +169,15 @@ class BackupLedger:
 class ChangeLogLedger:
     """The history of the change log."""
 
-    empty_at: dict[str, list[float]] = field(factory=dict)
+    empty_segment_times: dict[str, list[float]] = field(factory=dict)
     """The times at which empty segments arrived in each backup's folder."""
-    backed_up_at: list[float] = field(factory=list)
+    backup_times: list[float] = field(factory=list)
     forced_open: bool = False
-    built: dict[str, SnapshotBuilt] = field(factory=dict)
+    built_snapshots: dict[str, SnapshotBuilt] = field(factory=dict)
     """The snapshots that were built for restores, by SHA-256."""
 
 
-def is_regular(backup: Manifest) -> bool:
+def is_regular_backup(backup: Manifest) -> bool:
     """Return whether the backup is of a serving cluster.  The change log follows only those."""
     return not (backup.survivor or backup.leftover)
 

@@ -76,13 +76,13 @@ def restores_are_wanted(ledger: Ledger, fact: Stored) -> Iterator[str]:
     if restore.by_operator:
         deferred = before.deferred_restore if before is not None else None
         requested_earlier = deferred and deferred.by_operator
-        if fact.process not in ledger.restores.requested and not requested_earlier:
+        if fact.process not in ledger.restores.processes_with_request and not requested_earlier:
             yield "a manual restore starts, but the operator did not request it"
         return
     if before is not None and before.restore is not None:
         yield f"an abandoned restore starts again: {before.restore.failure}"
     if before is None or not before.served:
-        requested = (settings.source, *ledger.restores.later_flags)
+        requested = (settings.source, *ledger.restores.later_restore_sources)
         if restore.source not in requested or fact.record.restores:
             yield f"a new cluster is restored from {restore.source}, which was not requested"
         return
@@ -105,7 +105,7 @@ def only_what_was_read_back_is_restored(ledger: Ledger, fact: Stored) -> Iterato
     if manifest is None:
         yield f"{point.name} is chosen for a restore, but is not a verified backup"
     elif point.moment is not None:
-        built = ledger.log.built.get(point.sha256)
+        built = ledger.log.built_snapshots.get(point.sha256)
         if built is None or built.revision != point.revision:
             yield (
                 f"{point.name} is chosen for a restore to {point.moment}, "
@@ -115,7 +115,7 @@ def only_what_was_read_back_is_restored(ledger: Ledger, fact: Stored) -> Iterato
         ledger, manifest, point
     ):
         yield f"{point.name} is chosen for a restore, but its saved details are wrong"
-    if point.sha256 not in ledger.restores.checked.get(fact.process, ()):
+    if point.sha256 not in ledger.restores.checked_sha256s.get(fact.process, ()):
         yield f"{point.name} is chosen for a restore, but was not read back"
     if restore.source.name not in ("", point.name):
         yield f"{point.name} is chosen for a restore, but {restore.source.name} was requested"
@@ -123,7 +123,7 @@ def only_what_was_read_back_is_restored(ledger: Ledger, fact: Stored) -> Iterato
 
 def _revision_matches(ledger: Ledger, manifest: Manifest, point: RestorePoint) -> bool:
     """Return whether the restore point's revision is the manifest's or the built snapshot's."""
-    built = ledger.log.built.get(point.sha256)
+    built = ledger.log.built_snapshots.get(point.sha256)
     return point.revision in (manifest.revision, built.revision if built is not None else None)
 
 
@@ -165,14 +165,14 @@ def the_living_are_set_back_when_asked(ledger: Ledger, fact: Stored) -> Iterator
     reseed = fact.record.reseed
     if reseed is None or reseed.point is None or previous_record is None:
         return
-    if not reseed.cluster_was_serving and _lost_quorum(previous_record):
+    if not reseed.cluster_was_serving and _is_reseeding_after_quorum_loss(previous_record):
         return
     if previous_record.reseed is not None and previous_record.reseed.point == reseed.point:
         return
     if fact.process not in ledger.restores.rollback_requests:
         yield f"the cluster is rolled back to {reseed.point.name} without a request"
         return
-    if reseed.point.sha256 not in ledger.restores.checked.get(fact.process, ()):
+    if reseed.point.sha256 not in ledger.restores.checked_sha256s.get(fact.process, ()):
         yield f"the cluster is rolled back to {reseed.point.name}, which was not read back"
     undo = ledger.restores.verified_backups.get(reseed.before)
     acknowledged = ledger.restores.rollback_requests[fact.process]
@@ -185,7 +185,7 @@ def the_living_are_set_back_when_asked(ledger: Ledger, fact: Stored) -> Iterator
         )
 
 
-def _lost_quorum(record: Record) -> bool:
+def _is_reseeding_after_quorum_loss(record: Record) -> bool:
     """Return whether a reseed is in progress because of quorum loss, and not for a rollback."""
     return record.reseed is not None and not record.reseed.cluster_was_serving
 
@@ -254,7 +254,7 @@ def restores_are_on_record(ledger: Ledger, fact: DataRestored) -> Iterator[str]:
     restore = attempt.restore
     if restore.point is None or fact.sha256 != restore.point.sha256:
         yield "the restored snapshot is not the one in the record"
-    built = ledger.log.built.get(fact.sha256)
+    built = ledger.log.built_snapshots.get(fact.sha256)
     verified = ledger.restores.verified_backups
     built_from_verified = built is not None and built.backup in verified
     if not built_from_verified and not any(
@@ -275,7 +275,7 @@ def restored_clusters_are_new(ledger: Ledger, fact: EtcdStarted) -> Iterator[str
     """
     attempt = ledger.restores.attempts.get(fact.generation)
     record = ledger.saved_record
-    if attempt is None or record is None or not ledger.is_attempt(fact.generation):
+    if attempt is None or record is None or not ledger.is_pending_generation(fact.generation):
         return
     if attempt.member != fact.member:
         yield f"{fact.member} starts as the restored member instead of {attempt.member}"
@@ -333,7 +333,7 @@ def restores_are_told(ledger: Ledger, fact: Stored) -> Iterator[str]:
             f"but was {before.highest_revision}"
         )
     released = {member.name for member in before.lost_members if member.data_gone}
-    for member in ledger.restores.lost:
+    for member in ledger.restores.lost_members:
         if member.data_gone or member.name in released:
             continue
         if member.tasks and not any(
@@ -376,7 +376,7 @@ def failed_restores_change_nothing(ledger: Ledger, fact: Stored) -> Iterator[str
     if restore_in_progress(before) is None:
         return
     by_name = {member.name: member for member in after.members}
-    for member in ledger.restores.lost:
+    for member in ledger.restores.lost_members:
         current = by_name.get(member.name)
         if current is None or not _is_unchanged(current, member):
             yield f"a restore was abandoned, but {member.name} has changed in the record"
@@ -398,12 +398,14 @@ def _is_unchanged(member: Member, lost: Member) -> bool:
 def the_restored_have_it_all(ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that, at the end of a run, a restored cluster still has every key of its backup."""
     generation = (
-        ledger.first_generation(ledger.saved_record.generation) if ledger.saved_record else 0
+        ledger.original_generation(ledger.saved_record.generation) if ledger.saved_record else 0
     )
     # Follow the reseeds back to the last generation that was made from a backup.
-    while generation and not ledger.restores.from_a_backup(generation):
+    while generation and not ledger.restores.is_from_backup(generation):
         ancestry = ledger.restores.ancestry.get(generation)
-        generation = ledger.first_generation(ancestry.base) if ancestry is not None else 0
+        generation = (
+            ledger.original_generation(ancestry.source_generation) if ancestry is not None else 0
+        )
     restored = ledger.restores.restored.get(generation)
     if restored is None or fact.keys is None or fact.lost_majority:
         return

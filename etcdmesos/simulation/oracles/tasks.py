@@ -39,7 +39,7 @@ def strays_are_ended(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     settings = ledger.settings
     killed_now = {command.task_id for command in fact.step.commands if isinstance(command, Kill)}
     retry_limit = settings.grace + settings.kill_again + 1.0
-    for task_id in sorted(knowledge.alive):
+    for task_id in sorted(knowledge.live_tasks):
         if model.record.member_or_leftover_of_task(task_id) is not None or task_id in killed_now:
             continue
         killed_at = knowledge.last_kill_at.get(task_id)

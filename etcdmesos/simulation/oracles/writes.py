@@ -79,16 +79,16 @@ def liveness_problem(fact: Settled, model: Model) -> str:
     record = model.record
     if model.phase == "healthy":
         listed = (fact.voters, fact.listed)
-        expected = record.target_size + _extra_members(record)
+        expected = record.target_size + _allowed_extra_members(record)
         if None not in listed and listed != (expected, expected):
             return f"reported healthy while etcd lists {fact.voters} voters, {fact.listed} members"
-        return "" if _blocked_by_a_split(fact, model) else _adoption_problem(record)
+        return "" if _blocked_by_data_mismatch(fact, model) else _adoption_problem(record)
     if Code.REBUILDING_RECORD in _reason_codes(fact, model):
         possible = fact.commits or fact.rebuildable
         return "the record is not rebuilt, although a member's data is intact" if possible else ""
     if fact.namesake and Code.CLUSTER_EXISTED in _reason_codes(fact, model):
         return ""  # only the operator knows whose data the other framework had
-    if _blocked_by_volumes(fact, model) or _blocked_by_a_split(fact, model):
+    if _blocked_by_volumes(fact, model) or _blocked_by_data_mismatch(fact, model):
         return ""
     if Code.EARLIER_CLUSTER_HAS_BACKUPS in _reason_codes(fact, model) and _backup_is_too_new(model):
         return ""
@@ -132,7 +132,7 @@ def _lost_members_problem(fact: Settled, model: Model) -> str:
     if model.phase not in _waiting_phases(fact, model):
         return f"{model.phase} with {len(lost)} of {len(members)} members lost"
     sentence = why(model, fact.now)
-    unnamed = [m.name for m in lost if not _wait_is_named(model, m, sentence)]
+    unnamed = [m.name for m in lost if not _mentions_lost_member(model, m, sentence)]
     unnamed += sorted(name for name in readdressed if name not in sentence)
     return f"why() does not say that {', '.join(unnamed)} is lost" if unnamed else ""
 
@@ -160,7 +160,7 @@ def _backup_is_too_new(model: Model) -> bool:
     )
 
 
-def _blocked_by_a_split(fact: Settled, model: Model) -> bool:
+def _blocked_by_data_mismatch(fact: Settled, model: Model) -> bool:
     """Return whether the voters' data differs, the status says so, and no operator steps in."""
     return (
         fact.split and not fact.operator and Code.NO_MAJORITY_AGREES in _reason_codes(fact, model)
@@ -172,7 +172,7 @@ def _reason_codes(fact: Settled, model: Model) -> set[Code]:
     return {reason.code for reason in reasons(model, fact.now)}
 
 
-def _extra_members(record: Record) -> int:
+def _allowed_extra_members(record: Record) -> int:
     """Return how many members above the target size are acceptable.
 
     That is 1 while an adopted cluster of size 1 still has its last member outside Mesos.
@@ -225,7 +225,7 @@ def _waiting_phases(fact: Settled, model: Model) -> tuple[str, ...]:
     return ("degraded", "reconfiguring")
 
 
-def _wait_is_named(model: Model, member: Member, sentence: str) -> bool:
+def _mentions_lost_member(model: Model, member: Member, sentence: str) -> bool:
     """Return whether `sentence` names the member and, unless the cluster is lost, its state."""
     if member.name not in sentence:
         return False
@@ -329,7 +329,7 @@ def old_ones_go_after_newer_ones_count(ledger: Ledger, fact: BackupRemoved) -> I
     ]
     if not newer:
         yield f"{fact.name} is deleted, but no newer backup is verified and intact"
-    had_quorum = fact.counted and fact.name not in ledger.backups.survivors
+    had_quorum = fact.counted and fact.name not in ledger.backups.taken_without_quorum
     if newer and had_quorum and all(backup.survivor for backup in newer):
         yield f"{fact.name} is deleted, but all newer backups are survivors' snapshots"
     if fact.age <= MIN_RETENTION_SECONDS:

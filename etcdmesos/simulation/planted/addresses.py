@@ -8,7 +8,7 @@ from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.simulation.options import Cores, real_cores
-from etcdmesos.simulation.planted.registry import planted, replacing
+from etcdmesos.simulation.planted.registry import planted, with_patched_module
 
 
 @planted("acknowledged_writes_are_kept")
@@ -19,4 +19,4 @@ def knows_machines_only_by_address() -> Cores:
     def match_by_address(offers: Sequence[Offer], member: Member, _record: Record) -> list[Offer]:
         return [offer for offer in offers if offer.address == member.host]
 
-    return replacing(real_cores(), places, offers_of_members_machine=match_by_address)
+    return with_patched_module(real_cores(), places, offers_of_members_machine=match_by_address)

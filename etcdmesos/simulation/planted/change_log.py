@@ -19,7 +19,7 @@ from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.simulation.options import Cores, real_cores
-from etcdmesos.simulation.planted.registry import planted, replacing
+from etcdmesos.simulation.planted.registry import planted, with_patched_module
 from etcdmesos.statemachine.step import Event
 
 ROUNDING_SECONDS = 3.0
@@ -94,7 +94,7 @@ def restores_the_snapshot_alone() -> Cores:
 def reseeds_without_the_log() -> Cores:
     """Plant a bug: a reseed uses only the survivor's data, instead of adding the newer writes that
     the scheduler's change log has in memory."""
-    return replacing(real_cores(), change_log, applies=lambda *_: False)
+    return with_patched_module(real_cores(), change_log, may_extend_snapshot=lambda *_: False)
 
 
 @planted("needed_segments_stay")
@@ -103,10 +103,10 @@ def deletes_the_log_with_a_newer_backup() -> Cores:
     writes that were logged while that next backup ran are still needed."""
 
     class Deleting(ChangeRecorder):
-        def _open(self, command: OpenLog, log: ChangeLog) -> Event:
+        def _open_log(self, command: OpenLog, log: ChangeLog) -> Event:
             if command.previous is not None:
                 log.delete(command.previous.name)
-            return super()._open(command, log)
+            return super()._open_log(command, log)
 
     return evolve(real_cores(), following=Deleting)
 
@@ -115,24 +115,24 @@ def deletes_the_log_with_a_newer_backup() -> Cores:
 def goes_on_after_a_gap() -> Cores:
     """Plant a bug: when a compaction leaves a gap in the change log, logging continues at the
     newest revision instead of starting from a new backup."""
-    return replacing(real_cores(), follower, new_backup_reason=lambda *_, **__: "")
+    return with_patched_module(real_cores(), follower, new_backup_reason=lambda *_, **__: "")
 
 
 @planted("idle_clusters_store_little")
 def stores_empty_segments_all_the_time() -> Cores:
     """Plant a bug: an idle cluster stores an empty change log segment every 10 s, not rarely."""
-    return replacing(real_cores(), follower, IDLE_SEGMENT_SECONDS=10.0)
+    return with_patched_module(real_cores(), follower, IDLE_SEGMENT_SECONDS=10.0)
 
 
 @planted("backups_are_not_endless")
 def every_log_is_too_long() -> Cores:
     """Plant a bug: a change log counts as full after one segment, so each backup triggers
     another."""
-    return replacing(real_cores(), follower, MAX_SEGMENTS_PER_BACKUP=1)
+    return with_patched_module(real_cores(), follower, MAX_SEGMENTS_PER_BACKUP=1)
 
 
 @planted("closed_logs_are_complete")
 def reopens_before_the_mark_is_gone() -> Cores:
     """Plant a bug: a cluster that was made read-only for a move accepts writes again before the
     backup target's marker, which says that no more writes follow, is removed."""
-    return replacing(real_cores(), closing, closed_mark_removed=lambda _: True)
+    return with_patched_module(real_cores(), closing, closed_mark_removed=lambda _: True)

@@ -18,8 +18,8 @@ from etcdmesos.etcd.hashes import Comparison, DataHash, compare
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
     planted,
-    replacing,
     scheduler_with,
+    with_patched_module,
     with_step_filter,
 )
 from etcdmesos.statemachine.step import Step
@@ -35,14 +35,14 @@ def trusts_the_first_hash() -> Cores:
     def trust_first(hashes: Mapping[str, DataHash], *_: object) -> Comparison:
         return compare(hashes, majority=1)
 
-    return replacing(scheduler_with(), comparing, compare=trust_first)
+    return with_patched_module(scheduler_with(), comparing, compare=trust_first)
 
 
 @planted("damaged_members_leave")
 def compares_only_hashes() -> Cores:
     """Plant a bug: the corruption check compares hashes but not revisions, so it misses an idle
     member that has lost its last write."""
-    return replacing(
+    return with_patched_module(
         scheduler_with(), comparing, compare=lambda hashes, majority, _: compare(hashes, majority)
     )
 
@@ -54,7 +54,7 @@ def trusts_the_name_in_the_alarm() -> Cores:
 
     def plan(context: Context) -> Context:
         alarms = alarm._corrupt_alarms(context.model, context.now)
-        return alarm.plan_corrupt_alarm(alarm._mark_accused_members(context, alarms))
+        return alarm.plan_corrupt_alarm(alarm._mark_alarmed_members_corrupt(context, alarms))
 
     return scheduler_with({"plan_corrupt_alarm": plan})
 
@@ -85,26 +85,28 @@ def disarms_at_once() -> Cores:
 def adds_beside_a_disagreement() -> Cores:
     """Plant a bug: a dead member is replaced although the two others' data differs, so the new one
     gets the damaged leader's snapshot and helps to outvote the sound member."""
-    return replacing(scheduler_with(), next_change, members_disagree=lambda _: False)
+    return with_patched_module(scheduler_with(), next_change, members_disagree=lambda _: False)
 
 
 @planted("damaged_members_leave")
 def never_confirms_a_difference() -> Cores:
     """Plant a bug: a member whose data differs is checked forever instead of marked as corrupt."""
-    return replacing(scheduler_with(), comparing, mark_corrupt=lambda context, _: context)
+    return with_patched_module(scheduler_with(), comparing, mark_corrupt=lambda context, _: context)
 
 
 @planted("moments_are_exact")
 def trusts_the_log_of_a_corrupt_leader() -> Cores:
     """Plant a bug: the change log that was read from a corrupt leader is not marked as suspect."""
-    return replacing(scheduler_with(), comparing, suspect_log_from=lambda context, _: context)
+    return with_patched_module(
+        scheduler_with(), comparing, distrust_log_read_from=lambda context, _: context
+    )
 
 
 @planted("damage_is_not_backed_up")
 def backs_up_without_comparing() -> Cores:
     """Plant a bug: a backup does not wait for a comparison of the members' hashes, so it may
     contain corrupt data."""
-    return replacing(
+    return with_patched_module(
         scheduler_with(), schedule, wait_for_comparison=lambda context, _: (context, False)
     )
 
@@ -129,4 +131,4 @@ def forgets_the_marks_without_a_quorum() -> Cores:
 @planted("damaged_data_is_kept")
 def discards_corrupt_data() -> Cores:
     """Plant a bug: a removed corrupt member's data is deleted instead of kept for inspection."""
-    return replacing(scheduler_with(), removal, leftovers_after_corruption=lambda *_: ())
+    return with_patched_module(scheduler_with(), removal, leftovers_after_corruption=lambda *_: ())

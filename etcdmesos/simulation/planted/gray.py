@@ -15,21 +15,21 @@ from etcdmesos.cluster.state.model import Context, MemberView
 from etcdmesos.cluster.state.record import BY_SLOWNESS
 from etcdmesos.cluster.state.slowness import LATE_SECONDS
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import planted, replacing, scheduler_with
+from etcdmesos.simulation.planted.registry import planted, scheduler_with, with_patched_module
 
 
 @planted("a_stuck_member_does_not_serve")
 def an_answer_is_service() -> Cores:
     """Plant a bug: a member that responds and names the leader counts as serving, even if it has
     stopped applying Raft entries."""
-    return replacing(scheduler_with(), measurements, _stalled_since=lambda *_: None)
+    return with_patched_module(scheduler_with(), measurements, _stalled_since=lambda *_: None)
 
 
 @planted("no_planned_stop_beside_a_stuck_member")
 def restarts_beside_a_stuck_member() -> Cores:
     """Plant a bug: a planned restart proceeds instead of waiting while another member's disk
     hangs."""
-    return replacing(scheduler_with(), budget, disruption_blocker=lambda *_: None)
+    return with_patched_module(scheduler_with(), budget, disruption_blocker=lambda *_: None)
 
 
 @planted("only_slow_members_are_blamed")
@@ -45,7 +45,7 @@ def blames_the_leader_for_a_slow_scheduler() -> Cores:
         slow = tuple(name for name, view in views.items() if leads_slowly(view))
         return evolve(compare_members(views, *arguments), slow=slow)
 
-    return replacing(scheduler_with(), performance, compare_members=compare)
+    return with_patched_module(scheduler_with(), performance, compare_members=compare)
 
 
 @planted("slow_disks_cause_no_repair")

@@ -18,10 +18,10 @@ from etcdmesos.executor.model import Context as ExecutorContext
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
     executor_with,
-    gate_with,
     planted,
-    replacing,
-    rule_for,
+    real_safety_rule,
+    with_patched_module,
+    with_safety_rules,
     with_step_filter,
 )
 from etcdmesos.statemachine.step import Step
@@ -35,20 +35,24 @@ NEVER_SECONDS = 1e9
 def trusts_an_old_record() -> Cores:
     """Plant a bug: tasks that are newer than the record are killed as strays instead of spared, so
     restoring ZooKeeper from a backup kills serving members."""
-    real_rule = rule_for(acts.StopTask)
+    real_rule = real_safety_rule(acts.StopTask)
 
     def may_stop(model: Model, act: acts.StopTask, now: float) -> Verdict:
         is_stray = model.record.member_of_task(act.task_id) is None
         return Granted() if is_stray else real_rule(model, act, now)
 
-    return replacing(gate_with({acts.StopTask: may_stop}), stale_record, is_newer=lambda *_: False)
+    return with_patched_module(
+        with_safety_rules({acts.StopTask: may_stop}),
+        stale_record,
+        is_newer_than_record=lambda *_: False,
+    )
 
 
 @planted(WRITES_ORACLE)
 def discards_a_seed_that_serves() -> Cores:
     """Plant a bug: the first member of a reseeded cluster times out while no scheduler can observe
     it, and is discarded although it has accepted writes."""
-    cores = gate_with(
+    cores = with_safety_rules(
         {acts.DiscardSeed: lambda *_: Granted()}, reset_stage_timers=lambda context: context
     )
     return evolve(
@@ -79,7 +83,7 @@ def forgets_where_the_data_is() -> Cores:
 def overlooks_a_newer_backup() -> Cores:
     """Plant a bug: a reseed uses a survivor's data, although a backup is newer than all
     survivors."""
-    return replacing(gate_with({}), copies, newest_backup=lambda *_, **__: None)
+    return with_patched_module(with_safety_rules({}), copies, newest_backup=lambda *_, **__: None)
 
 
 @planted(WRITES_ORACLE)
@@ -101,33 +105,35 @@ def cuts_the_log_at_the_commit_index() -> Cores:
 def trusts_the_tail() -> Cores:
     """Plant a bug: a reseed counts all of a member's Raft log as committed, although a later leader
     may have replaced its tail."""
-    return replacing(gate_with({}), seed_choice, shared_revision=lambda revision, *_: revision)
+    return with_patched_module(
+        with_safety_rules({}), seed_choice, shared_revision=lambda revision, *_: revision
+    )
 
 
 @planted(MAJORITY_ORACLE)
 def reseeds_members_that_hang() -> Cores:
     """Plant a bug: a majority that hangs causes a reseed, although a restart would cure it."""
-    return replacing(gate_with({}), recovery, _majority_to_restart=lambda _: ())
+    return with_patched_module(with_safety_rules({}), recovery, _majority_to_restart=lambda _: ())
 
 
 @planted(WRITES_ORACLE)
 def a_reseed_request_accepts_every_loss() -> Cores:
     """Plant a bug: a reseed that the operator requests skips the check for a newer backup."""
-    real_rule = rule_for(acts.ChooseSeed)
+    real_rule = real_safety_rule(acts.ChooseSeed)
 
     def may_choose(model: Model, act: acts.ChooseSeed, now: float) -> Verdict:
         by_operator = model.record.reseed is not None and model.record.reseed.by_operator
         return Granted() if by_operator else real_rule(model, act, now)
 
-    return gate_with({acts.ChooseSeed: may_choose})
+    return with_safety_rules({acts.ChooseSeed: may_choose})
 
 
 @planted(WRITES_ORACLE)
 def takes_the_undo_before_the_stop() -> Cores:
     """Plant a bug: the backup for undoing a rollback dates from before the members stop instead of
     after, so it lacks the last acknowledged writes."""
-    return replacing(
-        gate_with({}),
+    return with_patched_module(
+        with_safety_rules({}),
         undo,
         choose_undo_source=lambda _, reseed, **__: UndoSaved(backup=reseed.before),
     )
@@ -142,20 +148,20 @@ def lost_writes_expire() -> Cores:
         expired = act.leftover.returned and model.unix_time(now) >= act.leftover.until
         return Granted() if expired else leftovers.may_drop(model, act, now)
 
-    return gate_with({acts.DropLeftover: may_drop})
+    return with_safety_rules({acts.DropLeftover: may_drop})
 
 
 @planted("it_ends_well")
 def keeps_empty_volumes() -> Cores:
     """Plant a bug: a restore destroys no volume, not even an empty one whose space it needs."""
-    real_rule = rule_for(acts.DestroyVolume)
+    real_rule = real_safety_rule(acts.DestroyVolume)
 
     def may_destroy(model: Model, act: acts.DestroyVolume, now: float) -> Verdict:
         if model.record.restore is not None:
             return Wait(Reason(Code.VOLUME_MAY_BE_NEEDED, member=act.volume.member))
         return real_rule(model, act, now)
 
-    return gate_with({acts.DestroyVolume: may_destroy})
+    return with_safety_rules({acts.DestroyVolume: may_destroy})
 
 
 @planted("awaited_clusters_are_not_replaced")

@@ -29,7 +29,7 @@ def believes_a_scheduler_without_a_record() -> Cores:
     -rebuild-record, so it serves no client although the members run."""
 
     class Buggy(Finder):
-        def _believes(self, *_: Any, **__: Any) -> bool:
+        def _is_trusted(self, *_: Any, **__: Any) -> bool:
             """Trust every scheduler, which is the deliberate bug."""
             return True
 
@@ -44,7 +44,7 @@ def follows_only_the_scheduler() -> Cores:
     class Buggy(Finder):
         def _infer_current_cluster(self, *args: Any, **kwargs: Any) -> None:
             """Keep the first cluster that was found, which is the deliberate bug."""
-            if self._found is None:
+            if self._last_found is None:
                 super()._infer_current_cluster(*args, **kwargs)
 
     return evolve(real_cores(), finder=Buggy)

@@ -192,7 +192,7 @@ def one_answers_for_all() -> Cores:
         event = context.event
         assert isinstance(event, e.MemberProbed)
         result = ACTIONS["handle_member_probed"](context)
-        if not event.health.serving_voter:
+        if not event.health.is_serving_voter:
             return result
         probed_view = result.model.member_view(event.member)
         views = {member.name: probed_view for member in result.model.record.members}

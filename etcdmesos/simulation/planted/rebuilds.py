@@ -7,21 +7,23 @@ from etcdmesos.cluster.lost_record import plan
 from etcdmesos.cluster.queries import copies, new_cluster
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import gate_with, planted, replacing
+from etcdmesos.simulation.planted.registry import planted, with_patched_module, with_safety_rules
 
 
 @planted("it_ends_well")
 def rebuilds_only_with_a_quorum() -> Cores:
     """Plant a bug: rebuilding a lost record waits for a quorum, although nothing restarts the
     members without a record."""
-    return replacing(gate_with({}), plan, _no_quorum_confirms=lambda *_: False)
+    return with_patched_module(with_safety_rules({}), plan, _no_quorum_confirms=lambda *_: False)
 
 
 @planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")
 def bootstraps_beside_its_volumes() -> Cores:
     """Plant a bug: a scheduler without a record looks only for an earlier cluster's tasks, not its
     volumes, so an empty cluster starts beside intact data."""
-    return replacing(gate_with({}), new_cluster, frameworks_with_volumes=lambda _: ())
+    return with_patched_module(
+        with_safety_rules({}), new_cluster, frameworks_with_volumes=lambda _: ()
+    )
 
 
 @planted("acknowledged_writes_are_kept")
@@ -37,4 +39,4 @@ def forgets_the_backups_with_the_record() -> Cores:
             if backup.generation == model.record.generation
         )
 
-    return replacing(gate_with({}), copies, current_backups=same_generation_only)
+    return with_patched_module(with_safety_rules({}), copies, current_backups=same_generation_only)

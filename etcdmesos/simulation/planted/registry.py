@@ -28,13 +28,13 @@ from etcdmesos.statemachine.step import Event, Step
 __all__ = [
     "PlantedBug",
     "executor_with",
-    "gate_with",
     "planted",
+    "real_safety_rule",
     "registered",
-    "replacing",
-    "rule_for",
     "scheduler_with",
     "with_membership_planner",
+    "with_patched_module",
+    "with_safety_rules",
     "with_step_filter",
 ]
 
@@ -113,17 +113,17 @@ def with_membership_planner(plan: Action) -> Cores:
     return scheduler_with(actions={"plan_membership": plan})
 
 
-def rule_for(act: type[Act]) -> Rule:
+def real_safety_rule(act: type[Act]) -> Rule:
     """Return the real safety rule that decides whether the scheduler may perform `act`."""
     return gate._RULES[act]
 
 
-def gate_with(rules: Mapping[type[Act], Rule], **actions: Action) -> Cores:
+def with_safety_rules(rules: Mapping[type[Act], Rule], **actions: Action) -> Cores:
     """Return the real controllers, with these safety rules and scheduler actions replaced."""
-    return replacing(scheduler_with(actions), gate, _RULES={**gate._RULES, **rules})
+    return with_patched_module(scheduler_with(actions), gate, _RULES={**gate._RULES, **rules})
 
 
-def replacing(cores: Cores, module: ModuleType, **names: object) -> Cores:
+def with_patched_module(cores: Cores, module: ModuleType, **names: object) -> Cores:
     """Return the controllers `cores`, with `names` patched in `module` during scheduler steps.
 
     A function that `module` defines is also replaced wherever `cluster/` has imported it, so moving
@@ -148,7 +148,7 @@ def replacing(cores: Cores, module: ModuleType, **names: object) -> Cores:
 
 
 def _bindings(module: ModuleType, name: str) -> Iterator[tuple[dict[str, Any], str]]:
-    """Yield each global variable that `replacing` has to set, as (namespace, name)."""
+    """Yield each global variable that `with_patched_module` has to set, as (namespace, name)."""
     original = vars(module)[name]
     yield vars(module), name
     if getattr(original, "__module__", None) != module.__name__:

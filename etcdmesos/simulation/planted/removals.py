@@ -35,10 +35,10 @@ from etcdmesos.mesos.resources import Resource, volume_id
 from etcdmesos.mesos.tasks import Task
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
-    gate_with,
     planted,
     scheduler_with,
     with_membership_planner,
+    with_safety_rules,
 )
 
 LONG_AGO = -1e6
@@ -378,7 +378,7 @@ def takes_the_volume_that_is_there() -> Cores:
         return evolve(result, commands=commands)
 
     never_destroy = Wait(Reason(Code.NOT_DECIDED))
-    return gate_with({DestroyVolume: lambda *_: never_destroy}, plan_membership=plan)
+    return with_safety_rules({DestroyVolume: lambda *_: never_destroy}, plan_membership=plan)
 
 
 def _with_offered_volume(launch: Launch, offers: Mapping[str, HeldOffer]) -> Launch:

@@ -181,12 +181,12 @@ def lets_the_returned_in_again() -> Cores:
 
 
 def _with_member_readmitted(
-    result: CoreStep[Model, Record], returned: Member
+    result: CoreStep[Model, Record], removed_member: Member
 ) -> CoreStep[Model, Record]:
-    """Return `result` changed to save the removed member `returned` as a voter again."""
+    """Return `result` changed to save the removed member `removed_member` as a voter again."""
     record = result.model.record
     saved = result.save is not None
-    members = (*record.members, evolve(returned, step=Step.VOTER))
+    members = (*record.members, evolve(removed_member, step=Step.VOTER))
     # Each save increments the sequence number.  Do that here unless the step already saves.
     record = evolve(record, members=members, sequence=record.sequence + (not saved))
     return evolve(result, model=evolve(result.model, record=record), save=record)

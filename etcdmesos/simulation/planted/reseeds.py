@@ -8,12 +8,12 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.queries.protections import in_force
+from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.safety import recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Granted
 from etcdmesos.cluster.state.commands import SendMessage
-from etcdmesos.cluster.state.model import Context, Model, ProgressView
+from etcdmesos.cluster.state.model import Context, Model, WriteProbeView
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.executor.commands import PutBack, RunCopy, StartEtcd
 from etcdmesos.executor.controller import CONDITIONS as EXECUTOR_GUARDS
@@ -27,8 +27,8 @@ from etcdmesos.simulation.planted.registry import (
     Action,
     executor_with,
     planted,
-    replacing,
     scheduler_with,
+    with_patched_module,
 )
 from etcdmesos.statemachine.step import Command, Event, Step
 
@@ -134,10 +134,12 @@ def does_not_wait_for_the_time_out() -> Cores:
 @planted("reseeds_only_when_quorum_is_gone")
 def reseeds_unasked() -> Cores:
     """Plant a bug: the scheduler reseeds by itself despite -auto-reseed=false."""
-    return replacing(
+    return with_patched_module(
         scheduler_with(),
         recovery,
-        in_force=lambda model: evolve(in_force(model), manual_reseed=False),
+        effective_protections=lambda model: evolve(
+            effective_protections(model), manual_reseed=False
+        ),
     )
 
 
@@ -215,7 +217,7 @@ def holds_though_a_survivor_knows_a_leader() -> Cores:
             name: evolve(view, latest=view.latest and evolve(view.latest, leader=""))
             for name, view in model.member_views.items()
         }
-        return {"member_views": views, "write_probe": ProgressView()}
+        return {"member_views": views, "write_probe": WriteProbeView()}
 
     return _with_false_model(falsify)
 
@@ -372,7 +374,9 @@ def takes_the_first_survivor() -> Cores:
         }
         return {"reports": reports}
 
-    return replacing(_with_false_model(falsify), seed_choice, _none_newer=lambda *_: Granted())
+    return with_patched_module(
+        _with_false_model(falsify), seed_choice, _grant_unless_copy_is_newer=lambda *_: Granted()
+    )
 
 
 @planted("attempts_have_their_own_generations")

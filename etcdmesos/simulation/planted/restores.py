@@ -48,17 +48,17 @@ def _with_changed_result(name: str, change: Callable[[Context, Context], Context
 
 
 def _with_false_record(
-    overrides: dict[str, Any], *names: str, at: Callable[[Restore | None], bool]
+    overrides: dict[str, Any], *names: str, when: Callable[[Restore | None], bool]
 ) -> Cores:
     """Return controllers whose actions `names` see a record with `overrides` applied.
 
-    This happens only while `at` returns True for the record's restore.
+    This happens only while `when` returns True for the record's restore.
     """
 
     def wrap_action(name: str) -> Action:
         def action(context: Context) -> Context:
             real_record = context.model.record
-            if not at(real_record.restore):
+            if not when(real_record.restore):
                 return ACTIONS[name](context)
             false_record = evolve(real_record, **overrides)
             result = ACTIONS[name](context.update(record=false_record))
@@ -256,13 +256,13 @@ def forgets_who_was_lost() -> Cores:
 @planted("restores_are_wanted", "it_ends_well")
 def restores_again_and_again() -> Cores:
     """Plant a bug: a failed restore is retried forever, instead of waiting for the operator."""
-    return _with_false_record({"restore": None}, "restore_if_lost", at=_has_failed)
+    return _with_false_record({"restore": None}, "restore_if_lost", when=_has_failed)
 
 
 @planted("nothing_begins_empty")
 def begins_empty_when_nothing_comes_of_it() -> Cores:
     """Plant a bug: a new cluster whose restore fails starts empty, instead of waiting."""
-    return _with_false_record({"restore": None}, "plan_bootstrap", "plan_offers", at=_has_failed)
+    return _with_false_record({"restore": None}, "plan_bootstrap", "plan_offers", when=_has_failed)
 
 
 # Planted bugs in backups: their source, their scheduling and their retention.

@@ -9,14 +9,19 @@ from etcdmesos.cluster.safety.acts import Granted, Verdict
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import gate_with, planted, replacing, scheduler_with
+from etcdmesos.simulation.planted.registry import (
+    planted,
+    scheduler_with,
+    with_patched_module,
+    with_safety_rules,
+)
 
 
 @planted("it_ends_well")
 def looks_only_once() -> Cores:
     """Plant a bug: a member's data counts as gone forever once an executor fails to find it,
     although its disk may be mounted later."""
-    return replacing(scheduler_with(), own_data, may_turn_up=lambda *_: False)
+    return with_patched_module(scheduler_with(), own_data, data_may_reappear=lambda *_: False)
 
 
 @planted("lost_writes_stay_recoverable")
@@ -28,7 +33,7 @@ def releases_the_declared_dead() -> Cores:
         declared_dead = act.leftover.task.ended == TaskState.GONE_BY_OPERATOR.value
         return Granted() if declared_dead else leftovers.may_drop(model, act, now)
 
-    return gate_with({acts.DropLeftover: may_drop})
+    return with_safety_rules({acts.DropLeftover: may_drop})
 
 
 @planted("it_ends_well")
@@ -42,4 +47,4 @@ def cannot_cancel_a_restore() -> Cores:
 def overlooks_the_volumes_of_a_lost_record() -> Cores:
     """Plant a bug: a restore overlooks the volumes from which a lost record could be rebuilt, and
     waits forever for the disk space that they occupy."""
-    return replacing(scheduler_with(), stages, earlier_claims=lambda *_: [])
+    return with_patched_module(scheduler_with(), stages, earlier_claims=lambda *_: [])

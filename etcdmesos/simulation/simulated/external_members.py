@@ -75,7 +75,7 @@ class ExternalMembers:
         """Return the client URLs of all external members."""
         return tuple(member.options.client_url for member in self._members.values())
 
-    def has(self, host: str) -> bool:
+    def has_host(self, host: str) -> bool:
         """Return whether `host` is the machine of an external member."""
         return host in self._members
 
@@ -89,7 +89,7 @@ class ExternalMembers:
         # Without data, only a member that joins for the first time can start.
         return written or (member.options.initial_cluster_state != "new" and not member.had_data)
 
-    def joined(self, name: str) -> bool:
+    def has_joined(self, name: str) -> bool:
         """Return whether the member has ever had data on its disk."""
         member = self._members.get(name)
         if member is None:

@@ -44,7 +44,7 @@ from etcdmesos.simulation.facts import NAMESAKE, ReopenForced
 from etcdmesos.simulation.simulated.backups.rebuild import check_and_rebuild
 from etcdmesos.simulation.simulated.backups.storage import CLUSTER, UNIX_START, SimulatedTarget
 from etcdmesos.simulation.simulated.etcd import EtcdClient, EtcdProcess
-from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import hex_id
 from etcdmesos.simulation.simulated.etcd.options import Version
 from etcdmesos.simulation.simulated.etcd.world import Alarm
 from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 
-__all__ = ["CLIENT_ENDPOINT", "Neighbour", "Operator", "Workload"]
+__all__ = ["CLIENT_ENDPOINT", "Operator", "SameNameFramework", "Workload"]
 
 
 # The workload writes unique keys through the members that the scheduler announces, and records the
@@ -72,7 +72,7 @@ class Workload:
 
     def __init__(self, world: World, pause: float) -> None:
         """Start writing, with an average of `pause` seconds between two writes."""
-        self.avoided: set[str] = set()
+        self.avoided_urls: set[str] = set()
         """Client URLs to which no write is sent."""
         self.sent = 0
         self.acknowledged = 0
@@ -95,7 +95,7 @@ class Workload:
         world.clock.call_after(self._mean_interval * (0.5 + world.random.random()), self._write)
         self._refresh_members()
         url = self._choose_url()
-        if not url or url in self.avoided:
+        if not url or url in self.avoided_urls:
             return
         key = self.next_key()
 
@@ -178,7 +178,7 @@ class Operator:
     """A human operator, who uses etcdctl and the admin API from the client's machine."""
 
     def __init__(self, world: World) -> None:
-        self.changed: set[str] = set()
+        self.manual_changes: set[str] = set()
         """The peer URLs that the operator added, and the member IDs that the operator removed."""
         self._world = world
         self._request_number = 0
@@ -188,19 +188,19 @@ class Operator:
         self._wanted_auth: bool | None = None
         self._wanted_size: int | None = None
         self._polls_rollouts = False
-        self._follows_restores = False
+        self._polls_restores = False
         self._polls_record = False
 
     def add(self, through: EtcdProcess, peer_url: str, *, learner: bool) -> None:
         """Run `etcdctl member add` against the etcd `through`.  The new member never starts."""
-        self.changed.add(peer_url)
+        self.manual_changes.add(peer_url)
         url = through.options.client_url
         self._client.add_member(url, (peer_url,), _ignore_result, learner=learner)
 
     def remove(self, through: EtcdProcess, member: int) -> None:
         """Run `etcdctl member remove` for the ID `member` against the etcd `through`."""
-        self.changed.add(hexadecimal(member))
-        self._client.remove_member(through.options.client_url, hexadecimal(member), _ignore_result)
+        self.manual_changes.add(hex_id(member))
+        self._client.remove_member(through.options.client_url, hex_id(member), _ignore_result)
 
     def reseed(self, member: str = "") -> None:
         """Send `POST /reseed` to use the data of `member`.  By default, the scheduler chooses."""
@@ -294,7 +294,7 @@ class Operator:
         if not self._polls_record:
             self._polls_record = True
             self._recover_record_if_needed()
-            self._follow_restores()
+            self._start_polling_restores()
 
     def _recover_record_if_needed(self) -> None:
         """Poll the scheduler's status, and follow its advice on a lost or outdated record."""
@@ -311,17 +311,17 @@ class Operator:
         elif codes & {Code.EARLIER_CLUSTER_HAS_BACKUPS, Code.ORIGIN_FLAG_USED}:
             self.restore(older=True)
         elif Code.UNREAD_COPIES_NEED_CONSENT in codes and world.healed:
-            self._give_up_proven_policy(model)
+            self._relax_reseed_policy(model)
         elif Code.MORE_MEMBERS_THAN_WANTED in codes:
             world.restart_schedulers(cluster_size=size + 1)
             self.resize(self._wanted_size or world.initial_settings.cluster_size)
         elif Code.FOREIGN_MEMBERS in codes:
-            self._remove_forgotten(model)
+            self._remove_unknown_member(model)
         elif mode is RunMode.REBUILD and model.phase == "healthy":
             # The rebuild is done, so later schedulers start without -rebuild-record.
             world.settings = evolve(world.settings, run_mode=RunMode.RUN)
 
-    def _give_up_proven_policy(self, model: Model) -> None:
+    def _relax_reseed_policy(self, model: Model) -> None:
         """Let the scheduler continue without members whose data it cannot read.
 
         This takes two calls: the first restarts it with -reseed-policy=timeout instead of "proven",
@@ -339,7 +339,7 @@ class Operator:
             e.AcknowledgeAsked(number=self._request_number, finding="protection")
         )
 
-    def _remove_forgotten(self, model: Model) -> None:
+    def _remove_unknown_member(self, model: Model) -> None:
         """Remove an etcd member that is neither running nor in the scheduler's record."""
         processes = [process for process in self._world.etcd.processes if process.ready]
         leader = next(
@@ -377,12 +377,12 @@ class Operator:
         self._request_number += 1
         request = RestoreAsked(number=self._request_number, source=source, older=older, at=at)
         self._world.scheduler.post(evolve(request, over_living=over_living))
-        self._follow_restores()
+        self._start_polling_restores()
 
-    def _follow_restores(self) -> None:
+    def _start_polling_restores(self) -> None:
         """Start polling, once, to cancel any restore if the lost members' data reappears."""
-        if not self._follows_restores:
-            self._follows_restores = True
+        if not self._polls_restores:
+            self._polls_restores = True
             self._cancel_if_data_is_back()
 
     def _cancel_if_data_is_back(self) -> None:
@@ -403,7 +403,7 @@ class Operator:
             self._request_number += 1
             world.scheduler.post(e.DeclareDeadAsked(number=self._request_number, members=names))
 
-    def moment(self, pick: int) -> Moment:
+    def choose_restore_moment(self, pick: int) -> Moment:
         """Choose a point to restore to: an acknowledged write's revision, or a time near it."""
         # The random `pick` selects a write, and then its revision (0) or one of 7 time offsets.
         write = chosen(list(self._world.ledger.acknowledged.values()), pick // 8)
@@ -444,7 +444,7 @@ class Operator:
         self._request_number += 1
         world.scheduler.post(e.ReopenAsked(number=self._request_number, force=force))
 
-    def restorable(self) -> tuple[Manifest, ...]:
+    def restorable_backups(self) -> tuple[Manifest, ...]:
         """Return the intact backups that could be restored, oldest first.
 
         Once the cluster has served, only its own framework's backups qualify.
@@ -472,7 +472,7 @@ class Operator:
         own_version = Version(self._world.options.etcd_version).minor
         compatible = [
             backup
-            for backup in self.restorable()
+            for backup in self.restorable_backups()
             if Version(backup.etcd_version).minor <= own_version
         ]
         return self._world.options.restore_answered and bool(compatible)
@@ -486,7 +486,7 @@ class Operator:
         codes = self.wait_codes()
         if not codes & NEEDS_RESTORE:
             return
-        backups = self.restorable()
+        backups = self.restorable_backups()
         if backups and Code.RESTORE_GIVEN_UP in codes:
             self.restore(backups[-1].name)
         elif backups:
@@ -506,10 +506,10 @@ class Operator:
         if codes & {Code.ONLY_CORRUPT_LEFT, Code.NEWER_COPY_UNREADABLE}:
             self._reseed_from_named_member()
         if Code.NO_MAJORITY_AGREES in codes:
-            self._remove_damaged()
+            self._remove_corrupt_voter()
         if Code.DATA_TAKES_ROOM in codes and Code.DATA_IS_BACK not in codes:
-            self._release()
-        if Code.OUTSIDERS_VOTE in codes and world.observer.settled().lost_majority:
+            self._release_leftover_data()
+        if Code.OUTSIDERS_VOTE in codes and world.observer.final_state().lost_majority:
             assert world.outsiders is not None
             world.outsiders.declare_dead()
 
@@ -526,16 +526,17 @@ class Operator:
             elif reason.code is Code.NEWER_COPY_UNREADABLE and self._world.healed:
                 self.reseed(reason.about["member"])
 
-    def _remove_damaged(self) -> None:
+    def _remove_corrupt_voter(self) -> None:
         """Find a voter whose data is wrong, and remove it while all voters run."""
         running = self._world.observer.damage.voters()
         damaged = next(
-            (voter for voter in running if voter.raft.state.damage(voter.cluster_id)), None
+            (voter for voter in running if voter.raft.state.corruptions_from(voter.cluster_id)),
+            None,
         )
         if damaged is not None and len(running) == len(damaged.raft.state.voters) > 1:
             self.remove(next(voter for voter in running if voter is not damaged), damaged.member_id)
 
-    def _release(self) -> None:
+    def _release_leftover_data(self) -> None:
         """Send `POST /release` to delete former members' data, if the scheduler needs the room."""
         model, now = self._world.scheduler.model, self._world.scheduler.now
         for reason in reasons(model, now) if model is not None else ():
@@ -577,7 +578,7 @@ class Operator:
         ready = [p for p in self._world.etcd.processes if p.ready]
         if ready:
             url = self._world.random.choice(ready).options.client_url
-            self._client.disarm(url, Alarm(hexadecimal(0), alarm), answered)
+            self._client.disarm(url, Alarm(hex_id(0), alarm), answered)
         else:
             self._world.clock.call_after(ETCDCTL_RETRY_SECONDS, self.disarm, alarm)
 
@@ -596,7 +597,7 @@ NEIGHBOUR = "neighbour"
 MESOS_RETRY_SECONDS = 1.0
 
 
-class Neighbour:
+class SameNameFramework:
     """The other framework, with one task."""
 
     def __init__(self, world: World) -> None:

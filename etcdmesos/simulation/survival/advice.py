@@ -13,9 +13,9 @@ from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.simulated.scheduler.configuration import TARGET
 from etcdmesos.simulation.survival.experiment import TIME_LIMIT, DoesNotStart, Effects, measure
 
-ACCEPTABLE_OUTAGE = 30.0
+ACCEPTABLE_OUTAGE_SECONDS = 30.0
 """A shorter time without writes, in seconds, needs no advice."""
-CLEARLY_LESS = 0.75
+IMPROVEMENT_RATIO = 0.75
 """A figure is better only if it is at most this share of the earlier one."""
 _WEEK = 7 * 86400.0
 
@@ -42,7 +42,7 @@ def severity(effects: Effects) -> tuple[float, ...]:
     return (
         effects.two_clusters,
         math.inf if effects.all_data_lost else effects.lost_writes,
-        max(effects.seconds_without_writes, ACCEPTABLE_OUTAGE),
+        max(effects.seconds_without_writes, ACCEPTABLE_OUTAGE_SECONDS),
         len(effects.operator_actions),
         math.isinf(effects.seconds_until_members_back),
     )
@@ -64,14 +64,14 @@ def _is_better(new: Effects, old: Effects) -> bool:
     """Return whether `new` beats `old` in the most important figure that clearly differs."""
     for new_figure, old_figure in zip(severity(new), severity(old), strict=True):
         low, high = sorted((new_figure, old_figure))
-        if low < high and low <= CLEARLY_LESS * high:
+        if low < high and low <= IMPROVEMENT_RATIO * high:
             return new_figure < old_figure
     return False
 
 
 def _changes(options: Options, failure: str, effects: Effects) -> Iterator[_Change]:
     """Yield the changes that may help, with the most promising first."""
-    long_outage = effects.seconds_without_writes > ACCEPTABLE_OUTAGE
+    long_outage = effects.seconds_without_writes > ACCEPTABLE_OUTAGE_SECONDS
     if long_outage:
         yield from _placement_changes(options, failure)
     if effects.two_clusters or effects.lost_writes:

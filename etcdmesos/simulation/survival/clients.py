@@ -86,10 +86,10 @@ class Client:
 
 def two_clusters_served(clients: Iterable[Client]) -> bool:
     """Return whether a cluster acknowledged a write after its successor had."""
-    successors: list[int] = []
+    clusters_in_order: list[int] = []
     for _, cluster_id in sorted(entry for client in clients for entry in client.served_by):
-        if cluster_id not in successors:
-            successors.append(cluster_id)
-        elif cluster_id != successors[-1]:
+        if cluster_id not in clusters_in_order:
+            clusters_in_order.append(cluster_id)
+        elif cluster_id != clusters_in_order[-1]:
             return True
     return False

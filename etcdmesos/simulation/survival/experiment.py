@@ -21,16 +21,16 @@ from etcdmesos.simulation.survival.clients import Client, two_clusters_served
 from etcdmesos.simulation.survival.failures import CUT_OFF_CLIENT, FAILURES
 from etcdmesos.simulation.world import World
 
-STARTS_WITHIN = 300.0
+STARTUP_TIMEOUT_SECONDS = 300.0
 WARM_UP = (10.0, 25.0)
 """The range of seconds for which clients write before the failure.  It spans one ping of Mesos."""
 OPERATOR_DELAY = 600.0
 """The operator responds this many seconds after the failure began."""
 TIME_LIMIT = 1500.0
 """A cluster that has not recovered this many seconds after the failure counts as lost for ever."""
-STABLE_FOR = 10.0
+STABLE_SECONDS = 10.0
 """A run ends when the cluster has been complete for this many seconds."""
-NO_ROOM_FOR = 60.0
+NO_CAPACITY_SECONDS = 60.0
 """It also ends when a serving cluster has waited this long for an agent with room."""
 _COMMANDS: dict[type, str] = {
     events.DeclareDeadAsked: "declare-dead",
@@ -105,10 +105,12 @@ class _Experiment:
         members_back = self._await_recovery()
         acknowledged = {key for writer in clients for key in writer.acknowledged}
         surviving = self._surviving_keys()
-        if not self._serves():
+        if not self._accepts_writes():
             self._actions["manual recovery"] = None
         return Effects(
-            seconds_without_writes=round(client.longest_outage, 1) if self._serves() else math.inf,
+            seconds_without_writes=round(client.longest_outage, 1)
+            if self._accepts_writes()
+            else math.inf,
             seconds_until_members_back=members_back,
             lost_writes=len(acknowledged.difference(surviving or ())),
             all_data_lost=surviving is None,
@@ -121,26 +123,29 @@ class _Experiment:
         world = self._world
         back_after = last_trouble = last_progress = 0.0
         for second in range(int(TIME_LIMIT)):
-            complete = self._is_complete()
+            complete = self._has_all_voters()
             if not complete:
                 back_after = second + 1.0
-            waiting = second < self._failure.seconds or not self._serves()
+            waiting = second < self._failure.seconds or not self._accepts_writes()
             if waiting or not (complete and healthy(world)):
                 last_trouble = second
-            if waiting or complete or not _lacks_room(world):
+            if waiting or complete or not _lacks_capacity(world):
                 last_progress = second
-            if second - last_trouble >= STABLE_FOR or second - last_progress >= NO_ROOM_FOR:
+            if (
+                second - last_trouble >= STABLE_SECONDS
+                or second - last_progress >= NO_CAPACITY_SECONDS
+            ):
                 break
             if second == OPERATOR_DELAY and self._surviving_keys() is None:
                 break
             world.run(1.0)
         return back_after if complete else math.inf
 
-    def _serves(self) -> bool:
+    def _accepts_writes(self) -> bool:
         """Return whether the client's last completed write succeeded."""
         return self._client.failing_since is None
 
-    def _is_complete(self) -> bool:
+    def _has_all_voters(self) -> bool:
         """Return whether the client's cluster has all its voters running, with good disks."""
         _, cluster_id = self._client.served_by[-1]
         working = [
@@ -153,13 +158,15 @@ class _Experiment:
     def _surviving_keys(self) -> frozenset[str] | None:
         """Return the cluster's keys or, if none serves, those of the fullest disk or backup."""
         copies = self._world.observer.copies
-        _, served = copies.served()
-        return served if served is not None else max(copies.readable(), key=len, default=None)
+        _, served = copies.serving_cluster()
+        return (
+            served if served is not None else max(copies.readable_key_sets(), key=len, default=None)
+        )
 
     def _call_operator(self) -> None:
         """Let the operator do what the status asks for, from now on."""
         operator = self._world.operator
-        if not self._serves():
+        if not self._accepts_writes():
             operator.declare_dead()
         operator.intervene_when_asked()
         operator.restore_when_asked()
@@ -180,7 +187,7 @@ def _start_cluster(world: World) -> None:
     missing = {"backup"} if world.settings.backups else set()
     world.when(BackupCompleted, 1, missing.clear)
     world.start()
-    world.clock.run_while(lambda: missing or not healthy(world), STARTS_WITHIN)
+    world.clock.run_while(lambda: missing or not healthy(world), STARTUP_TIMEOUT_SECONDS)
     if not healthy(world):
         scheduler = world.scheduler
         options = world.options
@@ -191,7 +198,7 @@ def _start_cluster(world: World) -> None:
         )
 
 
-def _lacks_room(world: World) -> bool:
+def _lacks_capacity(world: World) -> bool:
     """Return whether the scheduler waits for an agent, and no operator can make room."""
     waits = world.operator.wait_codes()
     return Code.WAITING_FOR_ROOM in waits and Code.DATA_TAKES_ROOM not in waits

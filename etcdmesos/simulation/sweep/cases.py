@@ -103,11 +103,12 @@ def count_saves(name: str) -> int:
     """Return how often the record is saved during the operation `name` when nothing fails."""
     operation = OPERATIONS[name]
     world = World(operation.options)
-    save_facts = _begin(world, operation)
+    save_facts = _start_operation(world, operation)
     world.clock.run_while(
-        lambda: not (save_facts and _done(world, operation)), world.clock.now + OPERATION_TIMEOUT
+        lambda: not (save_facts and _is_finished(world, operation)),
+        world.clock.now + OPERATION_TIMEOUT,
     )
-    if not _done(world, operation):
+    if not _is_finished(world, operation):
         raise ImpossibleWorld(f"{name} does not finish even without faults")
     return len(save_facts)
 
@@ -123,7 +124,7 @@ def run(
     world = World(operation.options, cores, write)
 
     def scenario() -> None:
-        save_facts = _begin(world, operation)
+        save_facts = _start_operation(world, operation)
         world.clock.run_while(
             lambda: len(save_facts) < case.save, world.clock.now + OPERATION_TIMEOUT
         )
@@ -138,7 +139,7 @@ def run(
     return schedule.run_scenario(world, scenario)
 
 
-def _begin(world: World, operation: Operation) -> list[Fact]:
+def _start_operation(world: World, operation: Operation) -> list[Fact]:
     """Start the world and the operation.  The list that is returned grows with each save."""
     save_facts: list[Fact] = []
 
@@ -156,7 +157,7 @@ def _begin(world: World, operation: Operation) -> list[Fact]:
     return save_facts
 
 
-def _done(world: World, operation: Operation) -> bool:
+def _is_finished(world: World, operation: Operation) -> bool:
     record = world.ledger.saved_record
     # An operation that repeats for each member is cut short before the cluster is healthy.
     settled = operation.repeats or schedule.healthy(world)

@@ -93,9 +93,9 @@ def _restore_at(world: World) -> None:
     world.operator.restore(over_living=True, at=at)
 
 
-def _restore_over_living(world: World) -> None:
+def _restore_over_running_cluster(world: World) -> None:
     """Restore the newest backup over the running cluster."""
-    world.operator.restore(world.operator.restorable()[-1].name, over_living=True)
+    world.operator.restore(world.operator.restorable_backups()[-1].name, over_living=True)
 
 
 def _move_out(world: World) -> None:
@@ -111,7 +111,7 @@ def _record(world: World) -> Record:
     return world.ledger.saved_record
 
 
-def _has_grown(_world: World, record: Record) -> bool:
+def _has_second_voter(_world: World, record: Record) -> bool:
     """Return whether a reseeded or restored cluster has gained its second voter."""
     voters = sum(member.step is Step.VOTER for member in record.members)
     return bool(record.reseeds or record.restores) and voters > 1
@@ -121,7 +121,7 @@ def _count_external(record: Record) -> int:
     return sum(member.outside is not None for member in record.members)
 
 
-def _all_in_new_tasks(_world: World, record: Record) -> bool:
+def _is_rollout_finished(_world: World, record: Record) -> bool:
     """Return whether the rollout is over, and no member still runs its first task."""
     return not record.rollout and all(m.tasks[-1].id != f"{m.name}-1" for m in record.members)
 
@@ -136,9 +136,9 @@ def _reopened(world: World, record: Record) -> bool:
     return "closed" in world.ledger.phases and record.closure is None
 
 
-def _backed_up_again(world: World, record: Record) -> bool:
+def _has_second_backup(world: World, record: Record) -> bool:
     """Return whether the current cluster has a second backup, besides its initial one."""
-    backups = world.operator.restorable()
+    backups = world.operator.restorable_backups()
     return sum(backup.cluster_id == record.cluster_id for backup in backups) > 1
 
 
@@ -158,19 +158,29 @@ OPERATIONS: Mapping[str, Operation] = {
     "shrink": Operation(
         PLAIN, lambda world: world.operator.resize(1), lambda _, r: len(r.members) == 1
     ),
-    "rollout": Operation(PLAIN, MembersRolledOn(pick=0, seconds=0.0).inject, _all_in_new_tasks),
+    "rollout": Operation(PLAIN, MembersRolledOn(pick=0, seconds=0.0).inject, _is_rollout_finished),
     "defrag": Operation(PLAIN, lambda world: world.operator.defragment(), _defragmented),
-    "backup": Operation(BACKED_UP, lambda world: world.operator.back_up(), _backed_up_again),
+    "backup": Operation(BACKED_UP, lambda world: world.operator.back_up(), _has_second_backup),
     "pause": Operation(PLAIN, lambda world: world.operator.pause(10), lambda _, r: not r.pause),
-    "reseed": Operation(BACKED_UP, lambda world: lose_data(world, 2), _has_grown, repeats=True),
-    "restore": Operation(ON_VOLUMES, lambda world: lose_data(world, 3), _has_grown, repeats=True),
-    "restore-over-living": Operation(BACKED_UP, _restore_over_living, _has_grown, repeats=True),
-    "restore-from": Operation(evolve(BACKED_UP, restore_from=True), None, _has_grown, repeats=True),
-    "reseed-with-log": Operation(LOGGED, lose_all_but_one_that_lags, _has_grown, repeats=True),
-    "restore-with-log": Operation(
-        LOGGED, lambda world: lose_data(world, 3), _has_grown, repeats=True
+    "reseed": Operation(
+        BACKED_UP, lambda world: lose_data(world, 2), _has_second_voter, repeats=True
     ),
-    "restore-at": Operation(LOGGED, _restore_at, _has_grown, repeats=True),
+    "restore": Operation(
+        ON_VOLUMES, lambda world: lose_data(world, 3), _has_second_voter, repeats=True
+    ),
+    "restore-over-living": Operation(
+        BACKED_UP, _restore_over_running_cluster, _has_second_voter, repeats=True
+    ),
+    "restore-from": Operation(
+        evolve(BACKED_UP, restore_from=True), None, _has_second_voter, repeats=True
+    ),
+    "reseed-with-log": Operation(
+        LOGGED, lose_all_but_one_that_lags, _has_second_voter, repeats=True
+    ),
+    "restore-with-log": Operation(
+        LOGGED, lambda world: lose_data(world, 3), _has_second_voter, repeats=True
+    ),
+    "restore-at": Operation(LOGGED, _restore_at, _has_second_voter, repeats=True),
     "close": Operation(LOGGED, OperatorCloses(pick=0, seconds=0.0).inject, _reopened),
     "adopt": Operation(
         evolve(PLAIN, outsiders=3), None, lambda _, r: _count_external(r) == 2, repeats=True

@@ -14,9 +14,9 @@ from etcdmesos.adapters.backups.change_log.log_clock import LogClock
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd_files.bbolt_writer import Writer
-from etcdmesos.adapters.etcd_files.protobuf import encoded
+from etcdmesos.adapters.etcd_files.protobuf import encode_message
 from etcdmesos.backups.changes import Change, Revision, Users
-from etcdmesos.backups.manifest import Branch, Encryption, Manifest, encrypted
+from etcdmesos.backups.manifest import Branch, Encryption, Manifest, with_encryption
 from etcdmesos.change_log.model import OpenLog, ReadChanges, StoreSegment
 from etcdmesos.etcd import buckets
 from tests.support.age_keys import Key
@@ -76,10 +76,12 @@ class Cluster:
         number, data = self.revision + 1, dict(self.held[self.revision])
         key = b"key-%d" % (number % 5)
         data[key] = f"{self.id} at {number}".encode()
-        changes = [Change(False, encoded({1: key, 2: number, 3: number, 4: 1, 5: data[key]}))]
+        changes = [
+            Change(False, encode_message({1: key, 2: number, 3: number, 4: 1, 5: data[key]}))
+        ]
         if number % 3 == 0 and (deleted := min(data)) != key:
             del data[deleted]
-            changes.append(Change(True, encoded({1: deleted})))
+            changes.append(Change(True, encode_message({1: deleted})))
         self.held[number] = data
         self.writes.append(Revision(number, now, tuple(changes)))
 
@@ -90,7 +92,7 @@ class Cluster:
             for write in (*self.inherited, *self.writes)
             for n, (deleted, kv) in enumerate(write.changes)
         )
-        compaction = buckets.FINISHED_COMPACTION, buckets.first_name(compacted)
+        compaction = buckets.FINISHED_COMPACTION, buckets.first_key_of_revision(compacted)
         with scratch.open("w+b") as file:
             writer = Writer(file, 4096)
             writer.add_entries(buckets.KEYS, entries)
@@ -104,7 +106,7 @@ class Watch:
     def __init__(self, cluster: Cluster, deliver) -> None:
         self._cluster, self._deliver = cluster, deliver
 
-    def look(self) -> tuple[int, Users]:
+    def poll(self) -> tuple[int, Users]:
         self._deliver(self._cluster.writes)
         return self._cluster.revision, Users(1, False)
 
@@ -170,7 +172,7 @@ class Scheduler:
         )
         if recipients := self._recipients:
             content = b"".join(age.encrypt([content], len(content), recipients)[1])
-            manifest = encrypted(
+            manifest = with_encryption(
                 manifest, Encryption(recipients=recipients, **_size_and_hash(content))
             )
         (site.folder / f"{name}.db").write_bytes(content)

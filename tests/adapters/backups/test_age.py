@@ -40,12 +40,12 @@ def test_encrypted_size_is_known_in_advance_and_the_data_round_trips(
     length, blocks = age.encrypt(cut(data, block), size, keys)
     stored = b"".join(blocks)
     assert len(stored) == length
-    assert b"".join(age.plaintext(cut(stored, block), OURS, "x")) == data
+    assert b"".join(age.decrypt_if_encrypted(cut(stored, block), OURS, "x")) == data
 
 
 @pytest.mark.parametrize("data", [b"", b"age", b"not encrypted, and longer than the first line"])
 def test_unencrypted_data_is_read_unchanged_without_a_private_key(data: bytes) -> None:
-    assert b"".join(age.plaintext(cut(data, 2), age.NO_KEYS, "x")) == data
+    assert b"".join(age.decrypt_if_encrypted(cut(data, 2), age.NO_KEYS, "x")) == data
 
 
 @needs_age
@@ -55,7 +55,7 @@ def test_the_age_program_and_this_module_read_each_others_files(tmp_path: Path) 
         file = key.saved(tmp_path / "key")
         assert age_keys.age("-d", "-i", file, given=sealed(data, KEY, OTHER)) == data
     theirs = age_keys.age("-r", KEY.public, given=data)
-    assert b"".join(age.plaintext(cut(theirs, 7777), OURS, "x")) == data
+    assert b"".join(age.decrypt_if_encrypted(cut(theirs, 7777), OURS, "x")) == data
 
 
 @settings(deadline=None)
@@ -66,7 +66,7 @@ def test_damage_is_always_detected_and_never_reported_as_a_wrong_key(at: int, fl
         stored[at] ^= 1
     else:
         del stored[at:]
-    with pytest.raises(age.NotDecrypted):
+    with pytest.raises(age.DecryptionFailed):
         list(age.decrypt([bytes(stored)], OURS, "x", [KEY.public]))
 
 

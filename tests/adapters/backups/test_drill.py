@@ -114,7 +114,7 @@ def _log(source, *values):
 def test_a_restore_drill_replays_the_change_log_and_reports_a_damaged_or_missing_file(source):
     manifest, segments = _log(source, "a", "b", "c")
     drill = source.drill(manifest)
-    assert (drill.flawless, drill.hash_compared) == (True, True)
+    assert (drill.passed_with_intact_log, drill.hash_compared) == (True, True)
     assert drill.log_revision == manifest.revision + 3
     segments[1].write_bytes(segments[1].read_bytes()[:-1])
     drill = source.drill(manifest)
@@ -136,7 +136,11 @@ def test_a_restore_drill_checks_the_replayed_change_log_against_the_members_hash
         Gateway(source.url, PATIENCE).compact(revision)
     source.repository().log.write_hash(NAME, hashed(source.cluster).hashes["m0"])
     drill = source.drill(manifest)
-    assert (drill.flawless, drill.hash_compared, drill.log_matches) == (True, True, True)
+    assert (drill.passed_with_intact_log, drill.hash_compared, drill.log_matches) == (
+        True,
+        True,
+        True,
+    )
     next(source.folder.rglob("*.hash")).unlink()
     overwrite(source.database, b"balance=0400", b"balance=0900")
     source.repository().log.write_hash(NAME, hashed(source.cluster).hashes["m0"])

@@ -21,12 +21,12 @@ from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.targets import s3
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
-from etcdmesos.adapters.certificates.authority import self_signed
+from etcdmesos.adapters.certificates.authority import self_signed_identity
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.http.client import RequestFailed
 from etcdmesos.adapters.http.connection import ClientTimeouts
 from etcdmesos.adapters.http.intake import Intake
-from etcdmesos.adapters.http.pinned import pinned
+from etcdmesos.adapters.http.pinned import pin_certificate
 from etcdmesos.adapters.http.server import API_TIMEOUTS, HttpServer
 from etcdmesos.adapters.restore.port import RestorePort, Tools
 from etcdmesos.adapters.restore.snapshots import Snapshots
@@ -94,7 +94,7 @@ class Stand:
 @contextlib.contextmanager
 def stand(target: Target, patience: ClientTimeouts = API_TIMEOUTS) -> Iterator[Stand]:
     """Run both ports for `target`, with the HTTP server that executors connect to."""
-    relay, intake, identity = Relay(), Intake(), self_signed()
+    relay, intake, identity = Relay(), Intake(), self_signed_identity()
     app = Starlette(routes=[relay.route, intake.route])
     server = HttpServer(
         app, "127.0.0.1", 0, timeouts=patience, optional_tls=identity.server_context()
@@ -311,6 +311,8 @@ def test_an_upload_fails_if_the_tls_certificate_differs_from_the_one_pinned_in_i
 ) -> None:
     with stand(folder) as here:
         prepared = here.prepare()
-        url = pinned(prepared.way.parts[0].partition("#")[0], self_signed().certificate)
+        url = pin_certificate(
+            prepared.way.parts[0].partition("#")[0], self_signed_identity().certificate
+        )
         with pytest.raises(RequestFailed, match="certificate is not trusted"):
             send(with_url(prepared, url))

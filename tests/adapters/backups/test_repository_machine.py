@@ -28,9 +28,9 @@ from etcdmesos.backups.manifest import Branch, Manifest, NoKey, origin_of
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Plan, Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
-from etcdmesos.backups.retention import Keep, expired
+from etcdmesos.backups.retention import Keep, expired_backup_names
 from etcdmesos.backups.source import DamagedBackup, NoSuchBackup, Source
-from etcdmesos.backups.timelines import never_ended
+from etcdmesos.backups.timelines import open_timelines
 from tests.adapters.backups.repository_world import KEYS, Cluster, Scheduler, Site
 
 INTERVAL = 1800.0
@@ -304,7 +304,7 @@ class SharedRepository(RuleBasedStateMachine):
             cluster: covered(before.windows(cluster), {start, *times_of(cluster)})
             for cluster in self.clusters
         }
-        for name in expired(
+        for name in expired_backup_names(
             repository.catalogue(), Keep.parse(keep), origin, 3 * INTERVAL, INTERVAL
         ):
             repository.delete(name)
@@ -321,7 +321,7 @@ class SharedRepository(RuleBasedStateMachine):
             self._check_revisions(reader, cluster)
             self._check_times(reader, cluster)
         for owner, scheduler in self.running.items():
-            cluster, unended = scheduler.cluster, never_ended(catalogue, owner)
+            cluster, unended = scheduler.cluster, open_timelines(catalogue, owner)
             assert not {timeline.origin for timeline in unended} & self.uninstalled
             if self._sound(cluster):
                 assert cluster.id in {timeline.cluster_id for timeline in unended}

@@ -104,7 +104,7 @@ def test_many_change_log_folders_on_s3_are_listed_with_one_request(
     backups = [f"20261122T{hour:02}4500Z-0123abcd-g1-e1" for hour in range(20)]
     extent = Extent(after=1, last=2, since=1.0, until=2.0)
     for backup in (backups[0], backups[-1]):
-        target.below(f"{backup}.log").write(extent.file, b"segment")
+        target.below(f"{backup}.log").write(extent.file_name, b"segment")
     front.ways.asked.clear()
     assert ChangeLog(target).listings(backups) == [(extent,), *[()] * 18, (extent,)]
     assert len(front.ways.asked) == 1

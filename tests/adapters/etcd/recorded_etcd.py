@@ -15,7 +15,7 @@ import grpc
 
 from etcdmesos.adapters.etcd.grpc_call import call_grpc
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
-from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
+from etcdmesos.adapters.etcd_files.protobuf import Message, encode_message
 from etcdmesos.backups.changes import Change, Revision
 from tests.support.real_etcd import PATIENCE, VERSIONS, EtcdProcess, binary
 from tests.support.waiting import LIMIT, until
@@ -41,28 +41,28 @@ class Etcd:
         return call_grpc(self.url, method, request, idle_seconds=PATIENCE, seconds=LIMIT)
 
     def call(self, method: str, fields: dict | bytes = b"") -> Message:
-        request = encoded(fields) if isinstance(fields, dict) else fields
+        request = encode_message(fields) if isinstance(fields, dict) else fields
         return Message(self._channel.unary_unary(f"/etcdserverpb.{method}")(request, PATIENCE))
 
     def revision(self) -> int:
-        return self.call("KV/Range", {1: b"none"}).parts(1)[0].number(3)
+        return self.call("KV/Range", {1: b"none"}).get_messages(1)[0].get_int(3)
 
     def keys(self) -> list[tuple]:
         """Return the key, value, create revision, mod revision, version and lease of each key."""
         return [
-            (kv.text(1), kv.text(5), *map(kv.number, (2, 3, 4, 6)))
-            for kv in self.call("KV/Range", ALL_KEYS).parts(2)
+            (kv.get_bytes(1), kv.get_bytes(5), *map(kv.get_int, (2, 3, 4, 6)))
+            for kv in self.call("KV/Range", ALL_KEYS).get_messages(2)
         ]
 
     def hash_at(self, revision: int = 0) -> tuple[int, int]:
         """Return the compacted revision, and the hash at `revision` (0 is the newest)."""
         response = self.call("Maintenance/HashKV", {1: revision})
-        compacted = 0 if response.number(3) == _NEVER_COMPACTED else response.number(3)
-        return compacted, response.number(2)
+        compacted = 0 if response.get_int(3) == _NEVER_COMPACTED else response.get_int(3)
+        return compacted, response.get_int(2)
 
     def lease(self, lease: int) -> int:
         """Return the lease's granted TTL, or 0 if it does not exist."""
-        return self.call("Lease/LeaseTimeToLive", {1: lease}).number(4)
+        return self.call("Lease/LeaseTimeToLive", {1: lease}).get_int(4)
 
     def compact(self, revision: int) -> None:
         self.call("KV/Compact", {1: revision, 2: 1})
@@ -121,8 +121,10 @@ class Record:
         """Record the new revisions, keys and hashes.  Call this after each request."""
         revision = self._etcd.revision()
         while self.revision < revision:
-            events = Message(next(self._watch)).parts(11)
-            for self.revision, group in groupby(events, lambda event: event.parts(2)[0].number(3)):
+            events = Message(next(self._watch)).get_messages(11)
+            for self.revision, group in groupby(
+                events, lambda event: event.get_messages(2)[0].get_int(3)
+            ):
                 self.revisions.append(self._revision(list(group)))
         self.keys[revision] = self._etcd.keys()
         compacted_before = self.compacted
@@ -134,17 +136,19 @@ class Record:
     def _revision(self, events: list[Message]) -> Revision:
         """Convert the watch events of the current revision into a Revision."""
         changes = tuple(
-            Change(True, encoded({1: event.parts(2)[0].text(1)}))
-            if event.number(1)
-            else Change(False, event.text(2))
+            Change(True, encode_message({1: event.get_messages(2)[0].get_bytes(1)}))
+            if event.get_int(1)
+            else Change(False, event.get_bytes(2))
             for event in events
         )
-        leases = {event.parts(2)[0].number(6) for event in events} - {0}
+        leases = {event.get_messages(2)[0].get_int(6) for event in events} - {0}
         return Revision(self.revision, 0.0, changes, tuple((n, self.ttls[n]) for n in leases))
 
 
 @contextmanager
 def recorded(etcd: Etcd) -> Iterator[Record]:
-    with closing(etcd.stream("Watch/Watch", encoded({1: encoded(ALL_KEYS)}))) as watch:
-        assert Message(next(watch)).number(3), "the watch is created"
+    with closing(
+        etcd.stream("Watch/Watch", encode_message({1: encode_message(ALL_KEYS)}))
+    ) as watch:
+        assert Message(next(watch)).get_int(3), "the watch is created"
         yield Record(etcd, watch)

@@ -108,7 +108,7 @@ def test_a_single_member_passes_the_health_and_write_probes(
     probed = probes.health(member)
     assert isinstance(probed, MemberProbed)
     assert probed.member == member.name
-    assert probed.health.serving_voter
+    assert probed.health.is_serving_voter
     # The cluster's version is agreed on through raft a moment after the first leader.
     until(lambda: probes.health(member).health == member.status(), "both say the same")
     assert probes.progress(member) == ProgressMade(member=member.name)
@@ -230,7 +230,7 @@ def test_without_quorum_health_probes_succeed_and_write_probes_time_out_promptly
     assert isinstance(probed, MemberProbed)
     assert probed.health.leader == ""
     assert probed.health.errors == ("etcdserver: no leader",)
-    assert not probed.health.serving_voter
+    assert not probed.health.is_serving_voter
     # Use many probes: the deadline can be noticed in several places, each with its own error.
     began = time.monotonic()
     command = ProbeProgress(member=survivor.name, client_url=survivor.client_url)
@@ -273,7 +273,7 @@ def test_a_learner_is_reported_as_a_learner_and_rejects_the_write_probe(
     assert isinstance(probed, MemberProbed)
     assert probed.health.learner
     assert probed.health.leader
-    assert not probed.health.serving_voter
+    assert not probed.health.is_serving_voter
     assert reason(probes.progress(learner)) == "etcdserver: rpc not supported for learner"
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.certificates.authority import Authority, trial_member
+from etcdmesos.adapters.certificates.authority import Authority, trial_identity_issuer
 from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
 from etcdmesos.adapters.etcd.finder import Finder
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
@@ -173,7 +173,11 @@ def test_a_tls_check_reports_whether_an_existing_cluster_would_accept_new_member
     ) as member:
         one = found(
             member,
-            Finder(PATIENCE, tls_identity=tls_identity, trial=trial_member(authority, "etcd-new")),
+            Finder(
+                PATIENCE,
+                tls_identity=tls_identity,
+                issue_trial_identity=trial_identity_issuer(authority, "etcd-new"),
+            ),
         )
         assert one.peer_failure == ""
         if said is None:

@@ -67,7 +67,7 @@ def test_status_of_a_single_member_matches_etcdctl(one: EtcdCluster) -> None:
     assert health.commit_index == status["raftIndex"] > 0
     assert health.applied_index == status["raftAppliedIndex"] > 0
     assert health.db_size == status["dbSize"] >= health.db_size_in_use > 0
-    assert health.serving_voter
+    assert health.is_serving_voter
     assert (health.alarms, health.errors) == ((), ())
 
 
@@ -123,7 +123,7 @@ def test_learners_can_be_added_removed_and_promoted_once_in_sync(
         health = Gateway(learner.client_url, PATIENCE).status()
         assert health.learner
         assert health.leader
-        assert not health.serving_voter
+        assert not health.is_serving_voter
         refused = refusal(Gateway(learner.client_url, PATIENCE).list_members)
         assert refused.certain
         assert "learner" in str(refused)
@@ -133,7 +133,7 @@ def test_learners_can_be_added_removed_and_promoted_once_in_sync(
         assert listed["m1"].peer_urls == (learner.peer_url,)
         assert listed["m1"].id == health.member_id
         until(lambda: promoted(gateway, health.member_id), "the learner is promoted")
-        until(lambda: learner.status().serving_voter, "it serves as a voter")
+        until(lambda: learner.status().is_serving_voter, "it serves as a voter")
         listed = {m.name: m for m in gateway.list_members().members}
         assert not listed["m1"].learner
         assert listed["m1"].client_urls == (learner.client_url,)

@@ -137,8 +137,8 @@ def test_concurrent_deletes_and_compactions_cause_no_false_hash_mismatch(cluster
         while client.is_alive() and (agreed < 50 or len(compactions) < 15):
             found = compared(cluster)
             assert not found.differing
-            assert not found.split
-            agreed += found.agreed is not None
+            assert not found.differs_without_majority
+            agreed += found.majority_hash is not None
     finally:
         done.set()
         client.join()

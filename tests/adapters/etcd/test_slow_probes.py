@@ -55,7 +55,7 @@ def test_a_member_whose_database_waits_for_the_disk_still_answers(member, with_u
         return measured and event.health.database_blocked and event
 
     with slow_disk(member.process.pid, 1.5):
-        assert until(blocked_probe, "a probe finds the database blocked").health.serving_voter
+        assert until(blocked_probe, "a probe finds the database blocked").health.is_serving_voter
 
 
 def test_an_authenticated_probe_succeeds_despite_a_slow_tls_handshake(tmp_path, monkeypatch):
@@ -75,7 +75,7 @@ def test_an_authenticated_probe_succeeds_despite_a_slow_tls_handshake(tmp_path, 
 
         member.signal(signal.SIGSTOP)
         threading.Timer(gateway.timeout / 6, member.signal, [signal.SIGCONT]).start()
-        assert gateway.probe().serving_voter
+        assert gateway.probe().is_serving_voter
 
 
 def test_a_write_probe_with_an_extended_timeout_waits_for_a_briefly_frozen_member(member):

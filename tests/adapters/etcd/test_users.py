@@ -77,7 +77,7 @@ def test_status_without_credentials_matches_what_root_sees(guarded: EtcdCluster)
         assert 0 < told.applied_index <= told.commit_index <= status["raftIndex"]
         assert told.revision == header["revision"]
         assert told.db_size == status["dbSize"] >= told.db_size_in_use > 0
-        assert told.serving_voter
+        assert told.is_serving_voter
 
 
 def test_a_probe_reads_fsync_metrics_without_credentials(guarded: EtcdCluster) -> None:
@@ -163,7 +163,7 @@ def test_a_user_with_the_role_root_may_do_everything(guarded: EtcdCluster) -> No
     assert gateway.list_members().refusal == ""
     with pytest.raises(GatewayError, match="member not found"):
         gateway.remove_member("0" * 15 + "1")
-    assert gateway.status().serving_voter
+    assert gateway.status().is_serving_voter
     made = progress(guarded, asking=root)
     assert made == ProgressMade(member="m", user_token=root.token)
     assert root.token
@@ -338,5 +338,5 @@ def test_an_auth_token_from_before_a_reseed_does_not_block_calls(
     with etcd_cluster(version, 1, tmp_path / "after") as after:
         url = after.members[0].client_url
         enable_users(version, url, ROOT)
-        assert Gateway(url, 8.0, root).status().serving_voter  # waits part of the timeout
+        assert Gateway(url, 8.0, root).status().is_serving_voter  # waits part of the timeout
         assert Gateway(url, PATIENCE, root).list_members().refusal == ""

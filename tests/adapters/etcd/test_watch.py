@@ -142,7 +142,7 @@ def etcd(request: pytest.FixtureRequest, tmp_path: Path, certificates: Path) -> 
 def failure(of: Watch) -> EtcdMesosError:
     def look() -> EtcdMesosError | None:
         try:
-            of.look()
+            of.poll()
         except EtcdMesosError as error:
             return error
         return None
@@ -168,7 +168,7 @@ def test_watch_delivers_exactly_what_etcd_stores(etcd: Etcd) -> None:
     for n in range(18):
         etcd.put(f"large/{n}", "x" * 2**20)
     following = etcd.watch(after)
-    following.look()
+    following.poll()
     lease = client.lease(600, lease_id=-5)
     client.transaction([], [operations.put("a", "", lease=lease), operations.delete("before")], [])
     client.delete_prefix("large/")
@@ -178,7 +178,7 @@ def test_watch_delivers_exactly_what_etcd_stores(etcd: Etcd) -> None:
     assert [one.number for one in etcd.taken] == list(range(after + 1, last + 1))
     assert as_stored(etcd.taken) == etcd.stored(b"key")[1:]
     assert [one.leases for one in etcd.taken if one.leases] == [((2**64 - 5, 0),)]
-    assert following.look()[0] == last
+    assert following.poll()[0] == last
 
     following.close()
     other: list[Revision] = []
@@ -227,11 +227,11 @@ def test_watch_detects_that_auth_is_enabled_even_with_a_certificate_for_user_roo
     with closing(
         Watch(etcd.url, etcd.cluster_id, 1, etcd.taken.extend, tls_identity=root)
     ) as following:
-        assert following.look()[1] == Users(4, enabled=False)
+        assert following.poll()[1] == Users(4, enabled=False)
         etcd.enable_users()
-        assert following.look()[1] == Users(4, enabled=True)
+        assert following.poll()[1] == Users(4, enabled=True)
         etcd.auth.AuthDisable(rpc.AuthDisableRequest(), PATIENCE, etcd.client.metadata)
-        assert following.look()[1] == Users(5, enabled=False)
+        assert following.poll()[1] == Users(5, enabled=False)
 
 
 @pytest.mark.parametrize("tls", [False, True])
@@ -254,7 +254,7 @@ def test_watch_works_without_a_metrics_endpoint(
         with closing(
             Watch(url, f"{header.cluster_id:x}", 1, lambda _: None, tls_identity=tls_identity)
         ) as following:
-            assert following.look() == (header.revision, Users(0, enabled=False))
+            assert following.poll() == (header.revision, Users(0, enabled=False))
 
 
 def test_watch_detects_auth_changes_without_adding_raft_entries(etcd: Etcd) -> None:
@@ -264,12 +264,12 @@ def test_watch_detects_auth_changes_without_adding_raft_entries(etcd: Etcd) -> N
         etcd.auth.AuthDisable(rpc.AuthDisableRequest(), PATIENCE, etcd.client.metadata)
         etcd.token, etcd.client.metadata = "", None
 
-    seen = [following.look()[1]]
+    seen = [following.poll()[1]]
     assert seen == [etcd.stored_users()]
     for change in (etcd.enable_users, lambda: etcd.add_user("other"), disable):
         change()
         status, log = etcd.gateway.status(), etcd.process.log()
-        seen.append(following.look()[1])
+        seen.append(following.poll()[1])
         assert etcd.gateway.status().commit_index == status.commit_index
         assert "user" not in etcd.process.log().removeprefix(log)
         assert seen[-1] == etcd.stored_users()
@@ -295,7 +295,7 @@ def test_watch_fails_on_an_oversized_message_as_if_the_revision_were_compacted(
 ) -> None:
     monkeypatch.setattr(watch, "MESSAGE_BYTES_MAX", 10_000)
     following = etcd.watch(1)
-    following.look()
+    following.poll()
     etcd.wait_for(small := etcd.put("small"))
     etcd.put("large", "x" * 10_000)
     assert isinstance(failure(following), RevisionCompacted)
@@ -319,7 +319,7 @@ def test_watch_fails_when_the_member_is_frozen_or_gone(
     etcd: Etcd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     following = etcd.watch(1)
-    following.look()
+    following.poll()
     etcd.process.signal(signal.SIGSTOP)
     monkeypatch.setattr(watch, "LOOK_SECONDS", 0.2)
     assert "no answer within 0.2 s" in str(failure(following))
@@ -338,7 +338,7 @@ def test_watch_fails_if_etcd_has_a_new_revision_that_is_not_delivered(
         etcd.url, etcd.cluster_id, 1, lambda _: go_on.wait(LIMIT), tls_identity=etcd.tls_identity
     )
     with closing(stuck):
-        assert stuck.look() == stuck.look() == stuck.look()
+        assert stuck.poll() == stuck.poll() == stuck.poll()
         etcd.put("a")
         assert "has not sent revision 2" in str(failure(stuck))
         go_on.set()
@@ -351,7 +351,7 @@ def test_watch_continues_when_the_database_is_full(
     with secured(version, tmp_path, certificates, "--quota-backend-bytes=200000") as etcd:
         etcd.enable_users()
         following = etcd.watch(1)
-        following.look()
+        following.poll()
         last = etcd.put("fits", "x" * 150_000)
 
         def is_full() -> bool:
@@ -360,7 +360,7 @@ def test_watch_continues_when_the_database_is_full(
             return bool(etcd.gateway.status().alarms)
 
         until(is_full, "the alarm NOSPACE")
-        assert following.look()[0] >= last
+        assert following.poll()[0] >= last
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -379,4 +379,4 @@ def test_watch_needs_no_quorum(version: str, tmp_path: Path) -> None:
         stack.callback(following.close)
         etcd.wait_for(last)
         assert [one.leases for one in etcd.taken] == [((7, 0),)]
-        assert following.look() == (last, Users(4, enabled=True))
+        assert following.poll() == (last, Users(4, enabled=True))

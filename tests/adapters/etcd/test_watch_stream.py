@@ -33,7 +33,7 @@ def outcome(serve: Callable[[socket.socket], None]) -> tuple[list[int], EtcdMeso
     with peer(serve) as url, closing(Watch(url, f"{CLUSTER:016x}", 4, taken.extend)) as following:
         assert following._ended.wait(LIMIT)
         with pytest.raises(EtcdMesosError) as caught:
-            following.look()
+            following.poll()
     return [one.number for one in taken], caught.value
 
 

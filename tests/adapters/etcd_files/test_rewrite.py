@@ -13,10 +13,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.adapters.etcd_files.database import Database, NotReadable
-from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
-from etcdmesos.adapters.etcd_files.rewrite import MissingRevision, facts_of, rewrite
+from etcdmesos.adapters.etcd_files.protobuf import Message, encode_message
+from etcdmesos.adapters.etcd_files.rewrite import MissingRevision, read_snapshot_facts, rewrite
 from etcdmesos.backups.changes import Change, Revision
-from etcdmesos.backups.restored import UNKNOWN_TTL
+from etcdmesos.backups.restored import FALLBACK_TTL_SECONDS
 from tests.adapters.etcd.recorded_etcd import running
 from tests.support.real_etcd import VERSIONS
 from tests.support.waiting import LIMIT
@@ -28,7 +28,7 @@ LAST = 41
 
 def put(number: int, key: bytes = b"key", size: int = 1, lease: int = 0, ttl: int = 0) -> Revision:
     """Return revision `number`, which puts `key` with a value of `size` bytes."""
-    entry = encoded({1: key, 2: number, 3: number, 4: 1, 5: bytes(size), 6: lease})
+    entry = encode_message({1: key, 2: number, 3: number, 4: 1, 5: bytes(size), 6: lease})
     return Revision(number, 0.0, (Change(False, entry),), ((lease, ttl),) if lease else ())
 
 
@@ -50,7 +50,7 @@ def test_rewriting_a_snapshot_is_deterministic_and_gives_a_file_with_mode_600(sn
     second.write_bytes(bytes(10**6))
     written = rewrite(snapshot, first, map(put, range(LAST + 1, 60)))
     overlapping = [*range(2, 50), *range(45, 60)]
-    assert rewrite(snapshot, second, map(put, overlapping), room=written.size) == written
+    assert rewrite(snapshot, second, map(put, overlapping), max_bytes=written.size) == written
     content = second.read_bytes()
     assert written == (59, len(content), hashlib.sha256(content).hexdigest(), False, {})
     assert first.read_bytes() == content
@@ -62,7 +62,7 @@ def test_a_rewritten_snapshot_is_compacted_only_if_it_would_exceed_the_size_limi
 ):
     revisions, path = [put(n, size=5000) for n in range(LAST + 1, 90)], tmp_path / "new"
     whole = rewrite(snapshot, path, revisions)
-    small = rewrite(snapshot, path, iter(revisions), room=whole.size - 1)
+    small = rewrite(snapshot, path, iter(revisions), max_bytes=whole.size - 1)
     content = path.read_bytes()
     assert small == (89, len(content), hashlib.sha256(content).hexdigest(), True, {})
     assert small.size < whole.size / 3
@@ -106,7 +106,7 @@ def test_rewriting_a_snapshot_raises_an_input_error_only_if_it_needs_that_revisi
 def test_the_source_is_never_overwritten(snapshot):
     with pytest.raises(ValueError, match="in place"):
         rewrite(snapshot, snapshot)
-    assert facts_of(snapshot).revision == LAST
+    assert read_snapshot_facts(snapshot).revision == LAST
 
 
 def test_a_rewritten_snapshot_gives_each_lease_its_last_known_ttl(snapshot, tmp_path):
@@ -117,8 +117,8 @@ def test_a_rewritten_snapshot_gives_each_lease_its_last_known_ttl(snapshot, tmp_
     rewrite(snapshot, tmp_path / "new", revisions)
     with Database(tmp_path / "new") as database:
         stored = [Message(value) for _, value in database.reader.entries(b"lease")]
-    expected = [(1, 1000), (2, UNKNOWN_TTL), (3, 5), (4, 6), (5, 7), *many, (2**64 - 1, 9)]
-    assert [(one.number(1), one.number(2)) for one in stored] == expected
+    expected = [(1, 1000), (2, FALLBACK_TTL_SECONDS), (3, 5), (4, 6), (5, 7), *many, (2**64 - 1, 9)]
+    assert [(one.get_int(1), one.get_int(2)) for one in stored] == expected
 
 
 def test_rewriting_a_snapshot_reports_the_leases_in_use_whose_ttl_it_had_to_guess(
@@ -127,7 +127,10 @@ def test_rewriting_a_snapshot_reports_the_leases_in_use_whose_ttl_it_had_to_gues
     """Lease 1 has a former TTL, 3 becomes known, and 4 loses its key."""
     puts = [(b"a", 1, 0), (b"b", 2, 0), (b"c", 3, 0), (b"d", 3, 9), (b"e", 4, 0), (b"e", 0, 0)]
     revisions = (put(n, key, 1, lease, ttl) for n, (key, lease, ttl) in enumerate(puts, LAST + 1))
-    assert rewrite(snapshot, tmp_path / "new", revisions).guessed_ttls == {1: 1000, 2: UNKNOWN_TTL}
+    assert rewrite(snapshot, tmp_path / "new", revisions).guessed_ttls == {
+        1: 1000,
+        2: FALLBACK_TTL_SECONDS,
+    }
     assert rewrite(snapshot, tmp_path / "old", until=30).guessed_ttls == {}
 
 

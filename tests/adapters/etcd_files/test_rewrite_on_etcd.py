@@ -12,10 +12,10 @@ import pytest
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
-from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
-from etcdmesos.adapters.etcd_files.rewrite import Compacted, facts_of, rewrite
+from etcdmesos.adapters.etcd_files.protobuf import Message, encode_message
+from etcdmesos.adapters.etcd_files.rewrite import Compacted, read_snapshot_facts, rewrite
 from etcdmesos.backups.changes import Users
-from etcdmesos.backups.restored import UNKNOWN_TTL
+from etcdmesos.backups.restored import FALLBACK_TTL_SECONDS
 from tests.adapters.etcd.recorded_etcd import ALL_KEYS, Etcd, Record, recorded, running
 from tests.adapters.etcd_files.test_rewrite import put
 from tests.support.real_etcd import VERSIONS, enable_users, etcdctl
@@ -65,9 +65,11 @@ class Client:
 
     def transaction(self, puts, delete_first: bool) -> None:
         """etcd lets a delete without an end overlap with later puts."""
-        requests = [{3: encoded({1: b"k04", 2: b"\0"})}] * delete_first
+        requests = [{3: encode_message({1: b"k04", 2: b"\0"})}] * delete_first
         requests += [{2: self._put(*how)} for _, *how in puts]
-        self._etcd.call("KV/Txn", b"".join(encoded({2: encoded(one)}) for one in requests))
+        self._etcd.call(
+            "KV/Txn", b"".join(encode_message({2: encode_message(one)}) for one in requests)
+        )
 
     def many(self, count: int) -> None:
         self.transaction([("put", 100 + n, 500, 0) for n in range(count)], False)
@@ -82,7 +84,7 @@ class Client:
         changes = [
             c for one in self._record.revisions if one.number == revision for c in one.changes
         ]
-        keys = {Message(change.entry).text(1) for change in changes}
+        keys = {Message(change.entry).get_bytes(1) for change in changes}
         if revision > self._record.compacted and len(keys) == len(changes):
             self._etcd.compact(revision)
 
@@ -93,7 +95,7 @@ class Client:
             self._record.ttls[new] = 0 if lease == 3 else self.granted[new]
             self._etcd.call("Lease/LeaseGrant", {1: self.granted[new], 2: new})
         value = self._chance.randbytes(size)
-        return encoded({1: b"k%02d" % key, 2: value, 3: self._leases.get(lease, 0)})
+        return encode_message({1: b"k%02d" % key, 2: value, 3: self._leases.get(lease, 0)})
 
     def ttls(self) -> dict[int, int]:
         """Return the TTLs of the leases that exist now."""
@@ -119,14 +121,14 @@ def assert_restores(version, path, record: Record, revision, compacted, ttls) ->
     with running(version, path.with_suffix(".etcd"), path) as etcd:
         keys = record.keys[revision]
         assert (etcd.revision(), etcd.keys()) == (revision, keys)
-        if compacted > facts_of(path).compacted:
+        if compacted > read_snapshot_facts(path).compacted:
             etcd.compact(compacted)
         # etcd gives no hash of the compacted revision once it has a newer one, and none that is
         # reliable after a compaction that leaves no key.
         if keys and (revision > compacted or (revision, compacted) in record.hashes):
             assert etcd.hash_at() == (compacted, record.hashes[revision, compacted])
         for lease in {key[-1] for key in keys} - {0}:
-            assert etcd.lease(lease) == (ttls.get(lease) or UNKNOWN_TTL)
+            assert etcd.lease(lease) == (ttls.get(lease) or FALLBACK_TTL_SECONDS)
             etcd.call("Lease/LeaseRevoke", {1: lease})
         assert etcd.keys() == [key for key in keys if not key[-1]]
         assert_usable(etcd)
@@ -164,24 +166,27 @@ def test_any_history_is_restored_exactly(version, before, after, bumped, choice)
         ):
             client = Client(source, record)
             client.run(before)
-            assert facts_of(source.save(early))[:2] == (record.revision, record.compacted)
+            assert read_snapshot_facts(source.save(early))[:2] == (
+                record.revision,
+                record.compacted,
+            )
             early_ttls = client.ttls()
             client.run(after)
-            assert facts_of(source.save(late))[:2] == (record.revision, record.compacted)
+            assert read_snapshot_facts(source.save(late))[:2] == (record.revision, record.compacted)
             client.run([("compact", 0)])
         ttls, last = {**record.ttls, **early_ttls}, record.revision
 
         def chosen(oldest: int) -> int:
             return oldest + choice % (last + 1 - oldest)
 
-        until, path = chosen(facts_of(early).revision), folder / "forwards.db"
+        until, path = chosen(read_snapshot_facts(early).revision), folder / "forwards.db"
         assert rewrite(early, path, record.revisions, until=until).revision == until
         compacted = min(
-            c for r, c in record.hashes if r == until and c >= facts_of(early).compacted
+            c for r, c in record.hashes if r == until and c >= read_snapshot_facts(early).compacted
         )
         assert_restores(version, path, record, until, compacted, ttls)
 
-        compacted = facts_of(late).compacted
+        compacted = read_snapshot_facts(late).compacted
         until, path = chosen(max(1, compacted)), folder / "backwards.db"
         assert rewrite(late, path, until=until).revision == until
         assert_restores(version, path, record, until, compacted, client.ttls())
@@ -191,8 +196,8 @@ def test_any_history_is_restored_exactly(version, before, after, bumped, choice)
             assert refused.value.oldest == compacted
 
         path = folder / "compacted.db"
-        assert rewrite(early, path, iter(record.revisions), room=1).compacted
-        assert facts_of(path)[:2] == (last, last)
+        assert rewrite(early, path, iter(record.revisions), max_bytes=1).compacted
+        assert read_snapshot_facts(path)[:2] == (last, last)
         assert_restores(version, path, record, last, last, ttls)
 
 
@@ -218,11 +223,11 @@ def test_a_rewritten_snapshot_can_take_its_etcd_users_from_another_snapshot(tmp_
         etcdctl(version, source.url, "put", "key", "late")
         enable_users(version, source.url, root)
         etcdctl(version, source.url, "snapshot", "save", str(late), user=root)
-    assert facts_of(early).users == Users(revision=1, enabled=False)
-    assert facts_of(late).users == Users(revision=4, enabled=True)
+    assert read_snapshot_facts(early).users == Users(revision=1, enabled=False)
+    assert read_snapshot_facts(late).users == Users(revision=4, enabled=True)
 
-    rewrite(early, path, users_from=late, room=1)
-    assert facts_of(path).users == facts_of(late).users
+    rewrite(early, path, users_from=late, max_bytes=1)
+    assert read_snapshot_facts(path).users == read_snapshot_facts(late).users
     with running(version, tmp_path / "with", path) as etcd:
         assert etcdctl(version, etcd.url, "get", "key", user=root).split() == ["key", "early"]
         with pytest.raises(pytest.fail.Exception, match="user name is empty"):

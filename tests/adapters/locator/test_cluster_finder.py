@@ -16,7 +16,7 @@ from etcdmesos.adapters.mesos.master_detection import FixedMaster
 from etcdmesos.errors import BadUsage
 from etcdmesos.locator.announcement import Advice
 from etcdmesos.locator.choice import NotFound
-from etcdmesos.locator.finder import Wanted
+from etcdmesos.locator.finder import LookupTarget
 from tests.adapters.locator.servers import (
     OLD_STATE,
     STATE,
@@ -61,7 +61,7 @@ class Clock:
 
 def finder(at: Server, *schedulers: Server, clock: Clock | None = None) -> ClusterFinder:
     urls = tuple(f"http://{one.address}" for one in schedulers)
-    wanted = Wanted(cluster_name="c", framework_name="etcd-c", admin_urls=urls)
+    wanted = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=urls)
     return ClusterFinder(wanted, FixedMaster(at.address), clock=clock or Clock())
 
 
@@ -295,13 +295,13 @@ def test_reads_of_the_master_back_off_while_there_is_no_cluster(servers: list[Se
 
 def test_the_error_names_an_unreachable_scheduler_as_well_as_the_master() -> None:
     """The scheduler's address may be wrong."""
-    wanted = Wanted(cluster_name="c", framework_name="etcd-c", admin_urls=("127.0.0.1:2",))
+    wanted = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=("127.0.0.1:2",))
     with pytest.raises(NotFound, match=r"127\.0\.0\.1:1.*; its scheduler: .* 127\.0\.0\.1:2: .+"):
         ClusterFinder(wanted, FixedMaster("127.0.0.1:1")).find()
 
 
 def test_the_error_names_an_unreachable_master() -> None:
-    wanted = Wanted(cluster_name="c", framework_name="etcd-c")
+    wanted = LookupTarget(cluster_name="c", framework_name="etcd-c")
     with pytest.raises(NotFound, match=r"could not connect to 127\.0\.0\.1:1"):
         ClusterFinder(wanted, FixedMaster("127.0.0.1:1")).find()
 
@@ -312,7 +312,7 @@ def test_the_error_names_an_unreachable_master() -> None:
 def test_a_malformed_admin_url_is_rejected(url: str) -> None:
     with pytest.raises(BadUsage):
         admin_address(url)
-    wanted = Wanted(cluster_name="c", framework_name="etcd-c", admin_urls=(url,))
+    wanted = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=(url,))
     with pytest.raises(NotFound, match="its scheduler: "):
         ClusterFinder(wanted, FixedMaster(f"127.0.0.1:{free_port()}")).find()
 
@@ -341,7 +341,7 @@ def test_a_tls_certificate_that_does_not_match_its_key_yet_is_a_retryable_error(
     def tls_identity() -> Identity:
         raise BadUsage("key.pem: does not match cert.pem")
 
-    wanted = Wanted(
+    wanted = LookupTarget(
         cluster_name="c", framework_name="etcd-c", admin_urls=(f"https://127.0.0.1:{free_port()}",)
     )
     looks = ClusterFinder(
@@ -360,7 +360,7 @@ def test_without_a_client_certificate_the_finder_gets_the_voters_from_the_schedu
     changes = [{}, {"serving": False}, leaving, {"role": "learner"}, {"corrupt": True}]
     members = [{**voter, "id": str(number), **change} for number, change in enumerate(changes)]
     active = scheduler(servers, another, members=members)
-    wanted = Wanted(cluster_name="c", framework_name="etcd-c", admin_urls=(active.address,))
+    wanted = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=(active.address,))
     search = ClusterFinder(wanted, FixedMaster(master(servers).address), tls_passthrough=True)
     assert [voter.id for voter in search.find().voters] == ["0", "1", "2"]
     assert search.advice == Advice(

@@ -59,16 +59,16 @@ class Masters:
         """Register a master as a candidate, and return its znode."""
         host, port = address.split(":")
         info = json.dumps({"address": {"ip": host, "port": int(port)}}).encode()
-        self._session.ask(lambda client: client.exists_async("/"), wait_seconds=60.0)
+        self._session.send_request(lambda client: client.exists_async("/"), wait_seconds=60.0)
         self._session.make_path(self.path)
         znode = f"{self.path}/json.info_"
-        made = self._session.ask(
+        made = self._session.send_request(
             lambda client: client.create_async(znode, info, ephemeral=True, sequence=True)
         )
         return str(made)
 
     def leave(self, znode: str) -> None:
-        self._session.ask(lambda client: client.delete_async(znode))
+        self._session.send_request(lambda client: client.delete_async(znode))
 
     def close(self) -> None:
         self._session.close()

@@ -66,7 +66,7 @@ class Peer:
         self.send(b"%x\r\n%b\r\n" % (len(data), data))
 
     def event(self, event: object) -> None:
-        self.chunk(json_text.encode(json.dumps(event).encode()))
+        self.chunk(json_text.encode_record(json.dumps(event).encode()))
 
     def subscribed(self, heartbeat_seconds: float = 60.0) -> None:
         self.begin_stream()

@@ -192,7 +192,7 @@ def test_a_recordio_frame_that_is_not_json_is_skipped(
     def script(peer: Peer) -> None:
         peer.subscribed()
         for record in (b"{", b"", b"\xff\xff", b"[" * 200_000):
-            peer.chunk(json_text.encode(record))
+            peer.chunk(json_text.encode_record(record))
         peer.event(LAST)
         peer.hold()
 
@@ -219,7 +219,9 @@ def test_offers_and_updates_with_invalid_utf8_are_still_posted(
     def script(peer: Peer) -> None:
         peer.subscribed()
         for event in events:
-            peer.chunk(json_text.encode(json.dumps(event, ensure_ascii=False).encode("latin-1")))
+            peer.chunk(
+                json_text.encode_record(json.dumps(event, ensure_ascii=False).encode("latin-1"))
+            )
         peer.hold()
 
     master.on_subscribe = script

@@ -42,10 +42,10 @@ def test_a_malformed_address_is_refused_in_one_line(text: str) -> None:
 
 def test_the_masters_port_defaults_to_5050() -> None:
     """Mesos masters listen on 5050."""
-    assert FixedMaster("master.example").leading() == "master.example:5050"
-    assert FixedMaster("10.0.0.1:5051").leading() == "10.0.0.1:5051"
-    assert FixedMaster("[fd00::1]").leading() == "[fd00::1]:5050"
-    assert FixedMaster("https://master.example/").leading() == "https://master.example:5050"
+    assert FixedMaster("master.example").leader_address() == "master.example:5050"
+    assert FixedMaster("10.0.0.1:5051").leader_address() == "10.0.0.1:5051"
+    assert FixedMaster("[fd00::1]").leader_address() == "[fd00::1]:5050"
+    assert FixedMaster("https://master.example/").leader_address() == "https://master.example:5050"
 
 
 @pytest.mark.parametrize(

@@ -72,7 +72,7 @@ def _read_in_pieces(*pieces: bytes) -> list[object]:
 
 def _answer(*events: object) -> bytes:
     head = f"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nMesos-Stream-Id: {STREAM_ID}\r\n\r\n"
-    records = b"".join(json_text.encode(json.dumps(event).encode()) for event in events)
+    records = b"".join(json_text.encode_record(json.dumps(event).encode()) for event in events)
     middle = len(records) // 2  # a chunk's border inside a record
     chunks = [b"%x\r\n%b\r\n" % (len(p), p) for p in (records[:middle], records[middle:])]
     return head.encode() + b"".join(chunks)
@@ -97,7 +97,7 @@ def test_an_offers_event_of_several_megabytes_is_delivered(
 ) -> None:
     """A large cluster sends all its offers in one event."""
     event = _offers_of(8)
-    record = json_text.encode(json.dumps(event).encode())
+    record = json_text.encode_record(json.dumps(event).encode())
     assert len(record) > 7 * 1024 * 1024
 
     def script(peer: Peer) -> None:

@@ -162,10 +162,10 @@ def test_an_internal_error_does_not_interrupt_the_main_thread(
     interrupted: list[int] = []
 
     class Detector:
-        def leading(self) -> str | None:
+        def leader_address(self) -> str | None:
             raise SystemError("broken")
 
-        def why_none(self) -> str:
+        def no_leader_reason(self) -> str:
             return ""
 
     before = signal.signal(signal.SIGINT, lambda number, _: interrupted.append(number))

@@ -438,10 +438,10 @@ def test_subscribing_fails_on_a_redirect_without_a_usable_location(
 def test_subscribing_fails_if_no_leading_master_is_known(posted: Posted) -> None:
 
     class Nobody:
-        def leading(self) -> str | None:
+        def leader_address(self) -> str | None:
             return None
 
-        def why_none(self) -> str:
+        def no_leader_reason(self) -> str:
             return "nobody leads"
 
     scheduler = MesosScheduler(detector=Nobody(), framework=FRAMEWORK, post=posted)
@@ -455,10 +455,10 @@ def test_an_exception_in_master_detection_fails_the_subscribe_but_not_the_adapte
 ) -> None:
 
     class Broken:
-        def leading(self) -> str | None:
+        def leader_address(self) -> str | None:
             raise RuntimeError("broken")
 
-        def why_none(self) -> str:
+        def no_leader_reason(self) -> str:
             return ""
 
     scheduler = MesosScheduler(detector=Broken(), framework=FRAMEWORK, post=posted)

@@ -16,7 +16,7 @@ from attrs import evolve, frozen
 from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd_files.database import Database
-from etcdmesos.adapters.etcd_files.rewrite import facts_of, rewrite
+from etcdmesos.adapters.etcd_files.rewrite import read_snapshot_facts, rewrite
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.restore.changes import ChangesPort
 from etcdmesos.adapters.sandbox.extension import write_extended
@@ -120,7 +120,7 @@ def test_changes_buffered_in_memory_can_be_replayed_while_the_backup_target_hang
         released.set()
         assert here.said.get(timeout=LIMIT).reason == "timed out"
     assert logged_keys(whole) == logged_keys(small) == set(range(LAST + 1, 91))
-    assert (facts_of(whole).compacted, facts_of(small).compacted) == (20, 90)
+    assert (read_snapshot_facts(whole).compacted, read_snapshot_facts(small).compacted) == (20, 90)
     assert snapshot.read_bytes() == before
 
 

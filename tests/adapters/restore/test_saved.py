@@ -122,7 +122,7 @@ def test_damaged_backups_in_a_folder_are_skipped_from_newest_to_oldest(
     Path(files[0]).write_bytes(b"damaged")
     (folder / f"{older.name}.json").write_text("damaged")
     latest = Source(path=f"{folder}/latest")
-    assert latest.newest
+    assert latest.is_latest
     assert [damage_found(here, latest, *files[:n]) for n in (0, 1, 3)] == [*files[:2], ""]
     assert here.sound(latest, *files[:2]).path == files[2]
     (folder / "latest").write_bytes(b"damaged")

@@ -69,10 +69,10 @@ def test_deleted_and_changed_keys_are_restored(keys):
     outcome = put_back(entries(backup), keys, wanted, told)
     assert texts_below(keys) == {**backup, **others}
     assert outcome == dry
-    assert outcome.done == {Kind.DELETED: 251, Kind.CHANGED: 1}
+    assert outcome.written_counts == {Kind.DELETED: 251, Kind.CHANGED: 1}
     assert (outcome.same, outcome.newer) == (248, 1)
     again = put_back(entries(backup), keys, wanted, told)
-    assert (again.done.total(), again.same) == (0, 500)
+    assert (again.written_counts.total(), again.same) == (0, 500)
     put_back(entries(backup), keys, KeyRestoreOptions(prefix=b"/orders/", delete_newer=True), told)
     assert texts_below(keys) == {**backup, "/others": "not asked for"}
 
@@ -157,7 +157,7 @@ def test_restoring_keys_succeeds_even_if_a_transactions_response_is_lost(keys, m
     monkeypatch.setattr(Gateway, "call", call)
     outcome = put_back(entries({"/a": "1", "/b": "2"}), keys, KeyRestoreOptions(prefix=b"/"), told)
     assert lost
-    assert (outcome.done.total(), outcome.changed_meanwhile.count) == (2, 0)
+    assert (outcome.written_counts.total(), outcome.changed_meanwhile.count) == (2, 0)
     assert texts_below(keys) == {"/a": "1", "/b": "2"}
 
 
@@ -171,7 +171,7 @@ def test_a_value_too_large_for_etcd_is_reported_and_the_rest_restored(tmp_path):
         write(keys, {"/1": "z" * 7 * mib, "/4": "new"})
         outcome = put_back(entries(backup), keys, KeyRestoreOptions(prefix=b"/"), told)
         assert outcome.too_large.first == [b"/2"]
-        assert (outcome.same, outcome.done, outcome.changed_meanwhile.count) == (
+        assert (outcome.same, outcome.written_counts, outcome.changed_meanwhile.count) == (
             1,
             {Kind.CHANGED: 2},
             0,
@@ -193,12 +193,12 @@ def test_a_user_needs_permissions_only_for_the_restored_keys(tmp_path):
         with pytest.raises(GatewayError, match="user name is empty"):
             put_back(backup, KeyClient([Gateway(url, PATIENCE)]), wanted, told)
         keys = KeyClient([Gateway(url, PATIENCE, EtcdUser(lambda: ("shop", "secret")))])
-        assert put_back(backup, keys, wanted, told).done.total() == 1
+        assert put_back(backup, keys, wanted, told).written_counts.total() == 1
         backup, wanted = (
             entries({"/app": "1", "/app-2": "2"}),
             KeyRestoreOptions(prefix=b"/app", exact=True),
         )
-        assert put_back(backup, keys, wanted, told).done.total() == 1
+        assert put_back(backup, keys, wanted, told).written_counts.total() == 1
 
 
 def test_responses_stay_near_the_page_size(keys, cluster):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
-from etcdmesos.adapters.etcd_files.stored_alarms import noticing_alarms
+from etcdmesos.adapters.etcd_files.stored_alarms import scan_for_alarms
 from etcdmesos.backups.changes import Extent, Segment
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import Source
@@ -26,7 +26,7 @@ ACTIVATE, NOSPACE, CORRUPT = 1, 1, 2
 def noticed(content: bytes) -> bool:
     notices: list[bool] = []
     blocks = (content[at : at + 7] for at in range(0, len(content), 7))
-    assert b"".join(noticing_alarms(blocks, lambda: notices.append(True))) == content
+    assert b"".join(scan_for_alarms(blocks, lambda: notices.append(True))) == content
     return bool(notices)
 
 

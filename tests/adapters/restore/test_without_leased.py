@@ -8,7 +8,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
-from etcdmesos.adapters.etcd_files.protobuf import encoded
+from etcdmesos.adapters.etcd_files.protobuf import encode_message
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import Source
 from tests.adapters.backups.places import CLUSTER
@@ -29,8 +29,11 @@ def save_with_locks(version: str, file: Path) -> None:
         etcd.call("Lease/LeaseGrant", {1: 1000, 2: LEASE})
         for key, lease in (b"lock", 0), (b"lock", LEASE), (b"data", LEASE), (b"data", 0):
             etcd.call("KV/Put", {1: key, 2: b"holder" if lease else b"plain", 3: lease})
-        steps = {3: encoded({1: b"lock", 2: b"\0"})}, {2: encoded({1: b"lock", 3: LEASE})}
-        etcd.call("KV/Txn", b"".join(encoded({2: encoded(step)}) for step in steps))
+        steps = (
+            {3: encode_message({1: b"lock", 2: b"\0"})},
+            {2: encode_message({1: b"lock", 3: LEASE})},
+        )
+        etcd.call("KV/Txn", b"".join(encode_message({2: encode_message(step)}) for step in steps))
         etcdctl(version, etcd.url, "snapshot", "save", str(file))
 
 

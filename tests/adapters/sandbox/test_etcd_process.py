@@ -33,7 +33,7 @@ from etcdmesos.adapters.sandbox.record import FILE, SandboxRecord
 from etcdmesos.errors import RecordUnreadable, StoreUnavailable
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import Prepare, ProbeMember, SignalEtcd, StartEtcd
-from etcdmesos.executor.crashes import REMOVED
+from etcdmesos.executor.crashes import MEMBER_REMOVED_MESSAGE
 from etcdmesos.executor.model import ExecutorRecord, Held
 from etcdmesos.executor.plans import member_arguments
 from etcdmesos.statemachine.step import Event
@@ -314,13 +314,13 @@ def test_only_the_removed_member_logs_its_removal(
         probe = MemberProbe(posted)
         probe.submit(ProbeMember(run=1, client_url=alone.client_url))
         health = posted.next(ev.MemberProbed).health
-        assert health.serving_voter
+        assert health.is_serving_voter
         member_id = learner.member_id()
         assert learner.process is not None
         Gateway(alone.client_url, PATIENCE).remove_member(member_id)
         learner.process.wait(60)
-        assert REMOVED in learner.log()
-        assert REMOVED not in alone.log()
+        assert MEMBER_REMOVED_MESSAGE in learner.log()
+        assert MEMBER_REMOVED_MESSAGE not in alone.log()
         nobody = f"http://127.0.0.1:{free_port()}"
         probe.submit(ProbeMember(run=1, client_url=nobody))
         assert "refused" in posted.next(ev.CommandFailed).reason

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import pytest
 
-from etcdmesos.adapters.etcd_files.protobuf import encoded
+from etcdmesos.adapters.etcd_files.protobuf import encode_message
 from etcdmesos.adapters.sandbox import wal
 
 
 def entry(term, index, data=b"x"):
-    return wal.ENTRY, encoded({1: 0, 2: term, 3: index, 4: data})
+    return wal.ENTRY, encode_message({1: 0, 2: term, 3: index, 4: data})
 
 
 def state(term, commit):
-    return wal.STATE, encoded({1: term, 2: 0, 3: commit})
+    return wal.STATE, encode_message({1: term, 2: 0, 3: commit})
 
 
 def snapshot(term, index):
-    return wal.SNAPSHOT, encoded({1: index, 2: term})
+    return wal.SNAPSHOT, encode_message({1: index, 2: term})
 
 
 def write_log(data, *files):
@@ -27,7 +27,7 @@ def write_log(data, *files):
     for number, records in enumerate(files):
         path = data / wal.FOLDER / f"{number:016x}-{0:016x}.wal"
         with path.open("wb") as file:
-            for kind, record in [(wal.METADATA, encoded({1: 1, 2: 2})), *records]:
+            for kind, record in [(wal.METADATA, encode_message({1: 1, 2: 2})), *records]:
                 frame, crc = wal.encode_frame(kind, record, crc)
                 file.write(frame)
     return path

@@ -10,7 +10,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from etcdmesos.adapters.etcd_files.database import Database, entry_in
+from etcdmesos.adapters.etcd_files.database import Database, decode_entry
 from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.etcd import buckets
@@ -42,7 +42,9 @@ def keys_of_copy(member):
     assert contents(member.folder / "data") == before
     with Database(member.folder / saved.path) as database:
         assert database.facts.revision == saved.revision
-        return [entry_in(value).key.decode() for _, value in database.reader.entries(buckets.KEYS)]
+        return [
+            decode_entry(value).key.decode() for _, value in database.reader.entries(buckets.KEYS)
+        ]
 
 
 def isolated_leader(cluster):

@@ -15,7 +15,7 @@ from etcdmesos.adapters.certificates.authority import (
     new_authority,
     self_renewing_identity,
 )
-from etcdmesos.adapters.certificates.identity import check
+from etcdmesos.adapters.certificates.identity import check_handshake
 from etcdmesos.adapters.sandbox.member_identity import MemberIdentity, NoIdentity
 from etcdmesos.certificates.contents import DAY, member_contents, members_name
 from etcdmesos.cluster.state.commands import SignCertificate
@@ -120,8 +120,8 @@ def test_a_scheduler_gets_another_certificate_when_its_clock_is_put_back(tmp_pat
     )
     first = tls_identity()
     with pytest.raises(ssl.SSLError, match="not yet valid"):
-        check(first, by.certificates)
-    check(tls_identity(), by.certificates)
+        check_handshake(first, by.certificates)
+    check_handshake(tls_identity(), by.certificates)
 
 
 def test_a_certificate_from_an_untrusted_ca_is_refused(member) -> None:
@@ -185,7 +185,7 @@ def test_renewing_the_ca_does_not_postpone_the_expiry_of_the_ca_that_etcd_has_lo
     member.install(renewed, lifetime=30 * DAY)
     expiry = member.expiry()
     assert expiry.own_until > expiry.usable_until == expiry.chain_until == SOON
-    assert expiry.authorities == old.names != renewed.names
+    assert expiry.authorities == old.fingerprints != renewed.fingerprints
 
 
 @pytest.mark.parametrize(
@@ -223,4 +223,4 @@ def test_an_expired_intermediate_is_replaced_without_a_restart(member) -> None:
     renewed = ca.install(member.folder, ca.certificate(LATE), top)
     assert isinstance(member.install(renewed), CommandDone)
     identity = member.port.tls_identity()
-    check(identity, identity.authorities)
+    check_handshake(identity, identity.authorities)

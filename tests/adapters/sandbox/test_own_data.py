@@ -74,7 +74,7 @@ class Task:
 
 def serves(gateway: Gateway) -> bool:
     try:
-        return gateway.status().serving_voter
+        return gateway.status().is_serving_voter
     except Exception:
         return False
 

@@ -71,7 +71,7 @@ class Sessions:
             url = ZooKeeperUrl.parse(real_zookeeper.shared(size).url("/any"))
             self._by_size[size] = [ZooKeeperSession(url) for _ in range(3)]
             for session in self._by_size[size]:
-                session.ask(lambda client: client.exists_async("/"), wait_seconds=60.0)
+                session.send_request(lambda client: client.exists_async("/"), wait_seconds=60.0)
         return itertools.cycle(self._by_size[size])
 
     def close(self) -> None:
@@ -91,7 +91,7 @@ class InZooKeeper:
     def plant(self, encoded: bytes) -> None:
         session, znode = next(self._sessions), f"{self._path}/etcd-test/record"
         session.make_path(znode)
-        session.ask(lambda client: client.set_async(znode, encoded))
+        session.send_request(lambda client: client.set_async(znode, encoded))
 
 
 PLACES: dict[str, Callable[[Path, Sessions], Place]] = {

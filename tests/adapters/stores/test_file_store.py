@@ -126,8 +126,8 @@ def test_the_state_file_is_private_despite_the_umask_and_existing_files(tmp_path
 def test_two_frameworks_in_one_folder_have_separate_state_files_and_locks(tmp_path: Path) -> None:
     """Each framework name has its own record and its own lock."""
     one, two = FileStore(tmp_path, "etcd-one"), FileStore(tmp_path, "etcd-two")
-    one.hold()
-    two.hold()
+    one.take_scheduler_lock()
+    two.take_scheduler_lock()
     one.save(RECORD)
     assert two.load() is None
     one.close()
@@ -139,25 +139,25 @@ def test_a_second_scheduler_is_refused_with_the_pid_of_the_lock_holder(tmp_path:
     with program(HOLDER, tmp_path) as holder:
         second = FileStore(tmp_path, "etcd-test")
         with pytest.raises(BadUsage) as caught:
-            second.hold()
+            second.take_scheduler_lock()
         assert f"process {holder.pid} holds" in str(caught.value)
         assert "\n" not in str(caught.value)
         holder.send_signal(signal.SIGKILL)
         holder.wait()
-        second.hold()
-        second.hold()
+        second.take_scheduler_lock()
+        second.take_scheduler_lock()
         second.close()
 
 
 def test_a_child_process_does_not_inherit_the_lock(tmp_path: Path) -> None:
     """A lock that lived on in an executor or an etcd would outlive its scheduler."""
     first = FileStore(tmp_path, "etcd-test")
-    first.hold()
+    first.take_scheduler_lock()
     child = subprocess.Popen(["sleep", "60"], close_fds=False)
     try:
         first.close()
         second = FileStore(tmp_path, "etcd-test")
-        second.hold()
+        second.take_scheduler_lock()
         second.close()
     finally:
         child.kill()

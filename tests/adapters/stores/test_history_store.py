@@ -23,7 +23,7 @@ def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[HistorySto
         yield FileHistory(tmp_path, "etcd-test")
         return
     session = ZooKeeperSession(ZooKeeperUrl.parse(real_zookeeper.shared(1).url("/any")))
-    session.ask(lambda client: client.exists_async("/"), wait_seconds=60.0)
+    session.send_request(lambda client: client.exists_async("/"), wait_seconds=60.0)
     yield ZooKeeperHistory(session, f"/history/{uuid.uuid4().hex}", "etcd-test")
     session.close()
 
@@ -40,7 +40,7 @@ def test_chunks_of_the_event_history_can_be_written_read_and_removed(store: Hist
     assert [store.read(name) for name in store.names()] == [b"b\n", b"later"]
     store.remove("2")
     assert store.names() == ["1"]
-    store.dissolve()
+    store.delete_all()
     assert store.names() == []
 
 

@@ -99,11 +99,11 @@ def before_commit(monkeypatch: pytest.MonkeyPatch):
 
 
 def children(session: ZooKeeperSession, znode: str) -> list[str]:
-    return session.ask(lambda client: client.get_children_async(znode), wait_seconds=60.0)
+    return session.send_request(lambda client: client.get_children_async(znode), wait_seconds=60.0)
 
 
 def read(session: ZooKeeperSession, znode: str) -> bytes:
-    data, _ = session.ask(lambda client: client.get_async(znode), wait_seconds=60.0)
+    data, _ = session.send_request(lambda client: client.get_async(znode), wait_seconds=60.0)
     assert isinstance(data, bytes)
     return data
 
@@ -124,7 +124,7 @@ def test_the_first_save_overwrites_a_stale_framework_id_znode(one: Scheduler, pa
     """An operator may delete the record and leave framework_id behind."""
     one.store.load()
     one.store.save(evolve(RECORD, framework_id="fw-1"))
-    one.session.ask(lambda client: client.delete_async(f"{path}/etcd-test/record"))
+    one.session.send_request(lambda client: client.delete_async(f"{path}/etcd-test/record"))
     store = ZooKeeperStore(one.session, path, "etcd-test")
     assert store.load() is None
     store.save(evolve(RECORD, framework_id="fw-2"))
@@ -245,7 +245,7 @@ def test_after_the_znodes_are_deleted_saving_conflicts_and_loading_finds_nothing
     one.store.save(RECORD)
     for znode in ("record", "framework_id", ""):
         name = f"{path}/etcd-test/{znode}".rstrip("/")
-        one.session.ask(lambda client, name=name: client.delete_async(name))  # type: ignore[misc]
+        one.session.send_request(lambda client, name=name: client.delete_async(name))  # type: ignore[misc]
     with pytest.raises(SaveConflict, match="changed by another process"):
         one.store.save(NEXT)
     assert one.store.load() is None
@@ -272,9 +272,9 @@ def test_a_stale_writer_cannot_overwrite_a_znode_that_was_recreated_by_hand(
     one.store.load()
     one.store.save(RECORD)
     if during_the_write:
-        before_commit(lambda: one.session.ask(recreate))
+        before_commit(lambda: one.session.send_request(recreate))
     else:
-        one.session.ask(recreate)
+        one.session.send_request(recreate)
     with pytest.raises(SaveConflict):
         getattr(one.store, method)(*([NEXT] if method == "save" else []))
     assert one.store.load() == LAST
@@ -314,7 +314,7 @@ def test_saving_succeeds_even_if_the_znodes_acl_forbids_creating_children(
     one.store.load()
     one.store.save(RECORD)
     acl = [make_acl("world", "anyone", read=True, write=True)]
-    one.session.ask(lambda client: client.set_acls_async(f"{path}/etcd-test/record", acl))
+    one.session.send_request(lambda client: client.set_acls_async(f"{path}/etcd-test/record", acl))
     one.store.save(NEXT)
     assert one.store.load() == NEXT
 

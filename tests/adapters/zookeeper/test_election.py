@@ -275,8 +275,8 @@ def test_a_leader_whose_znode_is_deleted_steps_down_and_contends_again(stand: St
     one = stand.scheduler("one")
     one.next()
     path = f"{stand.path}/election"
-    (place,) = one.session.ask(lambda client: client.get_children_async(path))
-    one.session.ask(lambda client: client.delete_async(f"{path}/{place}"))
+    (place,) = one.session.send_request(lambda client: client.get_children_async(path))
+    one.session.send_request(lambda client: client.delete_async(f"{path}/{place}"))
     lost = one.next()
     assert isinstance(lost, LeadershipLost)
     assert one.next() == LeadershipGained()
@@ -336,6 +336,8 @@ def test_a_contender_denied_by_an_acl_reports_it_once_and_keeps_trying(stand: St
     refused = other.next()
     assert isinstance(refused, LeadershipLost)
     assert "access control denied the request" in refused.reason
-    owner.ask(lambda client: client.set_acls_async(f"{stand.path}/election", acls=OPEN_ACL_UNSAFE))
+    owner.send_request(
+        lambda client: client.set_acls_async(f"{stand.path}/election", acls=OPEN_ACL_UNSAFE)
+    )
     assert other.next() == LeadershipGained()
     owner.close()

@@ -54,7 +54,7 @@ def test_a_framework_follows_the_leading_master(tmp_path: Path) -> None:
             framework_id, addresses = "", []
             for _ in range(3):
                 leader = mesos.master
-                until(lambda leader=leader: detector.leading() == leader, "it is found")  # type: ignore[misc]
+                until(lambda leader=leader: detector.leader_address() == leader, "it is found")  # type: ignore[misc]
                 subscribed = subscribe(scheduler, events, framework_id)
                 assert framework_id in ("", subscribed.framework_id)
                 framework_id = subscribed.framework_id
@@ -90,10 +90,10 @@ def test_masters_whose_sessions_expired_are_registered_again(tmp_path: Path) -> 
         with running(tmp_path, agents=1, agent_port=0, **masters) as mesos:
             assert detector.wait(60.0) == mesos.master
             line.cut()
-            until(lambda: detector.leading() is None, "the sessions expire")
+            until(lambda: detector.leader_address() is None, "the sessions expire")
             line.mend()
-            until(lambda: detector.leading() is not None, "somebody leads again")
-            found = detector.leading() or ""
+            until(lambda: detector.leader_address() is not None, "somebody leads again")
+            found = detector.leader_address() or ""
             if found != mesos.master:
                 location = post(found, "/api/v1/scheduler", {}).headers["location"]
                 assert location == f"//{mesos.master}/api/v1/scheduler"
@@ -152,9 +152,9 @@ def test_a_killed_master_stays_in_zookeeper_until_its_session_expires(tmp_path: 
             began = time.monotonic()
             failing_over.start()
             until(lambda: refuses(first), "it is dead")
-            taken = detector.leading()
+            taken = detector.leader_address()
             assert taken == first or time.monotonic() - began >= 2.0
-            until(lambda: detector.leading() not in (None, first), "another one leads")
+            until(lambda: detector.leader_address() not in (None, first), "another one leads")
             assert time.monotonic() - began >= 2.0
             failing_over.join(30)
             until(lambda: len(get_json(mesos.master, "/state")["slaves"]) == 1, "the agent is back")

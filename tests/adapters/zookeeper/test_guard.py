@@ -60,7 +60,7 @@ def test_an_elected_scheduler_with_credentials_makes_its_znodes_read_only_for_ot
     assert isinstance(said.get(timeout=WITHIN), LeadershipGained)
     own = ZooKeeperStore(user, url.path, "etcd-test")
     acls = partial(KazooClient.get_acls_async, path=f"{folder}/record")  # restricted last
-    until(lambda: len(anybody.ask(acls)[0]) > 1, "the record is closed")
+    until(lambda: len(anybody.send_request(acls)[0]) > 1, "the record is closed")
     for name in ("record", "framework_id", "history/1", "new"):
         assert refused(anybody, f"{folder}/{name}")
     assert own.load() == store.load() == RECORD
@@ -76,7 +76,7 @@ def refused(session, znode) -> bool:
     set_it = partial(KazooClient.set_async, path=znode, value=b"x")
     make_it = partial(KazooClient.create_async, path=znode, value=b"x")
     try:
-        session.ask(make_it if znode.endswith("/new") else set_it, wait_seconds=WITHIN)
+        session.send_request(make_it if znode.endswith("/new") else set_it, wait_seconds=WITHIN)
     except NoAuthError:
         return True
     return False
@@ -88,7 +88,7 @@ def test_a_world_writable_znode_whose_acl_cannot_be_changed_is_reported_until_de
     _, folder, anybody, _ = place
     without_admin = [ACL(Permissions.ALL & ~Permissions.ADMIN, ANYONE_ID_UNSAFE)]
     record = f"{folder}/record"
-    anybody.ask(partial(KazooClient.set_acls_async, path=record, acls=without_admin))
+    anybody.send_request(partial(KazooClient.set_acls_async, path=record, acls=without_admin))
     said: queue.Queue = queue.Queue()
     guard = RecordGuard(user, folder, said.put)
     guard.forward_election_event(LeadershipGained())
@@ -96,7 +96,7 @@ def test_a_world_writable_znode_whose_acl_cannot_be_changed_is_reported_until_de
     told = said.get(timeout=WITHIN)
     assert isinstance(told, RecordExposed)
     assert told.reason == f"{record} is world-writable, and this user cannot change its ACL"
-    user.ask(partial(KazooClient.delete_async, path=record))
+    user.send_request(partial(KazooClient.delete_async, path=record))
     guard.forward_election_event(LeadershipGained())
     said.get(timeout=WITHIN)
     assert said.get(timeout=WITHIN) == RecordExposed(reason="")

@@ -51,9 +51,9 @@ class Masters:
 
     def enter(self, data: bytes, name: str = "json.info_") -> str:
         """Register a master as a candidate, and return its znode."""
-        self.session.ask(lambda client: client.exists_async("/"), wait_seconds=60.0)
+        self.session.send_request(lambda client: client.exists_async("/"), wait_seconds=60.0)
         self.session.make_path(self.path)
-        znode = self.session.ask(
+        znode = self.session.send_request(
             lambda client: client.create_async(
                 f"{self.path}/{name}", data, ephemeral=True, sequence=True
             )
@@ -62,7 +62,7 @@ class Masters:
         return znode
 
     def leave(self, znode: str) -> None:
-        self.session.ask(lambda client: client.delete_async(znode))
+        self.session.send_request(lambda client: client.delete_async(znode))
 
     def close(self) -> None:
         self.line.mend()
@@ -96,17 +96,17 @@ def test_the_master_whose_znode_has_the_lowest_sequence_number_is_the_leader(
     ]
     masters.leave(second)
     assert masters.changes.get(timeout=60.0) == "127.0.0.1:5070"
-    assert masters.detector.leading() == "127.0.0.1:5070"
+    assert masters.detector.leader_address() == "127.0.0.1:5070"
 
 
 def test_the_detector_says_why_it_knows_no_leader(masters: Masters) -> None:
-    until(lambda: "there is nothing at" in masters.detector.why_none())
-    assert masters.detector.leading() is None
+    until(lambda: "there is nothing at" in masters.detector.no_leader_reason())
+    assert masters.detector.leader_address() is None
     znode = masters.enter(b"{}")
-    until(lambda: "cannot be read" in masters.detector.why_none())
+    until(lambda: "cannot be read" in masters.detector.no_leader_reason())
     masters.leave(znode)
-    until(lambda: "none is registered at" in masters.detector.why_none())
-    assert masters.detector.leading() is None
+    until(lambda: "none is registered at" in masters.detector.no_leader_reason())
+    assert masters.detector.leader_address() is None
 
 
 def test_the_last_known_leading_master_is_kept_while_zookeeper_is_unreachable(
@@ -119,9 +119,9 @@ def test_the_last_known_leading_master_is_kept_while_zookeeper_is_unreachable(
     masters.line.cut()
     until(lambda: not masters.watching.connected)
     masters.leave(first)
-    assert masters.detector.leading() == "127.0.0.1:5050"
+    assert masters.detector.leader_address() == "127.0.0.1:5050"
     masters.line.mend()
-    until(lambda: masters.detector.leading() == "127.0.0.1:5060")
+    until(lambda: masters.detector.leader_address() == "127.0.0.1:5060")
 
 
 def test_the_master_detector_reports_that_zookeeper_is_unreachable() -> None:
@@ -131,7 +131,11 @@ def test_the_master_detector_reports_that_zookeeper_is_unreachable() -> None:
         session = ZooKeeperSession(url, timeout_seconds=4.0)
         detector = ZooKeeperMaster(session, "/mesos")
         detector.start()
-        until(lambda: f"no connection to ZooKeeper at {session.servers}" in detector.why_none())
+        until(
+            lambda: (
+                f"no connection to ZooKeeper at {session.servers}" in detector.no_leader_reason()
+            )
+        )
         detector.close()
         session.close()
 

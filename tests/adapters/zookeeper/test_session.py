@@ -13,7 +13,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.certificates.identity import identity_from_files
-from etcdmesos.adapters.http.client import Limits, connected
+from etcdmesos.adapters.http.client import Limits, open_connection
 from etcdmesos.adapters.zookeeper.client import (
     AnswerLost,
     NotConnected,
@@ -79,7 +79,7 @@ def test_the_next_request_restarts_a_crashed_kazoo_thread(nonsense: Nonsense) ->
     try:
         until(lambda: session.connected)
         with pytest.raises(AnswerLost, match="cannot be read"):
-            session.ask(lambda client: client.exists_async("/"))
+            session.send_request(lambda client: client.exists_async("/"))
         until(lambda: asked_in_vain(session) and nonsense.taken > 1, "connected anew")
     finally:
         session.close()
@@ -87,7 +87,7 @@ def test_the_next_request_restarts_a_crashed_kazoo_thread(nonsense: Nonsense) ->
 
 def asked_in_vain(session: ZooKeeperSession, seconds: float = 0.2) -> bool:
     try:
-        session.ask(lambda client: client.exists_async("/"), seconds=seconds)
+        session.send_request(lambda client: client.exists_async("/"), seconds=seconds)
     except (AnswerLost, NotConnected):
         return True
     return False
@@ -177,7 +177,7 @@ def test_select_sees_data_that_the_tls_layer_has_buffered(tmp_path) -> None:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
         with tls_front(address, tmp_path) as front:
             files = (front.ca_file, front.cert_file, front.key_file)
-            with connected(
+            with open_connection(
                 f"https://{front.address}", limits=LIMITS, tls_identity=identity_from_files(*files)
             ) as ours:
                 server, _ = listener.accept()

@@ -69,9 +69,9 @@ def test_a_refusal_shows_no_password(text: str) -> None:
 
 def test_urls_with_the_same_servers_and_user_share_a_session() -> None:
     one = ZooKeeperUrl.parse("zk://h1,h2/etcd")
-    assert one.same_session(ZooKeeperUrl.parse("zk://h2:2181,h1/mesos"))
-    assert not one.same_session(ZooKeeperUrl.parse("zk://h1/mesos"))
-    assert not one.same_session(one.with_credentials("me", "secret"))
+    assert one.can_share_session(ZooKeeperUrl.parse("zk://h2:2181,h1/mesos"))
+    assert not one.can_share_session(ZooKeeperUrl.parse("zk://h1/mesos"))
+    assert not one.can_share_session(one.with_credentials("me", "secret"))
 
 
 def test_the_library_imports_with_an_older_kazoo() -> None:

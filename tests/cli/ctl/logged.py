@@ -21,7 +21,13 @@ from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.watch import Watch
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups.changes import Extent, Revision, Segment
-from etcdmesos.backups.manifest import Encryption, Manifest, encrypted, make_backup_name, origin_of
+from etcdmesos.backups.manifest import (
+    Encryption,
+    Manifest,
+    make_backup_name,
+    origin_of,
+    with_encryption,
+)
 from etcdmesos.units import iso, iso_ms
 from tests.adapters.backups.places import CLUSTER
 from tests.end_to_end.json_api import call
@@ -160,7 +166,7 @@ class BackupFolder:
             content = b"".join(age.encrypt([content], len(content), self._recipients)[1])
             sha256 = hashlib.sha256(content).hexdigest()
             encryption = Encryption(recipients=self._recipients, size=len(content), sha256=sha256)
-            manifest = encrypted(manifest, encryption)
+            manifest = with_encryption(manifest, encryption)
         (self.folder / f"{name}.db").write_bytes(content)
         self._repository.verify_and_commit(manifest, seconds=PATIENCE)
         for after, last in segments:

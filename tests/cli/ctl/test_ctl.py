@@ -14,7 +14,7 @@ from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.status import MEMBER_COLUMNS
 from etcdmesos.cli.table import table
 from etcdmesos.client import connection as admin_connection
-from etcdmesos.client.connection import Connection, Message, addresses
+from etcdmesos.client.connection import Connection, Message, normalize_addresses
 from etcdmesos.client.errors import NoAnswer, Refused
 from etcdmesos.cluster.state.events import Disconnected
 from etcdmesos.errors import BadUsage
@@ -86,7 +86,7 @@ def test_the_admin_flag_accepts_urls(leader: Scheduler, capsys: pytest.CaptureFi
     """The dashboard's address is shown as a URL, which operators paste."""
     ctl.run([f"-admin=HTTP://{leader.address}/", "status"], {})
     assert capsys.readouterr().out.startswith("c: ")
-    assert addresses("[::1]:1, https://[::1]:2/") == "[::1]:1,https://[::1]:2"
+    assert normalize_addresses("[::1]:1, https://[::1]:2/") == "[::1]:1,https://[::1]:2"
 
 
 def test_a_tls_mismatch_names_the_flag_to_set_or_omit(

@@ -47,6 +47,6 @@ def test_everyday_commands_import_only_the_admin_client(command):
 
 @pytest.mark.parametrize("command", ctl.COMMANDS, ids=lambda command: command.name)
 def test_the_function_flags_and_choices_of_every_command_can_be_loaded(command):
-    assert callable(command.function())
+    assert callable(command.load_function())
     assert all(flag.name for flag in command.own_flags())
     assert all(command.first_argument_choices())

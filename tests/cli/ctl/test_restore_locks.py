@@ -9,7 +9,11 @@ from starlette.routing import Route
 from etcdmesos.adapters.admin.leased_keys import MAX_LEASES, ClusterLeases
 from etcdmesos.adapters.http.server import HttpServer, Json
 from etcdmesos.backups.keys import Entry
-from etcdmesos.backups.leases import describe_leased_changes, describe_overlap, leased_changes
+from etcdmesos.backups.leases import (
+    describe_leased_changes,
+    leased_changes,
+    two_lock_holders_warning,
+)
 from etcdmesos.cli import ctl
 from etcdmesos.client.errors import Refused
 from etcdmesos.cluster.state.codec import decode, encode
@@ -54,7 +58,7 @@ def overlap(*ttls):
     locks = [Entry(key=b"lock\n%d" % lease, value=b"", lease=lease) for lease in by_lease]
     leases = ClusterLeases()
     assert list(leases.collect([PLAIN, *locks])) == [PLAIN, *locks]
-    return describe_overlap(leases.read_ttls(by_lease.__getitem__))
+    return two_lock_holders_warning(leases.read_ttls(by_lease.__getitem__))
 
 
 def test_the_warning_never_understates_how_long_a_lock_may_have_two_holders():

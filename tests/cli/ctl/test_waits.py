@@ -25,11 +25,11 @@ def test_a_second_identical_defrag_failure_ends_the_wait() -> None:
     failing = "defrag\ntick 4\noutcome failed defragment\ntick 1"
     before = status(stage, f"given healthy\n{failing}")
     with pytest.raises(OperationFailed):
-        outcomes.defragmented(before)(status(stage, f"tick 2\n{failing}"))
+        outcomes.defrag_outcome(before)(status(stage, f"tick 2\n{failing}"))
 
 
 def test_the_wait_fails_if_the_replacement_is_cancelled() -> None:
-    stage, replaced = Stage(), outcomes.replaced("etcd-2")
+    stage, replaced = Stage(), outcomes.replace_outcome("etcd-2")
     assert replaced(status(stage, "given healthy\nreplace etcd-2")) is None
     with pytest.raises(OperationFailed, match="etcd-2 stays"):
         replaced(status(stage, "replace etcd-2 undo"))
@@ -44,20 +44,20 @@ def test_a_replacement_is_waited_for_until_it_is_done() -> None:
         "etcd etcd-1 etcd-2 etcd-3 etcd-4\ntick 2\noutcome done promote\ntick 3",
         "outcome done remove\netcd etcd-1 etcd-3 etcd-4\ntick 3",
     ):
-        told.append(outcomes.replaced("etcd-2")(status(stage, story)))
+        told.append(outcomes.replace_outcome("etcd-2")(status(stage, story)))
     assert told == [None, None, None, "etcd-2 has been replaced"]
 
 
 def test_waiting_for_the_move_in_command_fails_if_the_move_out_command_cancels_it() -> None:
     stage = Stage()
-    assert outcomes.moved_in(status(stage, "given-outside a b c\nmove-in")) is None
+    assert outcomes.move_in_outcome(status(stage, "given-outside a b c\nmove-in")) is None
     with pytest.raises(OperationFailed, match="move-in was cancelled"):
-        outcomes.moved_in(status(stage, "move-out"))
+        outcomes.move_in_outcome(status(stage, "move-out"))
 
 
 def test_the_wait_for_a_pause_fails_if_resume_comes_first() -> None:
     """A pause waits for the operation in progress, and another operator may resume meanwhile."""
-    stage, paused = Stage(), outcomes.paused(0)
+    stage, paused = Stage(), outcomes.pause_outcome(0)
     assert paused(status(stage, "given healthy\nreplace etcd-2\noffers d\npause")) is None
     with pytest.raises(OperationFailed, match="ended the pause"):
         paused(status(stage, "resume"))
@@ -72,7 +72,7 @@ running etcd-1 etcd-2 etcd-3 reconciled
 tick 2"""
 
 
-@pytest.mark.parametrize("waited_for", [outcomes.restored, outcomes.reseeded])
+@pytest.mark.parametrize("waited_for", [outcomes.restore_outcome, outcomes.reseed_outcome])
 def test_the_wait_fails_if_a_scheduler_failover_drops_the_operation(waited_for: Any) -> None:
     """The next scheduler may take over before the wait has seen the operation."""
     stage = Stage()

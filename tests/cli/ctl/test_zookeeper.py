@@ -110,7 +110,7 @@ def test_the_path_of_the_mesos_masters_is_refused():
     """It is easily confused with the schedulers' path."""
     place = ZooKeeperUrl.parse(shared(1).url(f"/ctl-{uuid.uuid4().hex}"))
     with closing(ZooKeeperSession(place)) as session:
-        session.ask(lambda client: client.exists_async("/"), wait_seconds=60)
+        session.send_request(lambda client: client.exists_async("/"), wait_seconds=60)
         session.make_path(f"{place.path}/json.info_0000000001")
         with pytest.raises(BadUsage, match="Mesos masters are registered there"):
             status(place)
@@ -120,7 +120,9 @@ def test_an_acl_error_explains_how_to_pass_credentials():
     path = f"/ctl-{uuid.uuid4().hex}"
     ours = ZooKeeperUrl.parse(shared(1).url(path)).with_credentials("u", "secret")
     with closing(ZooKeeperSession(ours)) as session:
-        session.ask(lambda zk: zk.create_async(path, acl=CREATOR_ALL_ACL), wait_seconds=30.0)
+        session.send_request(
+            lambda zk: zk.create_async(path, acl=CREATOR_ALL_ACL), wait_seconds=30.0
+        )
     with pytest.raises(NoAnswer, match=r"access control denied .* use zk://USER"):
         status(shared(1).url(path))
     with pytest.raises(NoAnswer, match="no scheduler is running"):

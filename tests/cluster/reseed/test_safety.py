@@ -8,7 +8,7 @@ from itertools import product
 import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.queries.quorum import configurations, may_still_serve, quorum_impossible
+from etcdmesos.cluster.queries.quorum import may_still_serve, possible_voter_sets, quorum_impossible
 from etcdmesos.cluster.state.record import ChangeKind, Member, MembershipChange, Record, Role, Step
 from tests.cluster import make
 
@@ -56,7 +56,7 @@ def changes(size: int) -> Iterator[tuple[str, Record, list[set[str]]]]:
 def test_the_proof_that_no_quorum_can_form_agrees_with_brute_force(size: int) -> None:
     """Try every size, every pending change, and every combination of member states."""
     for what, record, meant in changes(size):
-        possible = configurations(record)
+        possible = possible_voter_sets(record)
         assert {frozenset(one) for one in meant} == set(possible), what
         names = sorted(frozenset().union(*possible))
         for states in product((DEAD, HELD, NEITHER), repeat=len(names)):
@@ -73,12 +73,12 @@ def test_the_proof_that_no_quorum_can_form_agrees_with_brute_force(size: int) ->
 def test_a_learner_being_added_does_not_count_as_a_voter() -> None:
     adding = make.member(4, "d", step=Step.ADDING, role=Role.LEARNER)
     record = make.record(*members(3), adding, size=4)
-    assert configurations(record) == (frozenset({"etcd-1", "etcd-2", "etcd-3"}),)
+    assert possible_voter_sets(record) == (frozenset({"etcd-1", "etcd-2", "etcd-3"}),)
 
 
 def test_stopping_another_member_never_invalidates_the_proof_that_no_quorum_can_form() -> None:
     for _, record, _ in changes(3):
-        possible = configurations(record)
+        possible = possible_voter_sets(record)
         names = sorted(frozenset().union(*possible))
         for states in product((False, True), repeat=len(names)):
             out = frozenset(n for n, gone in zip(names, states, strict=True) if gone)

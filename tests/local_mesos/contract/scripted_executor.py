@@ -53,7 +53,7 @@ class ScriptedExecutor:
             self.running = False
             self.container.host.processes.remove(self)
             self._port.close()
-            self.container.ended(wait_status)
+            self.container.on_exit(wait_status)
 
     def _subscribe(self) -> None:
         if self.running:

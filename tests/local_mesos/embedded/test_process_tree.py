@@ -40,7 +40,7 @@ def server(sandbox, port):
 def test_kill_waits_for_a_process_that_it_found_by_its_sandbox(tmp_path):
     port = free_port()
     with server(tmp_path / "sandbox", port):
-        process_tree.kill(set(), marks=(f"{tmp_path}/",))
+        process_tree.kill(set(), directories=(f"{tmp_path}/",))
         assert not is_listening("127.0.0.1", port)
 
 

@@ -10,7 +10,7 @@ import pytest
 from etcdmesos.local_mesos.model import offers, resources, tasks, validation
 from etcdmesos.local_mesos.model.messages import StatusUpdate, StatusUpdateManager
 from etcdmesos.local_mesos.model.process import Daemon
-from etcdmesos.local_mesos.model.resources import Resources, duration
+from etcdmesos.local_mesos.model.resources import Resources, format_duration
 from etcdmesos.mesos import json_text
 from etcdmesos.simulation.engine.clock import Clock
 
@@ -19,7 +19,7 @@ Json = dict[str, Any]
 
 def test_recordio_decodes_the_same_records_however_the_bytes_are_split() -> None:
     records = [b"", b"x", b"\n1\n", bytes(range(256)) * 20, b"12345"]
-    stream = b"".join(json_text.encode(record) for record in records)
+    stream = b"".join(json_text.encode_record(record) for record in records)
     chance = random.Random(7)
     for _ in range(200):
         decoder = json_text.RecordIoDecoder()
@@ -34,7 +34,7 @@ def test_recordio_decodes_the_same_records_however_the_bytes_are_split() -> None
 
 def test_recordio_frames_as_mesos_does() -> None:
     """A frame is the record's length, a newline and the record."""
-    assert json_text.encode(b'{"type":"HEARTBEAT"}') == b'20\n{"type":"HEARTBEAT"}'
+    assert json_text.encode_record(b'{"type":"HEARTBEAT"}') == b'20\n{"type":"HEARTBEAT"}'
 
 
 @pytest.mark.parametrize(
@@ -78,8 +78,8 @@ def test_unreserved_resources_do_not_contain_reserved_ones() -> None:
 
 
 def test_disk_and_ports_alone_are_not_offered() -> None:
-    assert offers.allocatable(whole())
-    assert not offers.allocatable(Resources({"disk": 10**9}, {"ports": ((1, 9),)}))
+    assert offers.is_allocatable(whole())
+    assert not offers.is_allocatable(Resources({"disk": 10**9}, {"ports": ((1, 9),)}))
 
 
 def status(uuid: str, state: str = "TASK_RUNNING") -> Json:
@@ -123,4 +123,4 @@ def test_offers_from_different_agents_cannot_be_accepted_together() -> None:
 )
 def test_durations_print_as_mesos_does(seconds: float, text: str) -> None:
     """The unit is the largest that fits without a rest."""
-    assert duration(seconds) == text
+    assert format_duration(seconds) == text

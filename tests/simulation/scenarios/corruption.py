@@ -40,7 +40,7 @@ def etcd_of(world: World, name: str) -> EtcdProcess:
 
 def damage(process: EtcdProcess) -> None:
     """Corrupt the value of the first key in this member's data."""
-    process.flip(next(iter(process.raft.state.keys)))
+    process.corrupt_value(next(iter(process.raft.state.keys)))
 
 
 def run_until_marked_corrupt(world: World) -> None:
@@ -56,7 +56,7 @@ def a_value_changes(cores: Cores | None = None, **options: Any) -> World:
 
 def an_idle_member_loses_a_write(cores: Cores | None = None) -> World:
     world = cluster_with_comparisons(cores)
-    world.workload.avoided = {process.options.client_url for process in world.etcd.processes}
+    world.workload.avoided_urls = {process.options.client_url for process in world.etcd.processes}
     world.run(10.0)
     etcd_of(world, DAMAGED).lose_last_write()
     world.run(60.0)
@@ -119,7 +119,7 @@ def the_leader_loses_a_write(world: World) -> None:
     leader = next(
         process for process in world.etcd.processes if process.raft.leadership is not None
     )
-    world.workload.avoided.add(leader.options.client_url)
+    world.workload.avoided_urls.add(leader.options.client_url)
     world.run(1.0)
     leader.lose_last_write()
 

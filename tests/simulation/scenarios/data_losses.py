@@ -234,9 +234,9 @@ def a_deposed_leader_survives(cores: Cores | None = None, **options: Any) -> Wor
     world = _cluster_with_writes(cores, agents=3, backup_interval=1800.0, **options)
     others = _depose_the_leader(world)
     if not world.options.change_log_interval:
-        before = world.operator.restorable()
+        before = world.operator.restorable_backups()
         world.operator.back_up()
-        run_until(world, lambda: world.operator.restorable() != before)
+        run_until(world, lambda: world.operator.restorable_backups() != before)
     world.run(5.0)
     for other in others:
         other.container.host.disk.delete(other.etcd.options.data_directory)

@@ -49,7 +49,7 @@ def the_cluster_is_replaced_behind_a_firewall(
     cores: Cores | None = None, *, restore: bool = True
 ) -> World:
     world = behind_a_proxy(cores, backup_interval=1800.0)
-    run_until(world, lambda: bool(world.operator.restorable()))
+    run_until(world, lambda: bool(world.operator.restorable_backups()))
     former = saved_record(world).cluster_id
     assert world.inject(AdminPortBlocked(pick=int(restore), seconds=600.0))
     run_until(world, lambda: saved_record(world).cluster_id != former)

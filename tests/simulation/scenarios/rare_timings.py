@@ -75,7 +75,7 @@ def mesos_fails_over_while_one_is_added(cores: Cores | None = None) -> World:
 def _slow_down(world: World, seconds: float) -> None:
     """Delay all messages between the scheduler and the agents' hosts by `seconds`."""
     for agent in world.mesos.agents:
-        world.network.slow(world.scheduler.host.name, agent, seconds)
+        world.network.set_extra_latency(world.scheduler.host.name, agent, seconds)
 
 
 # While a new cluster starts

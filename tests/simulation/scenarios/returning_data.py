@@ -6,7 +6,7 @@ from typing import Any
 
 from etcdmesos.simulation.faults.majorities import hosts_with_executors
 from etcdmesos.simulation.faults.records import RecordLost
-from etcdmesos.simulation.faults.returning_data import boot_without_disk, mount
+from etcdmesos.simulation.faults.returning_data import boot_without_disk, mount_data_disk
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.quorum_risks import healthy_cluster, phase, run_until, saved_record
@@ -36,7 +36,7 @@ def without_disks(cores: Cores | None = None, **options: Any) -> World:
 
 def mount_all(world: World, pause: float = 0.0) -> World:
     for host in world.mesos.agents:
-        mount(world, host)
+        mount_data_disk(world, host)
         world.run(pause)
     return world
 

@@ -16,7 +16,7 @@ from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.backups.changes import Extent, Revision, RevisionCompacted, Segment, Users
 from etcdmesos.backups.history import last_reachable_revision, merge_extents
 from etcdmesos.backups.manifest import Manifest
-from etcdmesos.backups.restorable import key_fault
+from etcdmesos.backups.restorable import encryption_fault
 from etcdmesos.change_log.model import (
     ChangesDiscarded,
     ChangesMissed,
@@ -36,7 +36,7 @@ from etcdmesos.statemachine.step import Command, Event
 class MemberWatch(Protocol):
     """A watch on all keys of one member, as in `adapters/etcd/watch.py`."""
 
-    def look(self) -> tuple[int, Users]:
+    def poll(self) -> tuple[int, Users]:
         """Return the member's current revision and users.
 
         Raises RevisionCompacted and other EtcdMesosErrors.
@@ -81,10 +81,10 @@ class ChangeRecorder:
         self._watch: MemberWatch | None = None
         self._watched_url = ""
         self._log: ChangeLog | None = None
-        self._open_backup: Manifest | None = None
+        self._base_backup: Manifest | None = None
         self._public_keys: tuple[str, ...] = ()
         """The keys for the segments in the open folder."""
-        self._written: set[Extent] = set()
+        self._written_extents: set[Extent] = set()
         """The segments that this scheduler has put into the open folder."""
         self._newest_revision = 0
         """The newest revision in the backup whose folder is open, or in its log."""
@@ -107,18 +107,18 @@ class ChangeRecorder:
             return ChangesDiscarded(cluster_id=command.cluster_id)
         self._log = self._log or ChangeLog(self._opener())
         if isinstance(command, OpenLog):
-            return self._open(command, self._log)
+            return self._open_log(command, self._log)
         assert isinstance(command, StoreSegment)
         return self._store(command, self._log)
 
     def store_remaining(self) -> None:
         """Store the unsaved revisions when the scheduler exits, as the cluster may stop with it."""
-        tail, backup = self._tail, self._open_backup
+        tail, backup = self._tail, self._base_backup
         if tail is None or backup is None:
             return
         command = StoreSegment(cluster_id=backup.cluster_id, backup=backup.name)
         with contextlib.suppress(EtcdMesosError):
-            while tail.state().unstored:
+            while tail.state().has_unstored_changes:
                 self.carry_out(command)
 
     def stop_watch(self) -> None:
@@ -136,13 +136,13 @@ class ChangeRecorder:
             self._watched_url = command.client_url
         asked_at = self._clock.now()
         try:
-            revision, users = self._watch.look()
+            revision, users = self._watch.poll()
         except EtcdMesosError as error:
             self.stop_watch()
             if isinstance(error, RevisionCompacted):
                 return ChangesMissed(cluster_id=cluster_id, tail=tail.state())
             return ReadingFailed(cluster_id=cluster_id, tail=tail.state(), reason=str(error))
-        tail.confirm(revision, users, asked_at)
+        tail.record_poll(revision, users, asked_at)
         return ChangesRead(cluster_id=cluster_id, tail=tail.state())
 
     def _tail_for(self, command: ReadChanges) -> Tail:
@@ -159,7 +159,7 @@ class ChangeRecorder:
         self._tail = Tail(command.cluster_id, restart_at, self._clock, self._tail_bytes)
         return self._tail
 
-    def _open(self, command: OpenLog, log: ChangeLog) -> Event:
+    def _open_log(self, command: OpenLog, log: ChangeLog) -> Event:
         """Continue the log in the folder of the backup `command.base`.
 
         Segments with later revisions are copied from the previous backup's folder, to leave no gap.
@@ -174,17 +174,17 @@ class ChangeRecorder:
             present = set(extents)
             # Copy only the segments that are known to be encrypted for the current keys.  The
             # revisions of the others are read from etcd again.
-            same_keys = key_fault(previous, command.public_keys, None) is None
-            written = self._written if self._public_keys == command.public_keys else set()
+            same_keys = encryption_fault(previous, command.public_keys, None) is None
+            written = self._written_extents if self._public_keys == command.public_keys else set()
             copyable = previous_extents if same_keys else sorted(written & set(previous_extents))
             for extent in copyable:
                 if extent.last > reached and extent not in present:
                     with contextlib.suppress(NotThere):
                         log.copy(extent, previous.name, base.name)
                         extents.append(extent)
-        self._open_backup = base
+        self._base_backup = base
         self._public_keys = command.public_keys
-        self._written = set()
+        self._written_extents = set()
         self._newest_revision = max([base.revision, *(extent.last for extent in extents)])
         logs[base.name] = merge_extents(extents)
         return LogOpened(
@@ -202,7 +202,7 @@ class ChangeRecorder:
             segment = evolve(segment, extent=evolve(segment.extent, resumed=True))
         log.write(command.backup, segment, self._public_keys)
         tail.mark_stored(segment)
-        self._written.add(segment.extent)
+        self._written_extents.add(segment.extent)
         self._newest_revision = max(self._newest_revision, segment.extent.last)
         return SegmentStored(
             cluster_id=command.cluster_id,

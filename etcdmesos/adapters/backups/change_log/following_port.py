@@ -21,7 +21,7 @@ from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
 
-def watcher(
+def watch_starter(
     *,
     user: EtcdUser | None,
     tls_identity: IdentityProvider | None,
@@ -57,20 +57,20 @@ class ChangeLogPort(Port):
     harmless = carries_out
     knows_secrets = True
 
-    def __init__(self, post: Post[Event], following: ChangeRecorder) -> None:
+    def __init__(self, post: Post[Event], recorder: ChangeRecorder) -> None:
         """Run the recorder on two threads, so uploads never delay the etcd watch."""
         watch = OrderedWorker("watch")
         super().__init__(
             post, OrderedWorker("change-log"), {ReadChanges: watch, DiscardChanges: watch}
         )
-        self._following = following
+        self._recorder = recorder
 
     def _carry_out(self, command: Command) -> Event:
-        return self._following.carry_out(command)
+        return self._recorder.carry_out(command)
 
     def close(self) -> None:
         """Stop the watch, and store the unsaved revisions for at most `close_seconds`."""
-        self._following.stop_watch()
+        self._recorder.stop_watch()
         if not self._closed:
-            self._worker.do(self._following.store_remaining)
+            self._worker.do(self._recorder.store_remaining)
         super().close()

@@ -32,7 +32,7 @@ class LogClock:
     def now(self) -> float:
         """Return the Unix time, ignoring a jump of the system clock that was not adopted yet.
 
-        The jump is recorded in `self.step`, and `follow_step` adopts it if it lasts.
+        The jump is recorded in `self.step`, and `adopt_step` adopts it if it lasts.
         """
         with self._lock:
             before, wall, after = self._monotonic(), self._wall_clock(), self._monotonic()
@@ -49,7 +49,7 @@ class LogClock:
                 self.step = ClockStep(self.step.since if self.step else steady, jump)
             return steady
 
-    def follow_step(self, *, backwards: bool) -> float:
+    def adopt_step(self, *, backwards: bool) -> float:
         """Adopt a jump of the system clock that has lasted SETTLE_SECONDS.  Return its size, or 0.
 
         A jump into the past is adopted only if `backwards` is true.

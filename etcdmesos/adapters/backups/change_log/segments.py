@@ -90,7 +90,7 @@ class ChangeLog:
         folder = self._target.below(backup + LOG_SUFFIX)
         for extent in self.extents(backup):
             if suspect.covers(suspect.cluster_id, extent):
-                folder.write(extent.file + SUSPECT, b"\n")
+                folder.write(extent.file_name + SUSPECT, b"\n")
 
     def write(self, backup: str, segment: Segment, recipients: Sequence[str] = ()) -> None:
         """Store `segment`, encrypted for `recipients` if there are any, and verify it."""
@@ -109,10 +109,10 @@ class ChangeLog:
         name = segment_path(folder, extent)
         try:
             stored = self._read_raw(folder, extent)
-            content = b"".join(age.plaintext(iter([stored]), self._keys, name))
+            content = b"".join(age.decrypt_if_encrypted(iter([stored]), self._keys, name))
         except NotThere:
             raise BadSegment("is missing") from None
-        except age.NotDecrypted as error:
+        except age.DecryptionFailed as error:
             raise BadSegment(str(error)) from None
         return decode(content, cluster_id, extent)
 
@@ -145,17 +145,17 @@ class ChangeLog:
     def _write_verified(self, backup: str, extent: Extent, content: bytes) -> None:
         """Write a segment and read it back.  Delete it if it differs, or restores would use it."""
         folder = self._target.below(backup + LOG_SUFFIX)
-        folder.write(extent.file, content)
+        folder.write(extent.file_name, content)
         if self._read_raw(backup, extent) != content:
             with contextlib.suppress(TargetFailed):
-                folder.delete(extent.file)
+                folder.delete(extent.file_name)
             raise TargetFailed(f"{segment_path(backup, extent)} was damaged during the upload")
 
     def _read_raw(self, backup: str, extent: Extent) -> bytes:
         """Download a segment without decrypting it.  Stop once it exceeds MAX_SEGMENT_BYTES."""
         content = bytearray()
         folder = self._target.below(backup + LOG_SUFFIX)
-        with folder.read(extent.file, seconds=READ_SECONDS) as blocks:
+        with folder.read(extent.file_name, seconds=READ_SECONDS) as blocks:
             for block in blocks:
                 content += block
                 if len(content) > MAX_SEGMENT_BYTES:

@@ -50,36 +50,36 @@ class Tail:
         self._revisions: deque[Revision] = deque()
         self._bytes = 0
         # The range of revisions in memory, and the range of their times.
-        self._after = self._last = after
+        self._base_revision = self._last_revision = after
         self._since = self._until = now
-        self._stored, self._stored_until = after, now
+        self._stored_revision, self._stored_until = after, now
         """The revision and the time after which the next segment begins."""
         self._unstored_bytes = 0
         # (Time, etcd's users) for each change of the users.
         self._users: list[tuple[float, Users]] = []
         # (Start, end) of each period in which the watched member did not respond.
-        self._unwatched: deque[tuple[float, float]] = deque()
-        self._offered = after
+        self._silent_periods: deque[tuple[float, float]] = deque()
+        self._sent_revision = after
         """The last revision of any segment that may have reached the target."""
         self._late_ttls: list[Ttl] = []
-        """The unstored TTLs that arrived for revisions up to `_offered`."""
-        self._stored_step: ClockStep | None = None
+        """The unstored TTLs that arrived for revisions up to `_sent_revision`."""
+        self._stored_clock_step: ClockStep | None = None
 
     def add(self, revisions: Sequence[Revision]) -> None:
         """Append the revisions that follow without a gap, stamped with the current time."""
         with self._lock:
             now = max(self._clock.now(), self._until)
             for number, _, changes, leases in revisions:
-                if number != self._last + 1:
+                if number != self._last_revision + 1:
                     continue
                 if now > self._until + UNWATCHED_SECONDS:
                     # After such a silence, the write may be much older than its arrival.
-                    self._unwatched.append((self._until, now))
+                    self._silent_periods.append((self._until, now))
                 revision = Revision(number, now, changes, leases)
                 self._revisions.append(revision)
                 if leases:
                     self.ttls.add(revision)
-                self._last, self._until = revision.number, revision.at
+                self._last_revision, self._until = revision.number, revision.at
                 size = revision.size
                 self._bytes += size
                 self._unstored_bytes += size
@@ -90,33 +90,33 @@ class Tail:
         """Attach lease TTLs, which are looked up later, to the buffered revisions that use them."""
         with self._lock:
             # If a revision may be uploaded already, the next segment gets its TTLs.
-            self._late_ttls += (ttl for ttl in ttls if ttl.revision <= self._offered)
+            self._late_ttls += (ttl for ttl in ttls if ttl.revision <= self._sent_revision)
             for number, seconds in ttls_by_revision(ttls).items():
-                if (index := number - self._after - 1) >= 0:
+                if (index := number - self._base_revision - 1) >= 0:
                     self._revisions[index] = self._revisions[index].with_ttls(seconds)
 
     def _drop_oldest(self) -> None:
         """Evict the oldest revision from memory.  If it was not stored yet, the log gets a gap."""
         oldest = self._revisions.popleft()
-        self._after, self._since = oldest.number, oldest.at
+        self._base_revision, self._since = oldest.number, oldest.at
         size = oldest.size
         self._bytes -= size
-        if oldest.number > self._stored:
-            self._stored, self._stored_until = oldest.number, oldest.at
+        if oldest.number > self._stored_revision:
+            self._stored_revision, self._stored_until = oldest.number, oldest.at
             self._unstored_bytes -= size
         self._users = list(self._users_between(self._since, float("inf")))
-        if self._unwatched:
-            _, period_end = self._unwatched[0]
+        if self._silent_periods:
+            _, period_end = self._silent_periods[0]
             if period_end <= self._since:
-                self._unwatched.popleft()
+                self._silent_periods.popleft()
 
-    def confirm(self, revision: int, users: Users, at: float) -> None:
+    def record_poll(self, revision: int, users: Users, at: float) -> None:
         """Record the revision and the etcd users that a member reported when polled at `at`.
 
         If this buffer already has that revision, it is known to be complete up to that time.
         """
         with self._lock:
-            if revision <= self._last:
+            if revision <= self._last_revision:
                 self._until = max(self._until, min(at, self._clock.now()))
             if not self._users or self._users[-1][1] != users:
                 self._users.append((self._until, users))
@@ -126,16 +126,16 @@ class Tail:
         with self._lock:
             step = self._clock.step
             return TailState(
-                after=self._after,
-                last=self._last,
-                stored=self._stored,
+                after=self._base_revision,
+                last=self._last_revision,
+                stored=self._stored_revision,
                 unstored_bytes=self._unstored_bytes,
                 until=self._until,
                 users=self._users[-1][1] if self._users else None,
-                awaits_ttls=bool(self.ttls.oldest()),
+                awaits_ttls=bool(self.ttls.oldest_revision()),
                 unstored_ttls=bool(self._late_ttls),
                 clock_step=step.seconds if step else 0.0,
-                unstored_step=step != self._stored_step,
+                unstored_step=step != self._stored_clock_step,
             )
 
     def next_segment(self, *, closed: bool = False) -> Segment:
@@ -145,11 +145,15 @@ class Tail:
         that mark only if no unstored revision is left over.
         """
         with self._lock:
-            if self._stored_step is not None:
+            if self._stored_clock_step is not None:
                 # Adopt a lasting jump of the system clock.  Go back in time only with a new
                 # revision, because segments that end at the same one are ordered by their times.
-                self._shift_times(self._clock.follow_step(backwards=self._last > self._offered))
-            newest_first = itertools.islice(reversed(self._revisions), self._last - self._stored)
+                self._shift_times(
+                    self._clock.adopt_step(backwards=self._last_revision > self._sent_revision)
+                )
+            newest_first = itertools.islice(
+                reversed(self._revisions), self._last_revision - self._stored_revision
+            )
             taken: list[Revision] = []
             size = 0
             for revision in reversed(list(newest_first)):
@@ -157,13 +161,13 @@ class Tail:
                     break
                 taken.append(revision)
                 size += revision.size
-            last_taken = self._stored + len(taken)
-            self._offered = max(self._offered, last_taken)
-            complete = last_taken == self._last
+            last_taken = self._stored_revision + len(taken)
+            self._sent_revision = max(self._sent_revision, last_taken)
+            complete = last_taken == self._last_revision
             until = self._until if complete else taken[-1].at
             until = max(until, self._stored_until + _TICK_SECONDS)
             return self._segment(
-                taken, self._stored, self._stored_until, until, closed and complete
+                taken, self._stored_revision, self._stored_until, until, closed and complete
             )
 
     def _shift_times(self, seconds: float) -> None:
@@ -175,7 +179,7 @@ class Tail:
             return
         self._revisions = deque(old._replace(at=old.at + seconds) for old in self._revisions)
         self._users = [(at + seconds, users) for at, users in self._users]
-        self._unwatched = deque((a + seconds, b + seconds) for a, b in self._unwatched)
+        self._silent_periods = deque((a + seconds, b + seconds) for a, b in self._silent_periods)
         self._since = self._stored_until = self._stored_until + seconds
         self._until = max(self._until + seconds, self._since)
 
@@ -183,17 +187,24 @@ class Tail:
         """Record that the target has `segment`, which must be the latest from `next_segment`."""
         with self._lock:
             del self._late_ttls[: len(segment.late_ttls)]
-            self._stored_step = segment.clock_step
-            new = (revision for revision in segment.revisions if revision.number > self._stored)
+            self._stored_clock_step = segment.clock_step
+            new = (
+                revision
+                for revision in segment.revisions
+                if revision.number > self._stored_revision
+            )
             self._unstored_bytes -= sum(revision.size for revision in new)
-            if segment.extent.last >= self._stored:
-                self._stored, self._stored_until = segment.extent.last, segment.extent.until
+            if segment.extent.last >= self._stored_revision:
+                self._stored_revision, self._stored_until = (
+                    segment.extent.last,
+                    segment.extent.until,
+                )
 
     def as_segment(self) -> Segment:
         """Return all revisions in memory, stored or not, as one segment."""
         with self._lock:
             return self._segment(
-                self._revisions, self._after, self._since, self._until, closed=False
+                self._revisions, self._base_revision, self._since, self._until, closed=False
             )
 
     def _segment(
@@ -212,9 +223,11 @@ class Tail:
             extent=extent,
             revisions=tuple(revisions),
             users=self._users_between(since, until),
-            unwatched=tuple((start, end) for start, end in self._unwatched if since < end <= until),
+            unwatched=tuple(
+                (start, end) for start, end in self._silent_periods if since < end <= until
+            ),
             late_ttls=tuple(self._late_ttls),
-            awaits_ttls=self.ttls.oldest(),
+            awaits_ttls=self.ttls.oldest_revision(),
             clock_step=self._clock.step,
         )
 

@@ -37,7 +37,7 @@ class DataNodes:
 
         `ask_namenode` must add its argument to the request's query.
         """
-        excluded = self._excluded()
+        excluded = self._excluded_hosts()
         attempts_left = _EXTRA_ATTEMPTS
         while excluded:
             try:
@@ -64,13 +64,13 @@ class DataNodes:
         except TargetFailed as error:
             if not (isinstance(error, TargetBusy) or isinstance(error.__cause__, RequestFailed)):
                 raise
-            if _host_of(location) not in self._excluded():
+            if _host_of(location) not in self._excluded_hosts():
                 log.info("avoiding a DataNode that failed", extra={"reason": str(error)})
             self.exclude(location)
             raise TargetBusy(str(error)) from error
         self._failed_at.pop(_host_of(location), None)
 
-    def _excluded(self) -> list[str]:
+    def _excluded_hosts(self) -> list[str]:
         """Return the hosts to avoid, starting with the oldest failure."""
         since = time.monotonic() - EXCLUDE_SECONDS
         failures = sorted((at, host) for host, at in self._failed_at.copy().items())

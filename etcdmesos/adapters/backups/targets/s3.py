@@ -305,7 +305,7 @@ class S3Target:
         action = f"reading {file}"
 
         def get(headers: Mapping[str, str], limits: Limits) -> AbstractContextManager[Response]:
-            return self._attempt(
+            return self._send_once(
                 "GET", file, action, {}, limits, headers=headers, ok_statuses=CONTENT_STATUSES
             )
 
@@ -455,7 +455,7 @@ class S3Target:
         """Send a request with retries, and return the response's body.  Raises TargetFailed."""
 
         def attempt(remaining: Limits) -> bytes:
-            with self._attempt(method, file, action, query, remaining, body=body) as response:
+            with self._send_once(method, file, action, query, remaining, body=body) as response:
                 content = response.body(MAX_RESPONSE_BYTES)
             # S3 may send the status 200 before it knows the outcome.
             if b"<Error" in content and (reason := s3_error(content)):
@@ -465,7 +465,7 @@ class S3Target:
 
         return with_retries(attempt, limits)
 
-    def _attempt(
+    def _send_once(
         self,
         method: str,
         file: str | None,

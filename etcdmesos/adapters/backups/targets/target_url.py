@@ -16,7 +16,7 @@ from etcdmesos.adapters.backups.targets.plain_http import HttpTarget
 from etcdmesos.adapters.backups.targets.s3 import S3Target, resolve_account
 from etcdmesos.adapters.backups.targets.webhdfs import WebHdfsTarget
 from etcdmesos.errors import BadUsage
-from etcdmesos.etcd.members import bracketed
+from etcdmesos.etcd.members import bracket_ipv6
 
 SCHEMES = ("s3", "hdfs", "http", "https", "file")
 VIRTUAL = "virtual"
@@ -84,7 +84,7 @@ class TargetUrl:
                 "s3:// takes a bucket name: set the server with -backup-s3-endpoint or "
                 "-restore-s3-endpoint"
             )
-        name = bracketed(parts.hostname)
+        name = bracket_ipv6(parts.hostname)
         host = f"{name}:{port}" if port else name
         if parts.scheme == "s3":
             host = parts.netloc  # outside of AWS, buckets may have capital letters
@@ -148,10 +148,10 @@ def opener(access: Access, cluster: str) -> Callable[[], Target]:
     """
     if access.reread is None:
         return lambda: _open_target(access, cluster)
-    return lambda: cast(Target, _Reopened(access, cluster))
+    return lambda: cast(Target, _ReopeningTarget(access, cluster))
 
 
-class _Reopened:
+class _ReopeningTarget:
     """A Target that is opened again whenever its credentials change."""
 
     def __init__(self, access: Access, cluster: str) -> None:
@@ -173,13 +173,13 @@ class _Reopened:
 
     def below(self, folder: str) -> Target:
         """Return a subfolder's target, which also picks up changed credentials."""
-        return cast(Target, _ReopenedBelow(self, folder))
+        return cast(Target, _ReopeningSubfolder(self, folder))
 
 
-class _ReopenedBelow:
+class _ReopeningSubfolder:
     """A subfolder that always uses the current credentials of its parent."""
 
-    def __init__(self, parent: _Reopened, folder: str) -> None:
+    def __init__(self, parent: _ReopeningTarget, folder: str) -> None:
         self._parent = parent
         self._folder = folder
 

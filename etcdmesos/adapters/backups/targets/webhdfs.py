@@ -99,7 +99,7 @@ class WebHdfsTarget:
         if not (user or delegation):
             self._auth_query = {}
         self._renew_at = time.monotonic() if delegation else float("inf")
-        self._has_pages = True
+        self._supports_paging = True
         """Whether the server can list in pages, as Hadoop does since 2.8."""
         self._root = self
         """The cluster's folder, which renews the token and knows the active NameNode for its
@@ -138,7 +138,7 @@ class WebHdfsTarget:
 
     def _entries(self) -> tuple[Entry, ...]:
         """List this folder, in pages if the server supports that."""
-        if self._root._has_pages:
+        if self._root._supports_paging:
             try:
                 return all_pages(self._list_page, {"op": "LISTSTATUS_BATCH"}, _LISTING)
             except (TargetBusy, NoNameNode):
@@ -148,7 +148,7 @@ class WebHdfsTarget:
         entries = with_retries(self._list_unpaged, LISTING_LIMITS)
         # Paging fails for a missing folder too, so only entries prove that it is unsupported.
         if entries:
-            self._root._has_pages = False
+            self._root._supports_paging = False
         return entries
 
     def _list_page(self, query: Query) -> tuple[list[Entry], Query | None]:
@@ -156,7 +156,9 @@ class WebHdfsTarget:
         body = with_retries(partial(self._call, "GET", "", _LISTING, query))
         with _translate_parse_errors(_LISTING):
             page = json.loads(body)["DirectoryListing"]
-            entries = list(map(_entry, page["partialListing"]["FileStatuses"]["FileStatus"]))
+            entries = list(
+                map(_parse_file_status, page["partialListing"]["FileStatuses"]["FileStatus"])
+            )
             if not page["remainingEntries"]:
                 return entries, None
             last_name, _ = entries[-1]
@@ -171,7 +173,7 @@ class WebHdfsTarget:
         def collect_entry(path: tuple[str | int, ...], piece: Any) -> None:
             """Keep the JSON value `piece` if its `path` shows that it is a FileStatus."""
             if path[:2] == statuses_path:
-                entries.append(_entry(piece))
+                entries.append(_parse_file_status(piece))
 
         with self._ask_namenode(
             "GET", "", _LISTING, (200, 404), limits, op="LISTSTATUS"
@@ -421,7 +423,7 @@ def _classifying_403() -> Iterator[None]:
         raise
 
 
-def _entry(status: Any) -> Entry:
+def _parse_file_status(status: Any) -> Entry:
     """Return the name in a WebHDFS FileStatus, and whether it is a folder."""
     return str(status["pathSuffix"]), status.get("type") == "DIRECTORY"
 

@@ -56,7 +56,7 @@ from etcdmesos.simulation.simulated.backups.storage import (
     PublishedDownload,
     SimulatedTarget,
 )
-from etcdmesos.simulation.simulated.backups.watch import Watch, is_silent
+from etcdmesos.simulation.simulated.backups.watch import Watch, is_unresponsive
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
@@ -117,7 +117,7 @@ class SchedulerProcess:
 class _TargetPort:
     """A CommandPort that carries out one command after the other."""
 
-    reads: tuple[type, ...] = ()
+    slow_commands: tuple[type, ...] = ()
     """The commands that take longer because they read a snapshot or the change log."""
 
     def __init__(self, process: SchedulerProcess) -> None:
@@ -152,7 +152,7 @@ class _TargetPort:
 
     def _start_next(self) -> None:
         """Schedule the first queued command after the simulated time that it takes."""
-        reads = isinstance(self._queue[0], self.reads)
+        reads = isinstance(self._queue[0], self.slow_commands)
         seconds = self._duration(*(_SNAPSHOT_READ_SECONDS if reads else _REQUEST_SECONDS))
         self._clock.call_after(seconds, self._carry_out, 0.0)
 
@@ -166,7 +166,7 @@ class _TargetPort:
         command = self._queue[0]
         # Create the backups that predate the simulation.  If they are this cluster's own, wait
         # until it has served clients, or they would block its bootstrap.
-        if (framework_id := self._process.framework_id()) or self._storage.inherited:
+        if (framework_id := self._process.framework_id()) or self._storage.from_earlier_cluster:
             self._storage.add_initial_files(origin_of(framework_id))
         try:
             if self._storage.stalled:
@@ -193,7 +193,7 @@ class BackupPort(_TargetPort):
     """The port for the commands that take and manage backups."""
 
     carries_out = RealPort.carries_out
-    reads = (VerifyBackup,)
+    slow_commands = (VerifyBackup,)
 
     def _execute(self, command: Command) -> Event:
         """Run the real adapter's code.  After listing the backups, also save their index."""
@@ -230,7 +230,7 @@ class ChangeLogPort(_TargetPort):
     def __init__(self, process: SchedulerProcess) -> None:
         super().__init__(process)
         world = process.world
-        self.following = world.cores.following(
+        self.recorder = world.cores.following(
             partial(Watch, world, process.clock, process.endpoint),
             lambda: self._target,
             LogClock(lambda: self._storage.unix_time, lambda: world.clock.now),
@@ -244,7 +244,7 @@ class ChangeLogPort(_TargetPort):
         it restarts the etcd watch.
         """
         if isinstance(command, DiscardChanges):
-            self._clock.call_after(0.0, self._process.post, self.following.carry_out(command))
+            self._clock.call_after(0.0, self._process.post, self.recorder.carry_out(command))
             return
         if not isinstance(command, ReadChanges):
             super().submit(command)
@@ -257,14 +257,14 @@ class ChangeLogPort(_TargetPort):
 
     def close(self) -> None:
         super().close()
-        self.following.stop_watch()
+        self.recorder.stop_watch()
 
     def _read_changes(self, command: ReadChanges, waited: float) -> None:
         """Read etcd's new writes, once the member responds or `waited` reaches the timeout."""
         process = self._process
         if self._closed:
             return
-        if waited < _MEMBER_TIMEOUT and is_silent(
+        if waited < _MEMBER_TIMEOUT and is_unresponsive(
             process.world, process.endpoint, command.client_url
         ):
             self._clock.call_after(
@@ -272,29 +272,29 @@ class ChangeLogPort(_TargetPort):
             )
             return
         seconds = process.world.observer.log.random.uniform(*_REQUEST_SECONDS)
-        self._clock.call_after(seconds, process.post, self.following.carry_out(command))
+        self._clock.call_after(seconds, process.post, self.recorder.carry_out(command))
 
     def _execute(self, command: Command) -> Event:
         """Pass `command` to the real adapter that follows etcd's writes into the change log."""
-        return self.following.carry_out(command)
+        return self.recorder.carry_out(command)
 
 
 class ChangesPort(_TargetPort):
     """The port for the change log revisions that a reseed adds to a survivor's data."""
 
     carries_out: tuple[type, ...] = (FindChanges, FindStoredChanges, PublishChanges)
-    reads = (FindStoredChanges,)
+    slow_commands = (FindStoredChanges,)
 
     def __init__(self, process: SchedulerProcess, recent: Callable[[], Segment | None]) -> None:
         """Create the port.  `recent` returns the part of the change log that is in memory."""
         super().__init__(process)
-        self._recent = recent
+        self._log_in_memory = recent
 
     def submit(self, command: Command, /) -> None:
         """Start `command`.  Only FindStoredChanges waits for the target."""
         event: Event
         if isinstance(command, FindChanges):
-            event = find_changes_in_memory(command, self._recent())
+            event = find_changes_in_memory(command, self._log_in_memory())
         elif isinstance(command, PublishChanges):
             url = self._process.publish("", command.seconds, revisions=partial(self._read, command))
             event = ChangesPublished(after=command.after, last=command.last, url=url)
@@ -305,11 +305,11 @@ class ChangesPort(_TargetPort):
 
     def _execute(self, command: Command) -> Event:
         assert isinstance(command, FindStoredChanges)
-        return find_changes_at_target(command, self._open_repository(), self._recent())
+        return find_changes_at_target(command, self._open_repository(), self._log_in_memory())
 
     def _read(self, command: PublishChanges) -> Iterable[Revision]:
         """Read the change log revisions that `command` published, when an executor fetches them."""
-        return published_revisions(command, self._open_repository, self._recent())
+        return published_revisions(command, self._open_repository, self._log_in_memory())
 
     def _open_repository(self) -> BackupRepository:
         """Return the backup repository.  Raises TargetFailed while connections hang or break."""
@@ -322,12 +322,12 @@ class RestorePort(_TargetPort):
     """The port that finds, verifies and publishes the backup for a restore."""
 
     carries_out: tuple[type, ...] = (CheckBackup, PublishSnapshot, UnpublishSnapshot)
-    reads = (CheckBackup,)
+    slow_commands = (CheckBackup,)
 
     def __init__(self, process: SchedulerProcess, recent: Callable[[], Segment | None]) -> None:
         """Create the port.  `recent` returns the part of the change log that is in memory."""
         super().__init__(process)
-        self._recent = recent
+        self._log_in_memory = recent
         self._rebuilt: tuple[RestorePoint, Snapshot] | None = None
 
     def submit(self, command: Command, /) -> None:
@@ -354,7 +354,7 @@ class RestorePort(_TargetPort):
         if self._storage.cutting:
             raise TargetFailed("the connection was cut")
         answer, snapshot = check_and_rebuild(
-            self._process.world, command, self._repository, self._recent()
+            self._process.world, command, self._repository, self._log_in_memory()
         )
         if snapshot is not None and isinstance(answer, BackupChecked):
             self._rebuilt = answer.point, snapshot

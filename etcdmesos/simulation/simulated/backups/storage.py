@@ -64,7 +64,7 @@ class UploadedSnapshot:
     snapshot: Snapshot
     learner: bool
     """Whether the snapshot was taken from a learner."""
-    at: float = 0.0
+    taken_at: float = 0.0
 
 
 @frozen(kw_only=True, eq=False)
@@ -90,8 +90,8 @@ def _decode_manifest(content: bytes, name: str) -> Manifest:
 class StorageWatcher(Protocol):
     """An observer of the changes at the backup target."""
 
-    def on_backup_completed(self, manifest: Manifest, taken: UploadedSnapshot | None) -> None:
-        """Record a new manifest.  `taken` is None if the stored snapshot does not match it."""
+    def on_backup_completed(self, manifest: Manifest, upload: UploadedSnapshot | None) -> None:
+        """Record a new manifest.  `upload` is None if the stored snapshot does not match it."""
         ...
 
     def on_backup_found(self, manifest: Manifest) -> None:
@@ -102,7 +102,7 @@ class StorageWatcher(Protocol):
         """Record the removal of a committed backup, or of a snapshot without a manifest."""
         ...
 
-    def on_segment_stored(self, filed: StoredSegment) -> None:
+    def on_segment_stored(self, segment: StoredSegment) -> None:
         """Record that a complete segment was stored."""
         ...
 
@@ -120,7 +120,7 @@ class Storage:
     random: Random = field(repr=False)
     """A separate generator, so that backups do not shift other random draws."""
     watcher: StorageWatcher = field(repr=False)
-    inherited: bool = False
+    from_earlier_cluster: bool = False
     """Whether the initial backups belong to an earlier cluster instead of this one."""
     keeps_partial: bool = False
     """Whether an interrupted upload leaves a partial file under the final name."""
@@ -171,23 +171,23 @@ class Storage:
         if self._has_initial_files:
             return
         self._has_initial_files = True
-        origin = EARLIER_ORIGIN if self.inherited else origin
+        origin = EARLIER_ORIGIN if self.from_earlier_cluster else origin
         self._files["read-me.txt"] = b"the operator's"
         self._add_old_backup(FOREIGN_ORIGIN, 30 * HOUR)
-        # A cluster that is restored from an earlier one (`inherited`) needs at least one.
-        for number in range(max(self.random.choice((0, 0, 2, 5)), self.inherited)):
+        # A cluster that is restored from an earlier one needs at least one.
+        for number in range(max(self.random.choice((0, 0, 2, 5)), self.from_earlier_cluster)):
             self._add_old_backup(origin, (6 * number + 1.5) * HOUR)
         if self.random.random() < 0.5:
-            self._files[f"{self._old_name(origin, 3 * HOUR)}{SNAPSHOT_SUFFIX}"] = b"half"
+            self._files[f"{self._old_backup_name(origin, 3 * HOUR)}{SNAPSHOT_SUFFIX}"] = b"half"
 
-    def _old_name(self, origin: str, age: float) -> str:
+    def _old_backup_name(self, origin: str, age: float) -> str:
         """Return the name of a backup that the framework `origin` took `age` seconds ago."""
         stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(self.unix_time - age))
         return make_backup_name(stamp, origin, 0, 1)
 
     def _add_old_backup(self, origin: str, age: float) -> None:
         """Store an intact backup that the framework `origin` took `age` seconds ago."""
-        name = self._old_name(origin, age)
+        name = self._old_backup_name(origin, age)
         state = State()
         state.put_ahead(1, f"before-{origin}-{age:g}", 1)
         snapshot = Snapshot(state, member_id=1, cluster_id=1)
@@ -225,7 +225,7 @@ class Storage:
         uploads = ((manifest.name, self._intact_upload(manifest)) for manifest in self.manifests())
         return {name: upload.snapshot for name, upload in uploads if upload is not None}
 
-    def was_sent(self, snapshot: Snapshot) -> bool:
+    def is_from_backup(self, snapshot: Snapshot) -> bool:
         """Return whether `snapshot` was uploaded, or built from a backup and the change log."""
         return snapshot.sha256 in self._uploads or snapshot.sha256 in self.rebuilt_hashes
 
@@ -257,10 +257,10 @@ class Storage:
 
     def check_access(self, endpoint: str) -> None:
         """Raise TargetFailed unless `endpoint` can access the files now."""
-        if not self.shows_files_to(endpoint):
+        if not self.is_visible_to(endpoint):
             raise NotThere("no such file or directory")
 
-    def shows_files_to(self, endpoint: str) -> bool:
+    def is_visible_to(self, endpoint: str) -> bool:
         """Return whether a listing shows the files, which an unmounted (`bare`) target does not.
 
         Raises TargetFailed if the request fails.
@@ -276,7 +276,7 @@ class Storage:
         if self.mute and self.random.random() < 0.5:
             raise TargetFailed("the connection was cut before the answer was complete")
 
-    def names(self) -> tuple[str, ...]:
+    def file_names(self) -> tuple[str, ...]:
         """Return the names of all files, sorted."""
         return tuple(sorted(self._files))
 
@@ -370,12 +370,12 @@ class SimulatedTarget:
         self.storage.remove(file, abandoned=True)
 
     def files(self) -> tuple[str, ...]:
-        listed = self.storage.names()
-        return listed if self.storage.shows_files_to(self.endpoint) else ()
+        listed = self.storage.file_names()
+        return listed if self.storage.is_visible_to(self.endpoint) else ()
 
     def folders(self) -> tuple[str, ...]:
         listed = tuple(self.storage.segments.files)
-        return listed if self.storage.shows_files_to(self.endpoint) else ()
+        return listed if self.storage.is_visible_to(self.endpoint) else ()
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
@@ -410,7 +410,7 @@ class SimulatedSubfolder(SimulatedTarget):
 
     def files(self) -> tuple[str, ...]:
         listed = tuple(self.storage.segments.files.get(self.folder, ()))
-        return listed if self.storage.shows_files_to(self.endpoint) else ()
+        return listed if self.storage.is_visible_to(self.endpoint) else ()
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:

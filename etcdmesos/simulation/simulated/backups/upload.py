@@ -152,7 +152,7 @@ class UploadPort:
 
     def _request_snapshot(self, upload: _Upload, health: MemberHealth) -> None:
         """Ask etcd for a snapshot, provided that its status shows a voter with a leader."""
-        if not health.serving_voter:
+        if not health.is_serving_voter:
             self._fail(upload, "etcd is no voter that knows a leader")
             return
         upload.revision, upload.term = health.revision, health.term
@@ -166,7 +166,7 @@ class UploadPort:
         upload.content = snapshot.content
         learner = snapshot.member_id in snapshot.state.learners
         self._storage.register_upload(
-            UploadedSnapshot(snapshot=snapshot, learner=learner, at=self._storage.clock.now)
+            UploadedSnapshot(snapshot=snapshot, learner=learner, taken_at=self._storage.clock.now)
         )
         upload.remaining_seconds = self._storage.random.uniform(*_TRANSFER_SECONDS)
         self._advance(upload)
@@ -254,13 +254,13 @@ def download(
 
 
 def download_changes(
-    order: ExtendSnapshot, storage: Storage, endpoint: str, raise_if_cancelled: Callable[[], None]
+    command: ExtendSnapshot, storage: Storage, endpoint: str, raise_if_cancelled: Callable[[], None]
 ) -> Generator[float, None, dict[int, str]]:
     """Download change log revisions, and return the key that each one wrote.
 
     Yields the seconds that each step takes.
     """
-    published = yield from _transfer(order, storage, endpoint, raise_if_cancelled)
+    published = yield from _transfer(command, storage, endpoint, raise_if_cancelled)
     assert published.revisions is not None
     try:
         return keys_by_revision(published.revisions())
@@ -290,7 +290,7 @@ def _transfer(
             raise OfflineFailure(_CONNECTION_CUT if started else _NOT_PUBLISHED)
         if storage.clock.now >= deadline:
             raise OfflineFailure("fetching the backup: it took too long altogether")
-        if _data_arrives(storage, published, endpoint):
+        if _is_download_progressing(storage, published, endpoint):
             idle = 0.0
             started = True
             remaining -= _STEP_SECONDS
@@ -305,19 +305,19 @@ _NOT_PUBLISHED = "the scheduler answered 404: there is no such backup"
 _CONNECTION_CUT = "fetching the backup: the connection was cut"
 
 
-def _data_arrives(storage: Storage, published: PublishedDownload, endpoint: str) -> bool:
+def _is_download_progressing(storage: Storage, published: PublishedDownload, endpoint: str) -> bool:
     """Return whether the download makes progress now.  Raises OfflineFailure if it has failed."""
     connected = storage.network.connected(endpoint, published.scheduler_host)
     # Revisions in the scheduler's memory need no backup target.
     if published.revisions is not None:
-        return connected and not published.clock.stopped
+        return connected and not published.clock.paused
     if storage.refusing or storage.cutting:
         raise OfflineFailure("the scheduler answered 502: the target refuses it")
     try:
         storage.check_access(published.scheduler_host)
     except TargetFailed:
         return False
-    return connected and not storage.stalled and not published.clock.stopped
+    return connected and not storage.stalled and not published.clock.paused
 
 
 def _verified_snapshot(

@@ -16,12 +16,12 @@ from etcdmesos.simulation.engine.clock import ProcessClock
 from etcdmesos.simulation.engine.network import address_of
 from etcdmesos.simulation.simulated.backups.segments import put_revision
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
-from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import hex_id
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = ["Watch", "is_silent"]
+__all__ = ["Watch", "is_unresponsive"]
 
 _DELIVERY_SECONDS = (0.001, 0.1)
 """The range of the time from a member applying a write until the scheduler has it."""
@@ -34,7 +34,7 @@ def _process_at(world: World, url: str) -> EtcdProcess | None:
     return next((p for p in running if address_of(p.options.client_url) == address_of(url)), None)
 
 
-def is_silent(world: World, endpoint: str, url: str) -> bool:
+def is_unresponsive(world: World, endpoint: str, url: str) -> bool:
     """Return whether a request from `endpoint` to `url` would time out now."""
     process = _process_at(world, url)
     hangs = process is not None and (process.paused or not process.ready)
@@ -78,9 +78,9 @@ class Watch:
     def _open_error(self, cluster_id: str) -> EtcdMesosError | None:
         """Return the error that keeps the watch from opening, or None."""
         process = self._process
-        if process is None or is_silent(self._world, self._endpoint, self._url):
+        if process is None or is_unresponsive(self._world, self._endpoint, self._url):
             return EtcdMesosError("the member does not answer")
-        if hexadecimal(process.cluster_id) != cluster_id:
+        if hex_id(process.cluster_id) != cluster_id:
             return EtcdMesosError("the member belongs to another cluster")
         if process.member_id in process.raft.state.learners:
             return EtcdMesosError("the member is a learner")
@@ -89,7 +89,7 @@ class Watch:
             return EtcdMesosError("etcdserver: user name is empty")
         return None
 
-    def look(self) -> tuple[int, Users]:
+    def poll(self) -> tuple[int, Users]:
         """Return the member's revision and auth state.
 
         Raises the error that ended the watch, such as RevisionCompacted.
@@ -100,7 +100,7 @@ class Watch:
             self._world.observer.log.note_disturbance()
             raise self._end_error
         # A snapshot from the leader adds revisions without notifying this watch, so check for them.
-        self.applied(process)
+        self.on_entry_applied(process)
         state = process.raft.state
         return state.revision, Users(state.users_revision, state.users)
 
@@ -108,7 +108,7 @@ class Watch:
         """Stop delivering revisions."""
         self._end(EtcdMesosError("the watch is closed"))
 
-    def applied(self, process: EtcdProcess) -> None:
+    def on_entry_applied(self, process: EtcdProcess) -> None:
         """Schedule a delivery if `process` is the watched member and has new revisions."""
         if process is self._process and process.raft.state.revision > self._sent_revision:
             self._send_soon()
@@ -124,7 +124,7 @@ class Watch:
         if (
             process is None
             or not process.running
-            or is_silent(self._world, self._endpoint, self._url)
+            or is_unresponsive(self._world, self._endpoint, self._url)
         ):
             self._end(EtcdMesosError("the connection was cut"))
         if process is None or self._end_error is not None:
@@ -155,6 +155,6 @@ class Watch:
         self._sent_revision = max(self._sent_revision, state.revision)
         # Tell the simulation's checks that these revisions come from a corrupt member.
         if state.lacks_writes:
-            self._world.observer.log.misread.update(written.items())
+            self._world.observer.log.corrupt_writes.update(written.items())
         self._world.observer.log.on_delivered(written.values())
         self._on_revisions([put_revision(number, key) for number, key in written.items()])

@@ -36,9 +36,9 @@ class Boot:
             address = address_of(url)
             if not self._world.network.listen(*address, process.server.listener_at(url)):
                 reason = f"listen tcp {address[0]}:{address[1]}: bind: address already in use"
-                process.after(0.01, process.exit, 1, reason)
+                process.call_after(0.01, process.exit, 1, reason)
                 return
-        process.after(process.random.uniform(*_LOAD_SECONDS), self._load)
+        process.call_after(process.random.uniform(*_LOAD_SECONDS), self._load)
 
     def _load(self) -> None:
         """Open or create the data directory, and start from it.  Exit if it is unusable."""
@@ -60,7 +60,7 @@ class Boot:
             process.exit(1, "failed to read WAL, cannot be repaired")
         elif not directory.empty and process.host.name in self._world.slow_replays:
             process.replaying = directory
-            process.after(self._world.slow_replays.pop(process.host.name), self._load)
+            process.call_after(self._world.slow_replays.pop(process.host.name), self._load)
         elif not directory.empty:
             self._restart_with_data(directory)
         else:
@@ -153,15 +153,15 @@ class Boot:
         for url in sorted(urls):
             host = network.endpoint_at(address_of(url)[0])
             host_exists = host in network.endpoints
-            peer = self._world.at_peer_url(url)
+            peer = self._world.process_at_peer_url(url)
             if host_exists and network.connected(process.host.name, host):
                 if peer is None:
                     continue  # refused at once
                 if not peer.paused:
-                    process.after(seconds, callback, peer)
+                    process.call_after(seconds, callback, peer)
                     return
             seconds += _DIAL_SECONDS
-        process.after(seconds, callback, None)
+        process.call_after(seconds, callback, None)
 
     def _bootstrap(
         self,

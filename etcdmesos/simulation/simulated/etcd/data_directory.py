@@ -91,7 +91,7 @@ class DataDirectory:
                 log.entries[index - log.base_index - 1] = Entry(entry.term, Kind.NOOP)
         self.hard_state = evolve(self.hard_state, commit=max(commit, last))
 
-    def first_members(self) -> tuple[Member, ...]:
+    def members_during_replay(self) -> tuple[Member, ...]:
         """Return the incomplete member list that etcd serves early in a replay of its log.
 
         Only the entries that add voters at the start of the log are applied by then.
@@ -102,7 +102,7 @@ class DataDirectory:
             if log.entry(last + 1).data.learner:
                 break
             last += 1
-        return self._replay(last).list()
+        return self._replay(last).member_list()
 
     def backend(self) -> State:
         """Return the state machine that the backend file (`member/snap/db`) holds."""
@@ -307,8 +307,11 @@ class WalWriter:
         disk = process.host.disk
         seconds = disk.fsync_seconds()
         # etcd sends no raft messages during an fsync, which peers notice if it is this slow.
-        if seconds + disk.delay > process.options.timing.election / 2 and not process.silent:
-            process.set_silent(True)
+        if (
+            seconds + disk.delay > process.options.timing.election / 2
+            and not process.blocked_on_fsync
+        ):
+            process.set_blocked_on_fsync(True)
         disk.sync(seconds, self._on_fsync_done, self._current_write, callbacks)
 
     def _take_unsaved_changes(self) -> _Write:
@@ -333,8 +336,8 @@ class WalWriter:
         self._current_write = None
         seconds = self._process.clock.now - self._fsync_started_at
         self.fsyncs = Fsyncs(count=self.fsyncs.count + 1, seconds=self.fsyncs.seconds + seconds)
-        if self._process.silent:
-            self._process.set_silent(False)
+        if self._process.blocked_on_fsync:
+            self._process.set_blocked_on_fsync(False)
         for callback in callbacks:
             callback()
         if self._waiting and self._current_write is None:

@@ -107,9 +107,9 @@ class Leadership:
         previous_term = log.term_at(previous)
         if previous_term is None:
             seconds = self._runtime.random.uniform(*_SNAPSHOT_SECONDS)
-            self._runtime.after(seconds, self._send_snapshot, peer, progress, epoch)
+            self._runtime.call_after(seconds, self._send_snapshot, peer, progress, epoch)
             return
-        entries = log.after(previous, _MAX_ENTRIES_PER_APPEND)
+        entries = log.entries_after(previous, _MAX_ENTRIES_PER_APPEND)
         self._runtime.send(
             peer, type(raft).on_append, raft.term, previous, previous_term, entries, raft.commit
         )
@@ -197,7 +197,7 @@ class Leadership:
             if member_id != raft.id and member_id not in self.progress:
                 self.progress[member_id] = Progress(next=raft.log.last_index + 1)
         if raft.leadership is self:
-            self._runtime.after(0.0, self._commit_if_leading)
+            self._runtime.call_after(0.0, self._commit_if_leading)
 
     def _commit_if_leading(self) -> None:
         """Retry the commit after a membership change, because the quorum may be smaller now."""
@@ -223,7 +223,7 @@ class Leadership:
             return
         # One network round trip.
         delay = 2 * self._runtime.random.uniform(0.0002, 0.001)
-        self._runtime.after(delay, self._confirm_reads, reads, index)
+        self._runtime.call_after(delay, self._confirm_reads, reads, index)
 
     def _confirm_reads(self, reads: list[Callable[[int], None]], index: int) -> None:
         """Answer `reads` if a quorum is still in this term, which rules out a newer leader."""
@@ -256,7 +256,7 @@ class Leadership:
             # etcd checks once per election timeout whether a quorum was active since the last
             # check.
             wait = raft.timing.election * (1 + runtime.random.random())
-            self._quorum_timer = runtime.after(wait, self._check_quorum)
+            self._quorum_timer = runtime.call_after(wait, self._check_quorum)
 
     def stop_quorum_timer(self) -> None:
         """Cancel the pending CheckQuorum, if there is one."""
@@ -266,7 +266,10 @@ class Leadership:
 
     def _has_quorum(self) -> bool:
         raft = self._raft
-        heard = sum(voter == raft.id or self._runtime.hears(voter) for voter in raft.state.voters)
+        heard = sum(
+            voter == raft.id or self._runtime.is_peer_responsive(voter)
+            for voter in raft.state.voters
+        )
         return heard >= quorum(len(raft.state.voters))
 
     def _check_quorum(self) -> None:
@@ -279,7 +282,9 @@ class Leadership:
     def transfer_to(self, to: int) -> None:
         """Transfer leadership to a voter: bring it up to date, then have it campaign at once."""
         self._transferee = to
-        self._transfer_timer = self._runtime.after(self._raft.timing.election, self._abort_transfer)
+        self._transfer_timer = self._runtime.call_after(
+            self._raft.timing.election, self._abort_transfer
+        )
         self._maybe_send_timeout_now(to)
 
     def _maybe_send_timeout_now(self, peer: int) -> None:

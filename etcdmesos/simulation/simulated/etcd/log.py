@@ -93,7 +93,7 @@ class RaftLog:
     def entry(self, index: int) -> Entry:
         return self.entries[index - self.base_index - 1]
 
-    def after(self, index: int, limit: int) -> list[Entry]:
+    def entries_after(self, index: int, limit: int) -> list[Entry]:
         """Return at most `limit` entries after `index`."""
         offset = index - self.base_index
         return self.entries[offset : offset + limit]

@@ -21,7 +21,7 @@ __all__ = [
     "Reconfiguration",
     "Refusal",
     "cluster_id",
-    "hexadecimal",
+    "hex_id",
     "initial_members",
     "may_add_voter",
     "may_promote",
@@ -107,7 +107,7 @@ class Member:
     def started(self) -> bool:
         return self.name != ""
 
-    def published(self, name: str, client_urls: tuple[str, ...]) -> Member:
+    def with_attributes(self, name: str, client_urls: tuple[str, ...]) -> Member:
         """Return this member with the name and client URLs that it has published."""
         if (self.name, self.client_urls) == (name, client_urls):
             return self
@@ -142,7 +142,7 @@ def initial_members(initial_cluster: str, token: str) -> dict[int, Member]:
     return {member.id: member for member in sorted(members, key=lambda member: member.id)}
 
 
-def hexadecimal(number: int) -> str:
+def hex_id(number: int) -> str:
     """Format an ID as etcd prints it."""
     return f"{number:016x}"
 
@@ -228,7 +228,7 @@ class Reconfiguration:
         if not new.learner and not may_add_voter(state.members.values()):
             return NOT_ENOUGH_STARTED
         voters = state.voters
-        connected = process.links.connected_voters(voters)
+        connected = process.links.count_connected_voters(voters)
         if process.world.version_of(process).adds_with_a_quorum:
             # The new one counts as unavailable; a cluster of one may always grow.
             enough = len(voters) == 1 or connected >= quorum(len(voters) + 1)
@@ -257,17 +257,17 @@ class Reconfiguration:
             return None
         if not may_remove_voter(state.members.values(), target_id):
             return NOT_ENOUGH_STARTED
-        if target_id != process.member_id and not process.links.active(target_id):
+        if target_id != process.member_id and not process.links.is_active(target_id):
             return None  # A member that is down is not part of the active quorum.
         voters = len(state.voters)
-        active = process.links.connected_voters(state.voters)
+        active = process.links.count_connected_voters(state.voters)
         return UNHEALTHY if active - 1 < quorum(voters - 1) else None
 
     # Promote
 
     def promote(self, exchange: Exchange, learner_id: int) -> None:
         """Handle MemberPromote.  A follower forwards it, and retries while it has no leader."""
-        if not exchange.open:
+        if not exchange.is_open:
             return
         process = self._process
         if process.raft.leadership is not None:
@@ -277,7 +277,7 @@ class Reconfiguration:
             return
         link = process.links.link(process.raft.leader)
         if link is None:
-            process.after(_FORWARD_RETRY_SECONDS, self.promote, exchange, learner_id)
+            process.call_after(_FORWARD_RETRY_SECONDS, self.promote, exchange, learner_id)
             return
         leader = link.process
         process.world.network.deliver(
@@ -334,7 +334,7 @@ class Reconfiguration:
             if final:
                 self._server.answer(exchange, answer)
             else:
-                process.after(_FORWARD_RETRY_SECONDS, self.promote, exchange, learner_id)
+                process.call_after(_FORWARD_RETRY_SECONDS, self.promote, exchange, learner_id)
 
         process.world.network.deliver(
             leader.host.name, process.host.name, process.run_or_defer, arrived, ()

@@ -14,7 +14,7 @@ from etcdmesos.simulation.engine.clock import Timer
 from etcdmesos.simulation.engine.hosts import Host
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory, WalWriter
 from etcdmesos.simulation.simulated.etcd.log import CONFIGURATION_KINDS, Entry, Kind
-from etcdmesos.simulation.simulated.etcd.members import Member, hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import Member, hex_id
 from etcdmesos.simulation.simulated.etcd.options import EtcdOptions
 from etcdmesos.simulation.simulated.etcd.raft import Raft
 from etcdmesos.simulation.simulated.etcd.runtime import Links, Role
@@ -70,7 +70,7 @@ class EtcdProcess:
         self.paused = False
         self.ready = False
         """Whether the member has published itself through raft, and so serves clients."""
-        self.silent = False
+        self.blocked_on_fsync = False
         """A slow fsync keeps the process from sending anything to its peers."""
         self.log: list[str] = []
         """The log lines that the executor or a test may look for."""
@@ -83,7 +83,7 @@ class EtcdProcess:
         self._raft: Raft | None = None
         self._deferred_calls: list[tuple[Callable[..., object], Any]] = []
         self._unsent_messages: list[tuple[int, Callable[..., None], Any]] = []
-        self._leaving = False
+        self._exit_scheduled = False
         # When the backend's open batch began, and the last raft index flushed before it.
         self._batch_began = 0.0
         self._flushed = 0
@@ -116,7 +116,11 @@ class EtcdProcess:
 
     def local_members(self) -> tuple[Member, ...]:
         """Return the member list that the peer port serves, without quorum and perhaps stale."""
-        return self.replaying.first_members() if self.replaying else self.raft.state.list()
+        return (
+            self.replaying.members_during_replay()
+            if self.replaying
+            else self.raft.state.member_list()
+        )
 
     # Life cycle
 
@@ -128,7 +132,7 @@ class EtcdProcess:
         self.phase = Phase.RUNNING
         self._flushed = max(directory.backend_index, raft.state.applied)
         self._batch_began = self.clock.now
-        raft.start(wait)
+        raft.set_first_election_timeout(wait)
         self.links.update_addresses(raft.state.members.values())
         if self.member_id in raft.state.removed:
             self.exit(self.world.version_of(self).removed_exit_status, REMOVED)
@@ -143,7 +147,7 @@ class EtcdProcess:
         self.server.propose(
             Kind.PUBLISH, data, request=0, deadline=self.clock.now + _PUBLISH_RETRY_SECONDS
         )
-        self.after(_PUBLISH_RETRY_SECONDS, self._publish)
+        self.call_after(_PUBLISH_RETRY_SECONDS, self._publish)
 
     def kill(self) -> None:
         """Simulate SIGKILL, which loses all unsaved state."""
@@ -151,7 +155,7 @@ class EtcdProcess:
 
     def terminate(self) -> None:
         """Simulate SIGTERM: transfer leadership if leading, save everything, and exit."""
-        self.after(0.0, self._shut_down_gracefully)
+        self.call_after(0.0, self._shut_down_gracefully)
 
     def _shut_down_gracefully(self) -> None:
         """Exit on SIGTERM.  A leader first starts a leadership transfer, and waits briefly."""
@@ -161,7 +165,7 @@ class EtcdProcess:
             self._end(TERMINATED, "terminated")
             return
         raft.leadership.transfer_to(transferee)
-        self.after(0.05 + 0.1 * self.random.random(), self._end, TERMINATED, "terminated")
+        self.call_after(0.05 + 0.1 * self.random.random(), self._end, TERMINATED, "terminated")
 
     def _choose_transferee(self) -> int:
         """Return the longest-connected other voter, or 0 if there is none or this is no leader."""
@@ -185,7 +189,7 @@ class EtcdProcess:
         self.paused = True
         if self._raft is not None:
             self._raft.stop_timers()
-        self.world.relink()
+        self.world.update_links()
 
     def resume(self) -> None:
         """Simulate SIGCONT, and run the calls that were deferred during the pause."""
@@ -193,12 +197,12 @@ class EtcdProcess:
             return
         self.paused = False
         deferred, self._deferred_calls = self._deferred_calls, []
-        self.world.relink()
+        self.world.update_links()
         for function, arguments in deferred:
             if self.running:
                 function(*arguments)
 
-    def flip(self, key: str) -> None:
+    def corrupt_value(self, key: str) -> None:
         """Corrupt the value of `key` in the backend file, which etcd reads without a checksum."""
         self._corrupt_backend(Flip(key, self.cluster_id, self.member_id))
         self.world.report_event(self, f"has a wrong value of {key}")
@@ -249,9 +253,9 @@ class EtcdProcess:
 
     # RaftRuntime
 
-    def after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
+    def call_after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
         """Call `function` after `delay`.  A pause postpones the call, and an exit drops it."""
-        due = self.host.next_run(self.clock.now + delay)
+        due = self.host.next_cpu_time(self.clock.now + delay)
         return self.clock.call_at(due, self.run_or_defer, function, arguments)
 
     def run_or_defer(self, function: Callable[..., object], arguments: Any) -> None:
@@ -261,13 +265,13 @@ class EtcdProcess:
         if self.paused:
             self._deferred_calls.append((function, arguments))
         elif self.host.cpu_wait():
-            self.after(0.0, function, *arguments)
+            self.call_after(0.0, function, *arguments)
         else:
             function(*arguments)
 
     def send(self, to: int, method: Callable[..., None], *arguments: Any) -> None:
         """Send a raft message over the link to a peer; without a link it is lost."""
-        if self.silent:
+        if self.blocked_on_fsync:
             self._unsent_messages.append((to, method, arguments))
             return
         link = self.links.link(to)
@@ -277,12 +281,12 @@ class EtcdProcess:
                 self.host.name, peer.host.name, peer.receive_message, self, method, arguments
             )
 
-    def set_silent(self, silent: bool) -> None:
+    def set_blocked_on_fsync(self, blocked: bool) -> None:
         """Hold back messages to peers during a slow fsync, or release them afterwards.
 
         In etcd, the loop that writes to disk also sends to peers.
         """
-        self.silent = silent
+        self.blocked_on_fsync = blocked
         held, self._unsent_messages = self._unsent_messages, []
         for to, method, arguments in held:
             self.send(to, method, *arguments)
@@ -311,13 +315,16 @@ class EtcdProcess:
         link = self.links.link(peer_id)
         return link.process.raft if link is not None else None
 
-    def hears(self, peer: int) -> bool:
+    def is_peer_responsive(self, peer: int) -> bool:
         """Return whether the peer's heartbeats, or its answers to them, arrive in time."""
         link = self.links.link(peer)
         if link is None:
             return False
         # Raft's ticks stop during an fsync, so a member whose own disk is as slow misses nothing.
-        return not link.process.silent or 0.0 < link.process.host.disk.delay <= self.host.disk.delay
+        return (
+            not link.process.blocked_on_fsync
+            or 0.0 < link.process.host.disk.delay <= self.host.disk.delay
+        )
 
     def link_epoch(self, peer_id: int) -> int:
         """Return a number that grows each time the peer reconnects, or 0 if its link is down."""
@@ -327,7 +334,9 @@ class EtcdProcess:
     def save(self, callback: Callable[[], None]) -> None:
         """Save the log and hard state, then call `callback`.  Exit if the disk is full."""
         if self.world.out_of_space(self.host):
-            self.after(0.0, self.exit, 1, f"failed to save Raft hard state and entries: {NO_SPACE}")
+            self.call_after(
+                0.0, self.exit, 1, f"failed to save Raft hard state and entries: {NO_SPACE}"
+            )
         else:
             self.writer.save(callback)
 
@@ -364,9 +373,9 @@ class EtcdProcess:
 
     def exit_after_removal(self, delay: float) -> None:
         """Schedule the exit of a member that has learned of its own removal."""
-        if not self._leaving:
-            self._leaving = True
-            self.after(delay, self._exit_as_removed)
+        if not self._exit_scheduled:
+            self._exit_scheduled = True
+            self.call_after(delay, self._exit_as_removed)
 
     def _exit_as_removed(self) -> None:
         status = 0 if self.ready else self.world.version_of(self).removed_exit_status
@@ -397,4 +406,4 @@ class EtcdProcess:
             self.world.update_timers()
 
     def __repr__(self) -> str:
-        return f"<etcd {self.options.name} {hexadecimal(self.member_id)} {self.phase.value}>"
+        return f"<etcd {self.options.name} {hex_id(self.member_id)} {self.phase.value}>"

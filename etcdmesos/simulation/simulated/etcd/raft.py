@@ -72,7 +72,7 @@ class Raft:
 
     # Timers
 
-    def start(self, wait: float | None) -> None:
+    def set_first_election_timeout(self, wait: float | None) -> None:
         """Set the first election timeout to `wait` seconds.  With None it is random as usual."""
         self._first_election_timeout = wait
 
@@ -104,7 +104,7 @@ class Raft:
             leader is not None
             and leader.role is Role.LEADER
             and leader.term == self.term
-            and self.runtime.hears(self.leader)
+            and self.runtime.is_peer_responsive(self.leader)
         )
 
     def _start_election_timer(self) -> None:
@@ -117,7 +117,7 @@ class Raft:
             # The last heartbeat was up to one interval ago.
             wait = timing.election * (1 + runtime.random.random())
             wait -= timing.heartbeat * runtime.random.random()
-        self.election_timer = runtime.after(wait, self._on_election_timeout)
+        self.election_timer = runtime.call_after(wait, self._on_election_timeout)
 
     def _stop_election_timer(self) -> None:
         if self.election_timer is not None:

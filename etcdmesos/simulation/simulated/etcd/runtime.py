@@ -47,7 +47,7 @@ class RaftRuntime(Protocol):
     clock: Clock
     random: Random
 
-    def after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
+    def call_after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
         """Call `function` after `delay`.  A pause postpones the call, and an exit drops it."""
         ...
 
@@ -59,7 +59,7 @@ class RaftRuntime(Protocol):
         """Return the raft node of a linked peer, or None."""
         ...
 
-    def hears(self, peer: int) -> bool:
+    def is_peer_responsive(self, peer: int) -> bool:
         """Return whether the peer's heartbeats, or its answers to them, arrive in time."""
         ...
 
@@ -136,7 +136,7 @@ class Links:
                 self.addresses[member.id] = member.peer_urls
         for peer_id in process.removed_peers():
             self.addresses.pop(peer_id, None)
-        process.world.relink()
+        process.world.update_links()
 
     def has_address_of(self, other: EtcdProcess) -> bool:
         """Return whether this process knows the peer URL of `other`, and so can dial it."""
@@ -173,11 +173,11 @@ class Links:
         if peer_id not in self._links:
             self._active_since.pop(peer_id, None)
 
-    def active(self, peer_id: int) -> bool:
+    def is_active(self, peer_id: int) -> bool:
         """Return whether the transport still considers the peer connected."""
         return peer_id in self._active_since
 
-    def connected_voters(self, voters: Sequence[int]) -> int:
+    def count_connected_voters(self, voters: Sequence[int]) -> int:
         """Count the voters that have been connected for HEALTHY_SECONDS, including this one."""
         cutoff = self._process.clock.now - HEALTHY_SECONDS
         own_id = self._process.member_id

@@ -18,7 +18,7 @@ from etcdmesos.simulation.engine.network import Exchange, Listener, address_of
 from etcdmesos.simulation.simulated.etcd import members
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 from etcdmesos.simulation.simulated.etcd.log import Entry, Kind
-from etcdmesos.simulation.simulated.etcd.members import Reconfiguration, hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import Reconfiguration, hex_id
 from etcdmesos.simulation.simulated.etcd.state import NOSPACE
 
 if TYPE_CHECKING:
@@ -98,7 +98,7 @@ class Server:
             "hash": self._hash,
             "move_leader": self._move_leader,
             "alarms": self._alarms,
-            "arm": self._arm,
+            "arm": self._activate_alarm,
             "disarm": self._disarm,
             "switch_users": self._set_auth_enabled,
             "told_health": self._status_without_login,
@@ -120,7 +120,7 @@ class Server:
     def _accept(self, request: Request, exchange: Exchange) -> None:
         """Serve a client's request, or queue it until this member is ready."""
         # A client that hung up while the process was paused may be served nevertheless.
-        if not exchange.open and self._process.random.random() < 0.5:
+        if not exchange.is_open and self._process.random.random() < 0.5:
             self._open_exchanges.pop(exchange, None)
         elif not self._process.ready:
             self._requests_before_ready.append((request, exchange))
@@ -131,7 +131,7 @@ class Server:
         """Serve the requests that arrived before this member was ready."""
         early, self._requests_before_ready = self._requests_before_ready, []
         for request, exchange in early:
-            if exchange.open:
+            if exchange.is_open:
                 self._dispatch(request, exchange)
 
     def _dispatch(self, request: Request, exchange: Exchange) -> None:
@@ -145,7 +145,7 @@ class Server:
             self._deny_access(request, exchange)
             return
         if exchange.deadline - self._process.clock.now > REQUEST_SECONDS:
-            self._process.after(REQUEST_SECONDS, self.answer, exchange, members.TIMED_OUT)
+            self._process.call_after(REQUEST_SECONDS, self.answer, exchange, members.TIMED_OUT)
         self._handlers[request.call](exchange, *request.arguments)
 
     def _learner_serves(self, request: Request) -> bool:
@@ -280,7 +280,7 @@ class Server:
         self._leader = leader
         if leader:
             # Later, not from inside raft's own change of state.
-            self._process.after(0.0, self._fail_reads_and_retry_proposals)
+            self._process.call_after(0.0, self._fail_reads_and_retry_proposals)
 
     def _fail_reads_and_retry_proposals(self) -> None:
         reads, self._reads_awaiting_index = self._reads_awaiting_index, {}
@@ -301,7 +301,7 @@ class Server:
     def _status(self, exchange: Exchange) -> None:
         """Handle Status.  It is delayed while a slow disk blocks the database's commit."""
         if self._committing:
-            self._process.after(_STATUS_SECONDS, self._late_status, exchange)
+            self._process.call_after(_STATUS_SECONDS, self._late_status, exchange)
         else:
             self.answer(exchange, self._health())
 
@@ -324,12 +324,12 @@ class Server:
     def _health(self) -> MemberHealth:
         process, raft = self._process, self._process.raft
         state = raft.state
-        alarms = sorted(Alarm(hexadecimal(member), kind) for member, kind in state.alarms)
+        alarms = sorted(Alarm(hex_id(member), kind) for member, kind in state.alarms)
         return MemberHealth(
-            cluster_id=hexadecimal(process.cluster_id),
-            member_id=hexadecimal(process.member_id),
+            cluster_id=hex_id(process.cluster_id),
+            member_id=hex_id(process.member_id),
             version=process.world.version_of(process).text,
-            leader=hexadecimal(raft.leader) if raft.leader else "",
+            leader=hex_id(raft.leader) if raft.leader else "",
             term=state.applied_term,
             commit_index=raft.commit,
             applied_index=state.applied,
@@ -385,13 +385,13 @@ class Server:
         self.answer(exchange, self._cluster_id_and_members())
 
     def _cluster_id_and_members(self) -> Any:
-        return self._process.cluster_id, self._process.raft.state.list()
+        return self._process.cluster_id, self._process.raft.state.member_list()
 
     def _snapshot(self, exchange: Exchange) -> None:
         process, state = self._process, self._process.raft.state
         snapshot = Snapshot(state.copy(), process.member_id, process.cluster_id)
         seconds = state.db_size / _SNAPSHOT_BYTES_PER_SECOND
-        process.after(seconds, self.answer, exchange, snapshot)
+        process.call_after(seconds, self.answer, exchange, snapshot)
 
     def _hash(self, exchange: Exchange, revision: int) -> None:
         """Handle HashKV up to `revision` (0 for the newest)."""
@@ -401,7 +401,7 @@ class Server:
             self.answer(exchange, members.FUTURE_REVISION)
             return
         data_hash = DataHash(revision=revision, compact_revision=0, value=state.hash_at(revision))
-        self.answer(exchange, (hexadecimal(self._process.cluster_id), data_hash))
+        self.answer(exchange, (hex_id(self._process.cluster_id), data_hash))
 
     def _move_leader(self, exchange: Exchange, transferee: int) -> None:
         process, raft = self._process, self._process.raft
@@ -427,7 +427,7 @@ class Server:
             self.answer(exchange, members.TIMED_OUT_IN_TRANSFER)
             return None
         interval = process.options.timing.heartbeat
-        return process.after(interval, self._wait_for_leader, exchange, transferee, deadline)
+        return process.call_after(interval, self._wait_for_leader, exchange, transferee, deadline)
 
     def _set_auth_enabled(self, exchange: Exchange, on: bool) -> None:
         self.propose_and_answer(exchange, Kind.USERS, on)
@@ -435,15 +435,15 @@ class Server:
     def _alarms(self, exchange: Exchange) -> None:
         self.propose_and_answer(exchange, Kind.ALARM, ("list", 0, ""))
 
-    def _arm(self, exchange: Exchange, member: int, alarm: str) -> None:
+    def _activate_alarm(self, exchange: Exchange, member: int, alarm: str) -> None:
         """Handle a request to activate `alarm` for `member`."""
         self.propose_and_answer(exchange, Kind.ALARM, ("activate", member, alarm))
 
     def _disarm(self, exchange: Exchange, member: int, alarm: str) -> None:
         self.propose_and_answer(exchange, Kind.ALARM, ("deactivate", member, alarm))
 
-    def raise_alarm(self, alarm: str, named: int | None = None) -> None:
-        """Propose an alarm for the member `named` (default: this one), as etcd's checks would."""
-        data = ("activate", self._process.member_id if named is None else named, alarm)
+    def raise_alarm(self, alarm: str, member_id: int | None = None) -> None:
+        """Propose an alarm for `member_id` (default: this member), as etcd's checks would."""
+        data = ("activate", self._process.member_id if member_id is None else member_id, alarm)
         deadline = self._process.clock.now + REQUEST_SECONDS
         self.propose(Kind.ALARM, data, request=0, deadline=deadline)

@@ -87,7 +87,7 @@ class State:
             setattr(copy, name, value.copy() if isinstance(value, dict) else value)
         return copy
 
-    def list(self) -> tuple[Member, ...]:
+    def member_list(self) -> tuple[Member, ...]:
         """Return the members, sorted by ID."""
         return tuple(self.members[member_id] for member_id in sorted(self.members))
 
@@ -130,7 +130,7 @@ class State:
         """Return whether a lost write has made this history differ from the cluster's."""
         return any(flip.lost for flip in self.flips)
 
-    def damage(self, cluster_id: int) -> frozenset[Flip]:
+    def corruptions_from(self, cluster_id: int) -> frozenset[Flip]:
         """Return the corruptions that arose in `cluster_id`, omitting those inherited by reseed."""
         return frozenset(flip for flip in self.flips if flip.cluster_id == cluster_id)
 
@@ -214,7 +214,7 @@ class State:
         """Store the name and client URLs that a member announces when it starts."""
         # The member may have been removed since it proposed this entry.
         if member in self.members:
-            self.members[member] = self.members[member].published(name, client_urls)
+            self.members[member] = self.members[member].with_attributes(name, client_urls)
 
     def _change_members(self, kind: Kind, data: Any) -> tuple[Member, ...] | Refusal:
         """Apply an add, a removal or a promotion.  Return the new member list, or the error."""
@@ -223,7 +223,7 @@ class State:
             if refusal is not None:
                 return refusal
             self.members[data.id] = data
-            return self.list()
+            return self.member_list()
         member = self.members.get(data)
         if member is None:
             return refusals.MEMBER_NOT_FOUND
@@ -236,7 +236,7 @@ class State:
             self.members[data] = Member(
                 member.id, member.peer_urls, member.name, member.client_urls, learner=False
             )
-        return self.list()
+        return self.member_list()
 
     def _update_voters_and_learners(self) -> None:
         ids = sorted(self.members)

@@ -27,7 +27,7 @@ from etcdmesos.simulation.simulated.etcd.members import (
     LEASE_NOT_FOUND,
     Member,
     Refusal,
-    hexadecimal,
+    hex_id,
 )
 from etcdmesos.simulation.simulated.etcd.options import EtcdOptions, Version
 from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
@@ -60,7 +60,7 @@ class EtcdWorld:
         self._requests = 0
         self._epochs = 0
         self._versions: dict[EtcdProcess, Version] = {}
-        network.on_change.append(self.relink)
+        network.on_change.append(self.update_links)
 
     def start(
         self,
@@ -105,9 +105,9 @@ class EtcdWorld:
         self.processes.remove(process)
         process.host.processes.remove(process)
         self.report_event(process, f"ended with {process.status}: {process.log[-1]}")
-        self.relink()
+        self.update_links()
 
-    def at_peer_url(self, url: str) -> EtcdProcess | None:
+    def process_at_peer_url(self, url: str) -> EtcdProcess | None:
         """Return the process that serves its member list at the peer URL `url`, or None."""
         for process in self.processes:
             answers = process.serving_peers or process.replaying is not None
@@ -115,7 +115,7 @@ class EtcdWorld:
                 return process
         return None
 
-    def relink(self) -> None:
+    def update_links(self) -> None:
         """Recompute which processes are linked, then update every raft node's timers."""
         running = [process for process in self.processes if process.serving_peers]
         peers_by_process: list[dict[int, EtcdProcess]] = [{} for _ in running]
@@ -253,7 +253,7 @@ class EtcdClient:
         def parse(answer: tuple[int, tuple[Member, ...]]) -> MemberList:
             cluster_id, members = answer
             return MemberList(
-                cluster_id=hexadecimal(cluster_id), members=tuple(map(listed_member, members))
+                cluster_id=hex_id(cluster_id), members=tuple(map(listed_member, members))
             )
 
         def list_without_login(refusal: GatewayError) -> None:
@@ -364,7 +364,7 @@ def _gateway_error(failure: Refusal | CallFailure, timeout: float = 2.0) -> Gate
 def listed_member(member: Member) -> ListedMember:
     """Convert a simulated member to the type that the real adapter returns."""
     return ListedMember(
-        id=hexadecimal(member.id),
+        id=hex_id(member.id),
         name=member.name,
         peer_urls=member.peer_urls,
         client_urls=member.client_urls,
@@ -373,4 +373,4 @@ def listed_member(member: Member) -> ListedMember:
 
 
 def _parse_alarms(answer: tuple[tuple[int, str], ...]) -> tuple[Alarm, ...]:
-    return tuple(Alarm(hexadecimal(member), name) for member, name in answer)
+    return tuple(Alarm(hex_id(member), name) for member, name in answer)

@@ -36,7 +36,7 @@ from etcdmesos.simulation.engine.hosts import Disk, Host
 from etcdmesos.simulation.simulated.backups.storage import Storage
 from etcdmesos.simulation.simulated.backups.upload import NoUploadPort, UploadPort
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
-from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import hex_id
 from etcdmesos.simulation.simulated.etcd.options import EtcdOptions
 from etcdmesos.simulation.simulated.etcd.process import NO_SPACE, EtcdProcess
 from etcdmesos.simulation.simulated.etcd.world import EtcdClient, EtcdWorld
@@ -85,9 +85,11 @@ class _SandboxStore:
     def save(self, record: ExecutorRecord, done: Callable[[StoreError | None], None], /) -> None:
         """Save the executor's record, which takes as long as two fsyncs."""
         seconds = self._disk.fsync_seconds() + self._disk.fsync_seconds()
-        self._disk.sync(seconds, self._saved, record, done)
+        self._disk.sync(seconds, self._finish_save, record, done)
 
-    def _saved(self, record: ExecutorRecord, done: Callable[[StoreError | None], None]) -> None:
+    def _finish_save(
+        self, record: ExecutorRecord, done: Callable[[StoreError | None], None]
+    ) -> None:
         """Finish a save.  On a full disk the file can be overwritten, but not created."""
         if self._etcd.out_of_space(self._host) and self._disk.read(self._path) is None:
             done(StoreUnavailable(NO_SPACE))
@@ -175,7 +177,7 @@ class _EtcdPort:
         elif source:
             disk.delete(target)
             disk.rename(source, target)
-            disk.taken_over.add(source)
+            disk.moved_paths.add(source)
             if self._hosts.watcher is not None:
                 self._hosts.watcher.on_data_moved(self._host, source, target)
             self._post(EtcdPrepared(version=self._hosts.version))
@@ -198,13 +200,13 @@ class _EtcdPort:
         options = EtcdOptions.from_arguments(command.arguments)
         options = evolve(options, data_directory=self._path(options.data_directory))
         self._run = command.run
-        self._hosts.pids += 1
+        self._hosts.last_pid += 1
         self.process = self._hosts.etcd.start(
-            self._host, options, self._hosts.version, self._exited
+            self._host, options, self._hosts.version, self._on_etcd_exit
         )
-        self._post(EtcdStarted(run=command.run, pid=self._hosts.pids))
+        self._post(EtcdStarted(run=command.run, pid=self._hosts.last_pid))
 
-    def _exited(self, process: EtcdProcess) -> None:
+    def _on_etcd_exit(self, process: EtcdProcess) -> None:
         self.process = None
         if not self._closed:
             assert process.status is not None
@@ -254,7 +256,7 @@ def find_data(disk: Disk, own: OwnData, data_directory: str) -> str:
             or directory.damaged
         ):
             continue
-        if hexadecimal(directory.member_id) == own.member_id:
+        if hex_id(directory.member_id) == own.member_id:
             return path
         if not own.member_id and _framework_in(path) in frameworks:
             return path
@@ -293,7 +295,7 @@ class _ProbePort:
         match command:
             case ProbeMember():
                 self._client.status(
-                    command.client_url, lambda answer: self._probed(command, answer)
+                    command.client_url, lambda answer: self._on_status(command, answer)
                 )
             case AskPeers():
                 self._ask_peers(command)
@@ -301,7 +303,7 @@ class _ProbePort:
     def close(self) -> None:
         """Do nothing: responses that arrive after the exit are dropped."""
 
-    def _probed(self, command: ProbeMember, answer: MemberHealth | GatewayError) -> None:
+    def _on_status(self, command: ProbeMember, answer: MemberHealth | GatewayError) -> None:
         if isinstance(answer, GatewayError):
             self._post(CommandFailed(command=command, reason=str(answer)))
         else:
@@ -309,9 +311,9 @@ class _ProbePort:
 
     def _ask_peers(self, command: AskPeers) -> None:
         """Fail `command` if some peers are reachable and none of them lists the member."""
-        peers = (self._etcd.at_peer_url(url) for url in command.peer_urls)
+        peers = (self._etcd.process_at_peer_url(url) for url in command.peer_urls)
         lists = [
-            [hexadecimal(member.id) for member in peer.local_members()]
+            [hex_id(member.id) for member in peer.local_members()]
             for peer in peers
             if peer is not None and self._etcd.network.connected(self._host.name, peer.host.name)
         ]
@@ -344,7 +346,7 @@ class ExecutorHost:
         store = _SandboxStore(hosts.etcd, host, f"{container.sandbox}/{RECORD_FILE}")
         model = hosts.controller.start(settings, clock.now)
         self.core: CoreHost[Model, ExecutorRecord] = CoreHost(
-            clock, hosts.controller.step, model, store, self._stepped
+            clock, hosts.controller.step, model, store, self._report_step
         )
         self._hosts = hosts
         self.agent_port = ExecutorPort(container, self.core.post)
@@ -358,7 +360,7 @@ class ExecutorHost:
             self.core.attach(UploadPort(hosts.storage, hosts, container, self.core.post))
         else:
             self.core.attach(NoUploadPort(self.core.post))
-        self.core.on_exit = self._exited
+        self.core.on_exit = self._on_exit
         host.processes.append(self)
         hosts.running.append(self)
         self.core.start(TimerFired())
@@ -378,7 +380,7 @@ class ExecutorHost:
             self.core.kill()
             self._clean_up(_SIGKILL)
 
-    def _exited(self, status: int, _reason: str) -> None:
+    def _on_exit(self, status: int, _reason: str) -> None:
         """Clean up after the executor's own exit, encoding `status` as a wait status."""
         self._clean_up(status << 8)
 
@@ -389,10 +391,10 @@ class ExecutorHost:
         if self._hosts.keeps_sandboxes:
             self._hosts.finished.append(self.container)
         else:
-            self._hosts.collect(self.container.host, self.container.sandbox)
-        self.container.ended(wait_status)
+            self._hosts.delete_sandbox(self.container.host, self.container.sandbox)
+        self.container.on_exit(wait_status)
 
-    def _stepped(self, event: Event, before: Model, step: Step[Model, ExecutorRecord]) -> None:
+    def _report_step(self, event: Event, before: Model, step: Step[Model, ExecutorRecord]) -> None:
         """Report a step of the executor's state machine to the `on_step` observer, if any."""
         if self._hosts.on_step is not None:
             self._hosts.on_step(self, event, before, step)
@@ -435,13 +437,13 @@ class ExecutorHosts:
         """The running executors, in the order in which they started."""
         self.finished: list[Container] = []
         """Containers that have ended, and whose sandboxes await the agent's garbage collection."""
-        self.pids = 0
+        self.last_pid = 0
 
     def start(self, container: Container) -> ExecutorHost:
         """Start an executor."""
         return ExecutorHost(self, container)
 
-    def collect(self, host: Host, sandbox: str) -> None:
+    def delete_sandbox(self, host: Host, sandbox: str) -> None:
         """Delete the sandbox of an exited executor, as the agent's garbage collection does."""
         for path in host.disk.paths:
             if path.startswith(f"{sandbox}/"):
@@ -450,13 +452,13 @@ class ExecutorHosts:
         if self.watcher is not None:
             self.watcher.on_sandbox_deleted(host, sandbox)
 
-    def collect_finished(self, host: Host) -> None:
+    def delete_finished_sandboxes(self, host: Host) -> None:
         """Delete the sandboxes of all exited executors on `host`."""
         for container in [finished for finished in self.finished if finished.host is host]:
             self.finished.remove(container)
-            self.collect(host, container.sandbox)
+            self.delete_sandbox(host, container.sandbox)
 
-    def with_task(self, task_id: str) -> ExecutorHost | None:
+    def find_by_task(self, task_id: str) -> ExecutorHost | None:
         """Return the executor that runs this task, or None."""
         for executor in self.running:
             task = executor.core.model.task
@@ -466,7 +468,7 @@ class ExecutorHosts:
 
     def kill_etcd(self, task_id: str) -> bool:
         """Kill a task's etcd but not its executor.  Return whether etcd was running."""
-        executor = self.with_task(task_id)
+        executor = self.find_by_task(task_id)
         if executor is None or executor.etcd is None:
             return False
         executor.etcd.kill()

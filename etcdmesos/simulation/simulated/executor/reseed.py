@@ -45,7 +45,7 @@ from etcdmesos.simulation.simulated.etcd.data_directory import (
     Snapshot,
     restore,
 )
-from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import hex_id
 from etcdmesos.simulation.simulated.etcd.options import Version
 from etcdmesos.simulation.simulated.etcd.world import EtcdClient, listed_member
 from etcdmesos.simulation.simulated.mesos.agent import Container
@@ -240,11 +240,11 @@ class ReseedPort:
             self.post(CopyRead())
             return
         backend = data.backend()
-        cluster_id = hexadecimal(data.cluster_id)
+        cluster_id = hex_id(data.cluster_id)
         # The simulated backend is written only at the exit, but real etcd writes it every 100 ms.
         etcd = data.holder
         state = etcd.raft.state if isinstance(etcd, EtcdProcess) and etcd.serving_peers else backend
-        members = tuple(map(listed_member, state.list()))
+        members = tuple(map(listed_member, state.member_list()))
         self.post(CopyRead(cluster_id=cluster_id, revision=backend.revision, members=members))
 
     def _read_log(self, command: ReadLog) -> Iterator[float]:
@@ -259,8 +259,8 @@ class ReseedPort:
             last_index=data.log.last_index,
             last_term=data.log.last_term,
             revision=data.backend().revision,
-            cluster_id=hexadecimal(data.cluster_id),
-            member_id=hexadecimal(data.member_id),
+            cluster_id=hex_id(data.cluster_id),
+            member_id=hex_id(data.member_id),
         )
         self.post(LogRead(end=end))
 

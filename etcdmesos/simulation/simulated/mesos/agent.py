@@ -14,11 +14,11 @@ from etcdmesos.local_mesos.calls import Refused, validate_executor_call
 from etcdmesos.local_mesos.model import agent, tasks
 from etcdmesos.local_mesos.model.messages import ExitedExecutor
 from etcdmesos.local_mesos.model.process import Json
-from etcdmesos.local_mesos.model.resources import TaggedKind, volume_of
+from etcdmesos.local_mesos.model.resources import TaggedKind, volume_id_of
 from etcdmesos.local_mesos.model.tasks import Executor, Task
 from etcdmesos.mesos.master_state import virtual_sandbox_path
 from etcdmesos.protocol.sandbox import MOVED_FILE
-from etcdmesos.simulation.engine.channel import Channels, End
+from etcdmesos.simulation.engine.channel import ChannelEnd, Channels
 from etcdmesos.simulation.engine.hosts import Host
 from etcdmesos.simulation.engine.network import Exchange
 from etcdmesos.simulation.simulated.mesos.master import MASTER, ChannelStream, Master
@@ -42,7 +42,7 @@ class ExecutorProcess(Protocol):
     def running(self) -> bool: ...
 
     def kill(self) -> None:
-        """Kill every process in the container, and call `Container.ended`."""
+        """Kill every process in the container, and call `Container.on_exit`."""
         ...
 
 
@@ -64,7 +64,7 @@ class Container:
     grace_seconds: float
     recovery_timeout: float
     backoff_max: float
-    ended: Callable[[int], None] = field(repr=False)
+    on_exit: Callable[[int], None] = field(repr=False)
     """The callback that takes the wait status: `status << 8`, or the number of the signal."""
 
 
@@ -83,7 +83,7 @@ class ExecutorCall:
     """A call of the v1 executor API.  For SUBSCRIBE, the events are sent on `stream`."""
 
     body: Json
-    stream: End | None = None
+    stream: ChannelEnd | None = None
     on_event: Callable[[Json], None] = lambda _event: None
 
 
@@ -182,7 +182,7 @@ class Agent(agent.Agent):
         inside = (path.removeprefix(prefix) for path in disk.paths if path.startswith(prefix))
         names = {"stderr", "stdout", *(path.partition("/")[0] for path in inside)}
         # A task that takes over this sandbox's data leaves a file with the new location.
-        if any(path.startswith(prefix) for path in disk.taken_over):
+        if any(path.startswith(prefix) for path in disk.moved_paths):
             names.add(MOVED_FILE)
         return tuple(sorted(names))
 
@@ -292,7 +292,7 @@ class _Machine:
                 grace_seconds=executor.grace_seconds(options.shutdown_grace),
                 recovery_timeout=options.recovery_timeout,
                 backoff_max=options.reregistration_timeout,
-                ended=partial(self._on_container_exit, executor),
+                on_exit=partial(self._on_container_exit, executor),
             )
         )
         return True
@@ -323,7 +323,7 @@ class _Machine:
 
 def _volume_folder(kind: str) -> str:
     """Return the folder of the volume whose resource key is `kind`, or "" if it is no volume."""
-    if not volume_of(kind):
+    if not volume_id_of(kind):
         return ""
     assert isinstance(kind, TaggedKind)
-    return f"{WORK_DIR}/volumes/roles/{kind.tags['role']}/{volume_of(kind)}"
+    return f"{WORK_DIR}/volumes/roles/{kind.tags['role']}/{volume_id_of(kind)}"

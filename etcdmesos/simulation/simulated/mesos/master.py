@@ -21,7 +21,7 @@ from etcdmesos.mesos.master_state import ListedFramework, ListedTask, MasterStat
 from etcdmesos.mesos.offers import MachineWindow
 from etcdmesos.mesos.possible_offers import only_volumes, possible_offer
 from etcdmesos.mesos.tasks import TaskState
-from etcdmesos.simulation.engine.channel import End
+from etcdmesos.simulation.engine.channel import ChannelEnd
 from etcdmesos.simulation.engine.network import Exchange, Network
 from etcdmesos.simulation.simulated.mesos.calls import to_api_call
 from etcdmesos.simulation.simulated.mesos.options import MesosOptions
@@ -43,7 +43,7 @@ class ChannelStream:
 
     __slots__ = ("_end", "_on_message")
 
-    def __init__(self, end: End, on_message: Callable[[Any], object]) -> None:
+    def __init__(self, end: ChannelEnd, on_message: Callable[[Any], object]) -> None:
         self._end = end
         self._on_message = on_message
 
@@ -76,7 +76,7 @@ class SubscribeCall:
 
     info: Json
     """The FrameworkInfo."""
-    stream: End
+    stream: ChannelEnd
     on_stream_id: Callable[[str], None]
     """The callback that receives the Mesos-Stream-Id header."""
     on_event: Callable[[Json], None]
@@ -129,7 +129,7 @@ class Master(master.Master):
         self._network = network
         self._registry = registry
         self._on_call = on_call
-        self._connections: list[End] = []
+        self._connections: list[ChannelEnd] = []
         self._stream_count = 0
 
     # Life cycle
@@ -148,7 +148,7 @@ class Master(master.Master):
         for end in self._connections:
             end.close()
 
-    def _track_connection(self, end: End) -> None:
+    def _track_connection(self, end: ChannelEnd) -> None:
         """Remember a connection, so that `kill` can close it."""
         self._connections = [other for other in self._connections if not other.closed]
         self._connections.append(end)
@@ -203,7 +203,7 @@ class Master(master.Master):
 
     # Agents
 
-    def receive_from_agent(self, end: End, stream: Stream, message: Any) -> None:
+    def receive_from_agent(self, end: ChannelEnd, stream: Stream, message: Any) -> None:
         """Handle an agent's message, and track its connection if it is a registration."""
         if isinstance(message, RegisterSlave):
             self._track_connection(end)
@@ -278,7 +278,7 @@ class _SubscribeResponse(ChannelStream):
 
     def __init__(
         self,
-        end: End,
+        end: ChannelEnd,
         on_event: Callable[[Json], None],
         on_stream_id: Callable[[str], None],
         stream_id: str,

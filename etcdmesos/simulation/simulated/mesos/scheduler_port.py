@@ -226,7 +226,7 @@ class SchedulerPort:
             self._network.clock.call_after(READ_LATENCY_SECONDS, self._read_schedule, command)
             return
         if isinstance(command, ReadLastWords):
-            self._network.clock.call_after(READ_LATENCY_SECONDS, self._read_last_words, command)
+            self._network.clock.call_after(READ_LATENCY_SECONDS, self._read_stderr, command)
             return
         if isinstance(command, ListSandbox):
             self._network.clock.call_after(READ_LATENCY_SECONDS, self._list_sandbox, command)
@@ -338,7 +338,7 @@ class SchedulerPort:
             reason = response.text if isinstance(response, Refused) else response.value
             self._post(CommandFailed(command=command, reason=reason))
 
-    def _read_last_words(self, command: ReadLastWords) -> None:
+    def _read_stderr(self, command: ReadLastWords) -> None:
         """Answer a request for an exited executor's stderr, which is empty in the simulation."""
         if not self._closed:
             self._post(LastWordsRead(member=command.member, status=command.status, text=""))

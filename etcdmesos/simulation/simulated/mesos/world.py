@@ -12,7 +12,7 @@ from attrs import frozen
 
 from etcdmesos.cluster.state.events import Event
 from etcdmesos.local_mesos.model import resources
-from etcdmesos.local_mesos.model.resources import Resources, volume_of
+from etcdmesos.local_mesos.model.resources import Resources, volume_id_of
 from etcdmesos.local_mesos.model.tasks import Executor, Task
 from etcdmesos.mesos.master_state import ListedTask
 from etcdmesos.simulation.engine.channel import Channels
@@ -87,13 +87,13 @@ class SimulatedMesos:
             self.start_agent(name)
 
     def scheduler_port(
-        self, party: str, post: Post[Event], info: FrameworkInfo | None = None
+        self, endpoint: str, post: Post[Event], info: FrameworkInfo | None = None
     ) -> SchedulerPort:
-        """Return the Mesos port of a scheduler at the network endpoint `party`.
+        """Return the Mesos port of a scheduler at the network endpoint `endpoint`.
 
         Close it when the process exits.
         """
-        return SchedulerPort(self.channels, party, post, info or FrameworkInfo())
+        return SchedulerPort(self.channels, endpoint, post, info or FrameworkInfo())
 
     # Inspection
 
@@ -221,7 +221,7 @@ class SimulatedMesos:
             return False
         self.rescind_offers(agent)
         free = records.available(record)
-        for kind in [kind for kind in free.scalars if volume_of(kind) == volume]:
+        for kind in [kind for kind in free.scalars if volume_id_of(kind) == volume]:
             (volume_json,) = resources.render(Resources({kind: free.scalars[kind]}))
             destroy = {"type": "DESTROY", "destroy": {"volumes": [volume_json]}}
             self.master.accept_handler.apply_operation(
@@ -316,7 +316,7 @@ class SimulatedMesos:
     def repeat_update(self, agent: str, task_id: str) -> bool:
         """Make the agent resend an unacknowledged update.  Return whether it sent one."""
         daemon = self.daemon(agent)
-        return daemon is not None and daemon.updates.repeat(task_id)
+        return daemon is not None and daemon.updates.resend_now(task_id)
 
     # Executors
 

@@ -14,7 +14,7 @@ from etcdmesos.cluster.queries.stale_record import newer_than_record
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.simulation.facts import ProxyAwaited, ProxyServed
 from etcdmesos.simulation.simulated.etcd import EtcdClient, EtcdProcess
-from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import hex_id
 from etcdmesos.simulation.simulated.mesos.master import MASTER
 from etcdmesos.simulation.simulated.operator import TIMEOUT
 
@@ -63,7 +63,7 @@ class Application:
         def answered(answer: int | GatewayError) -> None:
             if isinstance(answer, GatewayError):
                 return
-            cluster = hexadecimal(member.cluster_id)  # a starting member has none yet
+            cluster = hex_id(member.cluster_id)  # a starting member has none yet
             self.last_served = ProxyServed(process=process, cluster=cluster, now=world.clock.now)
             world.see(self.last_served)
             world.observer.on_write_acknowledged(key, answer)
@@ -94,17 +94,17 @@ class Application:
         world = self._world
         clients = world.observer.clients
         cluster = world.ledger.proxy.current
-        leaders = (p for p in world.etcd.processes if hexadecimal(p.cluster_id) == cluster)
+        leaders = (p for p in world.etcd.processes if hex_id(p.cluster_id) == cluster)
         leader = next(filter(clients.can_commit, leaders), None)
         if leader is None or leader.raft.state.alarms or self._is_being_replaced(cluster):
             return ""
-        if not clients.undisturbed(leader, self._proxy.host.name, MASTER[0]):
+        if not clients.is_fault_free(leader, self._proxy.host.name, MASTER[0]):
             return ""
         if not world.mesos.master.running or world.mesos.master.paused:
             return ""
         if world.mesos.registry.frameworks_hidden:
             return ""
-        known = self._scheduler_announces(cluster) or self._master_leaves_no_doubt(leader)
+        known = self._scheduler_announces(cluster) or self._tasks_identify_cluster(leader)
         return cluster if known else ""
 
     def _is_being_replaced(self, cluster: str) -> bool:
@@ -124,7 +124,7 @@ class Application:
         up_to_date = model.record.cluster_id == cluster and not newer_than_record(model)
         return up_to_date and model.may_change_record and model.phase != "recovering"
 
-    def _master_leaves_no_doubt(self, leader: EtcdProcess) -> bool:
+    def _tasks_identify_cluster(self, leader: EtcdProcess) -> bool:
         """Return whether the Mesos master's task list alone identifies `leader`'s cluster.
 
         Every task must run one of its voters.  A lone task also needs an active scheduler, because
@@ -134,7 +134,7 @@ class Application:
         state = world.mesos.master.state(world.settings.framework_name)
         tasks = [task for framework in state.frameworks for task in framework.tasks]
         voters = world.observer.clients.connected_voters(leader)
-        executors = (world.executors.with_task(task.id) for task in tasks)
+        executors = (world.executors.find_by_task(task.id) for task in tasks)
         only_voters = all(executor and executor.etcd in voters for executor in executors)
         all_running = all(task.state is TaskState.RUNNING for task in tasks)
         supervised = any(framework.active and framework.tasks for framework in state.frameworks)

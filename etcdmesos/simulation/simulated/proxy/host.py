@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import TYPE_CHECKING
 
-from etcdmesos.locator.finder import Finder, Wanted
+from etcdmesos.locator.finder import Finder, LookupTarget
 from etcdmesos.proxy.controller import Controller
 from etcdmesos.proxy.lookup import look_up
 from etcdmesos.proxy.model import (
@@ -56,7 +56,7 @@ class ProxyHost(Supervised[Model, None]):
         self.staging = Staging(world)
         self.application = Application(world, self)
         admin_urls = tuple(scheduler.admin_url for scheduler in world.schedulers)
-        self._wanted = Wanted(
+        self._wanted = LookupTarget(
             cluster_name=world.settings.cluster_name,
             framework_name=world.settings.framework_name,
             admin_urls=admin_urls if world.options.proxy_has_admin_urls else (),
@@ -130,7 +130,7 @@ class _RequestPort:
 
     def close(self) -> None:
         """Stop the process's clock, which drops the results that are still to be posted."""
-        self._clock.end()
+        self._clock.mark_exited()
 
 
 class _NoStore:

@@ -17,7 +17,7 @@ from etcdmesos.mesos.master_state import ListedFramework
 from etcdmesos.proxy.routing import Condition, Endpoint
 from etcdmesos.simulation.engine.network import CallFailure, address_of
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
-from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import hex_id
 from etcdmesos.simulation.simulated.etcd.world import listed_member
 from etcdmesos.simulation.simulated.mesos.master import MASTER
 
@@ -86,8 +86,8 @@ class SimulatedSources:
         leader = self._committing_leader(self._responding_voter(url))
         if leader is None:
             self._time_out(MEMBER_TIMEOUT)
-        members = tuple(map(listed_member, leader.raft.state.list()))
-        return MemberList(cluster_id=hexadecimal(leader.cluster_id), members=members)
+        members = tuple(map(listed_member, leader.raft.state.member_list()))
+        return MemberList(cluster_id=hex_id(leader.cluster_id), members=members)
 
     def condition(self, endpoint: Endpoint) -> Condition:
         """Return the member's health, as the real proxy's member check would find it."""
@@ -97,7 +97,7 @@ class SimulatedSources:
             return Condition.UNRESPONSIVE if self.elapsed >= MEMBER_TIMEOUT else Condition.DOWN
         if not member.raft.leader:
             return Condition.NO_LEADER
-        if hexadecimal(member.member_id) != endpoint.member_id:
+        if hex_id(member.member_id) != endpoint.member_id:
             return Condition.DOWN
         if self._committing_leader(member) is None or member.host.disk.delay > MEMBER_TIMEOUT:
             self.elapsed += MEMBER_TIMEOUT

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdmesos.simulation.engine.hosts import Hosts
 from etcdmesos.simulation.simulated.etcd import EtcdOptions, EtcdWorld
-from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import hex_id
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
@@ -38,7 +38,7 @@ class Staging:
     def stats(self) -> dict[str, Any]:
         """Return the /stats of an unrelated framework whose cluster has the same name as ours."""
         member = {
-            "id": hexadecimal(self.member.member_id),
+            "id": hex_id(self.member.member_id),
             "name": MEMBER.name,
             "role": "voter",
             "serving": True,
@@ -50,7 +50,7 @@ class Staging:
             "phase": "healthy",
             "why": "",
             "cluster_name": self._cluster_name,
-            "cluster_id": hexadecimal(self.member.cluster_id),
+            "cluster_id": hex_id(self.member.cluster_id),
             "generation": 1,
             "framework_id": f"{NAME}-0000",
             "framework_name": NAME,

@@ -60,7 +60,7 @@ def simulated_settings(config: SchedulerConfig, etcd_version: str) -> Settings:
     )
 
 
-def not_simulated(config: SchedulerConfig) -> list[str]:
+def ignored_flags(config: SchedulerConfig) -> list[str]:
     """Return the flags in `config` that the simulation ignores, without any secret values."""
     changed = [name for name, default in _DEFAULTS.items() if getattr(config, name) != default]
     options = map(_name_of, config.etcd_option)

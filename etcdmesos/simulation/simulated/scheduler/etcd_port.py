@@ -100,7 +100,7 @@ class EtcdPort:
                 self._result_callback(command, self._progress_event_factory(command)),
             )
         elif isinstance(command, ListMembers):
-            self._list(command)
+            self._list_members(command)
         elif isinstance(command, FindOutsiders):
             find_external_members(self._long_timeout_client, command, self._post)
         elif isinstance(command, Defragment):
@@ -112,7 +112,7 @@ class EtcdPort:
                 evolve(self._client, timeout=command.seconds), command, self._post
             ).hash_next_member()
         else:
-            self._change(command)
+            self._send_change(command)
 
     def close(self) -> None:
         """Do nothing: events that are posted after the exit are dropped."""
@@ -142,7 +142,7 @@ class EtcdPort:
 
         self._client.status(command.client_url, answered)
 
-    def _list(self, command: ListMembers) -> None:
+    def _list_members(self, command: ListMembers) -> None:
         """List the members after a linearizable read, because etcd 3.4's list may be stale."""
         post_result = self._result_callback(command, lambda listed: MembersListed(members=listed))
 
@@ -197,7 +197,7 @@ class EtcdPort:
         token = TOKEN if self._user else ""
         return lambda _: ProgressMade(member=command.member, user_token=token)
 
-    def _change(self, command: Command) -> None:
+    def _send_change(self, command: Command) -> None:
         """Send a membership change, a leadership transfer or an alarm's deactivation to etcd."""
         done = self._result_callback(command, lambda _: CommandDone(command=command))
         if isinstance(command, AddLearner):
@@ -238,7 +238,7 @@ class EtcdPort:
 
 # The counterpart of `adapters.etcd.finder`.
 
-NOWHERE = "http://nowhere:1"
+UNREACHABLE_URL = "http://nowhere:1"
 """An unreachable URL, which stands in for a member that has no client URL."""
 
 
@@ -282,7 +282,7 @@ def _probe_listed_members(client: EtcdClient, listing: MemberList, post: Post[Ev
                 cluster = FoundCluster(cluster_id=listing.cluster_id, members=members)
                 post(OutsidersFound(cluster=cluster))
 
-        client.status(url or NOWHERE, answered)
+        client.status(url or UNREACHABLE_URL, answered)
 
     for entry in listing.members:
         probe(entry)

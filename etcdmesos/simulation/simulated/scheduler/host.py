@@ -152,7 +152,7 @@ class SchedulerHost(Supervised[Model, Record]):
         return self._core.model.leadership.epoch if self._core and self._core.running else 0
 
     @property
-    def rebuilds(self) -> bool:
+    def is_rebuilding(self) -> bool:
         """Return whether the scheduler is rebuilding its lost record, and so has no epoch yet."""
         return self.model is not None and self.model.store.rebuilding
 
@@ -189,7 +189,7 @@ class SchedulerHost(Supervised[Model, Record]):
             core.attach(BackupPort(process))
             core.attach(CheckPort(process))
             for port in (RestorePort, ChangesPort):
-                core.attach(port(process, self.change_log.following.recent))
+                core.attach(port(process, self.change_log.recorder.recent))
         for mesos_port in world.mesos_ports(self.host.name, core.post, self.admin_url):
             core.attach(mesos_port)
         return core
@@ -231,7 +231,7 @@ class SchedulerHost(Supervised[Model, Record]):
             step.save is not None and step.save.sequence == FIRST_SAVE_SEQUENCE
         )
         if world.trace.on:
-            world.narrator.stepped(self.process, event, model, step, now)
+            world.narrator.trace_step(self.process, event, model, step, now)
         stepped = f.Stepped(process=self.process, event=event, before=model, step=step, now=now)
         world.observer.copies.on_scheduler_step(stepped)
         world.see(stepped)

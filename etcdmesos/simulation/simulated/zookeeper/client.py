@@ -135,7 +135,7 @@ class Client:
 
     def abandon(self) -> None:
         """Stop as if the process was killed.  Requests already sent may still be applied."""
-        self._clock.end()
+        self._clock.mark_exited()
         if self._channel is not None:
             self._channel.client.close()
 

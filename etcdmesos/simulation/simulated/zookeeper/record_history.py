@@ -30,7 +30,7 @@ class RecordHistory:
         self.history: list[SavedRecord] = []
         """The saved versions, oldest first."""
 
-    def written(self, process: int, path: str, data: bytes | None) -> None:
+    def on_znode_written(self, process: int, path: str, data: bytes | None) -> None:
         """Remember a scheduler's write to the record's znode, and report it to the observer."""
         world = self._world
         if path != world.record_path:

@@ -2,8 +2,8 @@
 
 A session's requests run in order, and none from an old connection runs after a reconnect.  A write
 whose connection breaks may or may not be applied.  A session that is silent for its timeout expires
-with its ephemeral znodes, but not while the servers are down.  Faults set `fate` and `stall`, or
-call the methods under "Faults".
+with its ephemeral znodes, but not while the servers are down.  Faults set `write_fault` and
+`stall_seconds`, or call the methods under "Faults".
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Any
 from attrs import define, field, frozen
 
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.simulation.engine.channel import End
+from etcdmesos.simulation.engine.channel import ChannelEnd
 from etcdmesos.simulation.engine.network import CallFailure, Exchange, Network
 
 __all__ = [
@@ -132,7 +132,7 @@ class Transaction:
     """An atomic group of writes.  It returns a tuple of their results, or the first error."""
 
     writes: tuple[Write, ...]
-    pinned: tuple[str, Stat] | None = None
+    precondition: tuple[str, Stat] | None = None
     """This znode must be in this state.  A real store ensures that with two more requests."""
 
 
@@ -188,9 +188,9 @@ class Tree:
         del self.znodes[path]
 
     def _run_transaction(self, transaction: Transaction, session: int) -> tuple[Any, ...]:
-        """Apply all of the writes or none.  The `pinned` znode, if any, must be unchanged."""
-        if transaction.pinned is not None:
-            path, stat = transaction.pinned
+        """Apply all of the writes or none.  The `precondition` znode, if any, must be unchanged."""
+        if transaction.precondition is not None:
+            path, stat = transaction.precondition
             if self.execute(Exists(path), session) != stat:
                 raise BadVersion(path)
         old_znodes, old_sequences = dict(self.znodes), dict(self._next_sequence)
@@ -241,9 +241,9 @@ class Connect:
     client: int
     """The number that identifies the client's process."""
     timeout: float
-    end: End
+    end: ChannelEnd
     """The server's end of the connection."""
-    changed: Callable[[], None]
+    on_children_changed: Callable[[], None]
     """The client's callback for a change of the children that it watches."""
 
 
@@ -252,8 +252,8 @@ class _Session:
     number: int
     client: int
     timeout: float
-    connection: End
-    changed: Callable[[], None]
+    connection: ChannelEnd
+    on_children_changed: Callable[[], None]
     last_heard_at: float
     busy_until: float = 0.0
 
@@ -266,9 +266,9 @@ class ZooKeeper:
     random: Random
     on_written: Callable[[int, str, bytes | None], None]
     """The callback for every durable write.  It gets the client, the path and the new data."""
-    fate: Callable[[], tuple[bool, bool]] | None = None
+    write_fault: Callable[[], tuple[bool, bool]] | None = None
     """A function that draws (applied, answered) per write.  Unless both, the connection breaks."""
-    stall: float = 0.0
+    stall_seconds: float = 0.0
     """The extra seconds that every request takes."""
     available: bool = True
     tree: Tree = field(factory=Tree)
@@ -326,7 +326,7 @@ class ZooKeeper:
                 request.client,
                 request.timeout,
                 request.end,
-                request.changed,
+                request.on_children_changed,
                 now,
             )
             self._sessions[session.number] = session
@@ -334,12 +334,12 @@ class ZooKeeper:
         elif session.connection is not request.end:
             session.connection.close()
         session.connection = request.end
-        session.changed = request.changed
+        session.on_children_changed = request.on_children_changed
         session.last_heard_at = now
         exchange.reply(session.number)
 
     def handle_request(
-        self, session_id: int, connection: End, request: Request, done: Callable[[Any], None]
+        self, session_id: int, connection: ChannelEnd, request: Request, done: Callable[[Any], None]
     ) -> None:
         """Queue a request behind the session's earlier ones.  `done` is called at the client."""
         session = self._connected_session(session_id, connection)
@@ -347,7 +347,7 @@ class ZooKeeper:
             return
         now = self.network.clock.now
         session.last_heard_at = now
-        seconds = self.stall
+        seconds = self.stall_seconds
         if isinstance(request, Transaction):
             minimum, maximum = WRITE_SECONDS
             seconds += minimum + (maximum - minimum) * self.random.random()
@@ -356,13 +356,13 @@ class ZooKeeper:
             session.busy_until, self._carry_out, session_id, connection, request, done
         )
 
-    def end_session(self, session_id: int, connection: End) -> None:
+    def end_session(self, session_id: int, connection: ChannelEnd) -> None:
         """Close a session at its client's request."""
         session = self._connected_session(session_id, connection)
         if session is not None:
             self._expire(session)
 
-    def _connected_session(self, session_id: int, connection: End) -> _Session | None:
+    def _connected_session(self, session_id: int, connection: ChannelEnd) -> _Session | None:
         """Return the session if `connection` is its open connection and the servers are up."""
         session = self._sessions.get(session_id)
         connected = (
@@ -396,18 +396,18 @@ class ZooKeeper:
     # Requests
 
     def _carry_out(
-        self, session_id: int, connection: End, request: Request, done: Callable[[Any], None]
+        self, session_id: int, connection: ChannelEnd, request: Request, done: Callable[[Any], None]
     ) -> None:
         """Execute a request and respond.
 
-        An injected fault (`fate`) may lose a write or its response, which closes the connection.
+        An injected `write_fault` may lose a write or its response, which closes the connection.
         """
         session = self._connected_session(session_id, connection)
         if session is None:
             return
         carried_out = answered = True
-        if isinstance(request, Transaction) and self.fate is not None:
-            carried_out, answered = self.fate()
+        if isinstance(request, Transaction) and self.write_fault is not None:
+            carried_out, answered = self.write_fault()
         answer = self._execute(session, request) if carried_out else None
         if carried_out and answered:
             connection.send(done, answer)
@@ -436,4 +436,4 @@ class ZooKeeper:
         for session_id in self._child_watches.pop(path, ()):
             session = self._sessions.get(session_id)
             if session is not None:
-                session.connection.send(session.changed)
+                session.connection.send(session.on_children_changed)

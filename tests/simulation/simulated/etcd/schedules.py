@@ -102,7 +102,7 @@ class Schedule:
             "pre_vote": self.random.choice([None, True, False]),
             "snapshot_count": self.random.choice([100_000, 8]),
         }
-        self.world.network.late_probability = self.random.choice([0.0, 0.3])
+        self.world.network.retransmit_probability = self.random.choice([0.0, 0.3])
         self.watch = InvariantChecker(self.world)
         self.initial = range(self.size)
         for number in self.initial:
@@ -216,7 +216,7 @@ class Schedule:
         """Set a random delay between two hosts, which may outlast a whole election."""
         hosts = self.world.hosts.all()
         a, b = self.random.choice(hosts), self.random.choice(hosts)
-        self.world.network.slow(a.name, b.name, self.random.choice([0.0, 0.3, 2.0]))
+        self.world.network.set_extra_latency(a.name, b.name, self.random.choice([0.0, 0.3, 2.0]))
 
     def crash_in_write(self) -> None:
         """Kill the leader during a write, kill another member, and restart the leader."""
@@ -270,7 +270,7 @@ class Schedule:
         leader = self.world.leader()
         if leader is None:
             return
-        members = leader.raft.state.list()
+        members = leader.raft.state.member_list()
         url = leader.options.client_url
         choice = self.random.random()
         if choice < 0.4 and len(members) <= self.size:
@@ -292,7 +292,7 @@ class Schedule:
             leader = self.world.leader()
             if isinstance(answer, GatewayError) or leader is None:
                 return
-            listed = leader.raft.state.list()
+            listed = leader.raft.state.member_list()
             numbers = [int(m.peer_urls[0].split(":")[1].strip("/h")) for m in listed]
             if number in numbers:
                 options = {"initial_cluster_state": "existing", **self.options}

@@ -84,7 +84,7 @@ def test_messages_are_delivered_late_if_a_cut_link_is_repaired_soon_enough(
     network: Network,
 ) -> None:
     """This models TCP, which retransmits unacknowledged data for a while."""
-    network.late_probability = 1.0
+    network.retransmit_probability = 1.0
     seen: list[str] = []
     network.cut("a", "b")
     network.deliver("a", "b", seen.append, "late")
@@ -131,7 +131,7 @@ def test_each_call_ends_once_with_a_response_or_a_failure(network: Network) -> N
     call()
     network.clock.run_until(6.0)
     network.heal_all()
-    network.slow("a", "b", 0.5)
+    network.set_extra_latency("a", "b", 0.5)
     call()
     network.clock.run_until(6.7)
     network.cut("a", "b")

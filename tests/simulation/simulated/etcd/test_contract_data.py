@@ -198,7 +198,7 @@ def test_an_exceeded_quota_rejects_writes_but_not_reads_or_progress_probes(
     assert error(cluster.put(0, "small"))[1] == no_space[1]
     full = health(cluster, 0)
     assert full.alarms == (Alarm(full.member_id, "NOSPACE"),)
-    assert full.serving_voter
+    assert full.is_serving_voter
     assert cluster.progress(0) is None
     assert health(cluster, 0).revision == full.revision
     assert cluster.get(0, "k0", serializable=False) == 2

@@ -49,13 +49,13 @@ def test_a_learner_joins_and_is_promoted(cluster: Cluster) -> None:
     cluster.start(1, [0, 1], state="existing")
     until(cluster, lambda: serves(cluster, 1))
     one = health(cluster, 1)
-    assert (one.member_id, one.learner, one.serving_voter) == (learner.id, True, False)
+    assert (one.member_id, one.learner, one.is_serving_voter) == (learner.id, True, False)
     not_here = Outcome.REFUSED, "etcdserver: rpc not supported for learner"
     assert error(cluster.put(1, "no")) == not_here
     assert error(cluster.members(1, linearizable=False)) == not_here
     until(cluster, lambda: cluster.get(1, "k19", serializable=True) == 21)
     until(cluster, lambda: cluster.promote(0, learner.id) is None)
-    until(cluster, lambda: health(cluster, 1).serving_voter)
+    until(cluster, lambda: health(cluster, 1).is_serving_voter)
     assert error(cluster.promote(0, learner.id)) == (
         Outcome.REFUSED,
         "etcdserver: can only promote a learner member",

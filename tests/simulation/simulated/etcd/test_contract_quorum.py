@@ -30,7 +30,7 @@ def test_a_new_cluster_of_one_serves(cluster: Cluster) -> None:
     # The cluster's version is agreed on through raft, too, a moment after the first leader.
     until(cluster, lambda: settled(cluster, 0))
     before = health(cluster, 0)
-    assert before.serving_voter
+    assert before.is_serving_voter
     assert before.leader == before.member_id
     assert before.version == cluster.version
     assert (before.revision, before.term) == (1, 2)
@@ -72,7 +72,7 @@ def test_without_a_quorum_a_member_serves_only_local_requests(cluster: Cluster) 
     until(cluster, lambda: health(cluster, 0).leader == "")
     alone = health(cluster, 0)
     assert alone.errors == ("etcdserver: no leader",)
-    assert not alone.serving_voter
+    assert not alone.is_serving_voter
     assert alone.revision == 4
     assert cluster.get(0, "k2", serializable=True) == 4
     cluster.timeout = 0.7
@@ -142,7 +142,7 @@ def test_authentication_rejects_anonymous_requests_except_status(cluster: Cluste
     assert error(cluster.put(0, "a")) == nobody
     assert error(cluster.get(0, "a", serializable=False)) == nobody
     assert error(cluster.remove(0, health(cluster, 1).member_id)) == nobody
-    assert all(health(cluster, number).serving_voter for number in range(3))
+    assert all(health(cluster, number).is_serving_voter for number in range(3))
     cluster.switch_users(0, False)
     assert cluster.put(0, "a") == 2
     cluster.switch_users(0, True)

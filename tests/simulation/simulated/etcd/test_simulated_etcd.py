@@ -22,7 +22,7 @@ from etcdmesos.simulation.simulated.etcd import (
     restore,
 )
 from etcdmesos.simulation.simulated.etcd.log import Kind
-from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.members import hex_id
 from tests.simulation.simulated.etcd.simulated import World
 
 
@@ -174,7 +174,7 @@ def test_a_member_removed_during_a_partition_exits_only_after_the_partition_heal
     gone = world.processes[f"m{others[0]}"]
     world.network.isolate(gone.host.name)
     world.run(7.0)
-    member_id = hexadecimal(gone.member_id)
+    member_id = hex_id(gone.member_id)
     assert world.ask(world.client.remove_member, url(leader), member_id) is None
     world.run(30.0)
     assert gone.running
@@ -192,7 +192,7 @@ def test_an_empty_member_with_another_token_starts_a_second_cluster() -> None:
     world.until(lambda: other.ready)
     health = world.ask(world.client.status, url(5))
     assert isinstance(health, MemberHealth)
-    assert health.serving_voter
+    assert health.is_serving_voter
     assert health.cluster_id != world.ask(world.client.status, url(0)).cluster_id
 
 
@@ -316,7 +316,7 @@ def test_a_leader_that_removes_its_only_peer_serves_alone_at_once() -> None:
     world.bootstrap(2)
     world.run(6.0)
     leader, others = leader_and_followers(world)
-    member_id = hexadecimal(world.processes[f"m{others[0]}"].member_id)
+    member_id = hex_id(world.processes[f"m{others[0]}"].member_id)
     assert world.ask(world.client.remove_member, url(leader), member_id) is None
     assert world.ask(world.client.prove_progress, url(leader)) is None
 
@@ -332,7 +332,7 @@ def test_a_member_removal_survives_sigkill_only_once_another_raft_entry_is_commi
         world.bootstrap(2)
         world.run(6.0)
         leader, others = leader_and_followers(world)
-        member_id = hexadecimal(world.processes[f"m{others[0]}"].member_id)
+        member_id = hex_id(world.processes[f"m{others[0]}"].member_id)
         assert world.ask(world.client.remove_member, url(leader), member_id) is None
         if probed:
             assert world.ask(world.client.prove_progress, url(leader)) is None

@@ -30,7 +30,7 @@ class IdleExecutor:
 
     def __init__(self, container: Container) -> None:
         self.running = True
-        self._ended = container.ended
+        self._ended = container.on_exit
 
     def kill(self) -> None:
         if self.running:

@@ -25,7 +25,7 @@ def test_a_cluster_of_three_becomes_healthy_on_three_hosts(seed: int) -> None:
 def test_an_etcd_that_was_killed_is_started_again_in_place() -> None:
     world = healthy(1)
     task = world.scheduler.model.record.members[0].tasks[0].id
-    executor = world.executors.with_task(task)
+    executor = world.executors.find_by_task(task)
     assert executor is not None
     first = executor.etcd
     assert world.executors.kill_etcd(task)

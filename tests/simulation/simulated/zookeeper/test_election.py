@@ -128,7 +128,7 @@ def test_sessions_survive_a_short_outage_of_all_servers() -> None:
 
 def test_a_frozen_leader_detects_its_expired_session_by_its_own_clock() -> None:
     stand, first, second = two()
-    first.clock.stop()
+    first.clock.pause()
     stand.run(60.0)
     assert (first.heard(), second.heard()) == ([], [LeadershipGained])
     first.clock.resume()
