@@ -21,9 +21,7 @@ AT_REST = f.LogAtRest(served=frozenset("kl"), restorable=frozenset("k"), now=100
 
 
 def empty_segments(*times: float, calm_since: float = 0.0) -> tuple[f.SegmentArrived, ...]:
-    return tuple(
-        evolve(SEGMENT, written={}, now=at, last_disturbance_time=calm_since) for at in times
-    )
+    return tuple(evolve(SEGMENT, written={}, now=at, calm_since=calm_since) for at in times)
 
 
 def backups(*times: float) -> tuple[f.BackupCompleted, ...]:
