@@ -33,7 +33,7 @@ def check_and_rebuild(
     """
     assert world.storage is not None
     builder = _Builder(world.storage, repository)
-    answer = world.cores.checked(command, repository, built=builder, recent=recent)
+    answer = world.cores.checked(command, repository, build=builder, recent=recent)
     world.observer.log.on_backup_checked(command, answer, builder.result)
     return answer, builder.result
 
