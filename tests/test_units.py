@@ -28,7 +28,7 @@ def test_durations_are_parsed_in_go_mesos_and_everyday_notation(text: str, secon
     assert units.seconds(text) == pytest.approx(seconds)
 
 
-def test_a_number_alone_is_in_the_units_of_its_flag() -> None:
+def test_a_duration_or_size_without_a_unit_uses_the_flags_default_unit() -> None:
     """Existing scripts with bare numbers keep their meaning."""
     assert units.seconds("2", "h") == 7200.0
     assert units.size("2", "mib") == units.size("2MB", "b") == 2 * 1024 * 1024

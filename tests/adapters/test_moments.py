@@ -71,7 +71,7 @@ def test_each_time_format_parses_to_the_right_utc_time(text: str, utc: str) -> N
     assert parse_moment(typed.exact, now=NOW + 1e6).moment == typed.moment
 
 
-def test_the_assumed_offset_follows_daylight_saving_on_that_date() -> None:
+def test_a_time_without_a_zone_uses_the_local_utc_offset_in_effect_on_its_date() -> None:
     assert "CET, +01:00" in parse_moment("14:02", now=NOW).meaning
     assert "CEST, +02:00" in parse_moment("2026-07-01 14:02", now=NOW).meaning
 
@@ -120,7 +120,7 @@ def test_range_bounds_may_be_durations_and_dates() -> None:
     ],
     ids=lambda text: text[:24],
 )
-def test_an_invalid_moment_is_rejected_with_a_reason(text: str, said: str) -> None:
+def test_an_invalid_restore_point_is_rejected_with_a_reason(text: str, said: str) -> None:
     with pytest.raises(ValueError, match=said):
         parse_moment(text, now=NOW)
 

@@ -33,7 +33,7 @@ def test_each_scenario_fires_exactly_its_expected_alerts(name):
 
 
 @pytest.mark.parametrize("name", PROXY_CASES)
-def test_proxies_raise_only_their_own_alerts(name):
+def test_each_proxy_scenario_fires_only_its_expected_alerts(name):
     case = PROXY_CASES[name]
     schedulers = CASES["active_and_standby"].scrape()
     assert_alerts(case.scrape(), schedulers, pages=case.pages, tickets=case.tickets)

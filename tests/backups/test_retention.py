@@ -220,20 +220,20 @@ def left_by(keep: str, *backups: Manifest) -> list[Manifest]:
     return [one for one in backups if one.name not in gone]
 
 
-def test_a_week_ends_on_sunday_night_in_utc() -> None:
+def test_weekly_retention_keeps_the_last_backup_of_each_monday_to_sunday_week_in_utc() -> None:
     moments = ("2026-11-07 12:00", "2026-11-08 23:59", "2026-11-09 00:00", "2026-11-10 12:00")
     _, sunday, _, tuesday = made = [taken_on(one, n + 2) for n, one in enumerate(moments)]
     assert left_by("weekly=4", *made) == [sunday, tuesday]
 
 
-def test_months_follow_the_calendar_in_utc() -> None:
+def test_monthly_retention_keeps_the_last_backup_of_each_calendar_month_in_utc() -> None:
     moments = ("2025-02-10", "2026-02-01", "2026-02-28 23:59", "2026-03-01", "2026-03-31 23:59")
     made = [taken_on(moment, n + 2) for n, moment in enumerate(moments)]
     assert left_by("monthly=3", *made) == made[::2]
     assert left_by("monthly=2", *made) == made[2::2]
 
 
-def test_days_without_a_backup_do_not_count() -> None:
+def test_days_without_a_backup_do_not_count_towards_daily_retention() -> None:
     made = [taken_on(f"2026-{month:02}-01 12:00", month) for month in range(2, 7)]
     assert left_by("daily=3", *made) == made[-3:]
 

@@ -74,7 +74,7 @@ def test_an_invalid_restore_source_is_refused_with_a_reason(
         Source(path="/srv/saved"),
     ],
 )
-def test_a_printed_source_parses_back_to_itself(source: Source) -> None:
+def test_a_restore_source_survives_a_round_trip_through_str_and_parse(source: Source) -> None:
     assert Source.parse(str(source), "s3://b/etcd", "demo") == source
 
 
@@ -158,7 +158,7 @@ def test_backups_known_to_be_damaged_are_skipped() -> None:
         choose(catalogue(newer, older), Source(), OURS, (newer.name, older.name))
 
 
-def test_a_broken_newest_manifest_is_not_skipped_silently() -> None:
+def test_restoring_latest_raises_an_error_if_the_newest_manifest_is_broken() -> None:
     """Otherwise the operator would not learn that a newer backup existed."""
     older, newer = manifest(1), manifest(2)
     known = catalogue(older, broken=(newer.name,))
@@ -178,7 +178,7 @@ def test_a_backup_taken_after_quorum_loss_is_chosen_unless_another_has_more_writ
     assert choose(catalogue(behind), Source(), OURS) == behind
 
 
-def test_the_error_says_that_no_backup_exists() -> None:
+def test_restoring_latest_fails_with_a_reason_if_the_framework_has_no_backup() -> None:
     with pytest.raises(NoSuchBackup, match=r"there is no backup$"):
         choose(catalogue(), Source(), OURS)
     with pytest.raises(NoSuchBackup, match="to use another's, name one"):

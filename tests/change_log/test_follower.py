@@ -347,7 +347,7 @@ def test_a_change_of_etcd_users_triggers_one_new_backup(site):
     assert site.backups[0].users == Users(1, True)
 
 
-def test_users_that_changed_while_no_scheduler_ran_lead_to_a_backup(site):
+def test_etcd_user_changes_made_while_no_scheduler_ran_trigger_a_backup(site):
     site.start_scheduler()
     site.etcd.users = Users(7, False)
     site.run(5)
@@ -424,7 +424,7 @@ def test_the_change_log_records_when_the_cluster_becomes_read_only_and_writable_
     assert not closed()
 
 
-def test_segments_are_encrypted_for_the_public_keys(tmp_path):
+def test_change_log_files_are_encrypted_if_backup_public_keys_are_set(tmp_path):
     key = x25519.Identity.generate()
     site = Site(tmp_path, public_keys=(str(key.to_public()),))
     site.back_up()

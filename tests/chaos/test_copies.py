@@ -17,7 +17,7 @@ FIRST, SECOND, UNCOMMITTED = (copies.value("c0", number) for number in range(3))
 
 @pytest.mark.real
 @pytest.mark.parametrize("version", VERSIONS)
-def test_reads_the_committed_writes_of_data_directories_and_snapshots(
+def test_checker_reads_only_committed_writes_from_data_directories_and_snapshots(
     tmp_path: Path, version: str
 ) -> None:
     # The leader keeps leading without its follower for at least one election timeout.

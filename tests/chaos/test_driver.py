@@ -19,7 +19,7 @@ FAULTS = "host_cut_off,member_restarted,etcd_frozen,disk_full,member_and_data_lo
 @real_mesos.needed
 @pytest.mark.real
 @pytest.mark.timeout(900)
-def test_a_minute_of_faults_causes_no_violation():
+def test_a_one_minute_chaos_run_passes_the_consistency_checks():
     """The clients send few requests, because requests take most of the CPU time."""
     command = [sys.executable, "-m", "tests.chaos.driver", "1", "3454", "10", "0.2", FAULTS]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)

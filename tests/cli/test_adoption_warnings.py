@@ -21,7 +21,9 @@ pytestmark = pytest.mark.real
 ARTIFACTS = evolve(make.artifacts(etcd_version="3.5.30"), executor_uri="http://127.0.0.1:1/x/e")
 
 
-def test_the_dry_run_asks_for_a_confirmation_once_authentication_is_enabled(tmp_path: Path) -> None:
+def test_an_adoption_dry_run_requires_allow_mixed_versions_once_etcd_auth_is_enabled(
+    tmp_path: Path,
+) -> None:
     """Having credentials does not mean that authentication is enabled."""
     with etcd_cluster("3.4.23", 1, tmp_path) as cluster:
         url = cluster.members[0].client_url

@@ -28,7 +28,9 @@ def test_backups_are_off_without_a_backup_url() -> None:
     assert settings() is None
 
 
-def test_backup_flags_reach_the_settings_without_the_credentials(tmp_path: Path) -> None:
+def test_backup_flags_are_parsed_into_settings_whose_repr_shows_no_credentials(
+    tmp_path: Path,
+) -> None:
     (tmp_path / "s3").write_text("KEY:planted\n")
     found = settings(
         "-backup-url=s3://bucket/x/",
@@ -189,7 +191,7 @@ def test_backup_credentials_are_reused_only_for_the_same_server(tmp_path: Path) 
     assert secrets("https://other/etcd/cluster", theirs) == ("Bearer theirs",)
 
 
-def test_the_source_of_a_restore_has_its_own_s3_server() -> None:
+def test_a_restore_can_read_from_a_different_s3_server_than_backups_are_written_to() -> None:
     """Even if both sites use the same bucket name and cluster name."""
     west = ["-master=m:5050", "-cluster-name=prod", "-backup-url=s3://b", "-backup-s3-region=w"]
     west += ["-backup-s3-endpoint=http://west", f"-restore-from=s3://b/prod/{NAME}"]

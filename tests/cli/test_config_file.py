@@ -61,12 +61,12 @@ def test_a_config_file_gives_the_same_settings_whatever_editor_saved_it(parse, c
 
 
 @pytest.mark.parametrize("text", ["no", "010", "1e3", "12:30", "1.10", "2026-12-28", "True"])
-def test_yaml_does_not_convert_values(parse, text):
+def test_config_values_are_not_subject_to_yamls_implicit_type_conversion(parse, text):
     values = parse(f"cluster-name: {text}\nadmin-port: 010")
     assert (values["cluster_name"], values["admin_port"]) == (text, 10)
 
 
-def test_flags_replace_variables_which_replace_the_file(parse):
+def test_flags_override_environment_variables_which_override_the_config_file(parse):
     assert parse(SAMPLE, ETCD_OPTION="a=1")["etcd_option"] == ("a=1",)
     assert parse(SAMPLE, "-etcd-option=b=2", ETCD_OPTION="a=1")["etcd_option"] == ("b=2",)
     assert parse(SAMPLE, "-auto-reseed")["auto_reseed"] is True
@@ -80,7 +80,7 @@ def test_the_config_flag_overrides_the_config_environment_variable(file):
     assert scheduler_flags.parse(["-config="], environment)["cluster_name"] == "default"
 
 
-def test_relative_paths_in_the_config_file_but_not_in_flags_start_at_its_folder(parse, tmp_path):
+def test_only_paths_set_in_the_config_file_are_resolved_relative_to_its_folder(parse, tmp_path):
     values = parse("log-dir: log\netcd-bin: /etcd\nca-key-file: ''", "-ca-cert-file=ca.crt")
     paths = [values[key] for key in ("log_dir", "etcd_bin", "ca_key_file", "ca_cert_file")]
     assert paths == [f"{tmp_path}/log", "/etcd", "", "ca.crt"]
@@ -126,7 +126,7 @@ def test_an_empty_file_sets_nothing(parse, text):
         ("admin-token-file: missing", "2: -admin-token-file=/"),
     ],
 )
-def test_an_error_names_the_line_and_no_secret(file, text, error):
+def test_a_config_file_error_gives_the_line_number_without_showing_secrets(file, text, error):
     file.write_text(MASTER + text)
     with pytest.raises(BadUsage) as raised:
         scheduler.run(["-config", str(file)])

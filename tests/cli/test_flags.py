@@ -104,7 +104,7 @@ def test_go_spellings_of_false_are_accepted(word: str) -> None:
     assert parse(f"-single={word}")["single"] is False
 
 
-def test_a_boolean_alone_is_true() -> None:
+def test_a_boolean_flag_without_a_value_is_true() -> None:
     """`-single` is short for `-single=true`."""
     assert parse("-single", ETCD_MESOS_SINGLE="false")["single"] is True
 

@@ -51,7 +51,7 @@ def test_an_address_that_is_not_loopback_is_preferred(monkeypatch: pytest.Monkey
             address_towards_any([f"{malformed}:2181"])
 
 
-def test_an_ipv6_peer_gives_an_ipv6_address() -> None:
+def test_the_local_address_chosen_to_reach_an_ipv6_peer_is_ipv6() -> None:
     assert address_towards_any(["[::1]:2181"]) == "::1"
 
 

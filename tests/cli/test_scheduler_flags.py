@@ -105,7 +105,7 @@ def test_unsafe_cluster_and_framework_names_are_refused(flag: str, name: str) ->
         ("-reseed-policy=Proven", {"reseed_policy": "proven"}),
     ],
 )
-def test_unambiguous_spellings_are_accepted_in_flags_and_variables(
+def test_flag_values_may_use_units_mixed_case_and_alternative_url_forms(
     argument: str, means: dict[str, object]
 ) -> None:
     flag, _, value = argument.removeprefix("-").partition("=")
@@ -427,7 +427,7 @@ def test_an_invalid_compaction_retention_is_refused(given: str) -> None:
     assert "is neither 0 nor a time" in refused(f"-auto-compaction-retention={given}")
 
 
-def test_custom_compaction_options_exclude_the_retention_flag() -> None:
+def test_custom_etcd_compaction_options_cannot_be_combined_with_the_retention_flag() -> None:
     """The framework then adds no compaction options of its own."""
     own = "-etcd-option=auto-compaction-mode=revision"
     made = settings(own, "-etcd-option=auto-compaction-retention=1000")
@@ -476,7 +476,7 @@ def test_a_missing_or_undecodable_secret_file_is_refused_by_name(
     assert content is None or "save it as UTF-8" in line
 
 
-def test_an_even_size_is_allowed_and_warned_of() -> None:
+def test_an_even_cluster_size_is_accepted_with_a_warning() -> None:
     """Four members survive no more failures than three."""
     (line,) = warnings(parse("-cluster-size=4", "-zk-framework-persist=file:///x"))
     assert "-cluster-size=4 is even: it survives no more failures than -cluster-size=3" in line

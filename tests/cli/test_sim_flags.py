@@ -68,7 +68,7 @@ def test_the_simulation_report_shows_no_secret_and_flags_override_the_config_fil
     assert 10 < row["advice"]["effects"]["seconds_until_members_back"] < 30
 
 
-def test_a_mistake_in_the_file_is_reported_with_its_line(tmp_path):
+def test_the_simulator_reports_a_config_file_error_with_its_line_number(tmp_path):
     (path := tmp_path / "scheduler.yaml").write_text("master: m:5050\ncluster-size: 9\n")
     with pytest.raises(BadUsage, match=r"scheduler.yaml:2: -cluster-size=9"):
         sim.run([f"-config={path}"])
@@ -88,7 +88,7 @@ def test_the_summary_is_short_unless_it_is_verbose(capsys, monkeypatch):
 
 
 @pytest.mark.parametrize("victim", ["worker", "parent"])
-def test_all_processes_exit_when_one_is_killed(victim):
+def test_all_simulator_processes_exit_when_a_worker_or_the_parent_is_killed(victim):
     command = [sys.executable, "-m", "etcdmesos.cli.sim", "-minutes=5", "-jobs=2"]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
         try:

@@ -21,7 +21,9 @@ ONE, OTHER = "correct-horse-battery", "staple-battery-horse-correct"
         (f"# of the team\nalice:{ONE}\n\nbob@home:{OTHER}\n", {"alice": ONE, "bob@home": OTHER}),
     ],
 )
-def test_tokens_may_have_names(tmp_path: Path, text: str, tokens: dict[str, str]) -> None:
+def test_the_admin_token_file_accepts_an_optional_name_before_each_token(
+    tmp_path: Path, text: str, tokens: dict[str, str]
+) -> None:
     """The history uses the name to show which operator sent a request."""
     file = tmp_path / "tokens"
     file.write_text(text)
@@ -66,7 +68,7 @@ def test_a_token_can_be_replaced_without_a_restart(tmp_path: Path) -> None:
         (Path.exists, [403, 403]),  # it stays missing
     ],
 )
-def test_a_removed_token_is_refused_whatever_remains_of_the_file(
+def test_a_removed_token_is_refused_even_if_the_token_file_is_now_invalid_or_missing(
     tmp_path: Path, content, statuses
 ) -> None:
     """A token is always required, and a repaired file works without a restart."""
@@ -89,7 +91,9 @@ def test_a_removed_token_is_refused_whatever_remains_of_the_file(
             assert {status(""), status(f"#alice:{ONE}")} <= {401, 403}
 
 
-def test_an_unusable_file_is_logged_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_token_file_that_becomes_invalid_is_logged_once(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     file = tmp_path / "tokens"
     file.write_text(ONE)
     tokens = TokenFile("admin-token-file", str(file))

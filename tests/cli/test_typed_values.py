@@ -35,7 +35,7 @@ def warnings(*arguments, **variables):
         ("constraints", '[["hostname","UNIQUE"]]', ('[["hostname","UNIQUE"]]',)),
     ],
 )
-def test_usual_values_work_without_a_warning(flag, text, value):
+def test_common_spellings_of_flag_values_are_parsed_without_a_warning(flag, text, value):
     assert scheduler_flags.parse([f"-{flag}", text], {})[flag.replace("-", "_")] == value
     assert warnings(f"-{flag}={text}") == []
 
@@ -85,7 +85,9 @@ def test_an_empty_config_file_or_an_exposed_password_gets_a_warning(tmp_path):
     assert line.startswith(f"{file}:1: zk-framework-persist contains a password")
 
 
-def test_a_certificate_for_six_minutes_comes_with_a_warning(tmp_path, monkeypatch, capsys):
+def test_client_cert_warns_that_a_validity_of_365_without_a_unit_means_seconds(
+    tmp_path, monkeypatch, capsys
+):
     """Also, `no` after a switch is still a name."""
     monkeypatch.chdir(tmp_path)
     with pytest.raises(BadUsage, match="before the year 10000"):

@@ -72,7 +72,7 @@ def test_a_wait_can_be_repeated_after_a_timeout(caplog, capsys):
     assert capsys.readouterr() == ("", "")
 
 
-def test_waits_that_poll_time_out():
+def test_waiting_for_a_cluster_to_become_read_only_or_healthy_respects_the_timeout():
     with connected("given-logged") as (_, client), pytest.raises(WaitTimeout):
         client.close_cluster().wait(timeout=0)
     with connected(LOST) as (_, client), pytest.raises(WaitTimeout, match="is gone"):
@@ -175,5 +175,5 @@ def test_a_gateway_timeout_leaves_a_requests_outcome_unknown_but_a_rejection_doe
     assert caught.value.certain == (error is Refused)
 
 
-def test_a_config_shows_no_secret():
+def test_the_client_configs_repr_hides_the_token_and_the_zookeeper_password():
     assert TOKEN not in repr(ClientConfig(admin=f"zk://user:{TOKEN}@host:2181/etcd", token=TOKEN))

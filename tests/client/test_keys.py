@@ -58,7 +58,7 @@ def client(site):
         yield Client(ClientConfig(admin=scheduler.address))
 
 
-def test_the_example_restores_a_prefix(site, client, capsys, caplog):
+def test_the_manuals_example_code_restores_the_keys_under_a_prefix(site, client, capsys, caplog):
     example = manual.RESTORE_KEYS.replace("/backups/monday.db", str(site.snapshot))
     result = manual.run(example, client=client)["result"]
     assert capsys.readouterr() == ("(b'/orders/1',) (b'/orders/2',)\n", "")
@@ -67,7 +67,7 @@ def test_the_example_restores_a_prefix(site, client, capsys, caplog):
     assert "no backup is taken first" in caplog.text
 
 
-def test_the_example_recovers_lost_writes(site, client, capsys):
+def test_the_manuals_example_code_recovers_lost_writes(site, client, capsys):
     result = manual.run(manual.LOST_WRITES, client=client)["recovered"]
     assert capsys.readouterr() == ("old b'/orders/1' False\nold b'/orders/2' True\n", "")
     assert site.contents() == {"/orders/1": "old", "/orders/2": "new"}

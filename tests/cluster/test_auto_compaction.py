@@ -68,7 +68,7 @@ def test_the_compaction_setting_persists_when_a_later_scheduler_omits_the_flag()
     assert options(stage) == [*[HOUR] * 3, HALF]
 
 
-def test_the_operators_etcd_options_come_last():
+def test_the_operators_etcd_options_are_passed_after_the_schedulers_own():
     """That way they override the scheduler's options."""
     stage = healthy("etcd_options='[\"--snapshot-count=7\"]'")
     assert options(stage) == [(*HOUR, "--snapshot-count=7")] * 3

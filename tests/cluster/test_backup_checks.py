@@ -201,7 +201,9 @@ def test_a_deleted_change_log_segment_shortens_the_restorable_range(site, number
 
 
 @pytest.mark.parametrize("unfit", [{"etcd_version": "3.9.0"}, {"size": 2**40}])
-def test_a_backup_that_new_members_could_not_use_is_replaced(site, unfit):
+def test_a_new_backup_is_taken_if_the_last_is_too_large_to_restore_or_from_a_newer_etcd(
+    site, unfit
+):
     site.begin(more="etcd=3.5.30")
     backup = site.model.backups.last
     site.put(evolve(backup, **unfit))
@@ -209,7 +211,7 @@ def test_a_backup_that_new_members_could_not_use_is_replaced(site, unfit):
     site.repairs(backup.name)
 
 
-def test_a_truncated_last_segment_is_found(site):
+def test_a_truncated_last_change_log_file_causes_a_warning_and_a_new_backup(site):
     site.begin()
     site.write(1)
     site.files("*.seg")[-1].write_bytes(b"{")

@@ -51,7 +51,7 @@ def admits(text: str, one: Offer, *placed: Offer) -> bool:
         ("GROUP_BY:2", "ab", "abc"),
     ],
 )
-def test_each_operator_admits_the_expected_agents_for_every_field(
+def test_each_constraint_operator_admits_the_expected_agents_for_every_field(
     field: str, asked: str, placed: str, allowed: str
 ) -> None:
     names = {"hostname": "hostname", "@hostname": "hostname", "rack": "rack"}

@@ -17,7 +17,7 @@ from tests.cluster.test_findings import ALL, staged
 
 
 @pytest.mark.parametrize("disk", [600, 1024, 2048, 4096, 20_000])
-def test_the_default_quota_needs_no_warning(disk):
+def test_the_default_etcd_quota_causes_no_disk_size_warning(disk):
     assert quota(disk, 0, None).warnings() == quota(256, disk, None).warnings() == []
 
 

@@ -102,7 +102,7 @@ def test_status_warns_of_another_clusters_backups_unless_it_was_restored_from_ou
     )
 
 
-def test_uninstalling_a_blocked_scheduler_does_not_mark_the_earlier_cluster_uninstalled():
+def test_an_uninstall_before_bootstrap_does_not_mark_the_earlier_cluster_as_uninstalled():
     stage = show(staged())
     assert "tear the framework down" in stage.play("operator uninstall\ntick 1\noutcome done mark")
     assert EARLIER not in marked(stage)

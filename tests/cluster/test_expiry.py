@@ -140,7 +140,9 @@ def test_status_warns_of_a_member_certificate_that_has_not_been_renewed() -> Non
 
 
 @pytest.mark.parametrize("size", [1, 3])
-def test_without_a_valid_ca_the_status_names_the_remedy(size) -> None:
+def test_status_advises_a_new_ca_once_the_ca_and_the_members_certificates_have_expired(
+    size,
+) -> None:
     """Nothing is stopped, and requests that could never finish are refused."""
     story = Story(size)
     story.expire()
@@ -151,7 +153,7 @@ def test_without_a_valid_ca_the_status_names_the_remedy(size) -> None:
     assert story.killed() == []
 
 
-def test_silent_members_with_expired_certificates_are_not_reseeded() -> None:
+def test_unresponsive_members_with_expired_certificates_do_not_trigger_a_reseed() -> None:
     """An etcd that restarts after the expiry finds no peers, and so never answers."""
     story = Story()
     story.expire()
@@ -221,7 +223,7 @@ def test_a_member_that_fails_to_restart_only_delays_the_restart_of_the_others() 
     assert story.killed() == ["etcd-1", "etcd-2"]
 
 
-def test_with_optional_tls_each_member_serves_before_the_next_one_stops() -> None:
+def test_members_with_expired_certificates_restart_one_at_a_time_if_tls_is_optional() -> None:
     """Clients without TLS can still write."""
     story = recovering(tls=evolve(OLD, optional=True))
     assert "cannot write" not in story.headline()

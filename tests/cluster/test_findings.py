@@ -160,7 +160,7 @@ def test_an_older_raft_term_from_a_lagging_member_is_not_counted_as_a_term_chang
     assert terms == TermHistory().with_term(5, 0.0)
 
 
-def test_a_task_restart_clears_the_term_flapping_finding() -> None:
+def test_a_task_restart_clears_the_warning_about_frequent_raft_elections() -> None:
     """A task that starts or ends explains elections.  A reconciliation response does not."""
     flaps = f"{ALL} term=9\ntick 9"
     assert found(f"given healthy\n{flaps}\nrunning etcd-1 reconciled") == [
@@ -169,7 +169,7 @@ def test_a_task_restart_clears_the_term_flapping_finding() -> None:
     assert found(f"given healthy\n{flaps}\nrunning etcd-1") == []
 
 
-def test_the_names_of_findings_never_change() -> None:
+def test_the_identifiers_of_status_warnings_never_change() -> None:
     """Operators' tools depend on them."""
     assert {kind.value for kind in FindingKind} == {
         *("dead", "out_of_reach", "silent", "starting", "learner", "no_leader", "closed"),

@@ -57,7 +57,7 @@ def test_the_default_reseed_policy_waits_for_missing_backups_only_until_its_time
     assert "waiting_for_seed" in stage.play("tick 11")
 
 
-def test_a_reseed_still_expects_a_vanished_backup_that_has_more_writes_than_the_survivor():
+def test_a_reseed_waits_for_a_missing_backup_that_is_newer_than_the_surviving_member():
     stage = restarted()
     assert "backup_newer" in stage.play(f"catalogue 60@150\n{LOSE_QUORUM}\ncatalogue\n{HOLD}")
     assert stage.model.under_way(c.CheckBackup).expected == backed_up.name_at(60)

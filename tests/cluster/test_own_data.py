@@ -24,7 +24,7 @@ from tests.cluster import make
 from tests.cluster.stage import Stage
 
 
-def test_a_member_that_was_killed_for_its_memory_gets_more() -> None:
+def test_an_oom_killed_member_restarts_with_twice_the_memory_if_the_agent_has_room() -> None:
     """The agent must have room for it.  A rollout does not treat the member as outdated."""
     assert memory_after("REASON_CONTAINER_LIMITATION_MEMORY", "mem=8192") == 4096
     assert memory_after("REASON_CONTAINER_LIMITATION_MEMORY", "mem=3000") == 2048
@@ -44,7 +44,7 @@ def memory_after(reason: str, room: str) -> float:
     return sum(r.amount for r in (*task.resources, *task.executor_resources) if r.name == "mem")
 
 
-def test_a_member_that_keeps_its_etcd_version_keeps_its_options() -> None:
+def test_a_member_restarted_with_its_old_etcd_version_keeps_its_old_etcd_options() -> None:
     """Option names differ between versions, and etcd exits on an unknown option."""
     stage = Stage()
     stage.play("""given healthy etcd=3.5.30 'etcd_options=["--experimental-x=1"]'""")
@@ -314,7 +314,7 @@ def test_a_new_scheduler_retries_a_restart_before_old_tasks_are_reconciled() -> 
         stage.play(f"failed {task}")
 
 
-def test_cloned_machines_of_one_name_are_told_apart_by_their_address() -> None:
+def test_machines_with_the_same_hostname_are_told_apart_by_their_ip_address() -> None:
     """The first machine to return is not mistaken for another one with a new address."""
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")

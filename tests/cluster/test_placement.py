@@ -268,7 +268,7 @@ def test_reserved_resources_are_taken_first() -> None:
         (((31000, 31001),), (40000,), (31000, 31001)),
     ],
 )
-def test_ports_on_which_something_failed_are_taken_last(
+def test_ports_on_which_a_member_failed_are_chosen_last(
     offered: tuple[tuple[int, int], ...], doubtful: tuple[int, ...], taken: tuple[int, int]
 ) -> None:
     """Another process may be listening on them."""

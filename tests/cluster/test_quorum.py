@@ -22,19 +22,25 @@ def smallest_intersecting(voters: int) -> int:
 
 
 @pytest.mark.parametrize("voters", SIZES)
-def test_a_quorum_is_the_smallest_size_at_which_all_sets_overlap(voters: int) -> None:
+def test_the_quorum_size_is_the_smallest_at_which_any_two_sets_of_voters_overlap(
+    voters: int,
+) -> None:
     """Any two majorities intersect, and nothing smaller than a majority does."""
     assert quorum(voters) == smallest_intersecting(voters)
 
 
 @pytest.mark.parametrize("voters", SIZES)
-def test_tolerated_is_the_most_failures_that_leave_a_quorum(voters: int) -> None:
+def test_fault_tolerance_is_the_largest_number_of_failures_that_leaves_a_quorum(
+    voters: int,
+) -> None:
     assert has_quorum(voters - tolerated_failures(voters), voters)
     assert not has_quorum(voters - tolerated_failures(voters) - 1, voters)
 
 
 @pytest.mark.parametrize("voters", range(2, 9, 2))
-def test_an_even_size_tolerates_no_more_than_the_odd_one_below(voters: int) -> None:
+def test_an_even_sized_cluster_tolerates_no_more_failures_than_one_with_a_voter_fewer(
+    voters: int,
+) -> None:
     """That is why the scheduler warns of even sizes."""
     assert tolerated_failures(voters) == tolerated_failures(voters - 1)
 

@@ -31,19 +31,19 @@ from etcdmesos.cluster.reason import Code, Reason, join_reasons
         ),
     ],
 )
-def test_a_reasons_text_is_its_codes_template_filled_with_its_details(reason, text):
+def test_a_status_message_is_rendered_from_the_template_for_its_reason_code(reason, text):
     """Details are filled in, empty optional parts are omitted, and quoted text is not parsed."""
     assert str(reason) == text
 
 
-def test_joined_reasons_form_one_line():
+def test_several_status_messages_are_joined_into_one_line():
     said = Reason(Code.WAITING_FOR_MASTER, said="line one\n  line two")
     reasons = [said, Reason(Code.WAITING_FOR_STABLE_LEADER)]
     told = "waiting for the Mesos master: line one line two; waiting for a stable leader"
     assert join_reasons(reasons) == told
 
 
-def test_a_missing_detail_is_shown_as_unknown():
+def test_a_status_message_shows_unknown_for_a_placeholder_without_a_value():
     assert str(Reason(Code.QUORUM_LOST)) == "no quorum: writes have been unavailable since unknown"
 
 

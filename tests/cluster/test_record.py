@@ -369,6 +369,6 @@ def test_an_old_member_without_placement_fields_is_still_read() -> None:
     assert (member.name, member.hostname, member.tasks[0].id) == ("etcd-1", "node-1", "etcd-1-1")
 
 
-def test_each_generation_has_its_own_cluster_token() -> None:
+def test_the_etcd_cluster_token_changes_with_the_clusters_generation_number() -> None:
     """A new generation never takes part in the cluster of an older one."""
     assert evolve(RECORD, generation=1).cluster_token != evolve(RECORD, generation=2).cluster_token

@@ -66,7 +66,7 @@ def test_a_schema_4_record_that_already_has_the_newer_fields_is_read_unchanged()
 
 @pytest.mark.parametrize("field", ["members", "leftovers", "reseed", "reseeds", "restores"])
 @pytest.mark.parametrize("value", [7, [7], [{}]], ids=str)
-def test_damage_in_a_migrated_field_is_reported(field, value):
+def test_old_scheduler_state_with_a_malformed_field_is_refused_as_damaged(field, value):
     with pytest.raises(RecordUnreadable, match="damaged"):
         decode(json.dumps({**json.loads(PACKED), field: value}).encode())
 
@@ -105,7 +105,7 @@ NEED_SCHEMA_5 = {
 
 
 @pytest.mark.parametrize("fields", NEED_SCHEMA_5.values(), ids=NEED_SCHEMA_5)
-def test_a_record_that_schema_4_would_misread_has_schema_5(fields):
+def test_scheduler_state_is_saved_with_schema_5_if_a_schema_4_reader_would_misread_it(fields):
     record = evolve(EMPTY, **fields)
     assert json.loads(encode(record))["schema"] == 5
     assert decode(encode(record)) == record

@@ -119,7 +119,7 @@ def test_members_yet_to_be_added_are_not_reported_as_missing() -> None:
     )
 
 
-def test_a_planned_removal_causes_no_warning_or_finding() -> None:
+def test_a_planned_member_removal_causes_no_warning_in_events_or_status() -> None:
     """The removed etcd exits at once, often before the scheduler has the response."""
     stage = Stage()
     stage.play("given healthy size=5\netcd etcd-1 etcd-2 etcd-3 etcd-4 etcd-5\ntick 3\nresize 3")

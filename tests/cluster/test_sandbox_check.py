@@ -107,7 +107,7 @@ def test_members_of_an_interrupted_bootstrap_are_restarted_if_any_sandbox_has_da
 
 
 @pytest.mark.parametrize("last_answer", ["sandbox etcd-3 stderr", "tick 30"])
-def test_a_bootstrap_is_retried_if_no_agent_shows_data(last_answer):
+def test_an_interrupted_bootstrap_starts_over_if_no_data_is_found_in_any_sandbox(last_answer):
     stage = after_inherited_launch()
     stage.play(f"sandbox etcd-1 stderr\nsandbox etcd-2\n{last_answer}")
     stage.play("tick 3\noffers a b c d e f")

@@ -186,7 +186,7 @@ def test_members_are_spread_across_zones_by_default(
         del left[place.agent_id]
 
 
-def test_avoided_agents_are_chosen_last() -> None:
+def test_agents_that_seem_broken_are_chosen_last_even_at_the_cost_of_zone_spread() -> None:
     """Avoidance outweighs the spread across zones, but a mere backoff does not."""
     offers = [evolve(make.offer(f"{agent}-1"), zone=zone) for agent, zone in ("pa", "qb", "rb")]
     there = [evolve(make.member(1, "x"), zone="b")]
@@ -201,7 +201,7 @@ def test_avoided_agents_are_chosen_last() -> None:
     ]
 
 
-def test_zones_of_different_regions_are_different() -> None:
+def test_placement_treats_zones_with_the_same_name_in_different_regions_as_distinct() -> None:
     """A zone's name means something within its region only."""
     offers = [
         evolve(make.offer(f"{agent}-1"), zone="1", region=region)
@@ -220,7 +220,7 @@ def test_the_preferred_agent_is_skipped_if_that_lets_all_members_fit() -> None:
     assert [place.agent_id for place in choose_placements(offers, 2, settings)] == ["q", "r"]
 
 
-def test_the_search_ends_on_many_agents_with_unsatisfiable_constraints() -> None:
+def test_placement_search_terminates_with_100_agents_and_unsatisfiable_constraints() -> None:
     """Trying every combination of a hundred agents would take far too long."""
     offers = [
         evolve(

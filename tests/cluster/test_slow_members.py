@@ -158,7 +158,7 @@ def test_only_two_replacements_are_started_while_members_keep_being_slow():
     assert (cluster.members_with("slow"), cluster.members_with("leaving")) == (["etcd-1"], [])
 
 
-def test_a_slow_member_stays_while_another_is_slow_too():
+def test_a_slow_member_is_not_drained_or_replaced_while_another_is_slow_too():
     cluster = Cluster.healthy()
     assert actions(cluster.suffer("delay-etcd-2=200 fsync-etcd-3=200", 400)) == []
     assert cluster.members_with("leaving") == cluster.members_with("draining") == []
@@ -172,7 +172,9 @@ def test_a_slow_member_stays_while_another_is_slow_too():
         (20000, "progress=stuck leader=none", "down", "the disks are too slow."),
     ],
 )
-def test_slow_disks_on_all_members_are_reported_and_nothing_else(fsync, symptoms, state, ending):
+def test_slow_disks_on_all_members_are_reported_but_trigger_no_repair_or_reseed(
+    fsync, symptoms, state, ending
+):
     cluster = Cluster.healthy("reseed_timeout=30")
     cluster.play("\n".join(f"running {name} healthy=false" for name in NAMES))
     assert actions(cluster.suffer(f"{on_all('fsync', fsync)} blocked={ALL} {symptoms}", 100)) == []

@@ -29,7 +29,7 @@ def warnings(stage: Stage) -> list[str]:
     return [f"{finding.kind.value}: {finding.text}" for finding in found]
 
 
-def test_the_warning_starts_at_80_percent_of_the_quota() -> None:
+def test_status_warns_once_the_database_reaches_80_percent_of_its_quota() -> None:
     assert warnings(probed([(799, 700)])) == []
     [warning] = warnings(probed([(800, 700)]))
     assert warning == (
@@ -85,7 +85,7 @@ def test_the_warning_estimates_the_time_until_the_database_is_full(case: str) ->
     assert outlook in warning
 
 
-def test_a_new_scheduler_measures_the_growth_again() -> None:
+def test_the_database_growth_estimate_is_reset_when_the_scheduler_restarts() -> None:
     stage = probed([(n, n) for n in RISE])
     stage.play("start\nrecord stored\nsubscribed fw-1\nrunning etcd-1 reconciled\ntick 10")
     [warning] = warnings(stage)

@@ -50,7 +50,9 @@ def restarted_after(**details) -> Stage:
         ({"last_words": "its stderr ends with: not subscribed: EOF"}, "LIBPROCESS_SSL_ENABLED"),
     ],
 )
-def test_the_cause_of_a_failure_is_shown_during_the_next_start(details, cause: str) -> None:
+def test_status_shows_why_a_members_previous_task_failed_while_the_next_one_starts(
+    details, cause: str
+) -> None:
     stage = restarted_after(**details)
     assert "not reported on etcd-1 yet: its previous task failed" in says(stage)
     assert cause in says(stage)
@@ -94,7 +96,7 @@ def test_status_suggests_likely_causes_once_a_member_has_been_starting_for_a_min
     assert "etcd-3 yet: its executor has not registered with the agent" in says(stage)
 
 
-def test_a_cni_network_is_named_as_unsupported() -> None:
+def test_status_reports_that_a_tasks_cni_network_is_not_supported() -> None:
     """Only the first update names the network."""
     stage = launched()
     network = {"name": "net1", "ip_addresses": [{"protocol": "IPv4", "ip_address": "10.9.0.2"}]}

@@ -147,7 +147,7 @@ def test_an_unrecorded_volume_is_destroyed_only_after_its_data_has_been_inspecte
     assert destroyed(evolve(found, leftovers=()), DAY + 6.0) == (["etcd-2.fw"], ["cpus", "disk"])
 
 
-def test_known_and_foreign_volumes_are_not_recorded_as_unknown() -> None:
+def test_volumes_of_known_members_or_other_clusters_are_not_recorded_as_orphans() -> None:
     for known in (record(1, 2, 3), leaving(record(1, 3), 2)):
         assert with_unknown_volumes(known, [of_etcd_2(known)], 5.0, DAY) is known
     others = record(1, cluster_name="another")

@@ -44,7 +44,7 @@ def stats(scheduler):
     return json.loads(get(scheduler.admin_url.removeprefix("http://"), "/stats")[1])
 
 
-def test_the_config_has_the_flags_and_their_defaults():
+def test_scheduler_config_fields_and_defaults_match_the_command_line_flags():
     keys = {flag.key for flag in scheduler_flags.FLAGS if not flag.without_effect}
     only_flags = {"config", "log_dir", "log_format", "adopt_dry_run"}
     assert keys ^ set(fields_dict(SchedulerConfig)) == only_flags

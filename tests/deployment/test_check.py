@@ -95,7 +95,9 @@ def zookeeper(config):
         yield session, url.path
 
 
-def test_all_checks_pass_and_leave_nothing_behind(config, tmp_path, master, zookeeper):
+def test_the_check_command_passes_a_valid_setup_and_leaves_no_files_znodes_or_frameworks(
+    config, tmp_path, master, zookeeper
+):
     (tmp_path / "tmp").mkdir()
     before, (session, path) = tree(tmp_path), zookeeper
     done = execute(CTL, "check", config, "-scratch-dir=tmp", "-o", "json")
@@ -223,6 +225,6 @@ def test_client_certificates_in_the_folder_are_checked(config, tmp_path, days, o
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
-def test_root_is_told_that_it_does_not_test_the_access_of_the_service_user(config):
+def test_the_check_command_advises_root_to_run_it_as_the_owner_of_the_secret_files(config):
     shutil.chown("token", "nobody")
     assert "run this check as the owner of" in check(config)["secrets"]

@@ -62,7 +62,7 @@ def test_the_files_that_init_says_to_keep_off_site_suffice_to_access_the_backups
 
 
 @pytest.mark.parametrize("umask", [0o000, 0o077, 0o777])
-def test_the_umask_does_not_change_the_modes(tmp_path, umask):
+def test_init_sets_the_same_file_permissions_whatever_the_umask(tmp_path, umask):
     before = os.umask(umask)
     try:
         init(tmp_path / "etc" / "shop", *FLAGS)
@@ -132,7 +132,7 @@ def test_init_enables_persistent_volumes_if_a_mesos_role_is_given(tmp_path, flag
     assert (config.volume_size, config.sandbox_disk_limit) == sizes
 
 
-def test_other_flags_reach_the_scheduler_unchanged(tmp_path):
+def test_init_writes_extra_scheduler_flags_to_the_config_file_unchanged(tmp_path):
     flags = (
         *("-cluster-name=010", "-framework-name=null", "-mesos-role=*", "-admin-tls=false"),
         *("-constraints=rack:LIKE:[a-c] #.*", "-constraints=@zone:UNIQUE", "-auto-defrag"),
@@ -177,7 +177,7 @@ def test_systemd_accepts_the_units(tmp_path):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can prepare files for another user")
-def test_the_service_user_can_read_the_secrets_and_write_backups_and_the_record():
+def test_the_service_user_can_read_the_secrets_and_write_backups_and_scheduler_state():
     def succeeds(user, script):
         return subprocess.call(["sh", "-ec", script], user=user, extra_groups=[]) == 0
 

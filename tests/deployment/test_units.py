@@ -26,7 +26,9 @@ def update(folder):
 
 
 @pytest.mark.parametrize("daemon", ["scheduler", "proxy"])
-def test_a_unit_waits_for_its_daemon_reloads_it_and_survives_an_oom_kill(tmp_path, daemon):
+def test_systemd_units_use_type_notify_reload_with_sighup_and_continue_after_an_oom_kill(
+    tmp_path, daemon
+):
     init(tmp_path, *FLAGS)
     settings = directives(unit(tmp_path, daemon))
     assert (settings["Type"], settings["OOMPolicy"]) == ("notify", "continue")
@@ -36,7 +38,7 @@ def test_a_unit_waits_for_its_daemon_reloads_it_and_survives_an_oom_kill(tmp_pat
 
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
-def test_systemd_rates_the_units_as_ok(tmp_path):
+def test_systemd_analyze_security_rates_the_generated_units_as_ok(tmp_path):
     init(tmp_path, *FLAGS)
     for path in (unit(tmp_path), unit(tmp_path, "proxy")):
         report = execute("systemd-analyze", "security", "--offline=true", path).stdout
@@ -76,7 +78,7 @@ def test_updating_a_systemd_unit_applies_the_config_keeps_the_user_and_saves_a_c
     assert [path.read_text() for path in tmp_path.glob("*.old")] == [old]
 
 
-def test_updating_systemd_units_needs_a_valid_config_file_for_only_one_daemon(tmp_path):
+def test_systemd_units_can_be_updated_from_a_proxy_config_alone_if_it_is_valid(tmp_path):
     with pytest.raises(BadUsage, match="name a folder from init"):
         update(tmp_path)
     (tmp_path / "proxy.yaml").write_text("cluster-nam: shop")

@@ -29,7 +29,7 @@ def test_the_index_lists_every_page():
     assert {*index.parent.rglob("*.md")} - linked == {index}
 
 
-def test_pages_that_messages_alerts_and_comments_name_exist():
+def test_every_docs_link_in_source_and_config_files_has_an_existing_target():
     files = [ROOT / "pyproject.toml", ROOT / "Makefile"]
     for folder in ("bench", "cli", "docs", "etcdmesos", "examples", "packaging", "statecharts"):
         for suffix in ("py", "yaml", "js", "json", "html"):

@@ -29,7 +29,7 @@ def test_the_guides_marathon_app_has_only_valid_fields_and_types():
     assert {type(value) for value in app["env"].values()} == {str}
 
 
-def test_the_scheduler_knows_every_variable_and_flag():
+def test_the_guides_marathon_app_sets_only_existing_scheduler_flags_and_variables():
     """Marathon chooses the ports, and its shell substitutes them into the command."""
     app = _app()
     told = app["cmd"].split()

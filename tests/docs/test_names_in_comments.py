@@ -93,7 +93,7 @@ def is_there(quoted, path):
     return True  # not a name: a command, for example
 
 
-def test_names_in_backticks_exist():
+def test_code_names_quoted_in_comments_exist():
     missing = [
         f"{path.relative_to(ROOT)}:{line}: {quoted}"
         for path in SOURCES

@@ -63,13 +63,13 @@ def test_the_reference_page_of_status_codes_lists_each_code_exactly_once():
     assert sorted(re.findall(r"[-|>] `(\w+)`: ", page)) == sorted(map(str, Code))
 
 
-def test_the_page_of_codes_has_no_empty_cell_and_no_unclear_placeholder():
+def test_the_status_codes_page_has_no_empty_cell_and_no_unclear_placeholder():
     page = codes.page()
     assert not re.findall(r"\| +\||\*(?:said|given|because|theirs|has|runs)\*", page)
     assert "| *detail* | `said` |" in page
 
 
-def test_the_page_lists_exactly_the_metrics_and_labels_that_are_scraped():
+def test_the_metrics_page_lists_exactly_the_exported_metrics_and_labels():
     rows = re.findall(r"(?m)^\| `(\w+)` \| \w+ \|(.*?)\|", metrics.page())
     listed = [",".join([name, *sorted(re.findall(r"\w+", labels))]) for name, labels in rows]
     scraped = {re.sub("=[^,]*", "", name) for name in samples() if name.startswith("etcd_mesos_")}
@@ -103,7 +103,7 @@ def test_regenerating_the_api_page_removes_a_stale_operation_and_keeps_the_rest(
     assert http_api.page(tmp_path / "api.md") == current
 
 
-def test_a_missing_table_of_operations_is_an_error(tmp_path):
+def test_regenerating_the_api_page_fails_if_it_has_no_operations_table(tmp_path):
     (tmp_path / "api.md").write_text("# The HTTP API\n")
     with pytest.raises(EtcdMesosError, match=r"api\.md: lacks the line \| operation"):
         http_api.page(tmp_path / "api.md")

@@ -20,7 +20,7 @@ def rules(text=ALERTS):
 
 
 @pytest.mark.parametrize("rule", rules(), ids=lambda rule: rule["alert"])
-def test_an_alert_links_to_a_runbook_with_four_parts(rule):
+def test_each_alert_links_to_a_runbook_that_has_all_required_sections(rule):
     name, annotations = rule["alert"], rule["annotations"]
     address = f"{PAGE}#{name.lower()}"
     assert annotations["runbook_url"] == f"docs/{address}"

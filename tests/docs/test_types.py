@@ -95,7 +95,7 @@ def greeting(cluster: discovery.Cluster) -> object:
 """
 
 
-def test_this_program_and_the_examples_pass_strict_mypy(tmp_path: Path) -> None:
+def test_a_sample_program_and_the_library_docs_examples_pass_strict_mypy(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
     (tmp_path / "operate.py").write_text("\n".join(blocks("library/client.md")))
     _, *code = blocks("library/statemachine.md")

@@ -85,7 +85,9 @@ def test_the_scheduler_exits_with_one_line_that_names_a_port_in_use(flag: str) -
     assert str(port) in line
 
 
-def test_local_reports_a_port_in_use_and_leaves_no_process_running(tmp_path: Path) -> None:
+def test_etcd_mesos_local_reports_a_port_in_use_and_leaves_no_process_running(
+    tmp_path: Path,
+) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()

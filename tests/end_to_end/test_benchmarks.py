@@ -79,5 +79,5 @@ def assert_prints_figures(name, *flags):
     assert any(word[0].isdigit() for line in done.stdout.splitlines()[1:] for word in line.split())
 
 
-def test_every_benchmark_is_run():
+def test_every_benchmark_script_is_covered_by_a_test():
     assert {path.stem for path in BENCH.glob("*.py")} == SHORTEST.keys() | SHARED

@@ -93,7 +93,7 @@ def test_a_valid_ca_recovers_a_cluster_whose_certificates_have_expired(
 
 
 @pytest.mark.long
-def test_a_member_serving_without_tls_after_certificate_expiry_restarts_only_on_request(
+def test_an_expired_certificate_does_not_auto_restart_a_sole_member_if_tls_is_optional(
     tmp_path,
 ) -> None:
     """With -tls-optional, the only member still serves the clients that use no TLS."""

@@ -43,7 +43,7 @@ def test_a_standbys_dashboard_shows_the_cluster_during_a_takeover(tmp_path):
 
 
 @needs_browser
-def test_a_time_picked_on_the_timeline_is_restored(tmp_path):
+def test_the_dashboard_restores_the_cluster_to_a_time_picked_on_the_timeline(tmp_path):
     flags = ("-cluster-name=c", "-cluster-size=1", "-agents=1", "-change-log-interval=1s")
     flags += (f"-etcd-bin={binary('3.5.30')}", f"-backup-url=file://{tmp_path}/backups")
     with local(tmp_path, *flags) as daemon, browser(tmp_path / "profile") as window:

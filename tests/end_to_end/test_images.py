@@ -78,7 +78,7 @@ def move_and_link(mesos) -> None:
         pytest.param((reboot,), (FLAG, *VOLUMES), id="volumes", marks=pytest.mark.long),
     ],
 )
-def test_a_power_cut_loses_nothing(mesos, here, cuts, flags):
+def test_members_in_a_container_image_lose_no_data_in_a_power_cut(mesos, here, cuts, flags):
     before = healthy(here.scheduler(*flags))
     files = databases(here)
     urls = [member["clientURL"] for member in before["members"]]

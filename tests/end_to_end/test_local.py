@@ -127,7 +127,7 @@ def test_the_scheduler_finds_the_master_in_zookeeper(tmp_path: Path, mesos: str)
         until(lambda: get(admin, "/events")[1].count(subscribed) > before, "subscribed again")
 
 
-def test_a_second_run_starts_beside_the_backups_of_the_first(tmp_path: Path) -> None:
+def test_backups_of_an_earlier_local_run_do_not_block_a_new_local_cluster(tmp_path: Path) -> None:
     flags = ("-agents=1", "-cluster-size=1", f"-etcd-bin={binary('3.5.30')}")
     for file in ("*-e1.json", "*.uninstalled"):
         with local(tmp_path, *flags, f"-backup-url=file://{tmp_path}/backups") as daemon:

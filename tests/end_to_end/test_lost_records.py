@@ -136,7 +136,7 @@ def test_after_a_framework_teardown_a_new_cluster_starts_only_after_the_forget_c
         assert here.frameworks() == [here.record()["framework_id"]] != [framework]
 
 
-def test_a_cluster_is_uninstalled_without_a_restart(tmp_path: Path) -> None:
+def test_ctl_uninstall_removes_the_framework_without_a_scheduler_restart(tmp_path: Path) -> None:
     """`etcd-mesos-ctl uninstall` removes the tasks and the framework.
 
     A restarted scheduler then starts nothing, and a scheduler with -uninstall deletes the record.

@@ -11,7 +11,7 @@ from tests.end_to_end.restores import LEASE, WRITTEN, cluster_with_keys
 from tests.end_to_end.stand import until
 
 
-def test_a_restore_of_keys_can_be_repeated_and_undone(tmp_path: Path) -> None:
+def test_restoring_a_key_prefix_can_be_repeated_and_undone(tmp_path: Path) -> None:
     # Without a change log, as a gap in it would cause another backup.
     with cluster_with_keys(tmp_path, "-change-log-interval=0", size=1) as here:
         url = here.healthy()["members"][0]["clientURL"]

@@ -24,7 +24,9 @@ from tests.end_to_end.stand import get, processes_below, until
 Record = Mapping[str, Any]
 
 
-def test_kills_during_and_after_bootstrap_keep_the_framework_and_members(tmp_path: Path) -> None:
+def test_the_framework_and_members_survive_scheduler_kills_during_and_after_bootstrap(
+    tmp_path: Path,
+) -> None:
     """Tasks that were launched keep their processes.
 
     If the kill comes between saving the record and the launch, that attempt is abandoned and the
@@ -88,7 +90,7 @@ STEPS: Mapping[str, Callable[[Record], bool]] = {
 
 
 @pytest.mark.long
-def test_a_replacement_completes_after_a_kill_at_any_step(tmp_path: Path) -> None:
+def test_a_member_replacement_completes_after_a_scheduler_kill_at_any_step(tmp_path: Path) -> None:
     """The next scheduler finishes or undoes each change once, and restarts no other member."""
     with stand(tmp_path) as here:
         scheduler = here.scheduler()

@@ -125,7 +125,7 @@ def _tcp_front_serves_all_clients(cluster) -> None:
         assert "clients must use TLS" in bare.said()
 
 
-def test_a_backup_is_taken(cluster) -> None:
+def test_backing_up_a_tls_cluster_succeeds(cluster) -> None:
     """The executor takes the snapshot with its member's certificate."""
     assert "is complete" in cluster.ctl("backup", "now", "-wait")
 

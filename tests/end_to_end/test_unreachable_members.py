@@ -89,7 +89,7 @@ def test_members_keep_running_when_the_master_restarts(real: ApacheMesos, here: 
     assert (healthy(scheduler)["failed_servers"], here.etcds(*GANG)) == (0, etcds)
 
 
-def test_members_of_unregistered_agents_must_be_declared_dead(
+def test_the_scheduler_asks_the_operator_to_declare_members_on_unregistered_agents_dead(
     real: ApacheMesos, here: Stand
 ) -> None:
     """An agent that unregisters kills its executors without reporting it.

@@ -39,7 +39,9 @@ def volumes(here: Stand) -> dict[str, str]:
     return {volume["member"]: volume["state"] for volume in json.loads(output)["volumes"]}
 
 
-def test_a_cluster_moves_to_volumes_and_leaves_none_behind(tmp_path: Path) -> None:
+def test_new_members_get_volumes_that_are_destroyed_on_replacement_or_uninstall(
+    tmp_path: Path,
+) -> None:
     """Each new member gets a volume, and restarts from it after a kill.
 
     A replacement or an uninstall destroys the volume, but does not wait for an agent that is marked

@@ -22,7 +22,9 @@ from tests.support.real_etcd import binary
 from tests.support.waiting import LIMIT
 
 
-def test_a_scheduler_finds_master_and_record_in_zookeeper(tmp_path: Path) -> None:
+def test_a_scheduler_finds_the_mesos_master_and_its_own_stored_state_in_zookeeper(
+    tmp_path: Path,
+) -> None:
     """After SIGKILL, the next scheduler reads the same framework and members from the record.
 
     It has a ZooKeeper user, so it makes the record writable only by that user.

@@ -59,7 +59,7 @@ def test_outside_a_bootstrap_etcd_starts_without_waiting_for_a_peer(spec: Member
     assert first_start(World(), spec).after is None
 
 
-def test_a_restart_after_a_crash_does_not_wait() -> None:
+def test_a_crashed_etcd_restarts_without_waiting_for_a_peer() -> None:
     world = World()
     first_start(world, THIRD)
     world.settle()

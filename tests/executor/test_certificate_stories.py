@@ -116,7 +116,7 @@ def test_an_unusable_certificate_is_logged_and_another_is_requested() -> None:
     assert world.model.phase == "running"
 
 
-def test_an_expired_ca_causes_only_one_request_a_minute() -> None:
+def test_the_executor_requests_a_certificate_only_once_a_minute_if_the_ca_has_expired() -> None:
     """Each rejected certificate adds a line to the log."""
     world = launched_with_tls()
     world.order(signed(renew_after=30.0))

@@ -209,7 +209,7 @@ def test_etcd_dies_with_its_executor(daemon: Daemon) -> None:
     until(lambda: process_exited(pid), "etcd is gone")
 
 
-def test_a_stopped_etcd_is_killed_after_the_grace_period(daemon: Daemon) -> None:
+def test_a_frozen_etcd_gets_sigkill_after_the_grace_period(daemon: Daemon) -> None:
     """SIGTERM has no effect under SIGSTOP.  TASK_KILLED is reported only after SIGKILL."""
     pid = daemon.run()
     os.kill(pid, signal.SIGSTOP)

@@ -57,7 +57,7 @@ def test_etcd_outlives_the_thread_that_started_the_executor_and_stops_with_the_e
         host.agent.cut()
 
 
-def test_a_custom_adapter_replaces_etcd(host):
+def test_the_executor_uses_a_custom_etcd_adapter_and_reports_its_failure(host):
     def prepare(command):
         return CommandFailed(command=command, reason="the image is missing")
 

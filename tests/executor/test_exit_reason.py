@@ -82,7 +82,7 @@ def test_a_truncated_log_entry_is_reported_as_text_not_raw_json(left: int, said:
     assert "{" not in describe_exit(1, log)
 
 
-def test_a_clean_exit_or_sigterm_quotes_no_logged_error() -> None:
+def test_the_exit_reason_omits_logged_errors_after_a_clean_exit_or_sigterm() -> None:
     """Every log contains old errors that are unrelated to the exit."""
     log = json.dumps({"level": "error", "msg": "failed to reach a peer", "error": "refused"})
     assert describe_exit(0, log) == "exited with status 0"

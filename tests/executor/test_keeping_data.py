@@ -47,7 +47,7 @@ def crash_loop(world: World, times: int, log: str = BAD_OPTION, **how: bool) -> 
     world.settle()
 
 
-def test_reports_a_crash_loop_and_retries_until_etcd_serves() -> None:
+def test_the_executor_reports_a_crash_loop_and_restarts_etcd_until_it_serves() -> None:
     """The report comes when a task without data would fail, and is not repeated."""
     world = serving()
     crash_loop(world, RESTARTS_MAX)
@@ -73,7 +73,7 @@ def test_reports_a_crash_loop_and_retries_until_etcd_serves() -> None:
 
 
 @pytest.mark.parametrize("disk_full", [False, True])
-def test_fails_the_task_if_etcd_never_wrote_data(disk_full: bool) -> None:
+def test_a_crash_loop_fails_the_task_if_etcd_never_wrote_data(disk_full: bool) -> None:
     """A bootstrap or a rollout learns the cause, and can try elsewhere."""
     world = World()
     world.boot()
@@ -101,7 +101,9 @@ def test_data_inherited_from_an_earlier_task_is_kept_even_if_etcd_cannot_start()
 @pytest.mark.parametrize(
     ("log", "disk_full"), [("", True), ("write 0.wal: no space left on device", False)]
 )
-def test_reports_a_full_disk(log: str, disk_full: bool) -> None:
+def test_the_executor_reports_a_full_disk_as_the_cause_of_an_etcd_crash(
+    log: str, disk_full: bool
+) -> None:
     """The disk or etcd's log shows the cause.  These crashes do not count towards a crash loop."""
     world = serving()
     crash_loop(world, 1, log, disk_full=disk_full)

@@ -129,7 +129,9 @@ def etcd_pid(status: Json) -> int:
     return int(json.loads(b64decode(status["data"])).get("pid", 0))
 
 
-def test_the_scheduler_sees_starting_running_killed_and_exit_status_0(mesos: Mesos) -> None:
+def test_a_task_reports_starting_running_and_killed_and_its_executor_exits_with_0(
+    mesos: Mesos,
+) -> None:
     with Scheduler(mesos.master) as scheduler:
         spec = launch(scheduler)
         pid = etcd_pid(update(scheduler, "TASK_RUNNING", healthy=True))

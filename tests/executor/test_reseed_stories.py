@@ -133,7 +133,7 @@ def test_a_hung_etcd_is_still_killed_and_restarted_if_saving_a_later_stop_comman
     assert world.etcd_run == 2
 
 
-def test_a_kill_that_arrives_on_a_full_disk_is_not_lost() -> None:
+def test_a_task_kill_received_while_the_disk_is_full_still_signals_etcd_later() -> None:
     """An earlier order's epoch cannot be saved.  etcd is signalled once saves work again."""
     world = World()
     world.serve()
@@ -674,7 +674,7 @@ def test_files_left_by_a_reseed_are_deleted_to_make_room_for_a_growing_database(
     assert [look.room for look in world.of(RemoveKept)] == [evolve(room, spare=())]
 
 
-def test_the_disk_limit_is_the_volume_or_the_sum_of_task_and_executor() -> None:
+def test_the_disk_limit_is_the_volume_size_or_else_the_task_disk_plus_the_executor_disk() -> None:
     """A volume has its own limit, and a reseed writes its files there."""
     disk = {"name": "disk", "type": "SCALAR", "scalar": {"value": 1000}}
     volume = {**disk, "disk": {"persistence": {"id": "v"}}}

@@ -96,7 +96,7 @@ def test_the_restore_tool_is_fetched_before_it_is_needed() -> None:
     assert not world.of(FetchTool)
 
 
-def test_a_learner_stays_starting() -> None:
+def test_the_task_stays_in_task_starting_while_etcd_is_a_learner() -> None:
     """A learner has a leader, but is not a voter."""
     world = World()
     world.health = health(learner=True)
@@ -160,7 +160,7 @@ def test_a_second_task_fails_and_the_first_keeps_running() -> None:
     assert world.etcd_run == 1
 
 
-def test_a_failed_preparation_fails_the_task_with_its_reason() -> None:
+def test_a_setup_error_before_etcd_starts_fails_the_task_with_the_error_message() -> None:
     world = World()
     world.boot()
     world.feed(launched())
@@ -291,7 +291,7 @@ def test_a_late_probe_result_of_an_earlier_etcd_process_is_ignored() -> None:
     assert world.model.phase == "starting"
 
 
-def test_a_start_that_fails_counts_as_a_crash() -> None:
+def test_a_failure_to_start_etcd_counts_towards_the_restart_limit() -> None:
     """If the binary is missing, the start is retried up to the restart limit."""
     world = World()
     world.boot()
@@ -431,7 +431,7 @@ def test_a_kill_while_etcd_is_being_started_waits_for_the_process() -> None:
     assert last(world)[0] == "TASK_KILLED"
 
 
-def test_a_kill_during_the_pause_after_a_crash_needs_no_signal() -> None:
+def test_a_kill_ends_the_task_at_once_if_a_crashed_etcd_has_not_restarted_yet() -> None:
     """etcd is gone already."""
     world = World()
     world.serve()
@@ -560,7 +560,7 @@ def test_a_later_update_never_overtakes_an_earlier_one() -> None:
     assert world.told == [("TASK_STARTING", None), ("TASK_RUNNING", True)]
 
 
-def test_a_member_that_serves_outlives_its_agent() -> None:
+def test_a_serving_etcd_keeps_running_past_the_agent_recovery_timeout() -> None:
     """Otherwise a long outage of all agents would stop the whole cluster."""
     world = World()
     world.serve()
@@ -615,7 +615,7 @@ def test_the_executor_logs_the_agents_rejection_and_stops_after_the_recovery_tim
     )
 
 
-def test_without_checkpoint_the_agent_is_not_waited_for() -> None:
+def test_without_checkpointing_the_executor_stops_etcd_as_soon_as_its_agent_disconnects() -> None:
     """Mesos already considers the task lost, so a replacement may start elsewhere."""
     world = World(evolve(SETTINGS, checkpoint=False))
     world.serve()
@@ -636,7 +636,7 @@ def test_the_executor_exits_with_1_if_it_never_reaches_its_agent() -> None:
     assert world.now - 1000.0 <= 61.0
 
 
-def test_the_etcd_command_line_has_the_spec_and_then_operator_options() -> None:
+def test_operator_options_follow_the_generated_flags_on_the_etcd_command_line() -> None:
     """The operator's options come last, so they take precedence."""
     world = World()
     world.boot()

@@ -110,7 +110,7 @@ def test_the_first_lookup_ignores_a_scheduler_that_belongs_to_another_framework(
     assert site.clusters_found() == [ID]
 
 
-def test_admin_urls_work_without_the_master():
+def test_the_finder_uses_configured_scheduler_urls_while_the_mesos_master_is_down():
     site = Site((ADMIN_URL,))
     site.master_is_up = False
     site.announce(ID, 1, 2, 3)
@@ -137,7 +137,7 @@ def test_the_finder_does_not_switch_frameworks_while_the_mesos_master_recovers()
     assert site.clusters_found()[-1] == ID
 
 
-def test_a_reinstalled_framework_is_followed():
+def test_the_finder_switches_to_the_new_cluster_after_the_framework_is_reinstalled():
     site = Site()
     site.announce(ID, 1, 2, 3, generation=5)
     assert site.clusters_found() == [ID]
@@ -213,7 +213,7 @@ def test_a_new_one_member_cluster_is_used_once_the_scheduler_had_time_to_verify_
 
 
 @pytest.mark.parametrize("master_is_up", [True, False])
-def test_another_cluster_on_the_members_former_ports_is_not_followed(master_is_up):
+def test_the_finder_ignores_another_cluster_that_reuses_the_members_ports(master_is_up):
     site = Site()
     assert site.clusters_found() == [ID]
     site.master_is_up = master_is_up

@@ -33,7 +33,7 @@ from tests.locator.make import (
 # The cluster
 
 
-def test_endpoints_are_the_started_voters() -> None:
+def test_endpoints_exclude_learners_and_members_that_never_started() -> None:
     """Neither learners nor members that were added and never started."""
     found = Cluster.of(
         listing(
@@ -77,7 +77,7 @@ def test_a_loopback_client_url_is_never_used_as_an_endpoint(
 # Hints from the master
 
 
-def test_the_addresses_to_try_are_those_of_the_running_tasks_and_the_scheduler() -> None:
+def test_discovery_uses_only_the_urls_of_the_clusters_running_tasks_and_its_scheduler() -> None:
     """Tasks that are not running, or belong to another cluster or framework, are ignored."""
     tasks = (
         task(1),

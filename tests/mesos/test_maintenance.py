@@ -21,7 +21,7 @@ def read(body: bytes) -> tuple[MachineWindow, ...]:
     return reading.result()
 
 
-def test_a_schedule_is_read() -> None:
+def test_a_maintenance_schedule_is_parsed_into_a_window_for_each_machine() -> None:
     """A window without a duration never ends."""
     windows = [
         {"machine_ids": [{"hostname": "node1", "ip": "10.0.0.1"}], "unavailability": HOUR},

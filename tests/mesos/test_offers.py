@@ -37,7 +37,7 @@ def data(**changes: Any) -> dict[str, Any]:
     return {**made, **changes}
 
 
-def test_an_offer_is_read() -> None:
+def test_an_offers_ids_address_resources_attributes_and_domain_are_parsed() -> None:
     """Ids, address, resources, attributes as text, and the fault domain."""
     offer = Offer.from_json(data())
     assert (offer.id, offer.agent_id, offer.hostname) == ("o-1", "S0", "node1")

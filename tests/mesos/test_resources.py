@@ -140,7 +140,7 @@ def test_a_port_that_is_not_offered_cannot_be_taken() -> None:
         take_ports([ports], [5, 7])
 
 
-def test_ranges_are_sorted() -> None:
+def test_port_ranges_from_several_resources_are_returned_in_ascending_order() -> None:
     """Ranges come in any order and from several resources."""
     one = Resource(name="ports", ranges=(PortRange(9, 9), PortRange(1, 2)), tags=PLAIN)
     other = Resource(name="ports", ranges=(PortRange(4, 5),), tags=OURS)

@@ -49,7 +49,7 @@ def test_an_unknown_unreachable_or_lost_task_does_not_count_as_dead() -> None:
         assert not TaskStatus(task_id="t", state=state).dead
 
 
-def test_a_memory_kill_is_summarized_with_the_flag_to_raise() -> None:
+def test_the_summary_of_an_out_of_memory_kill_names_the_memory_limit_flag() -> None:
     """The summary omits the pages of statistics that agents append."""
     status = TaskStatus(
         task_id="etcd-1-1",
@@ -64,7 +64,7 @@ def test_a_memory_kill_is_summarized_with_the_flag_to_raise() -> None:
     )
 
 
-def test_a_status_is_read() -> None:
+def test_parsing_a_task_status_keeps_only_the_fields_that_the_scheduler_uses() -> None:
     """Only the fields that the scheduler uses are kept."""
     status = TaskStatus.from_json(
         {

@@ -106,7 +106,7 @@ def test_initial_cluster_lists_every_members_peer_url_in_order() -> None:
     assert initial_cluster(members) == "etcd-1=http://10.0.0.1:31000,etcd-2=https://10.0.0.2:31000"
 
 
-def test_initial_cluster_has_the_addresses_that_etcd_lists() -> None:
+def test_initial_cluster_prefers_the_peer_urls_from_etcds_member_list() -> None:
     """`etcdctl member update` changes them, and a member with different URLs cannot join."""
     members = [make.member(1, "a", id="1"), make.member(2, "b")]
     changed = listed(1, id="1", peer_urls=("http://one:1", "http://uno:1"))

@@ -89,7 +89,7 @@ def test_a_member_restarts_on_its_reservation_and_no_other_can_take_it() -> None
         (VolumeType.MOUNT, [scalar("disk", 256.0), scalar("disk", 5000.0, **OF_CSI)], None),
     ],
 )
-def test_a_volume_needs_a_disk_of_its_type_in_addition_to_the_sandbox(
+def test_placement_requires_a_disk_of_the_volumes_type_in_addition_to_sandbox_disk(
     kind: VolumeType, disks: list[Resource], size: float | None
 ) -> None:
     """A MOUNT disk is always taken whole."""

@@ -58,7 +58,7 @@ def test_the_systemd_units_start_installed_programs(installed):
 
 
 @pytest.mark.parametrize(("daemon", "other"), [("scheduler", "proxy"), ("proxy", "scheduler")])
-def test_every_setting_is_a_flag_of_its_daemon(installed, daemon, other):
+def test_every_variable_in_the_defaults_file_appears_in_its_daemons_help(installed, daemon, other):
     """Commented-out settings count too.  A section without a heading applies to both daemons."""
     program = installed / f"usr/bin/etcd-mesos-{daemon}"
     usage = subprocess.run([program, "-help"], capture_output=True, text=True, timeout=30).stdout

@@ -124,7 +124,7 @@ def test_the_state_machine_wheel_needs_only_four_packages(dist: Path, tmp_path: 
     assert (tmp_path / "lamp.md").is_file()
 
 
-def test_the_build_imports_only_what_it_asks_pip_for() -> None:
+def test_the_build_imports_only_its_declared_build_dependencies() -> None:
     """pip builds in an environment of its own, but `make dist` has all of .venv."""
     program = """
 import importlib.metadata, sys, build_backend

@@ -187,7 +187,9 @@ def test_the_dashboards_chart_library_is_bundled_but_its_screenshot_is_not() -> 
             assert {"uplot.min.js", "uplot.min.css", "uplot.LICENSE.md"} <= files
 
 
-def test_the_same_executor_code_gives_the_same_bytes(tmp_path: Path) -> None:
+def test_the_built_executor_is_byte_identical_after_version_or_scheduler_changes(
+    tmp_path: Path,
+) -> None:
     """A new hash forces a rollout, so changes to the version or the scheduler must not alter it."""
     tree = tmp_path / "tree"
     for name in ("compat", "etcdmesos", "packaging"):
@@ -321,7 +323,9 @@ def test_programs_that_start_together_share_one_python(host, tmp_path):
 
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc has NSS modules")
-def test_nss_modules_get_no_part_of_the_hosts_c_library(host, tmp_path):
+def test_the_bundled_python_loads_its_own_copies_of_the_libraries_that_nss_modules_need(
+    host, tmp_path
+):
     """Those of Debian 11 need libpthread.so.0, and Debian 11's does not load with a newer glibc."""
     run_bare(executable("etcd-mesos-executor"), "-version", home=tmp_path, path=host)
     (own,) = (tmp_path / ".cache" / "etcd-mesos").glob("*/etcd-mesos-python")

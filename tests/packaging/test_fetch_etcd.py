@@ -187,7 +187,9 @@ def test_a_missing_version_is_substituted_by_one_from_a_stable_debian_release(
 
 
 @needs_keys
-def test_a_substitute_that_is_already_stored_is_not_fetched_again(tree, programs) -> None:
+def test_a_cached_etcd_is_not_fetched_again_when_it_substitutes_for_another_version(
+    tree, programs
+) -> None:
     debian(programs, offered="", bookworm="3.4.23-4")
     answer = fetch(tree, programs, "3.4.23", "3.5.30")
     assert answer.stdout == f"{tree}/.cache/etcd/3.4.23\n" * 2, answer.stderr

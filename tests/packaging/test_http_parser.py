@@ -59,7 +59,7 @@ def test_a_chunked_stream_is_read_whole() -> None:
 
 
 @pytest.mark.parametrize("response", [STREAM, REDIRECT, REFUSAL])
-def test_the_answer_does_not_depend_on_where_the_bytes_are_split(response: bytes) -> None:
+def test_the_parsed_response_is_the_same_wherever_the_input_is_split(response: bytes) -> None:
     whole = fed(response)
     expected = (whole.get_status_code(), whole.get_headers(), whole.recv_body())
     for cut in range(1, len(response)):
@@ -89,7 +89,7 @@ def test_body_bytes_are_handed_out_before_their_chunk_is_whole() -> None:
     assert not parser.is_message_complete()
 
 
-def test_a_redirect_names_the_new_master() -> None:
+def test_a_redirect_is_parsed_with_its_status_and_location_header() -> None:
     parser = fed(REDIRECT)
     assert parser.get_status_code() == 307
     assert parser.get_headers()["Location"] == "//10.0.0.2:5050/api/v1/scheduler"
@@ -98,7 +98,7 @@ def test_a_redirect_names_the_new_master() -> None:
     assert not parser.is_partial_body()
 
 
-def test_an_error_has_a_body_that_is_not_chunked() -> None:
+def test_an_error_response_with_an_unchunked_body_is_parsed() -> None:
     parser = fed(REFUSAL)
     assert parser.get_status_code() == 400
     assert not parser.is_chunked()
@@ -120,7 +120,7 @@ def test_a_100_continue_before_the_response_is_skipped() -> None:
     assert parser.recv_body() == EVENTS
 
 
-def test_only_the_given_length_is_read() -> None:
+def test_the_parser_reads_its_buffer_only_up_to_the_length_argument() -> None:
     """pymesos passes a buffer and how much of it counts."""
     parser = HttpParser()
     assert parser.execute(STREAM + b"garbage", len(STREAM)) == len(STREAM)
@@ -160,7 +160,7 @@ def test_malformed_input_sets_an_errno_and_raises_no_exception(malformed: bytes)
 
 
 @pytest.mark.parametrize("so_far", [STREAM[:10], STREAM[:-5], REFUSAL[:-1]])
-def test_an_early_end_is_an_error(so_far: bytes) -> None:
+def test_a_truncated_response_is_a_parse_error(so_far: bytes) -> None:
     parser = fed(so_far)
     assert parser.execute(b"", 0) != 0
     assert parser.get_errno() == ParseErrno.UNEXPECTED_END

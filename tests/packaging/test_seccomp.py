@@ -35,7 +35,7 @@ def executor(sandbox, refused):
     return closing(Daemon(sandbox, program=(*command, str(executable("etcd-mesos-executor")))))
 
 
-def test_a_member_serves_without_clone3(tmp_path):
+def test_a_member_serves_clients_when_seccomp_blocks_clone3(tmp_path):
     with executor(tmp_path, f"{CLONE3}") as daemon:
         daemon.run()
         daemon.put("key")

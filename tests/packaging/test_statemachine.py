@@ -41,7 +41,7 @@ print(controller.step(Durable(phase="dark"), Pressed(), now=0.0).model.phase)
 """
 
 
-def test_the_requirements_are_those_of_the_main_project() -> None:
+def test_the_statemachine_package_requires_nothing_that_the_main_project_does_not() -> None:
     small, main = SMALL["project"], MAIN["project"]
     assert set(small["dependencies"]) <= set(main["dependencies"])
     assert small["optional-dependencies"].items() <= main["optional-dependencies"].items()

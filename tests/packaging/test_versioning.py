@@ -69,7 +69,7 @@ def test_the_version_rises_regardless_of_commit_times(clone):
     assert git(clone, "status", "--porcelain") == ""
 
 
-def test_an_archive_and_a_shallow_clone_name_their_commit(clone, tmp_path):
+def test_the_version_of_a_git_archive_or_shallow_clone_includes_the_commit_hash(clone, tmp_path):
     expected = Version(f"{SERIES}.0+{TIME}.g{git(clone, 'rev-parse', '--short', 'HEAD')}")
     git(clone, "archive", f"--output={tmp_path}/archive.zip", "HEAD")
     shutil.unpack_archive(tmp_path / "archive.zip", tmp_path / "archive")

@@ -48,7 +48,7 @@ def wait_for_routes(front, *members):
         pass
 
 
-def test_progress_requests_json_leases_large_values_and_logins_pass_through(stack, tmp_path):
+def test_proxy_supports_watch_progress_leases_large_values_and_authentication(stack, tmp_path):
     etcd, front = stack
     log, command = tmp_path / "watch", front.command("watch", "-i")
     with (

@@ -51,7 +51,7 @@ def test_two_proxies_run_in_one_process_and_stop_separately(etcd):
         assert not serves(gateway, etcd)
 
 
-def test_custom_adapters_find_and_check_the_members(etcd):
+def test_an_embedded_proxy_can_use_custom_member_discovery_and_health_checks(etcd):
     cluster = Cluster.of(Gateway(url_of(etcd), PATIENCE).list_members())
     settings, checked = config(), set()
 

@@ -172,7 +172,7 @@ def test_the_grpc_proxy_child_process_survives_sighup_and_cannot_notify_systemd(
         assert service.reload().endswith(" settings=ca-cert-file")
 
 
-def test_a_broken_tls_file_for_mesos_is_logged_once_and_the_last_one_is_used(machine, caplog):
+def test_a_broken_mesos_ca_file_is_logged_once_and_its_last_valid_content_is_used(machine, caplog):
     identity = MasterAccess.read(evolve(machine.config, mesos_ca_file="ca.crt")).tls_identity
     valid = identity()
     Path("ca.crt").write_text("half copied")

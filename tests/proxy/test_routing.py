@@ -148,7 +148,7 @@ def test_proxy_keeps_using_all_members_if_all_are_degraded():
 
 
 @pytest.mark.parametrize("reason", ["not_serving", "leaving"])
-def test_proxy_sends_no_new_clients_to_members_the_scheduler_warns_of_unless_that_is_all(reason):
+def test_proxy_avoids_members_reported_as_leaving_or_not_serving_unless_all_are(reason):
     world = World()
     world.advise(**{reason: ids(1)})
     world.run(30)
@@ -176,7 +176,7 @@ def test_a_replacement_receives_clients_once_it_has_passed_a_check():
     assert world.accept == {2, 3, 4}
 
 
-def test_clients_leave_a_cluster_that_is_being_replaced_and_wait_for_the_next():
+def test_proxy_disconnects_clients_during_a_reseed_then_routes_to_the_new_cluster():
     world = World()
     world.lookup = w.ClusterNotFound(why="reseeding", outdated=True)
     world.run(3)

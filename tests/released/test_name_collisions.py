@@ -55,7 +55,9 @@ def press(world):
         pytest.param(True, "quiet", id="not a method"),
     ],
 )
-def test_a_subclass_member_named_recover_is_called_only_if_it_fits_the_recovery_hook(member, state):
+def test_a_subclass_recover_method_is_called_only_if_enabled_and_needing_no_arguments(
+    member, state
+):
     class World(faulty_world(bell.controller, bell.start)):
         recover = member
 

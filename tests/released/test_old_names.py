@@ -143,7 +143,9 @@ react(None, None)
 
 
 @pytest.mark.parametrize(("script", "missing"), [(IMPORT, "transitions"), (CALLS, "nothing")])
-def test_tracebacks_have_no_frames_of_the_old_names_layer(script, missing, tmp_path):
+def test_tracebacks_have_no_frames_from_the_code_that_supports_deprecated_names(
+    script, missing, tmp_path
+):
     """The cases cover a failing import, chart and step."""
     (tmp_path / f"{missing}.py").write_text("raise ValueError('planted')")
     environment = {**os.environ, "PYTHONPATH": f"{tmp_path}:{ROOT}"}

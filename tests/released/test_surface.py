@@ -56,7 +56,7 @@ def lost(before, now):
     return (names - known - {"self", "cls"}) | (needed - names - {"self", "cls"})
 
 
-def test_the_check_notices_removed_and_new_required_parameters():
+def test_api_compatibility_check_detects_a_removed_parameter_or_a_new_required_one():
     assert "Controller" in surface_of(importlib.import_module("etcdmesos.cluster.controller"))
     assert lost(["a", "b="], ["a"]) == {"b"}
     assert lost(["a"], ["a", "b"]) == {"b"}

@@ -15,7 +15,9 @@ from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_reco
 
 
 @pytest.mark.parametrize("story", change_log_cases.ALL, ids=lambda story: story.__name__)
-def test_every_acknowledged_write_is_kept(story: Callable[[], World]) -> None:
+def test_no_acknowledged_write_is_lost_in_any_change_log_scenario(
+    story: Callable[[], World],
+) -> None:
     world = story()
     settle(world)
     _, served = world.observer.copies.serving_cluster()

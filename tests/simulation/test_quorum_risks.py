@@ -29,7 +29,7 @@ def test_a_reseed_uses_the_survivor_with_the_most_writes() -> None:
     assert phase(world) == "healthy"
 
 
-def test_a_reseed_is_not_proven_safe_if_a_pending_removal_may_give_other_members_quorum() -> None:
+def test_a_reseed_is_recorded_as_unproven_if_a_pending_removal_may_cause_split_brain() -> None:
     """The scheduler waits until Mesos marks the others unreachable, and reports that they may
     serve."""
     world = a_removal_is_in_progress()

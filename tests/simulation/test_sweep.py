@@ -47,13 +47,13 @@ def test_a_reseeded_cluster_is_backed_up_after_scheduler_state_is_rebuilt() -> N
     assert sweep.run(sweep.parse("reseed-with-log/11/RecordRolledBack/short")).violation == ""
 
 
-def test_a_sweep_case_injects_the_fault_that_its_name_specifies() -> None:
+def test_a_fault_scenario_injects_the_fault_given_in_its_name() -> None:
     outcome = sweep.run(sweep.parse("replace/3/MasterAway/short"))
     assert outcome.faults == {"MasterAway": 1}
     assert outcome.writes > 0
 
 
-def test_a_sweep_case_detects_a_deliberate_bug_in_the_scheduler() -> None:
+def test_a_fault_scenario_detects_a_deliberate_bug_in_the_scheduler() -> None:
     cores = registered()["epoch_is_not_raised"].cores()
     assert sweep.run(sweep.parse("pause/1/SchedulerKilled/short"), cores).violation
 
@@ -68,6 +68,6 @@ def test_a_sweep_case_detects_a_deliberate_bug_in_the_scheduler() -> None:
         ("pause/1/MasterAway/endless", "must be one of short, long"),
     ],
 )
-def test_an_invalid_case_name_is_rejected(text: str, says: str) -> None:
+def test_an_invalid_fault_scenario_name_is_rejected(text: str, says: str) -> None:
     with pytest.raises(BadUsage, match=says):
         sweep.parse(text)

@@ -155,7 +155,7 @@ def test_predicted_and_recorded_outage_times_match_what_clients_experienced(worl
 
 
 @pytest.mark.parametrize("seconds", [15.0, 100.0], ids=["silent", "unreachable"])
-def test_marking_the_suggested_agents_gone_ends_an_outage(world, seconds):
+def test_an_outage_ends_once_the_agents_that_the_status_names_are_marked_gone(world, seconds):
     lost = world.scheduler.model.record.members[:2]
     world.switch_off(*(member.name for member in lost))
     world.run(seconds)

@@ -70,7 +70,7 @@ def runs(project):
 
 
 @pytest.mark.parametrize("workers", ["0", "2"])
-def test_a_timeout_is_retried_last_and_listed_as_flaky(tmp_path, workers):
+def test_a_timed_out_test_is_retried_at_the_end_and_listed_as_flaky_if_it_passes(tmp_path, workers):
     """The run passes, and what the first failure printed and logged is kept."""
     tests = fails_once("slow", "raise TimedOut('no leader')") + fails_once("other", "pass")
     done = run(tmp_path, {"test_it.py": tests}, "-n", workers)
@@ -117,7 +117,7 @@ def test_only_tests_marked_real_are_retried_and_only_after_a_timeout(tmp_path):
     assert "6 failed, 1 error" in done.stdout
 
 
-def test_a_second_timeout_fails_the_run(tmp_path):
+def test_a_test_that_times_out_again_on_retry_fails_the_run(tmp_path):
     """Both failures are shown."""
     test = "@pytest.mark.real\ndef test_it():\n    raise TimedOut(f'first: {first_run(\"it\")}')\n"
     done = run(tmp_path, {"test_it.py": test}, "-n", "1")
@@ -166,7 +166,7 @@ def test_it(number, worker_id):
     ("cores", "memory", "workers"),
     [(1, 8 * GIB, 3), (2, 8 * GIB, 5), (8, 4 * GIB, 4), (64, 256 * GIB, 15), (1, GIB // 2, 1)],
 )
-def test_workers_follow_from_cores_and_memory(cores, memory, workers):
+def test_the_number_of_pytest_workers_depends_on_cores_and_memory(cores, memory, workers):
     assert parallel.workers_for(cores, memory) == workers
 
 

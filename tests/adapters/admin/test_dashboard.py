@@ -221,7 +221,7 @@ GREEN = """return [...document.querySelectorAll("main *")].some((element) => {
 
 
 @needs_browser
-def test_nothing_is_green_until_data_loss_is_acknowledged(window):
+def test_the_dashboard_shows_a_warning_until_possible_data_loss_is_acknowledged(window):
     with opened(window, f"{RESEEDED}\nresize 1\ntick 3"):
         window.wait(SHOWN.format("loss"), "Possible data loss")
         assert "Healthy" in window.texts(".verdict")[0]

@@ -81,7 +81,7 @@ def test_log_lines_caused_by_probes_are_filtered_out(probe):
         }
 
 
-def test_the_dashboard_links_to_both_logs_as_text():
+def test_the_plain_text_logs_endpoint_returns_both_log_files_of_a_member():
     with (
         admin() as url,
         request(

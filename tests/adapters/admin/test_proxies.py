@@ -114,7 +114,7 @@ def test_a_proxy_is_listed_in_the_status_until_it_stops_polling_the_scheduler():
         assert hosts(admin) == ["running"]
 
 
-def test_a_flood_of_proxy_reports_only_fills_a_bounded_list_and_adds_one_warning(capsys):
+def test_a_flood_of_proxies_with_expired_certificates_is_capped_and_causes_one_warning(capsys):
     paths = ("/stats", "/healthz", "/events", "/v1/incidents")
     with admin_after(HEALTHY) as (admin, now):
         responses = [admin.asked("GET", path) for path in paths]

@@ -166,7 +166,7 @@ def test_a_dry_run_takes_the_operations_arguments_in_the_query(leader):
     assert (status, "'members' is missing" in json.loads(body)["detail"]) == (400, True)
 
 
-def test_head_of_the_watch_stream_returns_at_once(leader):
+def test_a_head_request_to_the_watch_endpoint_returns_200_without_streaming(leader):
     assert leader.asked("HEAD", "/v1/watch") == (200, "")
 
 

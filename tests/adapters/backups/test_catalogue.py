@@ -92,7 +92,7 @@ def test_a_damaged_index_is_ignored_and_replaced(folder, damage):
     assert (folder.path / INDEX).read_bytes() == intact
 
 
-def test_one_more_backup_does_not_rewrite_the_index(folder):
+def test_the_index_file_is_not_rewritten_if_only_one_backup_was_added(folder):
     before = (folder.path / INDEX).read_bytes()
     folder.add(0)
     folder.as_scheduler()

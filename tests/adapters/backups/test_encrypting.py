@@ -227,7 +227,7 @@ def test_a_snapshot_changed_in_transit_fails_verification(folder: Target) -> Non
         assert folder.files() == ()
 
 
-def test_an_upload_that_breaks_off_leaves_nothing(folder: Target) -> None:
+def test_an_interrupted_upload_leaves_no_file_in_the_backup_storage(folder: Target) -> None:
     with stand(folder) as here:
         prepared = here.prepare()
         with pytest.raises(upload.UploadFailed):

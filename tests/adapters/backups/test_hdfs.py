@@ -107,7 +107,9 @@ def goes_round(target: Target, file: str) -> None:
 
 
 @pytest.mark.usefixtures("quick_retries")
-def test_whichever_namenode_is_active_is_found(namenodes: list[FileServer]) -> None:
+def test_the_hdfs_client_finds_the_active_namenode_after_each_failover(
+    namenodes: list[FileServer],
+) -> None:
     """This holds after a failover.  If none is active, the error has each NameNode's response."""
     first, second = (server.server_address[1] for server in namenodes)
     target = target_of(access(address(*namenodes)))
@@ -125,7 +127,7 @@ def test_an_unreachable_namenode_is_skipped(namenodes: list[FileServer]) -> None
     goes_round(target_of(access(place)), "x.db")
 
 
-def test_httpfs_works_as_a_target(tmp_path: Path) -> None:
+def test_an_httpfs_server_can_be_used_as_backup_storage(tmp_path: Path) -> None:
     with file_server(tmp_path / "hdfs", HttpFs) as server:
         goes_round(target_of(access(address(server))), "x.db")
 

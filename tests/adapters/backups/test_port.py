@@ -194,7 +194,9 @@ def test_a_backup_succeeds_after_an_earlier_failure_to_open_the_backup_storage(
     assert scheduler.backed_up().cluster == CLUSTER
 
 
-def test_wrong_credentials_fail_commands_with_401(scheduler: Scheduler) -> None:
+def test_backup_operations_fail_with_401_if_the_storage_credentials_are_wrong(
+    scheduler: Scheduler,
+) -> None:
     scheduler.place = evolve(scheduler.place, secrets=("Bearer planted-wrong",))
     for command in (ReadCatalogue(), OPEN, DeleteBackup(name="x")):
         assert "refused with 401" in scheduler.failure(command)

@@ -92,7 +92,7 @@ def test_operations_survive_the_failure_of_any_single_request(store, trouble):
             break
 
 
-def test_retries_are_bounded(store):
+def test_a_storage_request_that_keeps_getting_503_fails_after_a_fixed_number_of_retries(store):
     place, server = store
     server.troubles = itertools.repeat("503")
     with pytest.raises(TargetFailed, match="refused with 503"):
@@ -127,7 +127,7 @@ def test_an_abandoned_download_does_not_disturb_the_next(store):
     assert content(target, "x.db") == DATA
 
 
-def test_a_download_never_joins_two_versions_of_a_file(store):
+def test_a_resumed_download_fails_if_the_file_has_changed(store):
     place, server = store
     target = target_of(place)
     target.write("x.db", DATA)
@@ -189,7 +189,7 @@ def test_s3_listing_gets_past_an_empty_page_and_an_error_with_status_200(tmp_pat
         lambda _: page_of(NAMES, True, os.urandom(8).hex()),
     ],
 )
-def test_s3_listing_that_does_not_advance_fails(tmp_path, page):
+def test_an_s3_listing_fails_if_pagination_makes_no_progress(tmp_path, page):
     with pytest.raises(TargetFailed, match="does not send the rest"):
         s3_listing(tmp_path, page)
 

@@ -102,7 +102,9 @@ def test_a_bucket_with_object_lock_accepts_all_uploads(
 
 
 @pytest.mark.usefixtures("in_parts")
-def test_a_bucket_that_forbids_deletes_takes_large_backups(front: S3Front, place: Access) -> None:
+def test_multipart_uploads_succeed_in_a_bucket_that_forbids_deletes(
+    front: S3Front, place: Access
+) -> None:
     """Unfinished uploads are still aborted, and undeletable files add no requests."""
     front.ways.append_only = True
     target, requests = target_of(place), set()

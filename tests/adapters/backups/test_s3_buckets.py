@@ -55,7 +55,7 @@ def test_the_buckets_region_is_discovered_once_and_reused_by_later_requests(
     assert aws.signatures.count(("key", "us-east-1")) == 1
 
 
-def test_an_endpoint_that_cannot_serve_the_region_is_reported(aws, place):
+def test_a_repeated_region_redirect_fails_with_advice_to_set_the_s3_endpoint(aws, place):
     aws.region = "eu-west-1"
     aws.redirects_everything = True
     with pytest.raises(TargetFailed, match=r"region eu-west-1: set .*-backup-s3-endpoint"):

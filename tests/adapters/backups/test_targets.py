@@ -229,7 +229,7 @@ def test_a_redirect_is_reported_with_only_its_scheme_and_host() -> None:
     )
 
 
-def test_a_login_page_is_not_mistaken_for_an_empty_target() -> None:
+def test_a_login_page_is_not_mistaken_for_empty_backup_storage() -> None:
     """Such a page comes with status 200 for every request."""
     page = b"<html><body>Please log in</body></html>"
     answer = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(page), page)

@@ -204,7 +204,7 @@ def test_parts_have_the_size_that_the_upload_target_specifies(
         ("stall_after", 1 << 20, "no data was transferred for 3 s"),
     ],
 )
-def test_a_target_fault_fails_the_upload_and_the_next_upload_succeeds(
+def test_an_upload_fails_on_a_storage_fault_and_succeeds_once_the_storage_recovers(
     etcd: EtcdCluster, executor: Executor, server: FileServer, fault: str, amount: int, reason: str
 ) -> None:
     target, way = way_of(server)

@@ -277,7 +277,9 @@ def test_a_learner_is_reported_as_a_learner_and_rejects_the_write_probe(
     assert reason(probes.progress(learner)) == "etcdserver: rpc not supported for learner"
 
 
-def test_a_member_that_comes_up_is_seen_at_once(one: EtcdCluster, hasty: Probes) -> None:
+def test_the_first_write_probe_after_a_member_restarts_succeeds_without_backoff(
+    one: EtcdCluster, hasty: Probes
+) -> None:
     """No back-off from the time when it was down delays the first probe that can succeed."""
     [member] = one.members
     member.kill()

@@ -71,7 +71,7 @@ def test_status_of_a_single_member_matches_etcdctl(one: EtcdCluster) -> None:
     assert (health.alarms, health.errors) == ((), ())
 
 
-def test_alarms_are_read_without_a_proposal(one: EtcdCluster) -> None:
+def test_reading_alarms_adds_no_raft_entry(one: EtcdCluster) -> None:
     """NOSPACE and CORRUPT show in Status, and reading them leaves the commit index alone."""
     gateway = Gateway(one.members[0].client_url, PATIENCE)
     member_id = str(int(gateway.status().member_id, 16))
@@ -238,7 +238,7 @@ def test_a_rejected_common_name_is_an_authentication_error() -> None:
     assert "creates one without it" in failed
 
 
-def test_status_pads_ids_and_defaults_omitted_fields() -> None:
+def test_status_pads_ids_to_16_hex_digits_and_uses_defaults_for_omitted_fields() -> None:
     """An id is always 16 hex digits; the gateway omits zero, false and empty fields."""
     header = b'{"cluster_id":"1","member_id":"18446744073709551615"}'
     body = b'{"header":%b,"version":"3.5.30","errors":["x","memberID:1 alarm:NOSPACE "]}' % header

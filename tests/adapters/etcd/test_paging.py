@@ -26,7 +26,9 @@ def pages(sizes, prefix):
 
 @pytest.mark.parametrize("prefix", [b"", b"\0", b"a", b"a\xff", b"\xff", b"\xff\xff", b"none"])
 @pytest.mark.parametrize("range_keys", [0, 5, 100])
-def test_every_key_is_read_once(prefix, range_keys, monkeypatch):
+def test_paging_returns_each_key_under_the_prefix_exactly_once_in_order(
+    prefix, range_keys, monkeypatch
+):
     monkeypatch.setattr(paging, "RANGE_KEYS", range_keys)
     keys = sorted(bytes(one) for n in range(1, 6) for one in product(b"\0ab\xff", repeat=n))
     read = [key for found, _ in pages(dict.fromkeys(keys, 1), prefix) for key, _ in found]
@@ -40,7 +42,7 @@ def test_pages_shrink_when_large_values_follow_small_values():
     assert totals[-2] <= paging.PAGE_BYTES
 
 
-def test_etcd_does_not_count_all_keys_for_every_page():
+def test_paging_requests_narrow_ranges_so_that_etcd_counts_few_keys_per_page():
     sizes = {b"/orders/%07d" % n: 10 for n in range(200_000)}
     counts = [count for _, count in pages(sizes, b"/")]
     assert len(counts) < 1.1 * len(sizes) / paging.PAGE_KEYS

@@ -254,7 +254,7 @@ def test_a_changed_password_is_read_again(guarded: EtcdCluster) -> None:
     until(lambda: gateway.list_members().refusal == "", "the new password is taken")
 
 
-def test_later_calls_share_a_slow_login_in_progress() -> None:
+def test_calls_made_during_a_slow_login_do_not_start_a_second_login() -> None:
     """The login outlasts their timeouts.  A second login would slow a busy etcd further."""
     logins, ready = [], threading.Event()
 
@@ -294,7 +294,9 @@ def test_a_user_without_permissions_can_list_the_members(guarded: EtcdCluster) -
     assert "permission denied" in listing.refusal
 
 
-def test_an_unreadable_credentials_file_is_reported_with_the_refusal(guarded: EtcdCluster) -> None:
+def test_an_authentication_error_says_why_the_credentials_file_could_not_be_read(
+    guarded: EtcdCluster,
+) -> None:
 
     def credentials() -> tuple[str, str]:
         raise BadUsage("-etcd-credentials-file=x: is empty")

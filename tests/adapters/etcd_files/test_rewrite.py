@@ -88,7 +88,7 @@ def test_rewriting_a_snapshot_fails_and_names_the_revision_that_is_missing(
 
 
 @pytest.mark.parametrize("error", [ValueError("x"), IndexError("x"), OSError("x")])
-def test_rewriting_a_snapshot_raises_an_input_error_only_if_it_needs_that_revision(
+def test_rewriting_a_snapshot_ignores_change_log_errors_beyond_the_requested_revision(
     snapshot, tmp_path, error
 ):
     def revisions(last):
@@ -103,7 +103,7 @@ def test_rewriting_a_snapshot_raises_an_input_error_only_if_it_needs_that_revisi
     assert not list(tmp_path.iterdir())
 
 
-def test_the_source_is_never_overwritten(snapshot):
+def test_rewriting_a_snapshot_in_place_is_refused(snapshot):
     with pytest.raises(ValueError, match="in place"):
         rewrite(snapshot, snapshot)
     assert read_snapshot_facts(snapshot).revision == LAST

@@ -69,7 +69,9 @@ def test_head_returns_the_length_and_no_body(server: ArtifactServer) -> None:
     assert (status, headers["Content-Length"], body) == (200, str(len(BIG)), b"")
 
 
-def test_any_other_path_gets_a_one_line_404(server: ArtifactServer, tmp_path: Path) -> None:
+def test_a_path_that_names_no_artifact_gets_a_one_line_404(
+    server: ArtifactServer, tmp_path: Path
+) -> None:
     """No listing, no traversal, no file under another's hash."""
     etcd, other = server.sha256("etcd"), server.sha256("etcd-mesos executor")
     paths = [

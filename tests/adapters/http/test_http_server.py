@@ -251,7 +251,9 @@ def test_a_client_that_does_not_read_its_response_is_disconnected() -> None:
     server.close()
 
 
-def test_a_client_that_keeps_reading_outlasts_the_timeouts(impatient: HttpServer) -> None:
+def test_a_streaming_response_does_not_time_out_while_the_client_keeps_reading(
+    impatient: HttpServer,
+) -> None:
     with get(impatient, "/endless") as answer:
         until = time.monotonic() + 2.5
         while time.monotonic() < until:
@@ -319,7 +321,7 @@ def test_requests_are_not_logged(server: HttpServer, caplog: pytest.LogCaptureFi
     assert [r for r in caplog.records if r.name.startswith("uvicorn")] == []
 
 
-def test_an_application_that_does_not_start_is_an_error() -> None:
+def test_starting_the_server_raises_if_the_asgi_application_fails_to_start() -> None:
     """start() raises instead of waiting for ever."""
 
     @asynccontextmanager

@@ -115,7 +115,7 @@ def test_the_schedulers_address_is_looked_up_once_at_the_mesos_master(
     assert there.asked == [SUMMARY, TASKS]
 
 
-def test_a_standby_is_skipped_for_the_next_scheduler(
+def test_the_finder_asks_the_next_scheduler_if_the_first_is_a_standby(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
     standby, word = scheduler(servers, etcd, role="standby"), scheduler(servers, etcd)
@@ -194,7 +194,7 @@ def test_if_two_clusters_respond_the_finder_uses_the_one_that_the_scheduler_repo
         assert looking.find() == found
 
 
-def test_the_finder_switches_for_good_to_the_cluster_id_that_the_scheduler_reports(
+def test_the_finder_never_returns_to_an_old_cluster_once_the_scheduler_reports_a_new_one(
     servers: list[Server], etcd: EtcdCluster, another: EtcdCluster
 ) -> None:
     """The finder never returns to the old cluster, even if only the old one responds."""

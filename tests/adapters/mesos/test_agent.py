@@ -79,7 +79,7 @@ def port(agent: ScriptedAgent, posted: Posted) -> Iterator[MesosExecutor]:
     port.close()
 
 
-def test_the_agents_events_are_posted_in_order(
+def test_events_from_the_agent_are_passed_to_the_executor_in_order(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor
 ) -> None:
     port.submit(NOTHING)

@@ -288,7 +288,7 @@ def test_calls_queued_behind_a_hanging_call_time_out_without_being_sent(
     assert len(master.types()) < 5
 
 
-def test_a_refused_connection_makes_the_call_fail_for_certain(
+def test_a_call_whose_connection_is_refused_is_reported_as_a_definite_failure(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
     address = master.address

@@ -202,7 +202,7 @@ def test_a_recordio_frame_that_is_not_json_is_skipped(
     posted.next(OffersReceived)
 
 
-def test_offers_and_updates_with_invalid_utf8_are_still_posted(
+def test_offers_and_updates_with_invalid_utf8_still_reach_the_scheduler(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """An offer counts as empty if its resources could not be sent back unchanged."""
@@ -336,7 +336,7 @@ def test_a_mesos_error_event_is_reported_and_ends_the_subscription(
         (b"zz\r\n", "not an HTTP response"),
     ],
 )
-def test_the_end_of_the_stream_disconnects_once_and_later_calls_fail(
+def test_a_closed_event_stream_is_reported_as_one_disconnect_and_later_calls_fail(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted, last: bytes, said: str
 ) -> None:
 
@@ -357,7 +357,7 @@ def test_the_end_of_the_stream_disconnects_once_and_later_calls_fail(
     assert master.types() == ["SUBSCRIBE"]
 
 
-def test_a_connection_reset_posts_disconnected(
+def test_a_connection_reset_by_the_master_is_reported_as_a_disconnect(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
 

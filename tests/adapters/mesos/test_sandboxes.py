@@ -96,7 +96,7 @@ def mesos(content: bytes, status: int = 200, agent: str = "agent-1", tls: Path |
         yield Sandboxes(master, credentials=credentials, tls_identity=tls_identity)
 
 
-def test_the_end_of_a_file_is_read():
+def test_reading_a_sandbox_file_without_an_offset_returns_its_last_lines():
     content = b"a line\n" * CHUNK_BYTES + b"caf\xe9\n"
     with mesos(content) as sandboxes:
         piece = sandboxes.read("agent-1", "/x/stderr")
@@ -131,7 +131,7 @@ def test_a_failed_read_gives_its_reason_in_one_line(agent, status, why):
     assert "\n" not in str(refused.value)
 
 
-def test_a_listing_has_the_names_without_their_folder():
+def test_listing_a_sandbox_folder_returns_base_names_instead_of_paths():
     with mesos(b'[{"path": "/x/data"}, {"path": "/x/stderr"}]') as sandboxes:
         assert sandboxes.entries("agent-1", "/x") == ("data", "stderr")
 

@@ -124,7 +124,7 @@ def test_closing_the_adapter_reports_a_queued_subscribe_as_disconnected(
     assert adapter_threads() == []
 
 
-def test_neither_an_exception_nor_stop_without_failover_sends_teardown(
+def test_teardown_is_not_sent_if_a_handler_raises_or_the_driver_stops_without_failover(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
 

@@ -232,7 +232,7 @@ def test_subscribing_fails_if_the_response_has_no_stream_id(
         (b"HTTP/1.1 200 OK\r\nTransfer-", "closed the connection"),
     ],
 )
-def test_a_response_that_is_not_http_disconnects_once(
+def test_a_non_http_response_to_subscribe_is_reported_as_one_disconnect(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted, garbage: bytes, said: str
 ) -> None:
     master.on_subscribe = lambda peer: peer.send(garbage)
@@ -269,7 +269,7 @@ def test_a_silent_master_times_out(
     assert reason == f"{master.address} accepted the connection but did not respond within 0.4 s"
 
 
-def test_a_stream_without_subscribed_times_out_and_its_events_are_dropped(
+def test_subscribing_times_out_and_drops_all_events_if_no_subscribed_event_arrives(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
 
@@ -536,7 +536,7 @@ def test_the_stream_id_goes_with_every_call(
     assert json.loads(request.body)["framework_id"] == {"value": FRAMEWORK_ID}
 
 
-def test_another_leading_master_ends_the_subscription_at_the_old_one(
+def test_the_subscription_ends_when_another_master_becomes_the_leader(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """The old master may still run, cut off from the others."""

@@ -126,7 +126,7 @@ def owner(server):
 
 @pytest.mark.parametrize("tls", [False, True])
 @pytest.mark.parametrize("slow", ["client", "member"])
-def test_a_slow_reader_stops_the_sender_and_loses_nothing(network, tls, slow):
+def test_the_proxy_applies_backpressure_for_a_slow_reader_without_losing_data(network, tls, slow):
     network.start(tls=tls)
     network.route(network.member(tls=tls))
     reader, sender = network.connect()[:: 1 if slow == "client" else -1]
@@ -237,7 +237,9 @@ def test_a_renewed_certificate_is_used_once_both_files_are_replaced(network):
 
 
 @pytest.mark.parametrize("proxy_has_certificate", [False, True])
-def test_the_tls_of_a_client_passes_through(network, proxy_has_certificate):
+def test_the_proxy_passes_tls_through_so_that_the_member_sees_the_clients_certificate(
+    network, proxy_has_certificate
+):
     network.start(tls=proxy_has_certificate)
     network.route(network.member(tls=True))
     context = network.identity("application").context

@@ -179,7 +179,7 @@ def test_a_download_with_a_wrong_size_or_hash_leaves_no_file(
 
 
 @pytest.mark.usefixtures("quick_retries")
-def test_a_broken_or_stalled_target_fails_the_fetch_and_a_retry_succeeds(
+def test_a_backup_download_fails_if_it_is_cut_off_or_stalls_and_a_retry_succeeds(
     server: FileServer, here: Scheduler, tmp_path: Path
 ) -> None:
     backups_at(server).add(CONTENT)
@@ -196,7 +196,7 @@ def test_a_broken_or_stalled_target_fails_the_fetch_and_a_retry_succeeds(
     assert fetched(fetch_command(here.publish(point)), tmp_path).size == len(CONTENT)
 
 
-def test_a_targets_error_reaches_the_executor_without_secrets(
+def test_a_backup_storage_error_reaches_the_executor_without_secrets(
     server: FileServer, here: Scheduler, tmp_path: Path
 ) -> None:
     backups = backups_at(server)

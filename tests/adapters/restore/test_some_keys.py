@@ -201,7 +201,7 @@ def test_a_user_needs_permissions_only_for_the_restored_keys(tmp_path):
         assert put_back(backup, keys, wanted, told).written_counts.total() == 1
 
 
-def test_responses_stay_near_the_page_size(keys, cluster):
+def test_reading_and_restoring_large_values_keeps_etcds_responses_near_the_page_size(keys, cluster):
     """This also holds when a transaction finds that its values have grown since they were read."""
     backup = {f"/{n:03}": "old" for n in range(100)}
     large = "x" * 200_000

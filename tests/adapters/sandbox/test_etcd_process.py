@@ -187,7 +187,9 @@ def test_etcd_reads_no_options_from_the_environment() -> None:
 # Running
 
 
-def test_start_signal_and_exit_each_post_an_event(process: EtcdProcess, posted: Posted) -> None:
+def test_the_adapter_reports_when_etcd_starts_is_signalled_and_exits(
+    process: EtcdProcess, posted: Posted
+) -> None:
     """Signalling a process that has been reaped fails."""
     port = free_port()
     process.submit(
@@ -219,7 +221,9 @@ def test_an_exit_that_races_with_signals_is_reported_exactly_once(
     process.close()
 
 
-def test_a_start_that_fails_says_why(posted: Posted, tmp_path: Path) -> None:
+def test_starting_a_missing_etcd_binary_fails_with_the_os_error(
+    posted: Posted, tmp_path: Path
+) -> None:
     process = EtcdProcess(posted, sandbox=tmp_path, binary="./missing")
     process.submit(StartEtcd(run=1, arguments=()))
     assert posted.next(ev.CommandFailed).reason == "No such file or directory"
@@ -251,7 +255,7 @@ def test_closing_the_adapter_kills_and_reaps_the_etcd_process(
     assert process_exited(pid)
 
 
-def test_the_child_dies_when_the_executor_is_killed(tmp_path: Path) -> None:
+def test_the_executors_child_process_dies_when_the_executor_is_killed(tmp_path: Path) -> None:
     """PR_SET_PDEATHSIG requires a parent thread that lives as long as the process."""
     code = f"""
         import sys, time

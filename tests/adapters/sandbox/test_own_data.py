@@ -278,7 +278,9 @@ def test_a_new_task_finds_the_previous_tasks_data_without_knowing_its_container_
     assert second.run(OwnData(sandbox=below, member_id="")) == member_id
 
 
-def test_missing_data_is_reported_as_missing(tmp_path: Path, task_of: Tasks) -> None:
+def test_a_members_data_is_reported_as_missing_if_its_previous_sandbox_is_gone(
+    tmp_path: Path, task_of: Tasks
+) -> None:
     """DataMissing prevents useless retries."""
     task = task_of("first")
     task.prepare(OwnData(sandbox=str(tmp_path / "collected"), member_id=""))

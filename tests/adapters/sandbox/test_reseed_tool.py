@@ -116,7 +116,9 @@ def test_downloading_etcdutl_from_an_unreachable_server_can_be_cancelled(tmp_pat
     assert isinstance(came[0], Cancelled)
 
 
-def test_a_tool_with_the_wrong_checksum_is_refused_at_once(tmp_path: Path) -> None:
+def test_an_etcdutl_download_with_the_wrong_checksum_fails_and_leaves_no_file(
+    tmp_path: Path,
+) -> None:
     port = free_port()
     with serving(port), pytest.raises(SandboxError, match="has the wrong SHA-256"):
         in_sandbox(tmp_path, tool(port, "00"))

@@ -267,7 +267,9 @@ def test_saving_fails_with_a_conflict_if_the_state_file_was_replaced_by_hand(
 @pytest.mark.parametrize(
     "damage", [b"", b"{", b"null", b'{"record": {}}', b"[" * 100_000, b'{"version": 1}']
 )
-def test_damage_is_reported_with_the_path(store: FileStore, tmp_path: Path, damage: bytes) -> None:
+def test_loading_a_corrupt_state_file_raises_an_error_that_names_the_file(
+    store: FileStore, tmp_path: Path, damage: bytes
+) -> None:
     (tmp_path / "etcd-test" / "record.json").write_bytes(damage)
     with pytest.raises(RecordUnreadable, match=r"record\.json is damaged"):
         store.load()

@@ -199,7 +199,9 @@ def test_a_save_lost_in_transit_has_an_unknown_outcome_and_is_never_applied_late
     assert one.store.load() == LAST
 
 
-def test_without_a_connection_nothing_is_written(one: Scheduler) -> None:
+def test_save_and_load_fail_while_zookeeper_is_disconnected_and_nothing_is_written(
+    one: Scheduler,
+) -> None:
     """A save fails at once.  A load fails after its timeout."""
     one.store.load()
     one.store.save(RECORD)
@@ -215,7 +217,7 @@ def test_without_a_connection_nothing_is_written(one: Scheduler) -> None:
     assert one.store.load() == RECORD
 
 
-def test_a_load_waits_for_the_connection(one: Scheduler) -> None:
+def test_the_first_load_waits_for_the_zookeeper_session_to_connect(one: Scheduler) -> None:
     """A scheduler's first load may come before its session is connected."""
     assert one.store.load() is None
 
@@ -319,7 +321,9 @@ def test_saving_succeeds_even_if_the_znodes_acl_forbids_creating_children(
     assert one.store.load() == NEXT
 
 
-def test_an_oversized_record_is_refused_with_its_size_and_the_limit(one: Scheduler) -> None:
+def test_saving_oversized_state_fails_and_reports_its_size_and_zookeepers_limit(
+    one: Scheduler,
+) -> None:
     """The server would drop the connection, so every save would have an unknown outcome."""
     one.store.load()
     one.store.save(evolve(RECORD, cluster_name="x" * (RECORD_BYTES_MAX - 2000)))
@@ -365,7 +369,9 @@ def test_load_and_save_fail_once_the_session_is_closed(one: Scheduler) -> None:
         one.store.save(RECORD)
 
 
-def test_the_record_and_the_session_survive_a_server_restart(tmp_path: Path, path: str) -> None:
+def test_the_store_keeps_its_session_and_can_save_after_a_zookeeper_restart(
+    tmp_path: Path, path: str
+) -> None:
     with real_zookeeper.zookeeper(1, tmp_path / "zk") as servers:
         scheduler = Scheduler(servers, path, LONG)
         try:

@@ -60,7 +60,7 @@ def test_a_malformed_url_is_rejected_in_one_line(text: str) -> None:
 @pytest.mark.parametrize(
     "text", ["zk://me:top/secret@h1/path", "zk://me:topsecret@h1", "zk//me:topsecret@h1/path"]
 )
-def test_a_refusal_shows_no_password(text: str) -> None:
+def test_the_error_for_a_malformed_zookeeper_url_omits_the_password(text: str) -> None:
     """This holds even if the error is a slash in the password."""
     with pytest.raises(BadUsage) as caught:
         ZooKeeperUrl.parse(text)

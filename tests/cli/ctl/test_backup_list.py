@@ -40,7 +40,9 @@ STORIES = {
 
 
 @pytest.mark.parametrize("reason", STORIES)
-def test_lists_age_and_reason_with_and_without_a_scheduler(reason, tmp_path, capsys):
+def test_backup_list_shows_each_backups_age_and_reason_with_or_without_a_scheduler(
+    reason, tmp_path, capsys
+):
     with cluster(f"{STORIES[reason]}\n{TAKE}") as running:
         made = evolve(running.model.backups.last, taken_at=time.time() - 5.5 * 3600)
         running.feed(CatalogueRead(catalogue=evolve(backed_up.catalogue(), backups=(made,))))

@@ -105,7 +105,7 @@ def test_fetching_latest_replays_the_change_log_but_fetching_a_named_backup_does
     assert fetch(first.name(9), f"-at={when(4)}") == (4, first.states[4])
 
 
-def test_the_time_in_utc_and_the_revision_are_printed(run, tmp_path, first):
+def test_fetching_by_time_prints_the_time_in_utc_and_the_matching_revision(run, tmp_path, first):
     said = run("backup", "fetch", f"-to={tmp_path}/a", "-at=2023-11-14 23:14:35+01:00")
     assert f"is {when(7.5)} (UTC)" in said
     assert f"revision 7 as of {when(7.5)}, from backup {first.name(2)}" in said
@@ -184,7 +184,7 @@ def test_fetch_asks_the_scheduler_for_the_framework_and_the_latest_restorable_ti
     assert fetch(first.name(2), flags=[f"-config={file}", "-admin=127.0.0.1:1"])[0] == 2
 
 
-def test_a_unix_time_needs_an_at_sign(run, fetch):
+def test_a_number_is_read_as_a_revision_unless_an_at_sign_marks_it_as_a_unix_time(run, fetch):
     seconds = int(at(11))
     assert numbers(listed(run, f"-since=@{seconds}")) == numbers(listed(run, f"-since={when(11)}"))
     for flag in (f"-since={seconds}", f"-until={seconds}", f"-since={seconds}000"):
@@ -252,7 +252,7 @@ def test_backup_verify_fails_if_the_replayed_data_does_not_match_the_members_has
     assert "a majority reported 1234" in refusal(run, *verify, "-at=end")
 
 
-def test_list_shows_the_restorable_ranges(run, stored, capsys):
+def test_backup_list_shows_the_restorable_time_and_revision_ranges(run, stored, capsys):
     stored.segments(5, 8)[0].unlink()
     windows = json.loads(run("backup", "list", "-o=json"))["windows"]
     assert [(one["first_revision"], one["last_revision"]) for one in windows] == [(2, 5), (9, 12)]
@@ -389,7 +389,7 @@ def test_replaying_the_listed_changes_reproduces_every_revision(run, first):
     assert state == first.states[12]
 
 
-def test_changes_are_chosen_by_prefix_period_and_limit(run):
+def test_the_changes_command_filters_by_key_prefix_revision_time_and_limit(run):
     assert numbers(listed(run, "-prefix=/config")) == ["start", 9, 12]
     assert numbers(listed(run, "-prefix=/orders/", "-since=8", "-until=10")) == [8, 10]
     assert numbers(listed(run, f"-since={when(5)}", f"-until={when(6.1)}")) == [5, 6]
@@ -446,7 +446,7 @@ def test_reading_an_encrypted_change_log_needs_the_private_key(run, fetch, first
     assert fetch(f"-at={when(7)}", flags=flags) == (7, first.states[7])
 
 
-def test_a_closed_pipe_is_no_error(stored):
+def test_the_changes_command_exits_cleanly_if_its_output_pipe_is_closed(stored):
     reading, writing = os.pipe()
     os.close(reading)
     command = [Path(sys.executable).parent / ctl.PROGRAM, "changes", *stored.flags]

@@ -59,7 +59,7 @@ def test_uninstall_accepts_the_name_that_the_clusters_command_prints(
     assert (down["name"], down["cluster_name"], down["phase"]) == ("etcd-c", "c", "")
 
 
-def test_a_ca_file_turns_https_on(
+def test_the_clusters_command_contacts_the_master_over_https_if_given_a_mesos_ca_file(
     master: TlsFront, admin: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     for given in ([], [f"-master={master.address}"], [f"-master=https://{master.address}"]):

@@ -94,7 +94,7 @@ def test_the_backup_targets_credentials_are_sent_to_no_other_host(run, tmp_path,
 
 
 @pytest.mark.parametrize("key", ["yes", "force", "over-living", "dry-run", "prefix", "at"])
-def test_flags_that_change_a_commands_effect_are_refused_in_a_file(run, leader, key):
+def test_per_command_flags_such_as_force_and_dry_run_are_refused_in_a_config_file(run, leader, key):
     with pytest.raises(BadUsage, match=f"s.yaml:3: this program does not read '{key}' from a file"):
         run(f"{file_of(leader)}{key}: true", "restore")
 

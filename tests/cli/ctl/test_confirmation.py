@@ -35,7 +35,7 @@ LOSSES = {
 
 
 @pytest.mark.parametrize("command", LOSSES)
-def test_says_what_would_be_lost_and_sends_nothing_if_declined(command):
+def test_a_destructive_command_says_what_would_be_lost_and_does_nothing_if_declined(command):
     story, loss = LOSSES[command]
     with cluster(story) as running:
         status, screen = on_a_terminal(running.environment, command)
@@ -89,7 +89,7 @@ def test_only_a_command_run_from_an_interactive_shell_prompts(mode, line, asked)
     assert running.model.phase == ("lost" if asked else "restoring")
 
 
-def test_a_command_that_cannot_run_fails_without_a_question():
+def test_a_command_that_cannot_run_fails_without_prompting_for_confirmation():
     with cluster(BACKED_UP) as running:
         refused = on_a_terminal(running.environment, "restore")
         no_token = on_a_terminal({**running.environment, "ETCD_MESOS_TOKEN": ""}, "defrag")

@@ -210,7 +210,7 @@ def test_a_response_that_trickles_in_times_out(
 
 
 @pytest.mark.parametrize("before", [True, False])
-def test_a_change_is_sent_with_the_token_from_a_file_or_the_environment(
+def test_a_mutating_command_sends_the_admin_token_from_a_file_or_the_environment(
     leader: Scheduler, tmp_path: Path, before: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Flags may precede or follow the command.  A refusal quotes the scheduler's message."""
@@ -274,7 +274,7 @@ def test_declare_dead_refuses_an_unknown_member(
         ctl.run(["declare-dead", "etcd-1"], {**environment, "ETCD_MESOS_TOKEN": TOKEN})
 
 
-def test_cancelling_needs_a_restore_in_progress(leader: Scheduler) -> None:
+def test_cancelling_a_restore_is_refused_if_none_is_in_progress(leader: Scheduler) -> None:
     environment = {"ETCD_MESOS_ADMIN": leader.address, "ETCD_MESOS_TOKEN": TOKEN}
     with pytest.raises(Refused, match=r"not now: waiting for the Mesos|no restore of a lost"):
         ctl.run(["restore", "-cancel"], environment)

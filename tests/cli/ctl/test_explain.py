@@ -52,7 +52,7 @@ def test_a_misspelt_term_gets_a_suggestion():
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule["alert"])
-def test_an_alert_prints_its_runbook(capsys, rule):
+def test_explain_prints_the_runbook_of_a_named_alert(capsys, rule):
     name = rule["alert"]
     text = explained(capsys, name)
     assert text == explained(capsys, name.lower()) == explained(capsys, name.upper())
@@ -107,10 +107,10 @@ def test_every_referenced_section_of_the_manual_can_be_printed(capsys):
         explained(capsys, "etcd.md#the-quote")
 
 
-def test_fenced_code_keeps_its_lines(capsys):
+def test_explain_keeps_the_line_breaks_of_code_blocks_in_the_manual(capsys):
     text = explained(capsys, "docs/guide/applications.md#patroni")
     assert text.startswith("    etcd3:\n      host: 127.0.0.1:2379\n")
 
 
-def test_a_link_to_another_kind_of_file_is_printed_as_a_path(capsys):
+def test_explain_prints_a_link_to_a_non_markdown_file_as_a_path(capsys):
     assert "alerts.yaml (docs/alerts.yaml)" in explained(capsys, "guide/monitoring.md#alerts")

@@ -28,21 +28,21 @@ def find(tmp_path, default_port):
     return lambda: local_defaults(f"127.0.0.1:{default_port.getsockname()[1]}", tmp_path)
 
 
-def test_ctl_takes_the_address_and_ca_but_no_token_from_the_only_local_cluster_config(
-    find, tmp_path
-):
+def test_ctl_defaults_to_the_only_local_clusters_address_and_ca_but_not_its_token(find, tmp_path):
     (tmp_path / "default").mkdir()
     (tmp_path / "default/etcd-mesos").write_text("# ETCD_MESOS_MASTER=zk://zk1/mesos\n")
     ca_file = f"{tmp_path}/etcd-mesos/shop/ca.crt"
     assert find() == {"admin": "127.0.0.7:23400", "admin_ca_file": ca_file}
 
 
-def test_a_scheduler_at_the_default_address_is_preferred(find, default_port):
+def test_ctl_ignores_local_config_files_if_the_default_admin_port_is_listening(find, default_port):
     default_port.listen()
     assert find() == {}
 
 
-def test_the_operator_must_choose_among_several_clusters(find, tmp_path, capfd):
+def test_ctl_asks_for_the_config_or_admin_flag_if_the_host_has_several_cluster_configs(
+    find, tmp_path, capfd
+):
     init(tmp_path / "etcd-mesos/other", *FLAGS)
     assert find() == {}
     assert "set -config or -admin" in capfd.readouterr().err

@@ -18,7 +18,9 @@ from tests.support.waiting import until
 
 
 @pytest.mark.real
-def test_keys_are_restored_during_the_migration_to_tls(tmp_path, monkeypatch):
+def test_a_prefix_restore_works_while_members_accept_both_tls_and_plain_clients(
+    tmp_path, monkeypatch
+):
     """Members accept both TLS and plain clients, and advertise the plain URL.
 
     etcd 3.4 does not always respond at that URL.

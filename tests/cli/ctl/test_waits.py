@@ -19,7 +19,7 @@ def status(stage: Stage, story: str) -> dict[str, Any]:
     return v1.status(stage.model, stage.now)
 
 
-def test_a_second_identical_defrag_failure_ends_the_wait() -> None:
+def test_waiting_for_a_defrag_detects_a_failure_identical_to_the_previous_one() -> None:
     """The two runs differ only in their start time."""
     stage = Stage()
     failing = "defrag\ntick 4\noutcome failed defragment\ntick 1"
@@ -35,7 +35,7 @@ def test_the_wait_fails_if_the_replacement_is_cancelled() -> None:
         replaced(status(stage, "replace etcd-2 undo"))
 
 
-def test_a_replacement_is_waited_for_until_it_is_done() -> None:
+def test_waiting_for_a_replacement_ends_only_once_the_old_member_is_removed() -> None:
     """The new member joins first, and then the old one leaves."""
     stage, told = Stage(), list[str | None]()
     for story in (
@@ -55,7 +55,7 @@ def test_waiting_for_the_move_in_command_fails_if_the_move_out_command_cancels_i
         outcomes.move_in_outcome(status(stage, "move-out"))
 
 
-def test_the_wait_for_a_pause_fails_if_resume_comes_first() -> None:
+def test_waiting_for_a_pause_fails_if_an_operator_resumes_before_it_takes_effect() -> None:
     """A pause waits for the operation in progress, and another operator may resume meanwhile."""
     stage, paused = Stage(), outcomes.pause_outcome(0)
     assert paused(status(stage, "given healthy\nreplace etcd-2\noffers d\npause")) is None

@@ -66,7 +66,7 @@ def test_ctl_finds_the_scheduler_that_is_registered_under_a_zookeeper_url(capsys
     assert capsys.readouterr().out.startswith("c: unknown")
 
 
-def test_all_clusters_of_a_path_are_listed(capsys):
+def test_the_clusters_command_lists_every_cluster_registered_under_a_zookeeper_path(capsys):
     """This includes clusters whose schedulers do not respond."""
     url = shared(1).url(f"/ctl-{uuid.uuid4().hex}")
 
@@ -106,7 +106,7 @@ def test_schedulers_are_found_through_a_zookeeper_with_mutual_tls(tmp_path, caps
     assert capsys.readouterr().out.startswith("c: unknown")
 
 
-def test_the_path_of_the_mesos_masters_is_refused():
+def test_the_mesos_masters_zookeeper_path_is_refused_as_a_scheduler_address():
     """It is easily confused with the schedulers' path."""
     place = ZooKeeperUrl.parse(shared(1).url(f"/ctl-{uuid.uuid4().hex}"))
     with closing(ZooKeeperSession(place)) as session:

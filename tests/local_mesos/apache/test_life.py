@@ -110,7 +110,7 @@ def test_agents_return_to_a_restarted_master_at_once(tmp_path):
         until(lambda: {one["id"] for one in agents_of(real)} == before, "both are back")
 
 
-def test_a_master_accepts_schedulers_as_soon_as_its_start_returns(tmp_path):
+def test_starting_a_master_blocks_until_it_accepts_schedulers(tmp_path):
     """A recovering master refuses them with 503, although `/health` already succeeds."""
     with mesos(tmp_path, agents=0, master={"registry": "replicated_log"}) as real:
         with Scheduler(real.master.address):

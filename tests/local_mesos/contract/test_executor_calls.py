@@ -192,7 +192,9 @@ def test_unusual_updates_are_handled_as_on_mesos(compare: Compare) -> None:
     compare(talk)
 
 
-def test_kill_message_and_shutdown_reach_the_executor_as_on_mesos(compare: Compare) -> None:
+def test_the_executor_receives_kill_message_and_shutdown_events_as_on_mesos(
+    compare: Compare,
+) -> None:
 
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler, Impostor(side, scheduler) as executor:

@@ -292,7 +292,7 @@ def test_a_scheduler_that_stays_away_too_long_loses_its_framework(start: Start) 
     assert other.wait(FrameworkRefused).message == "Framework has been removed"
 
 
-def test_a_lost_agent_is_unreachable_and_its_task_runs_when_it_is_back(start: Start) -> None:
+def test_a_task_on_a_lost_agent_is_unreachable_until_the_agent_reregisters(start: Start) -> None:
     stand = start(impatient=True)
     session = subscribed(stand)
     offer = session.run("t")
@@ -418,7 +418,7 @@ def subscribed_again(stand: Stand, session: Session) -> None:
         stand.pass_time(lambda: False, 0.05)
 
 
-def test_a_new_master_knows_agents_and_tasks_as_they_come_back(start: Start) -> None:
+def test_a_new_master_reconciles_a_task_only_after_its_agent_reregisters(start: Start) -> None:
     """It does not answer a reconciliation for a task whose agent has not re-registered."""
     stand = start(agents=2)
     session = subscribed(stand)

@@ -325,7 +325,9 @@ def test_an_invalid_control_call_gets_400_with_a_one_line_error(
         ({"master_port": 5, "control_port": 5}, "control_port and master_port are both 5"),
     ],
 )
-def test_bad_options_are_refused(tmp_path: Path, options: dict[str, Any], text: str) -> None:
+def test_the_embedded_mesos_rejects_invalid_options(
+    tmp_path: Path, options: dict[str, Any], text: str
+) -> None:
     """ValueError with one line, before anything starts."""
     with pytest.raises(ValueError, match=f"^{text}$"), running(tmp_path, **options):
         pass

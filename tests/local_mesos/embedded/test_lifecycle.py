@@ -162,7 +162,7 @@ COMMANDS = {
 
 @pytest.mark.parametrize("command", sorted(COMMANDS))
 @pytest.mark.parametrize("signal_number", [15, 9])
-def test_nothing_outlives_the_embedded_process(
+def test_killing_the_embedded_mesos_ends_all_task_processes(
     tmp_path: Path, signal_number: int, command: str
 ) -> None:
     """SIGKILL of the process that hosts it ends every container, children with them."""

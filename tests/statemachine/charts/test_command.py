@@ -12,7 +12,7 @@ def run(module, folder, *arguments):
     return done.returncode, done.stderr
 
 
-def test_the_command_writes_only_a_diagram_next_to_the_chart(tmp_path):
+def test_the_statemachine_cli_writes_only_a_diagram_file_next_to_the_chart(tmp_path):
     chart = tmp_path / "lamp.yaml"
     chart.write_text(GOOD)
     module = "etcdmesos.statemachine"

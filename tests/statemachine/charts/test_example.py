@@ -53,7 +53,7 @@ def run(tmp_path, monkeypatch):
     sys.modules.pop("failover", None)
 
 
-def test_the_example_runs(run):
+def test_the_failover_example_in_the_docs_runs_and_its_assertions_hold(run):
     """This runs all code on the page, including its assertions."""
     example = run()
     before = example["start"](None, 0.0)

@@ -86,7 +86,7 @@ def test_a_transition_may_lead_to_its_own_state() -> None:
     assert chart().fire("open", "painted", ()).state == "open"
 
 
-def test_an_impossible_event_is_an_error_that_says_why() -> None:
+def test_firing_an_event_declared_impossible_raises_with_the_reason_from_the_chart() -> None:
     """IllegalEvent names the event, the state and the chart's reason."""
     with pytest.raises(IllegalEvent) as caught:
         chart().fire("shut", "painted", ())
@@ -94,7 +94,7 @@ def test_an_impossible_event_is_an_error_that_says_why() -> None:
 
 
 @pytest.mark.parametrize(("state", "event"), [("shut", "kicked"), ("ajar", "pushed")])
-def test_an_unknown_state_or_event_is_illegal(state: str, event: str) -> None:
+def test_firing_with_an_unknown_state_or_event_raises_an_error(state: str, event: str) -> None:
     with pytest.raises(IllegalEvent):
         chart().fire(state, event, ())
 
@@ -146,7 +146,7 @@ def test_threads_may_share_a_chart() -> None:
 
 
 @pytest.mark.parametrize("name", ["planned", "reviewed"])
-def test_an_event_with_the_legacy_name_of_an_automatic_step_does_not_fire_by_itself(
+def test_an_event_named_planned_or_reviewed_does_not_fire_automatically(
     name: str,
 ) -> None:
     """Charts of the first release use these names for the steps that follow every event."""

@@ -34,7 +34,7 @@ def test_step_raises_if_an_invariant_returns_or_yields_a_violation(invariant, me
 
 
 @pytest.mark.parametrize("result", [None, True, "", [], iter(())])
-def test_a_step_without_a_violation_is_valid(result):
+def test_an_invariant_passes_if_it_returns_none_true_or_an_empty_value(result):
     assert press(lambda *_: result).commands == (bell.Ring(),)
 
 

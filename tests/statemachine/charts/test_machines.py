@@ -48,7 +48,9 @@ def test_member_lifecycle_chart_has_exactly_the_states_and_events_defined_in_pyt
 
 
 @pytest.mark.parametrize("machine", [MEMBER, *(machine for machine, _, _ in STAGED)])
-def test_a_chart_loads_with_its_actions(machine: Machine[Any]) -> None:
+def test_each_charts_conditions_and_actions_resolve_to_functions_with_docstrings(
+    machine: Machine[Any],
+) -> None:
     """The name of every condition and action resolves to a function with a docstring."""
     with pytest.raises(IllegalEvent, match=r"does not handle nonsense|has no state none"):
         machine.fire(NONE, "nonsense", None)

@@ -137,7 +137,9 @@ def test_the_valid_chart_that_the_other_tests_modify_loads():
         ("final: [broken]\n", "", "state broken is a dead end"),
     ],
 )
-def test_a_bad_chart_is_refused(old, new, said):
+def test_loading_an_invalid_chart_fails_with_one_line_naming_the_file_and_the_mistake(
+    old, new, said
+):
     """Every mistake is refused when the chart loads, in one line with the file and the mistake."""
     assert old in GOOD
     with pytest.raises(BadChart) as caught:

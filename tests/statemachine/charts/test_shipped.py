@@ -71,7 +71,7 @@ def test_the_diagram_has_exactly_the_charts_state_changes(name: str) -> None:
     assert drawn == allowed | {("[*]", definition.initial)}
 
 
-def test_the_cluster_chart_knows_every_event_class() -> None:
+def test_the_cluster_charts_external_events_match_the_event_classes() -> None:
     """Every event class the outside may send is an event of the chart, and the other way round."""
     classes = {
         event_name(kind)

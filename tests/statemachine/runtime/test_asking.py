@@ -118,7 +118,7 @@ def test_each_command_is_tracked_and_retried_separately():
     assert (step.model.phase, step.model.commands_asked) == ("bright", ())
 
 
-def test_retries_back_off_and_an_unwanted_command_is_forgotten():
+def test_retries_back_off_and_a_command_that_is_no_longer_requested_is_dropped():
     lamps, model, now, pauses = controller(lambda c: c.ask(Look()), extra=""), Room(), 0.0, []
     for _ in range(6):
         step = lamps.step(model, TimerFired(), now)
@@ -184,7 +184,7 @@ def test_an_interrupted_command_is_sent_again_after_a_restart():
     assert set(lamps.step(model, TimerFired(), -5.0).commands) == {Switch(lamp=1), Switch(lamp=2)}
 
 
-def test_the_outcome_of_a_command_that_is_not_in_progress_is_an_error():
+def test_receiving_an_outcome_for_a_command_that_is_not_in_progress_raises():
     """The command was sent with `emit` instead of `ask`, or its port reported two outcomes."""
     lamps = controller(lambda context: context.emit(Switch(lamp=1)), extra="")
     with pytest.raises(IllegalEvent, match=r"Switch\(lamp=1\) is not in progress: use `ask`"):

@@ -37,7 +37,7 @@ def test_jitter_is_bounded_and_deterministic(most: float, name: str, number: int
     assert deterministic_jitter(most, name, number) == deterministic_jitter(most, name, number)
 
 
-def test_similar_names_get_evenly_spread_jitter() -> None:
+def test_backoff_jitter_is_evenly_spread_across_similar_framework_ids() -> None:
     """Frameworks of one master have ids that differ in their last digits."""
     waits = sorted(deterministic_jitter(1000.0, f"e4f5a2-{number:04}", 1) for number in range(1000))
     for part in range(10):

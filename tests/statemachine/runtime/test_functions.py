@@ -79,7 +79,9 @@ WORK = {
         ("main", CommandUnknown, "error in the program: SystemExit(1)"),
     ],
 )
-def test_a_functions_result_or_exception_becomes_the_outcome(name, outcome, reason, port):
+def test_a_command_handlers_return_value_or_exception_is_reported_as_an_event(
+    name, outcome, reason, port
+):
     port.submit(Call(name=name))
     event = port.next()
     assert type(event) is outcome

@@ -143,7 +143,7 @@ def runtime(core: Core, shelf: Shelf, *ears: Ear) -> Runtime[Model, str]:
 START = Said(word="start")
 
 
-def test_the_save_is_confirmed_before_any_command_goes_out() -> None:
+def test_the_runtime_saves_state_before_it_sends_any_command() -> None:
     """A step's record is durable before the first of its commands is released, in their order."""
     log: list[str] = []
     core = following(
@@ -167,7 +167,9 @@ def test_the_save_is_confirmed_before_any_command_goes_out() -> None:
         (StoreUnavailable("away"), False),
     ],
 )
-def test_a_failed_save_sends_no_command(error: StoreError, conflict: bool) -> None:
+def test_the_runtime_fails_a_steps_commands_without_sending_them_if_saving_state_fails(
+    error: StoreError, conflict: bool
+) -> None:
     """The core gets SaveFailed, then CommandFailed for each command, before any queued event."""
     log: list[str] = []
     heard: list[Event] = []
@@ -361,7 +363,7 @@ def test_queued_events_do_not_recreate_saved_state_after_its_deletion() -> None:
     assert log == ["delete", "store closed"]
 
 
-def test_deleting_fails_if_the_store_does_not_support_it() -> None:
+def test_deleting_saved_state_fails_if_the_store_does_not_support_deletion() -> None:
     """The executor has such a store."""
     heard: list[Event] = []
 

@@ -138,7 +138,7 @@ def test_a_wrongly_written_test_environment_fails_with_a_hint_on_how_to_fix_it(
         canary(planted).test_every_order()
 
 
-def test_tools_accept_a_controllers_exit_only_after_its_work_is_done(finding):
+def test_every_test_tool_reports_a_controller_that_exits_before_its_work_is_done(finding):
     class Patient(Visitor):
         def settled(self, model):
             return model.phase != "ringing"

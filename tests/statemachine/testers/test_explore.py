@@ -24,7 +24,7 @@ def test_a_complete_exploration_reports_its_state_count_and_fault_limit():
     ]
 
 
-def test_states_that_were_never_reached_are_named():
+def test_exploration_lists_the_states_that_it_never_reached():
     result = explore(controller, start)
     assert result.unreached == ("ringing", "rung")
     assert "Never reached: ringing, rung." in str(result)

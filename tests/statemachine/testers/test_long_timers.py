@@ -118,7 +118,7 @@ def test_exploration_finds_a_missing_retry_quickly_despite_a_repeating_timer():
     assert result.states < 1000
 
 
-def test_explore_passes_a_correct_controller_within_a_time_limit():
+def test_exploring_a_controller_with_a_repeating_timer_passes_once_time_is_limited():
     assert "Set `seconds`" in str(explore(controller, start, settled=valid, max_states=50))
     result = explore(controller, start, settled=valid, seconds=12 * MONTH)
     assert result

@@ -67,5 +67,5 @@ def test_hypothesis_finds_a_deliberate_bug_in_the_saga_example_in_nine_of_ten_ru
     assert found >= 9
 
 
-def test_the_correct_saga_passes(finding):
+def test_no_test_tool_finds_a_bug_in_the_unmodified_saga_example(finding):
     assert finding(saga.controller, saga.start, saga.Services) == ""

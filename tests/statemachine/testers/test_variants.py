@@ -44,7 +44,7 @@ def violation(run, *arguments):
     return raised.value
 
 
-def test_a_bug_that_fails_an_oracle_and_an_invariant_is_reported_with_both():
+def test_the_failure_report_names_both_the_oracle_and_the_invariant_that_a_bug_breaks():
     found = violation(Careless(2).go)
     assert found.oracle == "counts_presses"
     assert "counts_presses: it rang at zero" in str(found)

@@ -24,7 +24,7 @@ from tests.simulation.simulated.etcd.contract import (
 )
 
 
-def test_a_new_cluster_of_one_serves(cluster: Cluster) -> None:
+def test_a_new_single_member_cluster_serves_reads_and_writes(cluster: Cluster) -> None:
     """Status and writes work, and a progress probe does not change the revision."""
     bootstrap(cluster, 1)
     # The cluster's version is agreed on through raft, too, a moment after the first leader.

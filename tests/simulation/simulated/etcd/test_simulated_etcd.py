@@ -184,7 +184,7 @@ def test_a_member_removed_during_a_partition_exits_only_after_the_partition_heal
     assert "permanently removed" in gone.log[-1]
 
 
-def test_an_empty_member_with_another_token_starts_a_second_cluster() -> None:
+def test_a_member_with_no_data_and_a_different_cluster_token_starts_a_second_cluster() -> None:
     """Nothing in etcd prevents this."""
     world = World()
     world.bootstrap(1)

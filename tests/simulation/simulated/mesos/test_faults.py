@@ -112,7 +112,7 @@ def whole(world: MinimalWorld) -> bool:
     return len(registered) == len(mesos.agents) and world.scheduler.model.mesos.subscribed
 
 
-def test_an_agent_that_has_power_cannot_be_marked_gone() -> None:
+def test_the_simulation_refuses_to_mark_an_agent_gone_while_its_host_is_on() -> None:
     world = MinimalWorld(1)
     world.run(5.0)
     with pytest.raises(ImpossibleWorld, match="has power"):
