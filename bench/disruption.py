@@ -96,6 +96,7 @@ def main() -> None:
     etcd = options.etcd.absolute()
     if options.inside:
         # This is the child process that `_run_in_namespaces` has started for one event.
+        # `apart.run` exits instead of returning.
         name, folder = options.inside
         apart.run(partial(_measure, EVENTS[name], etcd, Path(folder), options.timeout))
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # stop the clusters, too

@@ -125,7 +125,7 @@ def election_workload() -> Workload:
         world.processes[number] = world.start(number)
         process = world.processes[number]
         world.clock.run_while(lambda: not process.ready, world.clock.now + 60.0)
-        return 1.0
+        return 1.0  # the number of elections
 
     return run_once
 

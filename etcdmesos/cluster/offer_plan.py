@@ -98,7 +98,7 @@ def _hold_deadline(model: Model, offer_id: str) -> float:
     if offer_id in model.reserved_offers():
         hold_seconds = settings.place_limit  # Its member is being added to etcd's member list.
     elif model.phase == "recovering":
-        hold_seconds = settings.gang_limit  # as briefly as for a bootstrap that lacks offers
+        hold_seconds = settings.gang_limit  # The brief hold that a bootstrap also uses.
     else:
         hold_seconds = settings.elsewhere  # A better agent may make an offer in this time.
     return received_at + hold_seconds
@@ -237,12 +237,14 @@ def _ruled_out_agents(
     model = context.model
     settings = context.model.settings
     offers = [held.offer for held in model.offers.values()]
+    # If further members follow this one, they can still even out the spread.
     more_to_come = model.record.target_size - len(staying) > 1
     unix_now = model.unix_time(context.now)
     shortages = placement.shortages_by_agent(offers, settings)
     ruled_out = dict(model.offer_search.ruled_out)
     for offer in offers:
         violated = first_violated(settings.constraints, offer, staying, more_to_come=more_to_come)
+        # Each reason below overrides the one before it.
         reason = shortages.get(offer.agent_id) or str(violated or "")
         if offer.agent_id in crowded:
             reason = "the data of former members"

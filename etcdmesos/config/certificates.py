@@ -86,6 +86,7 @@ def _check_member_certificates(config: SchedulerConfig, authority: Authority) ->
             f"-ca-cert-file={certificate}: has expired ({iso(authority.until)}): renew it, or "
             "create a new CA with etcd-mesos-ctl ca init"
         )
+    # Test the CA with a certificate for a made-up member.
     trial = member_contents(
         framework=config.framework,
         member="trial",

@@ -95,6 +95,7 @@ def run(
         _inject_faults(world)
         settle(world)
         _finish_migration(world)
+        # With persistent volumes, also check that an uninstall leaves nothing behind.
         record = world.ledger.saved_record
         if (
             world.initial_settings.volumes
@@ -142,6 +143,7 @@ def _inject_faults(world: World) -> None:
     Unless `options.early` is set, wait for a healthy cluster in between.
     """
     for kind in (registered()[name] for name in world.options.faults):
+        # `opens` marks a fault that is also injected once at the start of the run.
         if kind.opens:
             world.inject(kind(pick=world.seed, seconds=world.options.fault_seconds))
     if not world.options.early:

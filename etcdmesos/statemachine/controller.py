@@ -167,6 +167,7 @@ class Controller(Generic[C, M, R]):
         functions = {self._current_name(name): function for name, function in functions.items()}
         if unknown := functions.keys() - chart.conditions.keys() - chart.actions.keys():
             raise TypeError(f"the chart has no {', '.join(sorted(unknown))}")
+        # There are two tables of functions by name: the conditions and the actions.
         tables = (
             {name: functions.get(name, function) for name, function in table.items()}
             for table in self._tables

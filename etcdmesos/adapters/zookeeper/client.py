@@ -463,7 +463,10 @@ class RepeatFilter(logging.Filter):
         self._logged_at: dict[str, float] = {}
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Return False, which drops the log message, if the same text was logged recently."""
+        """Return False, which drops the log message, if the same text was logged recently.
+
+        A message that contains the text `_reset_on` makes the filter forget all earlier ones.
+        """
         text = record.getMessage()
         now = time.monotonic()
         if self._reset_on in text or len(self._logged_at) >= MAX_TRACKED_MESSAGES:

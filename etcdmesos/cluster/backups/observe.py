@@ -120,7 +120,7 @@ def handle_backup_verified(context: Context) -> Context:
         context = context.update(
             reseed_view=evolve(context.model.reseed_view, uploaded_undo=manifest.name)
         )
-        # The next backup is due at once, whether the rollback completes or is abandoned.
+        # The next backup is due at once, whether that restore completes or is abandoned.
         view = evolve(view, due_at=context.now)
     of_former_member = manifest.leftover
     if of_former_member:  # it is no backup of this cluster, so the schedule stays as it is

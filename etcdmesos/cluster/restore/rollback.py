@@ -121,7 +121,7 @@ def rollback_check_command(
         room=max_snapshot_bytes(model),
         trial=Trial.REQUIRED,
         with_log=source.at is not None,
-        living=True,
+        living=True,  # the backup is to replace a running cluster
     )
 
 

@@ -251,8 +251,9 @@ class TakeoverContested(Fault):
         first, second = world.schedulers
 
         def contest(successor: SchedulerHost, other: SchedulerHost) -> None:
+            """Freeze the first scheduler that claims the record, unless the faults have ended."""
             for scheduler in world.schedulers:
-                scheduler.before_next_epoch_claim(None)
+                scheduler.before_next_epoch_claim(None)  # remove the hook
             if world.healed:
                 return
             world.clock.call_after(0.0, self._freeze_successor, world, successor, other)

@@ -133,15 +133,18 @@ def the_deposed_order_nothing(_ledger: Ledger, fact: ExecutorCommandReceived) ->
 
 @oracle(Invariant.PAUSED, Stepped)
 def the_paused_change_nothing(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
-    """Check that a paused scheduler with no change in progress sends only backup commands."""
+    """Check that a paused scheduler with no change in progress leaves the cluster as it is.
+
+    Messages to executors are allowed, because backups need them.
+    """
     record = fact.before.record
     now = fact.before.unix_time(fact.now)
     pause = record.pause
     if pause is None or fact.step.model.record.pause is None or 0 < pause.until <= now:
         return  # not paused, resumed in this step, or the pause has expired
-    joining = any(member.step is not Step.VOTER or member.renewal for member in record.members)
-    if joining or record.change or record.reseed or record.restore or record.uninstalling:
-        return
+    member_changing = any(m.step is not Step.VOTER or m.renewal for m in record.members)
+    if member_changing or record.change or record.reseed or record.restore or record.uninstalling:
+        return  # a change that is in progress may continue
     for command in fact.step.commands:
         if isinstance(command, Kill) and record.member_of_task(command.task_id) is None:
             continue  # a task that belongs to no member may still be killed
@@ -191,6 +194,7 @@ def nothing_changes_without_links(ledger: Ledger, fact: Stepped) -> Iterator[str
         - knowledge.launched_tasks
         - launched
     )
+    # Only launches on existing data are allowed before all tasks are reconciled.
     if unreconciled and not all(
         isinstance(command, Launch) and _reuses_data(command) for command in changes
     ):
@@ -324,6 +328,7 @@ def the_deposed_are_not_obeyed(ledger: Ledger, fact: MasterCallExecuted) -> Iter
             return
         for member in record.members:
             ids = {i for task in member.tasks for i in (task.id, task.executor_id)}
+            # A saved removal or restart (`renewal`) justifies the kill.
             if target in ids and member.step is not Step.REMOVING and not member.renewal:
                 yield (
                     f"{target} is being stopped, "

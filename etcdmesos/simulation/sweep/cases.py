@@ -100,7 +100,10 @@ def cases(operation: str) -> Iterator[Case]:
 
 @cache
 def count_saves(name: str) -> int:
-    """Return how often the record is saved during the operation `name` when nothing fails."""
+    """Return how often the record is saved during the operation `name` when nothing fails.
+
+    Sending one of `UNSAVED_COMMANDS` counts as a save too.
+    """
     operation = OPERATIONS[name]
     world = World(operation.options)
     save_facts = _start_operation(world, operation)

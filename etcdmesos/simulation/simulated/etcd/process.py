@@ -344,13 +344,14 @@ class EtcdProcess:
         """Handle an applied entry: track backend flushes, act on it, and respond to its client."""
         now = self.clock.now
         if now - self._batch_began >= _BACKEND_FLUSH_SECONDS:
-            self._flushed = index - 1
+            self._flushed = index - 1  # the earlier entries are on disk, and a new batch begins
             self._batch_began = now
         if self.world.on_applied is not None:
             self.world.on_applied(self, index, entry)
         if entry.kind in CONFIGURATION_KINDS:
             self._on_membership_changed()
         elif entry.kind is Kind.PUBLISH and entry.data[0] == self.member_id and not self.ready:
+            # etcd serves clients once it has applied the entry that announces its own ID.
             self.ready = True
             self.world.report_event(self, "ready")
             self.server.serve_waiting_requests()

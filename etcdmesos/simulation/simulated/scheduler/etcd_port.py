@@ -133,6 +133,7 @@ class EtcdPort:
             return MemberProbed(member=command.member, health=health, fsyncs=fsyncs, delay=measured)
 
         def answered(answer: Any) -> None:
+            # A scheduler that is short of CPU sees the answer late, and measures a longer delay.
             own_wait = self._cpu_wait()
             post = self._result_callback(command, partial(probed, own_wait))
             if own_wait:
