@@ -269,6 +269,7 @@ def find_imports(module: str, path: Path) -> Iterator[str]:
                 yield from (name.name for name in names)
             case ast.ImportFrom(module=source, names=names, level=level):
                 parts = package.split(".")
+                # Resolve a relative import.  `level` is its number of leading dots.
                 start = ".".join(parts[: len(parts) - level + 1]) + "." if level else ""
                 origin = (start + (source or "")).rstrip(".")
                 if is_project_module(origin) and module_file(origin) is None:
@@ -295,7 +296,10 @@ def archive_path(module: str, path: Path) -> str:
 
 
 def package_data(package: str, folder: Path, charts: str) -> dict[str, bytes]:
-    """Return the data files of a package: charts, pages, or the manual with its folders."""
+    """Return the data files of a package: charts, pages, or the manual with its folders.
+
+    `charts` is the glob pattern for the state charts to include.  YAML is converted to JSON.
+    """
     base = package.replace(".", "/")
     paths = folder.glob({MANUAL: "**/*", CHARTS: charts}.get(package, "*"))
     return {
@@ -365,6 +369,7 @@ def content_of(distribution: Distribution) -> dict[str, bytes]:
 
 
 def should_bundle(path: PurePosixPath) -> bool:
+    """Return whether this file of an installed dependency belongs in the executable."""
     if path.parts[0].endswith(".dist-info"):
         return re.match(r"METADATA$|LICEN[CS]E|COPYING|NOTICE", path.name) is not None
     if path.parts[0] == "..":  # scripts and data in bin/ and share/

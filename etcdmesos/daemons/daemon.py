@@ -92,7 +92,7 @@ class Daemon(ABC):
             self.stop()
             raise
         if not self._started.done():
-            self.wait()
+            self.wait()  # The daemon ended before it had started, so raise its error, if any.
         return self
 
     def __exit__(self, error_class: type[BaseException] | None, *_: object) -> None:

@@ -86,6 +86,7 @@ def scheduler_unit(
     """Return the text of a scheduler's systemd unit.
 
     Default flags are added to `command`, except those that the config file (`configured`) sets.
+    `written` has the folders that the scheduler writes to, if known.
     """
     folder = f"etcd-mesos/{cluster}".rstrip("/")
     defaults = {

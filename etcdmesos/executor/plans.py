@@ -58,7 +58,7 @@ def plan_start(context: Context) -> Context:
     assert model.spec is not None
     if etcd.process is not Process.NONE or lacks_certificate(model):
         return context
-    run = etcd.run + 1
+    run = etcd.run + 1  # the starts of etcd are numbered from 1
     disk_bytes = model.task.disk_bytes if model.task is not None else 0
     is_first_start = run == 1
     return context.with_etcd(process=Process.ASKED, run=run).emit(

@@ -355,6 +355,7 @@ class Finder:
         """Return the current cluster from the members' responses.  Raises NotFound."""
         lists: Sequence[MemberList] = tuple(by_url.values())
         if not all(listing.whole for listing in lists):
+            # Some members have listed only themselves, so combine the lists of each cluster.
             lists = merge_partial_lists(lists, self._last_found, failures)
         return choose_cluster(
             MemberResponses(lists=lists, failures=tuple(failures.values())),

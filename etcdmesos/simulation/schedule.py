@@ -164,6 +164,7 @@ def settle(world: World, within: float = SETTLE_TIMEOUT_SECONDS) -> None:
     while world.clock.now < until:
         model = world.scheduler.model
         if model is not None and adoption_retry_blocker(model) is not None:
+            # The faults made the scheduler stop adopting an external cluster, so resume that.
             world.operator.resume()
         if _is_settled(world):
             world.run(STABLE_SECONDS)
@@ -174,6 +175,7 @@ def settle(world: World, within: float = SETTLE_TIMEOUT_SECONDS) -> None:
     settled = world.observer.final_state()
     if world.trace.on and settled.model is not None:
         world.say("at rest", f"{settled.model.phase}: {why(settled.model, settled.now)}")
+    # Let the oracles check the final data, state and change log.
     world.see(world.observer.final_data())
     world.see(settled)
     if (log := world.observer.log.final_state()) is not None:
@@ -268,7 +270,7 @@ class Report:
     def add(self, outcome: Outcome) -> None:
         """Add one run to the totals."""
         self.schedules += 1
-        self.full_schedules += outcome.counts
+        self.full_schedules += outcome.counts  # a bool: whether it counts as a full run
         self.simulated_seconds += outcome.simulated_seconds
         self.steps += outcome.steps
         self.writes += outcome.writes

@@ -16,7 +16,7 @@ def handle_leadership_gained(context: Context) -> Context:
     A read that is in progress is marked stale: the previous scheduler may have saved since it
     began.
     """
-    event_of(context, e.LeadershipGained)
+    event_of(context, e.LeadershipGained)  # only checks the event's type
     leadership = context.model.leadership
     store = context.model.store
     if leadership.held:

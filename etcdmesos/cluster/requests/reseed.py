@@ -214,7 +214,8 @@ def _describe_steps(model: Model, now: float, seed_name: str) -> list[str]:
 def _describe_change_log(model: Model, seed_name: str) -> list[str]:
     """Describe which newer writes a reseed would recover from the change log, without reading it.
 
-    `seed_name` is the member to reseed from, or "" for the best survivor.
+    `seed_name` is the member to reseed from, or "" for the best survivor.  The text belongs to a
+    dry run, whose "step 4" restores that member's snapshot as a new cluster.
     """
     if not model.settings.change_log_interval:
         return []

@@ -168,7 +168,7 @@ def server_task(
     task = member.tasks[-1]
     secure = member.scheme == "https"
     # Peers cannot reach a member at a new address, so etcd starts there only for a new cluster.
-    seed = seed_of(record)
+    seed = seed_of(record)  # the member from which a reseed starts its new cluster
     only_holds_data = bool(task.new_address) and (seed is None or seed.name != member.name)
     # If this is true, the executor does not start etcd until it is told to restore a snapshot.
     waits_for_restore = only_holds_data if own_data else record.restore is not None
@@ -196,6 +196,7 @@ def server_task(
     )
     resources = _task_resources(member, place, record, settings)
     volume_flag = f" -volume={CONTAINER_PATH}" if member.volume else ""
+    # A `certified` member has a certificate although its URLs use http.
     tls_flag = " -tls" if secure or member.certified else ""
     return Task(
         id=task.id,

@@ -66,7 +66,11 @@ class DamageLedger:
             self.requested_seeds.add(fact.event.member)
 
     def note_command(self, fact: f.CommandSent, knowledge: SchedulerKnowledge) -> None:
-        """Note who is damaged or marked corrupt when a comparison, backup or removal starts."""
+        """Note who is damaged or marked corrupt when a comparison, backup or removal starts.
+
+        "Damaged" members really have had wrong data.  "Marked" ones were saved as corrupt.  For
+        each scheduler, only its last hash comparison counts, and only during a CORRUPT alarm.
+        """
         command = fact.command
         if isinstance(command, HashMembers) and knowledge.ids_in_corrupt_alarms():
             self.damaged_at_comparison[fact.process] = set(self.ever_damaged)

@@ -156,7 +156,8 @@ def _check_final_data(ledger: Ledger, fact: DataAtRest) -> Iterator[str]:
     data = ledger.data
     copies = fact.census.copies
     required = _required_writes(ledger)
-    if fact.keys is None:  # whether a cluster must serve is a question of liveness
+    if fact.keys is None:
+        # No cluster has a leader.  Only check that the product destroyed no last copy of a write.
         kept = {key for copy in copies if not copy.destroyed for key in copy.keys}
         gone = [write for write in required if write.key not in kept]
         yield from _report_avoidable_loss(
@@ -164,10 +165,11 @@ def _check_final_data(ledger: Ledger, fact: DataAtRest) -> Iterator[str]:
         )
         return
     yield from _check_initial_data(ledger, fact.cluster)
-    position = data.position(fact.cluster)
+    position = data.position(fact.cluster)  # clusters are numbered in the order of their start
     beginning = data.clusters.get(fact.cluster)
     inherited = beginning.fact.keys if beginning is not None else frozenset()
     missing = [write for write in ledger.acknowledged.values() if write.key not in fact.keys]
+    # The final cluster must have the writes that it acknowledged, and those that it began with.
     if lost := [w.key for w in missing if w.cluster == fact.cluster or w.key in inherited]:
         yield f"cluster {fact.cluster} has lost {_describe_lost_writes(ledger, lost)}"
     # Find writes that a reseed's new cluster took before it was discarded for an earlier one.
@@ -177,6 +179,7 @@ def _check_final_data(ledger: Ledger, fact: DataAtRest) -> Iterator[str]:
         """Return whether the scheduler should have recovered `write` from this disk or backup."""
         if any(_went_to_abandoned_reseed(ledger, consent, write) for consent in data.consents):
             return False
+        # It is to blame if it destroyed the copy, or if the copy was only briefly unreachable.
         return copy.destroyed or copy.longest_away < ledger.settings.reseed_timeout
 
     yield from _report_avoidable_loss(ledger, "a seed was discarded with", gone, copies, usable)

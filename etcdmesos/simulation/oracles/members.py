@@ -203,6 +203,7 @@ def etcds_are_apart(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     )
     if not ledger.settings.single_instance_per_agent or fact.member not in members:
         return
+    # The directory has the form HOST:PATH.
     host = fact.directory.partition(":")[0]
     for executor, running in ledger.running_etcds.items():
         # A removed member does not count, although its etcd may not have exited yet.

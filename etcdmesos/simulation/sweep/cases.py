@@ -133,7 +133,8 @@ def run(
         )
         if case.fault not in BEFORE_THE_COMMANDS:
             world.run(COMMAND_DELIVERY_SECONDS)
-        # Each save hits another member.  Some faults happen only at multiples of 4.
+        # `pick` selects the fault's target, so it varies with the number of the save.  Some drastic
+        # faults apply only if it is a multiple of 4.
         seconds = LENGTHS[case.length]
         world.inject(registered()[case.fault](pick=4 * case.save, seconds=seconds))
         world.run(seconds + AFTERMATH_SECONDS)

@@ -265,7 +265,7 @@ class EtcdProcess:
         if self.paused:
             self._deferred_calls.append((function, arguments))
         elif self.host.cpu_wait():
-            self.call_after(0.0, function, *arguments)
+            self.call_after(0.0, function, *arguments)  # this adds the wait for the CPU
         else:
             function(*arguments)
 
@@ -389,6 +389,7 @@ class EtcdProcess:
         catch_up_entries = min(count, 5000)
         if index - raft.log.base_index >= count + catch_up_entries:
             compact_index = index - catch_up_entries
+            # Apply the entries that are dropped to the log's base, which acts as its snapshot.
             base = raft.log.base.copy()
             for old_index in range(raft.log.base_index + 1, compact_index + 1):
                 base.apply(old_index, raft.log.entry(old_index))
