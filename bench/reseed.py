@@ -96,7 +96,7 @@ def _measure_cpu(mebibytes: int, etcd: Path, size: int, first_port: int) -> tupl
             )
             address = survivor["host"], survivor["clientPort"]
             _fill("http://{}:{}".format(*address), mebibytes)
-            stand.healthy_members(admin_port)
+            stand.healthy_members(admin_port)  # waits until the cluster is healthy
             executor = stand.executor_pid(survivor["sandbox"])
             before = _cpu_seconds(executor)
             stand.kill_and_remove_data(others)
@@ -109,6 +109,7 @@ def _measure_cpu(mebibytes: int, etcd: Path, size: int, first_port: int) -> tupl
                 0.1,
             )
             reseed_cpu = _cpu_seconds(executor) - before
+        # The baseline: plain etcd forces a new cluster on the data that was kept.
         peer, client = ports = stand.bare_ports(first_port, 0)
         cluster = f"m0=http://127.0.0.1:{peer}"
         forced = stand.start_bare_etcd(

@@ -102,7 +102,7 @@ def probe_workload() -> Workload:
             world.client.status(f"http://h{number}:2379", lambda _: None)
         world.client.prove_progress("http://h0:2379", lambda _: None)
         world.clock.run_until(world.clock.now + 5.0)
-        return 5.0
+        return 5.0  # the simulated seconds
 
     return run_once
 

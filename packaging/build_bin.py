@@ -160,7 +160,7 @@ def build_if_changed(names: Iterable[str], folder: Path) -> None:
 
 
 def build(name: str, executable: Executable, folder: Path) -> None:
-    """Build the executable, and atomically replace `folder`/`name` with it.  Raises Refused."""
+    """Build the executable, and atomically replace `folder`/`name` with it.  Raises BuildError."""
     modules = reachable_modules(executable.entry, executable.empty_modules)
     distributions = required_distributions(modules)
     if forbidden := sorted(executable.forbidden & distributions.keys()):
@@ -218,7 +218,10 @@ def sandbox_start_error(program: Path) -> str:
 
 
 def reachable_modules(entry: str, empty_modules: Container[str] = ()) -> dict[str, Path]:
-    """Return the file of each project module that `entry` may import, even indirectly or lazily."""
+    """Return the file of each project module that `entry` may import, even indirectly or lazily.
+
+    `empty_modules` are bundled as empty files, so their imports are not followed.
+    """
     reached: dict[str, Path] = {}
     pending = [entry]
     while pending:

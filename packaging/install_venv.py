@@ -100,6 +100,7 @@ def ensure_ensurepip() -> None:
 
 
 def install_runtime() -> None:
+    """Install the project, its build tools and its runtime dependencies into .venv."""
     entries = runtime_entries(LOCK.read_text())
     print_stderr(f"venv: installing {len(entries)} packages for the executables")
     install_locked(BUILD_LOCK)

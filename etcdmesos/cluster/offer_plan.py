@@ -204,10 +204,10 @@ def _staying_members(context: Context) -> list[Member]:
     return [
         member
         for member in model.record.members
-        if member.name not in model.placements
+        if member.name not in model.placements  # those are still being added
         and member.name not in to_replace
-        and not member.leaves_individually
-        and member.outside is None
+        and not member.leaves_individually  # those are already marked for replacement
+        and member.outside is None  # it runs on Mesos
     ]
 
 

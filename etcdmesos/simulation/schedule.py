@@ -282,7 +282,7 @@ class Report:
             self.violations.append(outcome)
 
     def text(self, seconds: float, *, counters: bool = True) -> str:
-        """Return the summary of a run that took `seconds`, with or without the long counters."""
+        """Return the summary of all runs, which took `seconds`.  `counters` adds counts by name."""
         days = self.simulated_seconds / 86400
         full = (
             f"{self.full_schedules} of them full (reached healthy, at least 5 faults and 100 steps)"

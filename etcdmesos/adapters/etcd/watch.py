@@ -193,12 +193,13 @@ class Watch:
             except StreamFailed as error:
                 if not str(error).startswith(REFUSED_PREFIX):
                     raise
+                # etcd itself has refused the call, so report it like any other refused request.
                 raise GatewayError(
                     Outcome.REFUSED, str(error).removeprefix(REFUSED_PREFIX)
                 ) from error
             # Decoding raises an error if etcd has rejected the watch.
             self._decoder.revisions(responses[0])
-            cleanup.pop_all()
+            cleanup.pop_all()  # success, so the stream stays open
         return responses, stream
 
     def _deliver(self, responses: Sequence[bytes]) -> None:

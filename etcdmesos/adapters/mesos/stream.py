@@ -231,6 +231,7 @@ class EventStream(Connection):  # type: ignore[misc]
         """
         body = self._parser.recv_body()
         if self._stream_id is None:
+            # The headers announced no event stream, so this is an error response.
             self._error_body += body
             done = at_end or self._parser.is_message_complete()
             if done or len(self._error_body) > _MAX_ERROR_BODY_BYTES:

@@ -24,7 +24,8 @@ def measure_performance(
 ) -> MemberView:
     """Return the member's stall time, fsync times and response times, updated with `probe`.
 
-    The view's other fields keep their defaults.  Samples of a busy member are left out.
+    The view's other fields keep their defaults.  Samples are left out while the member is busy
+    defragmenting or sending a snapshot.
     """
     view = model.member_view(member.name)
     peers = [

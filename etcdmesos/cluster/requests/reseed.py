@@ -59,6 +59,7 @@ def reseed_request_blocker(model: Model, now: float, seed_name: str) -> Reason |
     if blocker := gate.blocker(model, BeginReseed(by_operator=True), now):
         return blocker
     seed = seed_of(model.record)
+    # `seed` is the member that is already starting a new cluster, if any.
     if seed is not None and not seed_exited_or_timed_out(model, seed, now):
         waiting = Reason(Code.WAITING_FOR_SEED, member=seed.name)
         return refusal(f"a reseed is in progress: {waiting}")

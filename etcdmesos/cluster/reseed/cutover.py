@@ -61,7 +61,7 @@ def _reseed_history_entry(
     model: Model, reseed: Reseed, seed: Member, now: float
 ) -> CompletedReseed:
     """Return the entry for `Record.reseeds` that describes this successful reseed."""
-    chosen = reseed.chosen
+    chosen = reseed.chosen  # the snapshot from which the member `seed` started the new cluster
     assert chosen is not None
     revision = committed_revision(chosen.revision, chosen.tail)
     return CompletedReseed(
@@ -78,7 +78,7 @@ def _reseed_history_entry(
         backup=reseed.point.name if reseed.point is not None else "",
         survivor_revision=reseed.survivor_revision,
         log_fault=reseed.log_fault,
-        unacknowledged=True,
+        unacknowledged=True,  # the operator has yet to acknowledge that writes may be lost
     )
 
 

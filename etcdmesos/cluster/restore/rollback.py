@@ -143,7 +143,7 @@ def stop_members(context: Context, point: RestorePoint, undo_backup: str) -> Con
     moment = f" at {point.moment}" if point.moment is not None else ""
     begun = Begun(
         why=f"the operator requested a rollback to {point.name}{moment}",
-        unproven=False,
+        unproven=False,  # require proof that the old cluster can no longer serve
         by_operator=True,
         point=point,
         before=undo_backup,

@@ -58,6 +58,7 @@ class Protections:
         """
         with_target = self if self.target else other
         retentions = self.retentions
+        # Keep the retention policies of both, except those that another policy already covers.
         for new in other.retentions:
             if not any(old.keeps_as_much_as(new) for old in retentions):
                 retentions = (*(old for old in retentions if not new.keeps_as_much_as(old)), new)

@@ -177,6 +177,7 @@ def _phase_history(before: Model, after: Model, now: float) -> Iterator[HistoryE
     explanation = describe_planned_work(after, now) or join_reasons(phase_reasons)
     text = f"{before.phase} -> {after.phase}: {explanation}"
     about: dict[str, str | bool] = {"phase": after.phase}
+    # "serving" means that a quorum commits proposals.  Leave it out while that is unknown.
     if availability.commits or availability.state is not State.UNKNOWN:
         about["serving"] = availability.commits
     yield HistoryEntry(

@@ -168,7 +168,7 @@ def server_task(
     task = member.tasks[-1]
     secure = member.scheme == "https"
     # Peers cannot reach a member at a new address, so etcd starts there only for a new cluster.
-    seed = seed_of(record)  # the member from which a reseed starts its new cluster
+    seed = seed_of(record)  # the member that starts the new cluster of a reseed or restore
     only_holds_data = bool(task.new_address) and (seed is None or seed.name != member.name)
     # If this is true, the executor does not start etcd until it is told to restore a snapshot.
     waits_for_restore = only_holds_data if own_data else record.restore is not None

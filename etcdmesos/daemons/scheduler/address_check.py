@@ -22,6 +22,7 @@ class AddressCheck:
     def __init__(
         self, addresses: Addresses, detector: MasterDetector, stop: Callable[[], None]
     ) -> None:
+        """If the address was detected, not configured, check it once ZooKeeper names a master."""
         self.error = ""
         """Why the scheduler was stopped, if it was."""
         self._advertised, self._stop = addresses.advertised, stop

@@ -93,6 +93,7 @@ class CommandExecutor:
                 self._subscribe()
                 last_contact = time.monotonic()
             if time.monotonic() - last_contact >= self._recovery_timeout:
+                # This is no Mesos event.  It makes the main loop kill the task: the agent is gone.
                 self._events.put({"type": "ALONE"})
                 return
             time.sleep(random.uniform(0, self._max_backoff))  # noqa: S311 - no secret

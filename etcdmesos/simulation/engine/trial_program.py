@@ -267,6 +267,7 @@ class Program(Supervised[Any, Any]):
         world.see(Stepped(event=event, before=model, step=step))
         self._wake_at = step.wake_at
         self._unsaved_events.append(event)
+        # If no save is due now or waits for a retry, a crash cannot lose what the events changed.
         if step.save is None and getattr(step.model, "save_at", None) is None:
             self.mark_events_durable()
         return step

@@ -102,7 +102,7 @@ class SchedulerCrashesAtChange(Fault):
         def should_crash(command: Command) -> bool:
             nonlocal changes_left
             if changes_left < 0:
-                return True
+                return True  # this is the first command after the chosen change
             if isinstance(command, AddLearner | PromoteLearner | RemoveMember):
                 changes_left -= 1
                 return changes_left < 0 and not crash_after

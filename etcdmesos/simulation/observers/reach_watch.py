@@ -43,6 +43,7 @@ class Outage:
         """Start, extend or end the outage with the result of one reachability poll.
 
         `watched` is the number of seconds since the last poll, or 0 if no scheduler can act.
+        If the last outage ended too recently for a scheduler to notice, it is extended.
         """
         self.ongoing = down
         if not down:

@@ -78,6 +78,7 @@ def _check_initial_data(ledger: Ledger, cluster: str) -> Iterator[str]:
         ):
             return False
         # `destroyed` means by etcd-mesos, which is no excuse.  `away` is seconds unreachable.
+        # A reseed must wait `timeout` for an unreachable copy.  An automatic restore need not.
         return copy.destroyed or (copy.away < timeout and (copy.reachable or not auto_restore))
 
     lost = [
@@ -240,6 +241,7 @@ def revisions_never_go_back(ledger: Ledger, fact: WriteAcknowledged) -> Iterator
         return
     if (duplicate := data.write_by_revision.get(fact.revision)) is not None:
         yield f"revision {fact.revision} was issued twice: for {duplicate.key} and for {fact.key}"
+    # Only a cluster's first write is compared with those of earlier clusters.
     if fact.cluster in data.clusters_with_writes:
         return
     for write in data.write_by_revision.values():
