@@ -100,6 +100,7 @@ class FlagValues(dict[str, Any]):
         except BadUsage as error:
             message = str(error)
             files = {re.escape(setting.file) for setting in self.from_file.values()}
+            # Leave the message alone if it already has a FILE:LINE.
             if not any(re.search(rf"{file}:\d", message) for file in files):
                 error.args = (self.with_location(message),)
             raise

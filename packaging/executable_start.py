@@ -42,13 +42,15 @@ def start(entry: str, native: "dict[str, str]") -> None:
     # Imported objects stay alive, and scanning them for garbage takes a tenth of the startup time.
     gc.disable()
     archive = __loader__  # type: ignore[name-defined]
-    own_python = os.path.exists(f"{sys.prefix}/{OWN_PYTHON}")
-    if own_python:
+    python_is_bundled = os.path.exists(f"{sys.prefix}/{OWN_PYTHON}")
+    if python_is_bundled:
         configure_bundled_python()
     try:
-        use(archive, own_python)
+        # Import modules from the precompiled code in the archive.
+        use(archive, python_is_bundled)
         if native:
             sys.meta_path.insert(0, NativeModules(native))
+        # A daemon reads from a copy, because an upgrade may overwrite the archive while it runs.
         copy_thread = redirect_reads_to_copy(archive.archive) if entry in DAEMON_ENTRIES else None
         import importlib
 
@@ -75,6 +77,7 @@ def redirect_reads_to_copy(path: str) -> "Thread":
     read = zipimport._get_data  # type: ignore[attr-defined]
 
     def read_latest(archive: str, entry: "tuple[Any, ...]") -> bytes:
+        # The last file is the copy once that is complete, and until then the original.
         source = f"/proc/self/fd/{files[-1].fileno()}" if archive == path else archive
         content: bytes = read(source, entry)
         return content
@@ -203,7 +206,10 @@ OWN_PYTHON = "etcd-mesos-python"
 
 
 def use(archive: "zipimporter", own_python: bool) -> None:
-    """Install the import finders that load modules from the precompiled code in `archive`."""
+    """Install the import finders that load modules from the precompiled code in `archive`.
+
+    With `own_python`, the bundled Python is running, whose standard library is precompiled too.
+    """
     base_paths = {PREPARED: archive.archive}
     if own_python:
         # The standard library's zip is the first entry of sys.path after this archive.

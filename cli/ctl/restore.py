@@ -238,10 +238,12 @@ def _key_restore_json(result: RestoredKeys) -> dict[str, Any]:
 
 def _summary_lines(result: RestoredKeys, values: Values, *, dry_run: bool) -> Iterator[Line]:
     """Yield the summary of a key restore, or of its dry run."""
-    deleted = counted(result.created.count, "deleted key")
-    changed = counted(result.overwritten.count, "changed key")
-    put = "would be put back" if dry_run else "put back"
-    yield Line(f"{put}: {deleted}, {changed}")
+    # The texts say what had happened to a key since the backup: the restore creates a "deleted
+    # key", and may delete a "newer key".
+    recreated = counted(result.created.count, "deleted key")
+    overwritten = counted(result.overwritten.count, "changed key")
+    put_back = "would be put back" if dry_run else "put back"
+    yield Line(f"{put_back}: {recreated}, {overwritten}")
     if result.deleted.count:
         newer = counted(result.deleted.count, "newer key")
         yield Line(f"{'would be deleted' if dry_run else 'deleted'}: {newer}")
@@ -252,7 +254,7 @@ def _summary_lines(result: RestoredKeys, values: Values, *, dry_run: bool) -> It
         yield from key_list_lines(result.created, "keys to create", colour="")
         yield from key_list_lines(result.overwritten, "keys to overwrite", colour="")
         yield from key_list_lines(result.deleted, "keys to delete", colour="")
-    yield from key_list_lines(result.without_lease, f"{put} without the lease that they had")
+    yield from key_list_lines(result.without_lease, f"{put_back} without the lease that they had")
     if result.without_lease.count:
         remedy = "use -skip-leased" if dry_run else "delete them"
         yield Line(f"these keys never expire: if they are locks, {remedy}")

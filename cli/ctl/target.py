@@ -72,9 +72,9 @@ def _scheduler_uses(client: Client, url: TargetUrl, config: RepositoryConfig) ->
     except (NoAnswer, Refused) as error:
         client.connection.reporter.warning(f"{error}; reading {url} without a scheduler")
         return False
-    folder = (status["backups"] or {}).get("target"), status["cluster_name"]
-    same_owner = config.framework_name in ("", status.get("framework_name"))
-    return same_owner and folder == (str(url), config.cluster_name)
+    scheduler_location = (status["backups"] or {}).get("target"), status["cluster_name"]
+    same_framework = config.framework_name in ("", status.get("framework_name"))
+    return same_framework and scheduler_location == (str(url), config.cluster_name)
 
 
 @contextmanager

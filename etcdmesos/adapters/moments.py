@@ -116,6 +116,7 @@ def start_time(text: str) -> float:
         seconds = units.seconds(text)
         return time.time() - seconds if seconds else 0.0  # noqa: TID251
     with suppress(UnknownForm):
+        # It is no duration, so try it as a date or a time of day.
         if unix_time := parse_range_bound(text).moment.time:
             return unix_time
     raise UnknownForm(f"'{text:.60}' is not a time: use 2h, 14:02, 2026-12-24 or @UNIXTIME")
@@ -158,12 +159,14 @@ def _from_clock_time(match: re.Match[str], now: float, default_zone: tzinfo | No
         )
         if not match["date"] and min(_possible_unix_times(wall)) > now:
             wall -= timedelta(days=1)
+        # These differ only if a daylight saving change skipped or repeated this time.
         first, second = _possible_unix_times(wall)
         local = datetime.fromtimestamp(first, UTC).astimezone(zone)
     except (ValueError, OverflowError, OSError) as error:
         raise ValueError(f"'{text:.60}' is not a valid time: {error}") from None
     if first != second:
         problem = _clock_change_message(text, first, second, zone)
+        # ClockChange tells the caller that the same text is valid on other days.
         raise ValueError(problem) if match["date"] else ClockChange(problem, Moment(time=first))
     if match["zone"]:
         return _from_unix_time(text, first, f"(time zone {_format_offset(local)})")

@@ -61,6 +61,8 @@ class Drill:
         """Describe the result, to follow the backup's name: "passed its restore drill in ..."."""
         if not self.passed:
             return f"failed its restore drill because it {self.failure}"
+        # `log_matches` is for the snapshot plus its change log, at a later revision.
+        # `hash_compared` is for the restored snapshot.  Each means that the hash was equal.
         if self.log_matches:
             hash_text = "has the members' hash after the backup"
         elif self.hash_compared:

@@ -199,6 +199,7 @@ class Log:
             beyond_gap, key=lambda ref: (ref.extent.after, not ref.folder, ref.extent.since)
         )
         only_in_memory = not first_after_gap.folder
+        # `resumed` marks a segment whose preceding revisions were never stored.
         never_stored = first_after_gap.extent.resumed or only_in_memory
         return reachable if never_stored else max(extent.last for extent, _ in beyond_gap)
 
@@ -310,6 +311,7 @@ class Log:
         If all are damaged, raise LogBroken with `after` as the last restorable revision.
         """
         faults = []
+        # The segment in memory has no folder, so it sorts first.
         for ref in sorted(choices, key=lambda ref: (bool(ref.folder), -ref.extent.last)):
             try:
                 return self.read(ref)
@@ -408,6 +410,7 @@ class Log:
         )
         started = (ref for ref in containing if ref.extent.since <= point.at)
         newest_first = self._headers_of(sorted(started, key=lambda ref: -ref.extent.since))
+        # A header lists the states of the users, each with the time at which it began.
         header = next((header for header in newest_first if header.users), None)
         if header is None:
             return None

@@ -70,6 +70,7 @@ class LogFolders:
         The backups' dates are out of order if a clock has jumped, so every folder is checked
         against the dates of the backups around it.
         """
+        # A folder's span has the dates of the previous backup, its own, and the next two.
         dates = [-math.inf, *(backup.taken_at for backup in self._backups), math.inf]
         spans = (
             dates[index : index + 2 * NEIGHBOUR_FOLDERS] for index in range(len(self._folders))

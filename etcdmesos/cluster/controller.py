@@ -278,6 +278,7 @@ class Controller(controller.Controller[Context, Model, Record]):
             phase=self.chart.definition.initial,
             phase_since=now,
             record=record,
+            # Without a leader election, this scheduler leads from the start.
             leadership=Leadership(held=not settings.elected),
         )
 

@@ -29,6 +29,7 @@ def auto_compaction(text: str) -> str:
     try:
         seconds = units.seconds(text, default_unit="h")
     except ValueError:
+        # The range check below rejects this.
         seconds = -1.0
     if not (seconds == 0 or 1 <= seconds < _MAX_GO_DURATION_SECONDS):
         raise ValueError(f"'{text:.40}' is neither 0 nor a time such as 30m, 12h, 1h30m or 7d")

@@ -31,6 +31,7 @@ def attach(
     """
     port = default = _Router(*built_in)
     with ExitStack() as on_error:
+        # The lambda closes whichever router `port` names when the error occurs.
         on_error.callback(lambda: port.close())
         if adapter is not None:
             port = _Router(adapter(runtime.post, default), default)

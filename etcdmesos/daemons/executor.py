@@ -119,6 +119,7 @@ def log_step(event: Event, before: Model, step: Step[Model, ExecutorRecord]) -> 
         kind = type(event.command).__name__
         level = logging.DEBUG if kind == "ProbeMember" else logging.WARNING
         log.log(level, "failed", extra={"command": kind, "reason": event.reason})
+    # Log only the status updates that this step has queued.
     known = {update.uuid for update in before.updates}
     for update in model.updates:
         if update.uuid not in known:

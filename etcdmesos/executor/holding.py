@@ -59,8 +59,8 @@ def begin_holding(context: Context) -> Context:
     (server/storage/wal: `MustSync`), and a kill loses that index.  Without a snapshot, the index is
     the only proof that the last writes are committed.
 
-    So etcd is killed at once only if there is a snapshot, if an abandoned reseed is being rolled
-    back (`undo`), or if the scheduler does not need this member's data (`at_once`).
+    So etcd is killed at once only if there is a snapshot, if an abandoned reseed must be undone
+    (`must_undo_seed`), or if the scheduler does not need this member's data (`at_once`).
     """
     model = context.model
     reseed = model.reseed
@@ -157,7 +157,7 @@ def end_hold(context: Context) -> Context:
 
 
 def plan_hold(context: Context) -> Context:
-    """Prepare for a reseed: stop etcd, roll back any abandoned reseed, and read the raft log."""
+    """Prepare for a reseed: stop etcd, undo any abandoned reseed, and read the raft log."""
     model = context.model
     reseed = model.reseed
     assert model.spec is not None
@@ -169,6 +169,7 @@ def plan_hold(context: Context) -> Context:
         if reseed.undo_failed:
             return context  # the scheduler's next command causes a retry
         return context.ask(_undo_seed_command(model))
+    # `held` is set while the scheduler wants etcd to stay stopped.
     if model.record.held is not None and reseed.log_end is None:
         return context.ask(ReadLog(data_directory=model.data_directory))
     return context
@@ -184,17 +185,18 @@ def cancel_data_operation(context: Context) -> Context:
 def _undo_seed_command(model: Model) -> PutBack:
     """Build the command that moves the member's original data back after an abandoned reseed.
 
-    The data of that reseed (a failed seed) is kept, and the oldest such folders are deleted.
+    The data that the reseed created moves to a "failed-" folder.  The oldest such folders are
+    deleted, so that at most FAILED_SEEDS_KEPT remain.
     """
     reseed = model.reseed
     assert reseed.original is not None
-    failed_seeds = [path for path in reseed.kept if path.startswith(f"{ASIDE}/failed-")]
-    excess = max(0, len(failed_seeds) + 1 - FAILED_SEEDS_KEPT)  # this undo adds one
+    failed_folders = [path for path in reseed.kept if path.startswith(f"{ASIDE}/failed-")]
+    excess = max(0, len(failed_folders) + 1 - FAILED_SEEDS_KEPT)  # this undo adds one
     return PutBack(
         data_directory=model.data_directory,
         aside=original_data_path(model, reseed.original.generation),
         failed=f"{ASIDE}/failed-{reseed.original.generation}",
-        remove=tuple(failed_seeds[:excess]),
+        remove=tuple(failed_folders[:excess]),
     )
 
 
@@ -211,11 +213,12 @@ def handle_discard(context: Context, command: Discard) -> Context:
     record = model.record
     context = context.with_reseed(report_due=True)
     cluster_generation = command.in_force
+    # `seeded` is the generation of the reseed that replaces this member's data, if any.
     reseed_is_unfinished = record.seeded > cluster_generation
     is_serving = model.phase == "running" and record.held is None
     if not is_serving or reseed_is_unfinished:
         return context
-    # The last reseed has succeeded, so forget how to roll it back.
+    # The last reseed has succeeded, so forget how to undo it.
     context = context.with_record(seeded=NOT_SEEDED).with_reseed(original=None)
     old_paths = _unused_paths(context.model, model.reseed.kept, below_generation=command.before)
     return _mark_for_deletion(context, old_paths)
@@ -237,7 +240,7 @@ def _unused_paths(model: Model, paths: Iterable[str], *, below_generation: int) 
     Each reseed has a generation number.  A path without one in its name (0) is never returned.
     """
     reseed = model.reseed
-    # If this reseed is rolled back, the next one needs the snapshot of the member's own data.
+    # If this reseed is undone, the next one needs the snapshot of the member's own data.
     own_data_snapshot = reseed.original.snapshot if reseed.original is not None else None
     snapshot_with_log = reseed.extended
     restorable = (reseed.snapshot, snapshot_with_log, own_data_snapshot)
@@ -258,7 +261,7 @@ def reclaimable_space(model: Model) -> Room:
 
     These are the snapshots (`spare`) and data directories (`set_aside`) that reseeds left, oldest
     first.  A snapshot must stay while it is uploaded as a backup.  The member's original data must
-    stay while a reseed can be rolled back.
+    stay while a reseed can be undone.
     """
     assert model.task is not None
     reseed = model.reseed

@@ -51,6 +51,7 @@ def pure_step(controller: AnyController, model: Any, event: Event, now: float) -
     The controller saves only if the new record differs from the old one.  A change in place shows
     in both, so it would never be saved.
     """
+    # `on_record` names the saved fields.  Only models saved in the default JSON format are checked.
     uses_record_text = _record_codec(model.__class__, controller.commands) is not None
     saved_names = model.on_record if uses_record_text else ()
     before = {name: deepcopy(getattr(model, name, None)) for name in saved_names}

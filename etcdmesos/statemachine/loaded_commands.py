@@ -31,6 +31,7 @@ def same_commands(loaded: Sequence[Command], saved: Sequence[Command]) -> bool:
     missing = _difference(saved, loaded)
     if _difference(loaded, saved) or any(command.order_key is not None for command in missing):
         return False
+    # Only a format that returns LoadedCommands may drop commands.
     if not isinstance(loaded, LoadedCommands):
         return not missing
     # If a missing command was written, it must be among the entries that could not be parsed.

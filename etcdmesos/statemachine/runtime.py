@@ -137,6 +137,7 @@ class BaseRuntime(Generic[M, R]):
             return _result_or_error(lambda: self._store.save(request.record))
         if isinstance(request, Read):
             return _result_or_error(self._store.load)
+        # Unlike the loop's own Read, LoadRecord is a command, and is answered with an event.
         if isinstance(request, LoadRecord):
             self.post(self._loop.handle_load_result(_result_or_error(self._store.load)))
         elif isinstance(request, DeleteRecord | PutRecordAside):

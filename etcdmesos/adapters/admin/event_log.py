@@ -192,7 +192,8 @@ class EventLog:
     def _update_series(self, event: HistoryEntry, now: float) -> None:
         """Drop the stale series, and mark those that `event` supersedes.
 
-        A series tracks the repeats of one event.
+        A series counts the repeats of one event in a single entry.  Once it is superseded, as a
+        disconnection is by a reconnection, the next repeat normally gets a new entry.
         """
         for key, series in list(self._series.items()):
             entry = self._entries.get(series.global_id)
@@ -241,6 +242,7 @@ class EventLog:
     def _track_order(self, entry: Entry) -> None:
         """Update the operators' unfinished requests (orders), if `entry` starts or ends one."""
         about = entry.event.about
+        # A request's ID is in "order" when it begins, and in "ended" when it ends.
         if "ended" in about:
             self._unfinished_orders.pop(str(about["ended"]), None)
         elif (
@@ -276,6 +278,7 @@ class EventLog:
                 return "in_progress", ""
             for entry in reversed(self._entries.values()):
                 event = entry.event
+                # The event that reports the end of a request has its ID in "ended".
                 if event.about.get("ended") == order_id:
                     # Older schedulers stored the result only in the text.
                     result = str(event.about.get("result", event.text))
@@ -298,6 +301,7 @@ class EventLog:
         with self._lock:
             entries = list(self._entries.values())
             newest = self._last_position
+        # Counting from 1 gives the index just after the wanted entry.
         start = next((n for n, e in enumerate(entries, 1) if (e.origin, e.id) == wanted), 0)
         return entries[start:], newest
 

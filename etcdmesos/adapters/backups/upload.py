@@ -92,6 +92,7 @@ def send(
             _prefetch(_buffered_parts(source, size, upload_target, folder))
         ) as parts:
             return tuple(uploader.put_with_retries(part) for part in parts)
+    # These parts are too large to buffer, so they are streamed and cannot be retried.
     etags: list[str] = []
     for url, length in _part_urls_and_lengths(size, upload_target):
         etags.append(uploader.put(url, source.take(length), length))

@@ -18,24 +18,26 @@ def verify_identity(identity: Identity) -> tuple[Identity, Expiry]:
     accepts any valid chain, but OpenSSL stops at a trusted intermediate even if that has expired.
     So each CA certificate is tried alone.  Raises ssl.SSLError if none verifies it.
     """
-    loaded = split_certificates(identity.authorities)
+    ca_certificates = split_certificates(identity.authorities)
     # A renewed certificate supersedes the one with the same subject.
-    by_subject: dict[str, float] = {}
-    for authority in sorted(loaded, key=_expires_at):
+    expiry_by_subject: dict[str, float] = {}
+    for authority in sorted(ca_certificates, key=_expires_at):
         if _verifies(authority, identity):
-            by_subject[_subject(authority)] = _expires_at(authority)
-    if not by_subject:
+            expiry_by_subject[_subject(authority)] = _expires_at(authority)
+    if not expiry_by_subject:
         check_handshake(identity, identity.authorities)  # raises the exact reason
         raise ValueError("no CA certificate verifies it")
-    dates = list(by_subject.values())
-    own, *intermediates = map(_expires_at, split_certificates(identity.certificate))
+    ca_expiries = list(expiry_by_subject.values())
+    own_expiry, *intermediate_expiries = map(_expires_at, split_certificates(identity.certificate))
     expiry = Expiry(
-        own_until=own,
-        chain_until=min(dates + intermediates),
-        trusted_until=max(dates),
-        authorities=tuple(map(fingerprint, loaded)),
+        own_until=own_expiry,
+        chain_until=min(ca_expiries + intermediate_expiries),
+        trusted_until=max(ca_expiries),
+        authorities=tuple(map(fingerprint, ca_certificates)),
     )
-    lasting = (authority for authority in loaded if _expires_at(authority) >= expiry.trusted_until)
+    lasting = (
+        authority for authority in ca_certificates if _expires_at(authority) >= expiry.trusted_until
+    )
     return evolve(identity, authorities=b"".join(lasting)), expiry
 
 

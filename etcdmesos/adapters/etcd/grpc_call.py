@@ -139,7 +139,10 @@ def start_call(
     user_token: str,
     announced_length: int | None = None,
 ) -> H2Connection:
-    """Send the request as the connection's only stream.  Raises OSError."""
+    """Send a gRPC request as the connection's only HTTP/2 stream.  Raises OSError.
+
+    `announced_length`, if given, replaces the request's real length in the gRPC message prefix.
+    """
     # Imported late, because an executor does not need h2 to start.
     from h2.config import H2Configuration
     from h2.connection import H2Connection
@@ -183,6 +186,7 @@ def _read_messages(
         try:
             ended = process_frames(http2, block, buffer)
         except StreamFailed:
+            # Deliver the messages that arrived before the failure.
             yield from pop_complete_messages(buffer, MESSAGE_BYTES_MAX)
             raise
         yield from pop_complete_messages(buffer, MESSAGE_BYTES_MAX)

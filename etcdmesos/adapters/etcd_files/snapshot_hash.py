@@ -25,6 +25,7 @@ class SnapshotHash:
         """Add the snapshot's next block."""
         self.size += len(block)
         # Keep the last HASH_BYTES out of the body's hash, because they may be the trailing hash.
+        # `_tail` holds them back.  First hash the part of it that `block` pushes out.
         self._body_hash.update(self._tail[: max(0, len(self._tail) + len(block) - HASH_BYTES)])
         if len(block) >= HASH_BYTES:
             self._body_hash.update(memoryview(block)[:-HASH_BYTES])

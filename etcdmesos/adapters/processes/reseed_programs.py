@@ -102,6 +102,7 @@ class ProgramRunner:
             result = _poll_exit(exits, _POLL_SECONDS)
             if isinstance(result, ProcessExit) and result.wait_status == 0:
                 return
+            # This is "" while the program still runs.
             failure = _describe_exit(result, _last_line)
         raise CannotStart(f"{program.name}: {failure}")
 

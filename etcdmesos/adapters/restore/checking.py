@@ -51,14 +51,16 @@ def check_restore_source(
     try:
         point = _verified_point(command, repository, try_restore, build, recent)
     except DamagedBackup as error:
-        name = folder_prefix + error.name
+        damaged_name = folder_prefix + error.name
         reason = error.reason
-        last_intact = error.last_good_revision if isinstance(error, LogBroken) else 0
-        if last_intact and source.at not in (None, END):
+        last_good_revision = error.last_good_revision if isinstance(error, LogBroken) else 0
+        if last_good_revision and source.at not in (None, END):
             # Name no backup to skip, because no other backup leads to that moment either.
-            reason = f"{name} {reason}"
-            name = ""
-        return BackupDamaged(source=source, name=name, reason=reason, sound_until=last_intact)
+            reason = f"{damaged_name} {reason}"
+            damaged_name = ""
+        return BackupDamaged(
+            source=source, name=damaged_name, reason=reason, sound_until=last_good_revision
+        )
     except NoSuchBackup as error:
         return BackupDamaged(source=source, name="", reason=str(error))
     return BackupChecked(source=source, point=evolve(point, name=folder_prefix + point.name))
@@ -78,23 +80,24 @@ def _verified_point(
     catalogue = repository.catalogue(command.expected)
     view = RepositoryView(catalogue, repository.log, recent, command.suspect_logs)
     request = command.request
+    # Without `build`, the change log cannot be replayed, so restore the snapshot as it is.
     if build is None:
         request = evolve(request, source=evolve(request.source, at=None), with_log=False)
     plan = plan_restore(view, request)
-    base = plan.base
-    seconds = command.seconds + base.size / MIN_TRANSFER_BYTES_PER_SECOND
+    backup = plan.base
+    seconds = command.seconds + backup.size / MIN_TRANSFER_BYTES_PER_SECOND
     try:
         if plan.revision and build is not None:
             return point_of_rebuilt(plan, build(plan, seconds))
         # If no trial restore has run, verify at least the size and the hash.
-        if try_restore is None or not try_restore(base, seconds):
-            repository.check(base, seconds=seconds)
+        if try_restore is None or not try_restore(backup, seconds):
+            repository.check(backup, seconds=seconds)
     except NotThere as error:  # an index may still list a deleted file
-        raise DamagedBackup(base.name, BROKEN_BACKUP_REASON) from error
+        raise DamagedBackup(backup.name, BROKEN_BACKUP_REASON) from error
     except (Damaged, NotRestorable) as error:
-        raise DamagedBackup(base.name, str(error).removeprefix(f"{base.name} ")) from error
+        raise DamagedBackup(backup.name, str(error).removeprefix(f"{backup.name} ")) from error
     # `without_alarms` requests that the snapshot's alarms be removed before the restore.
-    return evolve(point_of(base), without_alarms=base.name in repository.backups_with_alarms)
+    return evolve(point_of(backup), without_alarms=backup.name in repository.backups_with_alarms)
 
 
 def point_of_rebuilt(plan: Plan, rebuilt: Rebuilt) -> RestorePoint:

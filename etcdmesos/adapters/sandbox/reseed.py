@@ -439,12 +439,12 @@ class Reseed(Port):
     def _undo_reseed(self, command: PutBack) -> Event:
         """Undo a failed reseed: move the restored data away, and bring the original data back."""
         data = self._sandbox / command.data_directory
-        aside = self._sandbox / command.aside
-        failed = self._sandbox / command.failed
-        if aside.exists():
+        original_data = self._sandbox / command.aside
+        failed_folder = self._sandbox / command.failed
+        if original_data.exists():
             if data.exists():
-                move(data, failed)
-            move(aside, data)
+                move(data, failed_folder)
+            move(original_data, data)
         for path in command.remove:
             shutil.rmtree(self._sandbox / path, ignore_errors=True)
         return CommandDone(command=command)

@@ -46,7 +46,9 @@ class StoreWithEndings:
         self._origin = ""
         """The ID in backups of the cluster whose record was last loaded or saved, or ""."""
         self._open_note_written = False
+        """Whether this process has marked the cluster as running ("open")."""
         self._posted_origins: frozenset[str] = frozenset()
+        """The IDs of the ended clusters, as last posted in EndingsRead."""
 
     def load(self) -> Record | None:
         """Load the cluster's record, and report which earlier clusters an operator has ended.

@@ -63,9 +63,10 @@ def handle_mark_uninstalled_outcome(context: Context, command: Command) -> Conte
 
 
 def look_for_timelines(context: Context) -> Context:
-    """Read the backup target before a new cluster is bootstrapped, restored or adopted.
+    """Look for earlier clusters' backups before a cluster is bootstrapped, restored or adopted.
 
-    Its backups may show that an earlier cluster of this name was lost rather than uninstalled.
+    A timeline is one cluster's series of backups.  It may show that an earlier cluster of this name
+    was lost rather than uninstalled.
     """
     model, now = context.model, context.now
     view = model.backups
@@ -85,15 +86,16 @@ def look_for_timelines(context: Context) -> Context:
 
 
 def plan_endings(context: Context) -> Context:
-    """Record which backups of an earlier, possibly lost cluster forbid starting an empty one.
+    """Record which earlier clusters' backups forbid starting an empty cluster.
 
-    `unended` has the newest backup of each cluster that was neither uninstalled nor replaced.  If
-    the operator has abandoned such a cluster, mark it as uninstalled at the backup target.
+    A cluster is `unended` if it was neither uninstalled nor replaced, so it may have been lost and
+    need a restore.  If the operator has abandoned it, mark it as uninstalled at the backup target.
     """
     model = context.model
     if (blocking := unended_backups(model)) != model.record.unended_backups:
         context = context.update_record(unended_backups=blocking)
     for backup in model.endings.unended:
+        # An origin is the ID by which backups name their framework.
         origin = origin_in(backup.name)
         of_other_framework = origin != origin_of(model.record.framework_id)
         if is_abandoned(model, backup.name) and of_other_framework:

@@ -132,7 +132,11 @@ def _check_seed_command(model: Model, reseed: Reseed, command: Order) -> None:
 
 
 def _check_rollback(before: Model, after: Model) -> None:
-    """Raise InvariantBroken if this step begins to roll a cluster back without an undo backup."""
+    """Raise InvariantBroken if this step begins a rollback without a backup of the current data.
+
+    A rollback is a reseed that restores an older backup over a running cluster.  The backup taken
+    just before it (the undo backup) lets the operator get the replaced data back.
+    """
     reseed = after.record.reseed
     previous = before.record.reseed
     if reseed is None or not reseed.is_rollback or not before.store.loaded:
@@ -171,6 +175,7 @@ def _check_seed(before: Model, after: Model) -> None:
     may_serve = [name for name in _possible_voters(after.record) if not _cannot_serve(after, name)]
     if reseed.proven and _are_a_majority(set(may_serve), after.record):
         raise InvariantBroken("the reseed is marked as proven, but the old quorum may still serve")
+    # `proven` is a result, and `unproven` a permission, so they are not opposites.
     for name in may_serve:
         if reseed.proven or (reseed.unproven and _is_unreachable(after, name)):
             continue

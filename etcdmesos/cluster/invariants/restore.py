@@ -70,6 +70,7 @@ def _check_restore_start(before: Record, model: Model) -> None:
             for member in record.lost_members
             if member.tasks and not model.has_exited(member)
         ]
+        # Each scheduler that takes over has a new epoch.  It cannot know yet who is alive.
         just_took_over = before.epoch != record.epoch
         if record.restore.stage is not RestoreStage.FAILED and (alive or just_took_over):
             raise InvariantBroken(

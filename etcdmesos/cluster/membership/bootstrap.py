@@ -114,6 +114,7 @@ def wants_offers_for_new_cluster(model: Model, now: float) -> bool:
     retrying_backup_listing = model.backups.failures and wait_for_backup_list(model, now)
     if retrying_backup_listing:
         return False
+    # Bootstrap only a cluster that is meant to start empty, not one that is restored or adopted.
     return awaits_origin(record, Origin.EMPTY) and now >= model.bootstrap.retry_at
 
 

@@ -78,13 +78,13 @@ def assess(model: Model, now: float) -> Assessment:
         and name not in performance.stuck
     }
     # Find the largest group of voters that agree on the cluster, the leader and the term.
-    leader_views = {
+    opinions = {
         name: (answer.cluster_id, answer.leader, answer.term) for name, answer in answers.items()
     }
-    votes = list(leader_views.values())
+    votes = list(opinions.values())
     # Sorted, so that a tie cannot depend on the order in which probes came back.
     most_common = max(sorted(set(votes)), key=votes.count, default=None)
-    agreeing = tuple(name for name, answer in leader_views.items() if answer == most_common)
+    agreeing = tuple(name for name, answer in opinions.items() if answer == most_common)
     quorum_agrees = bool(all_voters) and has_quorum(len(agreeing), len(all_voters))
     serving = quorum_agrees and progressing(model, now)
     if record.reseed is not None and record.reseed.is_rollback:
@@ -92,14 +92,16 @@ def assess(model: Model, now: float) -> Assessment:
     leader = ""
     if serving and most_common is not None:
         _cluster_id, leader, _term = most_common
-    intact = not any(member.corrupt for member in all_voters)
-    complete = intact and len(agreeing) == len(all_voters) >= record.target_size
+    none_corrupt = not any(member.corrupt for member in all_voters)
+    all_voters_ok = none_corrupt and len(agreeing) == len(all_voters) >= record.target_size
     return Assessment(
         voters=len(all_voters),
         leader=leader,
         agreeing=agreeing,
         serving=serving,
-        healthy=serving and complete and all(_leader_is_stable(fresh[name]) for name in agreeing),
+        healthy=serving
+        and all_voters_ok
+        and all(_leader_is_stable(fresh[name]) for name in agreeing),
         alarms=tuple(sorted({alarm for answer in answers.values() for alarm in answer.alarms})),
         performance=performance,
     )
@@ -142,10 +144,10 @@ def _commits_despite_disagreement(model: Model, now: float) -> bool:
     """
     if model.record.reseed is not None or model.write_probe.failing_since is not None:
         return False
-    config = voters(model.record)
-    views = (fresh_view(model, member, now) for member in config)
-    following = sum(bool(view and view.latest and view.latest.leader) for view in views)
-    return has_quorum(following, len(config)) and progressing(model, now)
+    all_voters = voters(model.record)
+    views = (fresh_view(model, member, now) for member in all_voters)
+    count_with_leader = sum(bool(view and view.latest and view.latest.leader) for view in views)
+    return has_quorum(count_with_leader, len(all_voters)) and progressing(model, now)
 
 
 def can_elect_leader(model: Model, now: float) -> bool:

@@ -42,6 +42,7 @@ def declare_dead_blocker(model: Model, now: float, names: Sequence[str]) -> Reas
     for name in names:
         member = model.record.member(name)
         if member is None:
+            # Explain that there is no such member.
             return member_blocker(model, name)
         if not model.has_exited(member) and (blocker := _liveness_blocker(model, member, now)):
             return blocker
@@ -76,6 +77,7 @@ def handle_declare_dead(context: Context) -> Context:
         return reply_refused(context, blocker)
     for member in model.record.members:
         if member.name in names:
+            # A member outside Mesos needs a placeholder task, on which its death is recorded.
             context = context.update_member(with_placeholder_task(member))
     for status in declared_dead_statuses(model.record, names):
         if not model.known_dead(status.task_id):

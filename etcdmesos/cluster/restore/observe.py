@@ -42,7 +42,11 @@ def _rollback_awaits_check(context: Context, source: Source) -> bool:
 
 
 def handle_backup_checked(context: Context) -> Context:
-    """Pass a verified backup to the rollback, reseed or restore that is waiting for it."""
+    """Pass a verified backup to the operation that is waiting for it.
+
+    That is a rollback (a restore over the running cluster), a reseed whose surviving members have
+    older data than the backup, or the restore of a lost or new cluster.
+    """
     event = event_of(context, e.BackupChecked)
     context = context.update(unread_backup=None)
     if _rollback_awaits_check(context, event.source):
@@ -62,6 +66,7 @@ def handle_backup_damaged(context: Context) -> Context:
     if _rollback_awaits_check(context, event.source):
         return rollback.handle_rollback_backup_damaged(context, event)
     if newer.awaits_check_of(context.model, event.source):
+        # A reseed wanted this backup, because it is newer than the surviving members' data.
         return newer.handle_newer_backup_damaged(context, event)
     restore = _restore_in_stage(context, RestoreStage.CHOOSING)
     if restore is None or restore.source != event.source:
@@ -117,6 +122,7 @@ def handle_restore_command_failure(context: Context, command: c.Command) -> Cont
             return decide(RESTORE, context, d.BackupMissing(why=why))
         return handle_check_failure(context, restore, reason)
     if isinstance(command, c.CheckBackup):
+        # A reseed also checks a backup, if that is newer than the surviving members' data.
         return newer.handle_newer_backup_unreadable(context, command.source, reason)
     if isinstance(command, c.PublishSnapshot) and _point_to_fetch(context) is not None:
         retry_delay = context.model.settings.restore.again_first

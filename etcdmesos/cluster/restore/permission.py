@@ -137,8 +137,10 @@ def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
     """
     moment = source.at
     log_reader = model.follower
-    periods = restorable_windows(model)
-    if moment is None or not source.is_own_latest or not periods or unlisted_logs(model):
+    windows = restorable_windows(model)
+    # The windows (restorable time ranges) settle this only for the cluster's own `latest`, and only
+    # once all of its change logs have been listed.
+    if moment is None or not source.is_own_latest or not windows or unlisted_logs(model):
         return None
     catalogue = model.backups.catalogue
     origin = origin_of(model.record.framework_id)
@@ -148,24 +150,32 @@ def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
         return None  # earlier frameworks have logs too, which the log reader does not list
     # A cluster that responds may have newer revisions than the log reader has seen.
     cluster_responds = log_reader.cluster.member is not None
-    tail = log_reader.tail
+    in_memory = log_reader.tail
     runs = [run for runs in log_reader.logs.values() for run in runs]
     if moment.revision:
-        known = [highest_revision(model), tail.last if tail else 0, *(run.last for run in runs)]
+        known_revisions = [
+            highest_revision(model),
+            in_memory.last if in_memory else 0,
+            *(run.last for run in runs),
+        ]
         possible = cluster_responds or moment.revision <= max(
-            [*known, *(backup.revision for backup in backups(model))]
+            [*known_revisions, *(backup.revision for backup in backups(model))]
         )
     else:
         # A run is an unbroken series of log segments.  The restore adapter reports gaps later.
-        ends = [periods[-1].until, tail.until if tail else 0.0, *(run.until for run in runs)]
+        ends = [
+            windows[-1].until,
+            in_memory.until if in_memory else 0.0,
+            *(run.until for run in runs),
+        ]
         end = max(ends)
         if cluster_responds:
             end = max(end, model.unix_time(now)) + _CLOCK_SKEW_SECONDS
         wants_end_of_log = not moment.time
-        possible = wants_end_of_log or min(w.since for w in periods) <= moment.time <= end
+        possible = wants_end_of_log or min(w.since for w in windows) <= moment.time <= end
     if possible:
         return None
-    return refusal(f"{moment} cannot be restored: {describe_windows(periods)}")
+    return refusal(f"{moment} cannot be restored: {describe_windows(windows)}")
 
 
 _CLOCK_SKEW_SECONDS = 5.0

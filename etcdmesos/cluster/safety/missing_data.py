@@ -43,7 +43,10 @@ def wait_for_data_search(model: Model, now: float, *, by_operator: bool = False)
 
 
 def _search_deadline(model: Model, due_at: float, timeout: float) -> float:
-    """Return until when to wait for a task, due at `due_at`, that looks for missing data."""
+    """Return until when to wait for the task that searches an agent for a member's missing data.
+
+    That task was due to launch at `due_at`, which is -inf if the member was declared dead.
+    """
     declared_dead = due_at == -math.inf
     if declared_dead:
         return due_at  # do not wait at all

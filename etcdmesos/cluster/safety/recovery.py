@@ -100,13 +100,14 @@ def may_reseed(model: Model, now: float) -> Verdict:
     A reseed can lose writes, so it is the last resort.  It waits while the members could still
     recover with their own data.  It also waits while a newer copy may exist elsewhere.
     """
-    settings, watch = model.settings, model.quorum_watch
-    if watch is not None and (awaited := members_expected_back(model, now)):
+    settings, quorum_loss = model.settings, model.quorum_watch
+    if quorum_loss is not None and (awaited := members_expected_back(model, now)):
         # A restart with their own data loses no acknowledged write, but a reseed may.
         return Wait(*describe_restart_wait(model, awaited, now))
+    # The conditions for an operator's reseed apply to an automatic one too.
     if isinstance(precondition := may_reseed_for_operator(model, now), Wait):
         return precondition
-    if watch is None:
+    if quorum_loss is None:
         return Wait(Reason(Code.QUORUM_NOT_LOST))
     if expired := expired_voters(model, now):
         return Wait(Reason(Code.EXPIRED_BEFORE_RESEED, members=tuple(m.name for m in expired)))
@@ -128,18 +129,18 @@ def may_reseed(model: Model, now: float) -> Verdict:
             Reason(Code.ONLY_CORRUPT_LEFT, members=tuple(m.name for m in reachable_members(model)))
         )
     failures = model.record.reseed_failures
-    retry_at = watch.since + exponential_backoff(
+    retry_at = quorum_loss.since + exponential_backoff(
         settings.reseed_again, settings.reseed_again_most, failures
     )
     if now < retry_at:
         return Wait(Reason(Code.RESEED_BACKOFF, said=last_failure, left=retry_at - now), retry_at)
-    return _verdict_after_timeouts(model, watch, now)
+    return _verdict_after_timeouts(model, quorum_loss, now)
 
 
 def _unreadable_copy_blocker(model: Model) -> Reason | None:
     """Return why a backup or change log that cannot be read delays the reseed, or None."""
-    failed_search = change_log.failed_search(model)
-    unreadable = unreadable_copy_reason(model, failed_search)
+    failed_log_read = change_log.failed_search(model)
+    unreadable = unreadable_copy_reason(model, failed_log_read)
     # A member with newer data may have returned since the last attempt.
     reachable_revision = max(
         copies.copy_of_member(model, member).revision for member in reachable_members(model)
@@ -148,11 +149,12 @@ def _unreadable_copy_blocker(model: Model) -> Reason | None:
         return unreadable  # "has" is the revision of the unreadable copy
     # An unreadable backup target is no risk if this scheduler kept the change log up to date: it
     # then knows the target's newest revision.
-    target_may_be_newer = failed_search or (
+    target_may_be_newer = failed_log_read or (
         backups_unreadable(model) and not change_log.was_kept_current(model)
     )
+    # Only -reseed-policy=proven waits for newer data that merely might exist.
     if target_may_be_newer and effective_protections(model).proven_reseed:
-        cause = failed_search.failure if failed_search else describe_missing_backup(model)
+        cause = failed_log_read.failure if failed_log_read else describe_missing_backup(model)
         return Reason(Code.BACKUPS_UNREADABLE, said=cause)
     return None
 
@@ -202,31 +204,33 @@ def _reseed_timeout_verdict(model: Model, since: float, now: float) -> Verdict:
     """
     settings = model.settings
     allow_unproven = not effective_protections(model).proven_reseed
-    configs = possible_voter_sets(model.record)
+    voter_sets = possible_voter_sets(model.record)
     dead = dead_names(model)
-    if quorum_impossible(configs, dead, held=frozenset()):
+    # In these calls, `held` has the voters to count as stopped, in addition to the dead ones.
+    if quorum_impossible(voter_sets, dead, held=frozenset()):
         return Granted(Reason(Code.TOO_MANY_DEAD), allow_unproven)
     reachable = frozenset(member.name for member in reachable_members(model))
     readdressed = names_at_new_address(model)
-    unreachable = may_still_serve(configs, dead, held=reachable)
+    unreachable = may_still_serve(voter_sets, dead, held=reachable)
     # Waiting is pointless if no voter is missing, and too many cannot rejoin from a new address.
     all_present = not unreachable and not _loss_unreported(model)
-    if all_present and quorum_impossible(configs, dead, held=readdressed):
+    if all_present and quorum_impossible(voter_sets, dead, held=readdressed):
         names = tuple(sorted(readdressed))
         return Granted(Reason(Code.TOO_MANY_READDRESSED, members=names), allow_unproven)
     # The reseed stops the reachable voters.  The others matter if they could be a quorum alone.
-    rival_voters = () if quorum_impossible(configs, dead, held=reachable) else unreachable
+    rival_voters = () if quorum_impossible(voter_sets, dead, held=reachable) else unreachable
     if rival_voters and not allow_unproven:
         return Wait(Reason(Code.SECOND_CLUSTER_POSSIBLE, members=rival_voters))
     if in_contact := _not_declared_unreachable(model, rival_voters):
         return Wait(Reason(Code.MESOS_STILL_VOUCHES, members=in_contact))
     # Members that are loading their data get more time.  A reseed would stop them, only to load the
     # same data again.
-    loaders = [member for member in model.record.members if is_loading(model, member)]
+    loading = [member for member in model.record.members if is_loading(model, member)]
     timeout = reseed_timeout(model)
-    if _would_complete_quorum(model, loaders, configs):
+    if _would_complete_quorum(model, loading, voter_sets):
+        # A member that was restarted to avoid this reseed has its own estimate of the load time.
         load_seconds = model.restarted_intact
-        timeout += max(load_seconds.get(m.name, settings.load_limit) for m in loaders)
+        timeout += max(load_seconds.get(m.name, settings.load_limit) for m in loading)
     if now < (until := since + timeout):
         return Wait(Reason(Code.RESEED_TIMEOUT, members=rival_voters, left=until - now), until)
     outage = float(round(now - writes_stopped_at(model, now)))
@@ -334,13 +338,14 @@ def may_stop_old_cluster(model: Model) -> Verdict:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if automatic and (intact := _majority_to_restart(model)):
         return Wait(Reason(Code.MAJORITY_INTACT, members=intact))
-    configs = possible_voter_sets(model.record)
+    voter_sets = possible_voter_sets(model.record)
     dead = dead_names(model)
-    held = stopped_names(model)
+    stopped = stopped_names(model)
     running_seeds = tuple(name for name in reseed.failed_seeds if not _etcd_is_stopped(model, name))
-    may_serve = tuple(dict.fromkeys([*may_still_serve(configs, dead, held), *running_seeds]))
-    if quorum_impossible(configs, dead, held) and not running_seeds:
+    may_serve = tuple(dict.fromkeys([*may_still_serve(voter_sets, dead, stopped), *running_seeds]))
+    if quorum_impossible(voter_sets, dead, stopped) and not running_seeds:
         return Granted(Reason(Code.NO_SECOND_CLUSTER))
+    # `reseed.unproven` permits this reseed to go on although unreachable members could serve.
     proof_required = not reseed.unproven or (automatic and policy.proven_reseed)
     if proof_required:
         return Wait(Reason(Code.MEMBERS_MAY_SERVE, members=may_serve))
@@ -399,6 +404,7 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
             return Granted(may_have_writes)  # restarting it on its data keeps failing
         if restart_shortage_kind(model, seed) in (ShortageKind.CAPACITY, ShortageKind.ADDRESS):
             return Wait(may_have_writes)  # no timeout, as its data is on a reachable agent
+        # -reseed-policy decides how long to wait for the seed to return.
         return verdict_by_policy(model, may_have_writes, act.since, now)
     view = model.member_view(seed.name)
     report = copies.copy_report(model, seed)

@@ -33,9 +33,10 @@ class ResponseTimes:
     slow: bool = False
 
     def with_delay(self, delay: float, peer_delays: Sequence[float]) -> Self:
-        """Return the state after a new sample.  `peer_delays` has the last sample of each peer.
+        """Add a sample of the member's response time, and decide again whether it is slow.
 
-        If the scheduler itself is slow, all members seem slow, so none of them is late.
+        A sample is late if it is far above the peers' last samples, `peer_delays`.  Enough late
+        samples make the member slow.  A slow scheduler delays all samples, so it makes none late.
         """
         usual = statistics.median_high(peer_delays) if peer_delays else math.inf
         is_late = delay >= max(LATE_SECONDS, SLOWDOWN_FACTOR * usual)

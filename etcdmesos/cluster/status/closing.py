@@ -105,6 +105,7 @@ def closure_history(before: Model, after: Model, now: float) -> Iterator[History
     if old_closure == closure or not is_active_scheduler:
         return
     if closure is None:
+        # Either `close` was refused, or `reopen` has finished.
         refusal = after.closing.refusal
         yield _closure_warning(
             f"not closed: {refusal}" if refusal else f"reopened; {TWO_CLUSTERS_WARNING}"

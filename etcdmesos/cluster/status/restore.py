@@ -288,7 +288,8 @@ def _as_of_fields(point: RestorePoint | None) -> dict[str, str]:
 def _rollback_json(model: Model) -> dict[str, Any] | None:
     """Return the field `restore` of /stats for a rollback, or None if there is none.
 
-    The rollback may be in progress as a reseed, or be a request that is pending or has failed.
+    A rollback restores a backup over the running cluster, after saving the current data in an undo
+    backup.  It begins as a request, which may fail, and then continues as a reseed.
     """
     request = model.rollback
     reseed = model.record.reseed
@@ -355,11 +356,12 @@ def restore_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
 
 def _restore_change_texts(before: Model, after: Model) -> Iterator[str]:
     """Yield a text if a restore fails, is dropped or advances, or if it rejects a backup."""
-    request = after.rollback
-    old_request = before.rollback
-    failure_already_reported = old_request is not None and old_request.failure
-    if request is not None and request.failure and not failure_already_reported:
-        yield f"the cluster was not restored from {request.source}: {request.failure}"
+    # A rollback is a request to restore a backup over the running cluster.
+    rollback = after.rollback
+    old_rollback = before.rollback
+    failure_already_reported = old_rollback is not None and old_rollback.failure
+    if rollback is not None and rollback.failure and not failure_already_reported:
+        yield f"the cluster was not restored from {rollback.source}: {rollback.failure}"
     if before.record is after.record:
         return
     old = before.record.restore

@@ -101,6 +101,8 @@ def start(mesos: ctypes.CDLL, actor: str) -> None:
 
     The environment configures them.  `actor` is the libprocess actor that serves /api/v1.
     """
+    # Call process::initialize(actor, None, None), and then construct a MesosSchedulerDriver for the
+    # master "local".
     none = Option(NONE)
     root = Option(SOME, string(actor))
     mesos[f"_ZN7process10initializeERK6OptionI{STRING}ES9_S9_"](

@@ -117,7 +117,7 @@ class VirtualWorld:
         self.say("skipped", f"{fault!r} is not possible now")
 
     def undo_after(self, seconds: float, undo: Callable[[], object]) -> None:
-        """Undo a fault in `seconds`, or when everything is healed."""
+        """Schedule the repair of a fault: call `undo` in `seconds`, or when all faults end."""
         self._last_repair_id += 1
         repair_id = self._last_repair_id
 
@@ -149,6 +149,7 @@ class VirtualWorld:
         repairs, self._pending_repairs = self._pending_repairs, {}
         for repair in repairs.values():
             repair()
+        # `fate` is the fault that delays or drops messages.
         self.network.fate = None
         self.network.retransmit_probability = 0.0
         self.network.heal_all()

@@ -46,6 +46,7 @@ class DamageWatch:
     def update(self, process: EtcdProcess) -> None:
         """Tell the oracles if this member's corrupt values, or its cluster's voters, have
         changed."""
+        # `flips` are corrupt values.  There is nothing to report until some member has had one.
         if not process.serving_peers or not (self._last_reported or process.raft.state.flips):
             return
         cluster = process.cluster_id
@@ -145,6 +146,7 @@ class DamageWatch:
         """Return whether nothing keeps the scheduler from getting every voter's data hash."""
         world = self._world
         network = self._world.network
+        # `fate` is an injected fault that delays or drops messages.
         if not voters or network.fate is not None or network.impaired_links():
             return False
         all_running = len(voters) == len(self._members.voters(voters[0].cluster_id))

@@ -76,6 +76,7 @@ def moments_are_exact(ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
             continue
         lacks = f"lacks {write.key}, acknowledged at {write.at:.3f}"
         well_before_stated = stated is not None and write.at < stated - MAX_DELIVERY_SECONDS
+        # `late` has the keys that were slow to reach the watched member.
         if well_before_stated and write.key not in fact.late:
             yield f"the snapshot's stated time is {stated:.3f}, but it {lacks}"
         if fact.delivered_at.get(write.key, requested) < requested - ROUNDING_SECONDS:

@@ -42,6 +42,7 @@ def only_the_lost_are_restored(ledger: Ledger, fact: Stepped | Stored) -> Iterat
     """
     if isinstance(fact, Stepped) and (fact.step.save is None or not fact.before.store.loaded):
         return
+    # This runs twice: when the scheduler decides (Stepped), and when that is saved (Stored).
     knowledge = ledger.knowledge_of(fact.process)
     before = ledger.saved_record
     record = _record_of(fact)
@@ -88,6 +89,7 @@ def restores_are_wanted(ledger: Ledger, fact: Stored) -> Iterator[str]:
         return
     if not settings.automatic:
         yield "a lost cluster is restored without a request"
+    # `not_again` is the least time from one restore to the next automatic one.
     since = restore.began - before.restores[-1].at if before.restores else settings.not_again
     if since < settings.not_again - ROUNDING_SECONDS:
         yield f"a lost cluster is restored automatically {since:.0f} s after the last restore"
@@ -150,6 +152,7 @@ def older_ones_are_allowed(ledger: Ledger, fact: Stored) -> Iterator[str]:
     ]
     if newer:
         yield f"{point.name} is chosen for a restore, but {max(newer)} is newer"
+    # `refused` has the backups that were rejected, and `older` allows falling back from them.
     if restore.refused and not restore.older:
         yield f"{point.name} is chosen for a restore instead of {max(restore.refused)}"
 
@@ -166,22 +169,22 @@ def the_living_are_set_back_when_asked(ledger: Ledger, fact: Stored) -> Iterator
     if reseed is None or reseed.point is None or previous_record is None:
         return
     if not reseed.cluster_was_serving and _is_reseeding_after_quorum_loss(previous_record):
-        return
+        return  # a reseed after a quorum loss may use a backup without a request
     if previous_record.reseed is not None and previous_record.reseed.point == reseed.point:
-        return
+        return  # an earlier save began this rollback
     if fact.process not in ledger.restores.rollback_requests:
         yield f"the cluster is rolled back to {reseed.point.name} without a request"
         return
     if reseed.point.sha256 not in ledger.restores.checked_sha256s.get(fact.process, ()):
         yield f"the cluster is rolled back to {reseed.point.name}, which was not read back"
-    undo = ledger.restores.verified_backups.get(reseed.before)
-    acknowledged = ledger.restores.rollback_requests[fact.process]
-    if undo is None or undo.cluster_id != previous_record.cluster_id:
+    undo_backup = ledger.restores.verified_backups.get(reseed.before)
+    revision_at_request = ledger.restores.rollback_requests[fact.process]
+    if undo_backup is None or undo_backup.cluster_id != previous_record.cluster_id:
         yield f"the cluster is rolled back without a valid undo backup ({reseed.before or 'none'})"
-    elif undo.revision < acknowledged:
+    elif undo_backup.revision < revision_at_request:
         yield (
-            f"the cluster is rolled back from revision {acknowledged}, "
-            f"but the undo backup {undo.name} has {undo.revision}"
+            f"the cluster is rolled back from revision {revision_at_request}, "
+            f"but the undo backup {undo_backup.name} has {undo_backup.revision}"
         )
 
 
@@ -242,6 +245,7 @@ def restores_are_on_record(ledger: Ledger, fact: DataRestored) -> Iterator[str]:
     """
     attempt = ledger.restores.attempts.get(fact.generation)
     if attempt is None:
+        # No restore has this generation, so it must be that of a reseed.
         seed = ledger.seeds.get(fact.generation)
         if seed is None:
             yield (
@@ -332,9 +336,10 @@ def restores_are_told(ledger: Ledger, fact: Stored) -> Iterator[str]:
             f"the highest revision is reported as {report.highest_revision}, "
             f"but was {before.highest_revision}"
         )
-    released = {member.name for member in before.lost_members if member.data_gone}
+    # `report.past` must say where each lost member's data is, unless that data is gone.
+    without_data = {member.name for member in before.lost_members if member.data_gone}
     for member in ledger.restores.lost_members:
-        if member.data_gone or member.name in released:
+        if member.data_gone or member.name in without_data:
             continue
         if member.tasks and not any(
             location.startswith(member.name + " ") for location in report.past
@@ -346,17 +351,24 @@ def restores_are_told(ledger: Ledger, fact: Stored) -> Iterator[str]:
 
 @oracle(Invariant.RESTORE, Stored)
 def setting_back_is_told(ledger: Ledger, fact: Stored) -> Iterator[str]:
-    """Check that the save that completes a restore over a running cluster names its source and undo
-    backup."""
-    before, after = ledger.saved_record, fact.record
-    if before is None or before.reseed is None or before.generation == after.generation:
+    """Check that the save that completes a rollback reports the right two backups.
+
+    A rollback restores a backup (`reseed.point`) over a running cluster.  First it takes an undo
+    backup (`reseed.before`) of the data that it will replace.
+    """
+    old_record, new_record = ledger.saved_record, fact.record
+    if (
+        old_record is None
+        or old_record.reseed is None
+        or old_record.generation == new_record.generation
+    ):
         return
-    reseed = before.reseed
-    report = after.restores[-1] if after.restores else None
+    reseed = old_record.reseed
+    report = new_record.restores[-1] if new_record.restores else None
     if reseed.point is None or not reseed.cluster_was_serving:
         return
-    if report is None or report.generation != after.generation:
-        yield f"generation {after.generation} is current, but the rollback is not reported"
+    if report is None or report.generation != new_record.generation:
+        yield f"generation {new_record.generation} is current, but the rollback is not reported"
     elif (report.source, report.before) != (reseed.point.name, reseed.before):
         yield (
             f"the restore is wrongly reported as {report.source} "

@@ -151,6 +151,7 @@ def _bindings(module: ModuleType, name: str) -> Iterator[tuple[dict[str, Any], s
     """Yield each global variable that `with_patched_module` has to set, as (namespace, name)."""
     original = vars(module)[name]
     yield vars(module), name
+    # If `module` itself defines the object, also patch the cluster modules that have imported it.
     if getattr(original, "__module__", None) != module.__name__:
         return
     for path, importer in tuple(sys.modules.items()):

@@ -78,12 +78,13 @@ class ChangeRecorder:
         self._clock = clock or LogClock()
         self._tail_bytes = tail_bytes
         self._tail: Tail | None = None
+        """The buffer of recent revisions in memory."""
         self._watch: MemberWatch | None = None
         self._watched_url = ""
         self._log: ChangeLog | None = None
         self._base_backup: Manifest | None = None
         self._public_keys: tuple[str, ...] = ()
-        """The keys for the segments in the open folder."""
+        """The encryption keys for the open folder: the one that receives new segments."""
         self._written_extents: set[Extent] = set()
         """The segments that this scheduler has put into the open folder."""
         self._newest_revision = 0
@@ -166,17 +167,19 @@ class ChangeRecorder:
         """
         base, previous = command.base, command.previous
         extents = list(log.extents(base.name))
-        logs = {}
+        ranges_by_backup = {}
         if previous is not None:
             previous_extents = log.extents(previous.name)
-            logs[previous.name] = merge_extents(previous_extents)
+            ranges_by_backup[previous.name] = merge_extents(previous_extents)
             reached = last_reachable_revision(extents, base.revision)
             present = set(extents)
             # Copy only the segments that are known to be encrypted for the current keys.  The
             # revisions of the others are read from etcd again.
             same_keys = encryption_fault(previous, command.public_keys, None) is None
-            written = self._written_extents if self._public_keys == command.public_keys else set()
-            copyable = previous_extents if same_keys else sorted(written & set(previous_extents))
+            own_writes = (
+                self._written_extents if self._public_keys == command.public_keys else set()
+            )
+            copyable = previous_extents if same_keys else sorted(own_writes & set(previous_extents))
             for extent in copyable:
                 if extent.last > reached and extent not in present:
                     with contextlib.suppress(NotThere):
@@ -186,9 +189,12 @@ class ChangeRecorder:
         self._public_keys = command.public_keys
         self._written_extents = set()
         self._newest_revision = max([base.revision, *(extent.last for extent in extents)])
-        logs[base.name] = merge_extents(extents)
+        ranges_by_backup[base.name] = merge_extents(extents)
         return LogOpened(
-            cluster_id=command.cluster_id, backup=base.name, logs=logs, segments=len(extents)
+            cluster_id=command.cluster_id,
+            backup=base.name,
+            logs=ranges_by_backup,
+            segments=len(extents),
         )
 
     def _store(self, command: StoreSegment, log: ChangeLog) -> Event:
@@ -208,5 +214,6 @@ class ChangeRecorder:
             cluster_id=command.cluster_id,
             backup=command.backup,
             extent=segment.extent,
+            # The reading thread may have replaced or dropped the buffer during the upload.
             tail=(self._tail or tail).state(),
         )

@@ -150,6 +150,7 @@ class DirectoryTarget:
         """
         missing = [path for path in (self._folder, *self._folder.parents) if not path.exists()]
         for folder in reversed(missing):
+            # `_root` is the cluster's folder.  Its parents are not private.
             folder.mkdir(mode=0o700 if folder.is_relative_to(self._root) else 0o755, exist_ok=True)
             if self._members_user and os.geteuid() == 0:
                 # If this fails, the member's upload reports which user lacks permission.
@@ -185,5 +186,6 @@ def _translate_os_errors(missing: type[TargetFailed] = TargetFailed) -> Iterator
         path_suffix = f": {error.filename}" if error.filename else ""
         if isinstance(error, FileNotFoundError):
             raise missing(f"{reason}{path_suffix}") from error
+        # Withheld means that the file exists but cannot be read.
         withheld = isinstance(error, (PermissionError, IsADirectoryError))
         raise (Withheld if withheld else TargetFailed)(f"{reason}{path_suffix}") from error

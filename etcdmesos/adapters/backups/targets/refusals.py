@@ -69,6 +69,7 @@ def is_retryable(status: int, line: str) -> bool:
 
 
 def _format_error(code: str, message: str) -> str:
+    """Return "code: message" as one printable line of limited length."""
     # A Java message may be followed by a stack trace.
     words = " ".join(message.partition("\n")[0].split())
     line = f"{code.strip()}: {words}" if words else code.strip()

@@ -23,10 +23,10 @@ def list_in_groups(
     all_paths: Callable[[str], Sequence[str]],
     paths_if_few: Callable[[str], Sequence[str] | None],
 ) -> list[tuple[str, ...]]:
-    """Return the files in each of `folders`.
+    """Return the files in each of `folders`, with one listing for folders that share a prefix.
 
     Both functions return every FOLDER/FILE that starts with a prefix.  `paths_if_few` returns None
-    if that takes more than one page.
+    if that takes more than one page.  The group is then split by the next character of its names.
     """
 
     def list_prefix(prefix: str) -> Sequence[str] | None:

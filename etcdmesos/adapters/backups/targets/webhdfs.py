@@ -181,6 +181,7 @@ class WebHdfsTarget:
             if response.status == 404:
                 return _empty_if_folder_missing(response)
             # Parse while reading, because a folder may have many thousands of files.
+            # Each file is a value three levels deep: {"FileStatuses": {"FileStatus": [file, ...]}}.
             parser = JsonStreamParser(
                 opened=lambda path, _: seen_paths.add(path),
                 piece=collect_entry,
@@ -192,6 +193,7 @@ class WebHdfsTarget:
                     parser.feed(block)
                 parser.finish()
                 if statuses_path not in seen_paths:
+                    # Other JSON must not pass for an empty folder.
                     raise KeyError(statuses_path)
         return tuple(entries)
 
@@ -365,6 +367,7 @@ class WebHdfsTarget:
                 except TargetFailed as error:
                     if isinstance(error, TargetBusy):
                         busy = True
+                    # Try the next NameNode only if this one is busy or did not respond.
                     elif not isinstance(error.__cause__, RequestFailed):
                         raise
                     failures.append((namenode, str(error).removeprefix(f"{action}: ")))

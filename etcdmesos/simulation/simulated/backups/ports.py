@@ -375,6 +375,7 @@ class RestorePort(_TargetPort):
         if cached is None or (cached.name, cached.moment) != (point.name, point.moment):
             source = Source(name=point.name, at=point.moment)
             check = CheckBackup(source=source, origin="", refused=(), seconds=command.seconds)
+            # A successful check builds the snapshot, and leaves it in `_rebuilt`.
             if isinstance(answer := self._check(check), BackupDamaged):
                 raise NoSuchBackup(f"{answer.name} {answer.reason}".strip())
         assert self._rebuilt is not None

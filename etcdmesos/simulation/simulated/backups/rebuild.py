@@ -55,6 +55,7 @@ class _Builder:
         storage = self._storage
         self._repository.check(base, seconds=seconds)
         self.result = snapshot = storage.snapshot(storage.content(base.name + SNAPSHOT_SUFFIX))
+        # Only an `exact` plan rewinds a snapshot that is newer than the plan's revision.
         revision = plan.revision if plan.exact else max(plan.revision, snapshot.revision)
         if revision == snapshot.revision:
             return Rebuilt(revision=revision, size=base.size, sha256=base.sha256)

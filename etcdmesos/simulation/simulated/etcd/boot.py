@@ -59,6 +59,7 @@ class Boot:
         elif directory.damaged:
             process.exit(1, "failed to read WAL, cannot be repaired")
         elif not directory.empty and process.host.name in self._world.slow_replays:
+            # Simulate a slow replay of the log: wait once, then load again.
             process.replaying = directory
             process.call_after(self._world.slow_replays.pop(process.host.name), self._load)
         elif not directory.empty:
@@ -173,6 +174,7 @@ class Boot:
         """Bootstrap a new cluster, unless `peer` reports that this member has started before."""
         if peer is not None and peer.serving_peers:
             listed = peer.raft.state.members.get(own_member.id)
+            # A member publishes its client URLs when it first starts.
             if listed is not None and listed.client_urls:
                 self._process.exit(1, f"member {own_member.id:x} has already been bootstrapped")
                 return
@@ -201,6 +203,7 @@ class Boot:
             process.exit(1, "error validating peerURLs: unmatched member while checking PeerURLs")
             return
         own_member = next(m for m in existing if process.options.peer_url in m.peer_urls)
+        # While a peer replays its log, `replaying` is its data directory, which has the cluster ID.
         new = DataDirectory(member_id=own_member.id, cluster_id=(peer.replaying or peer).cluster_id)
         self._start_raft(self._replace_directory(directory, new), existing)
 

@@ -144,6 +144,7 @@ class DataDirectory:
         # Pad the log, so that a replay reaches the writes that only the backend holds.
         while log.last_index < max(self.only_in_backend, default=0):
             log.append(Entry(hard_state.term, Kind.NOOP))
+        # The new entries count as already saved.
         log.changed_from = None
         self.hard_state = evolve(hard_state, commit=log.last_index)
 
@@ -245,7 +246,7 @@ def bootstrap_directory(members: dict[int, Member], own_id: int) -> DataDirector
     for member_id in sorted(members):
         # The entry includes the name, so the initial members count as started.
         log.append(Entry(1, Kind.ADD, members[member_id]))
-    log.changed_from = None
+    log.changed_from = None  # these entries count as already saved
     return DataDirectory(
         log=log,
         hard_state=HardState(term=1, commit=log.last_index),
