@@ -154,7 +154,7 @@ def status_workload() -> Workload:
         responses: list[object] = []
         world.client.status("http://h0:2379", responses.append)
         world.wait(responses)
-        return 1.0
+        return 1.0  # the number of calls
 
     return run_once
 

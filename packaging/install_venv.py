@@ -147,7 +147,7 @@ def install_locked(lock: Path) -> None:
 
 
 def pip_install(*arguments: str) -> None:
-    """Run `pip install` in .venv, and show only its progress and errors.  Raises Refused."""
+    """Run `pip install` in .venv, and show only its progress and errors.  Raises BuildError."""
     pip = [str(PYTHON), "-m", "pip", "install", "--disable-pip-version-check", "--no-deps"]
     # Without isolation the sdists (etcd3, pymesos) are built by the locked setuptools, and not by
     # whatever the registry has today.

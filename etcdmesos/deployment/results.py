@@ -92,6 +92,7 @@ def run_checks(checks: Sequence[Check], seconds: float) -> Iterator[Result]:
             try:
                 yield futures[check.name].result(max(0.0, start + limit - time.monotonic()))
             except TimeoutError:
+                # A check that was waiting for one that has timed out is skipped, not failed.
                 if blockers := timed_out.intersection((*check.needs, *check.after)):
                     yield _skipped(check, min(blockers))
                 else:

@@ -90,7 +90,7 @@ def encrypt(
 def decrypt(
     blocks: Iterable[bytes], keys: PrivateKeys, name: str, recipients: Sequence[str] = ()
 ) -> Iterator[bytes]:
-    """Yield the plaintext of the file `name`.  Raises NoKey, NotDecrypted and errors of `blocks`.
+    """Yield the plaintext of file `name`.  Raises NoKey, DecryptionFailed and errors of `blocks`.
 
     `recipients` are the public keys that it was encrypted for, if they are known.  Without them a
     damaged header looks like a wrong key.

@@ -19,7 +19,7 @@ def in_plaintext(
     """Yield `path` if it is not encrypted, or else a decrypted copy in a private temporary folder.
 
     `recipients` are the public keys in the backup's manifest, if it has one.  Raises NoKey,
-    NotDecrypted and OSError.
+    DecryptionFailed and OSError.
     """
     with path.open("rb") as file:
         if not recipients and file.read(len(age.MAGIC)) != age.MAGIC:

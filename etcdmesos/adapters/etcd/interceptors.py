@@ -170,7 +170,10 @@ class LoginInterceptor(
         self._renew_token("")
 
     def _renew_token(self, rejected_token: str) -> None:
-        """Log in again, unless another thread has already replaced `rejected_token`."""
+        """Log in again, unless another thread has already replaced `rejected_token`.
+
+        If the login is denied, its error is repeated for `LOGIN_PAUSE_SECONDS` without asking etcd.
+        """
         with self._lock:
             if self._token != rejected_token:
                 return
@@ -184,7 +187,7 @@ class LoginInterceptor(
                         self._login_error = error
                         self._pause_until = time.monotonic() + LOGIN_PAUSE_SECONDS
                     raise
-                self._token = ""
+                self._token = ""  # Authentication is disabled, so no token is needed.
 
     def _drop_token(self, token: str) -> None:
         """Stop using `token` after a timeout, which the token may have caused.

@@ -296,6 +296,7 @@ class Exchange:
             ) as response,
         ):
             consume = sink if sink is not None and response.status == 200 else body.extend
+            # A body that is cut off or too long raises nothing, but leaves `complete` false.
             with contextlib.suppress(http_client.RequestFailed):
                 for block in response.blocks():
                     received += len(block)

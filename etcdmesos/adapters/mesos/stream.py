@@ -210,6 +210,7 @@ class EventStream(Connection):  # type: ignore[misc]
         headers = {name.upper(): value for name, value in self._parser.get_headers().items()}
         if status == 307:
             raise Redirected(self._redirect_target(headers))
+        # `_process_body` reports any other response as an error, together with its body.
         if status != 200 or not self._parser.is_chunked():
             return
         self._stream_id = headers.get("MESOS-STREAM-ID", "")

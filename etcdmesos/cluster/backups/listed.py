@@ -85,7 +85,9 @@ def _replace_in_catalogue(context: Context, name: str, *added: Manifest) -> Cont
     updated = evolve(
         catalogue,
         backups=newest_first((*added, *others)),
+        # Each entry is a name and a start time.
         unfinished=tuple(entry for entry in catalogue.unfinished if entry[0] != name),
+        # Ages are measured at `read_at`, so an added backup must not be newer than that.
         read_at=max([catalogue.read_at, *(backup.taken_at for backup in added)]),
     )
     return with_catalogue(context, updated)

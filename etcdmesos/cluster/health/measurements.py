@@ -81,4 +81,4 @@ def _stalled_since(
     if health.applied_index >= committed:
         return None
     advanced = view.latest is None or view.latest.applied_index != health.applied_index
-    return now if advanced else since
+    return now if advanced else since  # It lags, but any progress restarts the clock.

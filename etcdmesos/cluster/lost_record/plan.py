@@ -153,7 +153,7 @@ def _new_record(model: Model, inventory: MesosInventory, now: float) -> Record |
     else:
         wait = Wait(Reason(Code.TASKS_NOT_LISTED, tasks=tuple(sorted(inventory.newest_task_ids))))
     if not is_half_rebuilt(model.record):
-        return wait
+        return wait  # No data directories are being read.
     list_or_wait = member_list_from_copies(model, now)
     if isinstance(list_or_wait, Wait):
         return list_or_wait

@@ -168,6 +168,7 @@ def handle_members_listed(context: Context) -> Context:
     if listing.cluster_id == context.model.record.cluster_id and listing.cluster_version:
         cluster_version = listing.cluster_version
     # Keep the error of a failed membership change, but clear that of a failed read.
+    # `too_early_since` is set while etcd refuses a change because members have only just connected.
     change_has_failed = view.failures > 0 or view.too_early_since is not None
     new_view = evolve(
         view,

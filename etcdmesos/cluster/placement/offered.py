@@ -59,8 +59,8 @@ def placements_for(
         model.settings,
         placed=_staying_members(model),
         leaving=agents_with_maintenance,
-        backed_off=backed_off_at(model.agent_failures, now),
-        avoided=avoided_at(model.agent_failures, now),
+        backed_off=backed_off_at(model.agent_failures, now),  # agents with a recent failure
+        avoided=avoided_at(model.agent_failures, now),  # agents that seem broken
         doubtful=ports_of_failures(model.agent_failures),
     )
 

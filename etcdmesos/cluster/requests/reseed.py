@@ -124,7 +124,7 @@ def dry_run_of_reseed(model: Model, now: float, member: str = "") -> dict[str, A
         "known_dead": sorted(dead),
         "in_reach": sorted(stoppable),
         "may_serve": may_serve,
-        "proven_once_held": old_quorum_impossible,
+        "proven_once_held": old_quorum_impossible,  # "held" means that etcd is kept stopped
         "highest_revision": highest_revision(model),
     }
     lines = _describe_cluster(model, now, may_serve)

@@ -217,7 +217,7 @@ def launch_member(context: Context) -> Context:
     model = context.model
     generation = model.record.next_generation
     return launch_members_together(
-        context.update(write_probe=WriteProbeView()),
+        context.update(write_probe=WriteProbeView()),  # forget the test writes to earlier clusters
         places,
         generation,
         restore=evolve(_current_restore(context), generation=generation),

@@ -305,6 +305,7 @@ def _task_resources(
     if volume_exists or volume_settings is None:
         volume = with_mount_point(volume)
         return _TaskResources(task=(*place.resources, volume), executor=place.executor_resources)
+    # The volume is new.  The claim is the label that reserves resources for this member.
     claim = record.claim_of(member.name)
     reservation = (claim, volume_settings.role, volume_settings.principal)
     task = as_reserved(place.resources, *reservation)

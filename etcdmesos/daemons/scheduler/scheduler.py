@@ -179,7 +179,8 @@ class Scheduler(Daemon):
         assert self._runtime is not None
         model: Model = self._runtime.model
         if isinstance(self._storage.store, StoreWithEndings):
-            # A note about a removed framework is obsolete once its backups are marked.
+            # The record store has a note for each cluster that an operator has ended.  Delete the
+            # notes whose end this scheduler has since recorded in the backup storage.
             self._storage.store.drop_notes(model.endings.marked_origins)
         if model.settings.run_mode is RunMode.UNINSTALL and outcome.status == 0:
             self._admin.delete_history()

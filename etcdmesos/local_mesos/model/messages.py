@@ -203,7 +203,7 @@ class StatusUpdateManager:
         if stream is None or stream.pending[0]["uuid"] != uuid:
             return None
         head = stream.pending.pop(0)
-        stream.interval = 0.0
+        stream.interval = 0.0  # resets the backoff between retries
         if stream.pending:
             self._forward(stream)
         else:

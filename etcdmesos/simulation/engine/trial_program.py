@@ -144,6 +144,7 @@ class Program(Supervised[Any, Any]):
         """Return the commands that are due later, but that no timer would ever trigger."""
         if not self.running or self.seconds_to_timer is not None:
             return []
+        # Compare what a timer would trigger now with what it would trigger in the far future.
         step = partial(self._world.controller.without_invariants().step, self.model, TimerFired())
         try:
             due_now = {type(command) for command in step(self.now).commands}
@@ -420,6 +421,7 @@ class _DiskStore:
         """Complete a save after its fsync, possibly with an error or a crash."""
         if self._pending_record is None:
             return
+        # None stands for a save, as opposed to a command.
         fault = FAILS if self._disk.full else self._program.draw_fault(None)
         error = self._finish_save(fault)
         if fault and fault.result == "crash":
@@ -491,7 +493,7 @@ class _NetworkPort:
         if call not in self._open_calls:
             return
         self._open_calls.remove(call)
-        call.start_expiry(self._world.clock.now)
+        call.start_expiry(self._world.clock.now)  # limits how late it can still take effect
         if call.fault and call.fault.result == "crash":
             self._world.program.kill(0.0 if self._world.healed else call.fault.downtime)
             return

@@ -75,7 +75,11 @@ class RestoreLedger:
     """The generations that have been current at some time."""
 
     def note_event(self, process: int, fact: Stepped, acknowledged_revision: int) -> None:
-        """Note a checked backup or a restore request that a scheduler process has received."""
+        """Note a checked backup or a restore request that a scheduler process has received.
+
+        For a rollback, which is a restore over a running cluster (`over_living`), also note the
+        highest revision that has been acknowledged to a client so far.
+        """
         event = fact.event
         if isinstance(event, BackupChecked):
             self.checked_sha256s.setdefault(process, set()).add(event.point.sha256)

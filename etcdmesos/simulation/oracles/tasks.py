@@ -44,6 +44,7 @@ def strays_are_ended(ledger: Ledger, fact: Stepped) -> Iterator[str]:
             continue
         killed_at = knowledge.last_kill_at.get(task_id)
         overdue = killed_at is None or fact.now - killed_at > retry_limit
+        # The first result of `report.health` says whether /healthz succeeds.
         if overdue and (not model.record.served or report.health(model, fact.now)[0]):
             yield f"{task_id} is running and not in the record, but is not being killed"
 

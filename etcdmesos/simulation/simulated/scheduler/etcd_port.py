@@ -94,6 +94,7 @@ class EtcdPort:
         if isinstance(command, ProbeMember):
             self._probe(command)
         elif isinstance(command, ProbeProgress):
+            # A `patient` test write waits as long as etcd itself does, because writes are slow.
             timeout = REQUEST_SECONDS if command.patient else self._client.timeout
             evolve(self._client, timeout=timeout).prove_progress(
                 command.client_url,
