@@ -153,7 +153,11 @@ def p99(sorted_latencies: Sequence[float]) -> float:
 
 
 def run(etcd: Path, members: Sequence[BareMember], folder: Path, seconds: float) -> None:
-    """Run a comparison and a drill while clients write, and print their costs and the latencies."""
+    """Measure what two checks for corruption cost while clients write, and print the results.
+
+    The checks are a comparison of the members' hashes, and a drill (a trial restore of a backup).
+    Both run in one period of `seconds`.  Half a period before and after it gives the baseline.
+    """
     manifest = take_backup(etcd, members, folder)
     repository = BackupRepository(DirectoryTarget(folder), "bench", time.time)  # noqa: TID251
     repository.verify_and_commit(manifest, seconds=TIMEOUT_SECONDS)

@@ -224,6 +224,7 @@ class Run:
 
     def measure_commands(self, member: Any) -> None:
         """Measure the commands `status`, `restore -at -dry-run` and `changes` of etcd-mesos-ctl."""
+        # Choose a time between two writes.  A restore to it must end at the first one.
         revision = put(member)
         time.sleep(1.0)
         at = f"-at={iso_ms(time.time())}"  # noqa: TID251

@@ -37,7 +37,11 @@ def main() -> None:
 
 
 def _measure(etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
-    """Time a member's restart by hand and by the scheduler, and return a row of seconds."""
+    """Time a member's restart by the scheduler and by hand.
+
+    Return three durations in seconds: the scheduler's restart counted from the kill, the same
+    counted from the start of the new etcd, and the restart by hand.
+    """
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
         folder = Path(name)
         baseline = _time_bare_restart(etcd, size, folder, first_port)
@@ -93,6 +97,7 @@ def _now() -> float:
 
 
 def _fill(host: str, port: int) -> None:
+    """Give etcd data to load at a restart: WRITES values of 1 MiB, spread over 8 keys."""
     connection = http.client.HTTPConnection(host, port, timeout=stand.TIMEOUT_SECONDS)
     for number in range(WRITES):
         key = base64.b64encode(f"key{number % 8}".encode()).decode()

@@ -98,6 +98,7 @@ def _scalar(event: yaml.Event) -> Scalar:
         raise Malformed(line, "settings cannot be nested: use a value, or a list of values")
     text = event.value.strip()
     # YAML would silently append an indented line to the value above it.
+    # A scalar without a style is unquoted.  Marks count lines from 0, but `line` from 1.
     continues = not event.style and event.end_mark and event.end_mark.line >= line
     if continues or "\n" in text:
         raise Malformed(line, f"the value continues on the next line: {_SYNTAX_HINT}")

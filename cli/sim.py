@@ -268,6 +268,7 @@ def _print_violation(values: dict[str, Any], seed_or_case: Run, outcome: Outcome
 
 
 def _print_progress(values: dict[str, Any], report: Report, runs: int, seconds: float) -> None:
+    """Redraw the progress bar: by elapsed `seconds` with -minutes, or else by finished runs."""
     if values["minutes"] is not None:
         done = min(1.0, seconds / (values["minutes"] * 60))
     else:

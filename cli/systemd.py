@@ -24,6 +24,7 @@ def take_notifier() -> Callable[[], None] | None:
 
 
 def _send_ready(address: str) -> None:
+    """Tell systemd at the Unix socket `address` that the service is ready.  Only log a failure."""
     is_abstract = address.startswith("@")
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:

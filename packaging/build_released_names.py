@@ -42,6 +42,7 @@ def main() -> None:
         new = table.get(package)
         if new and Path(*new.split(".")).is_dir() and f"{new}.{name}" not in current:
             table.setdefault(f"{new}.{name}", successor)
+    # Replace the rows between the braces of MODULES, and keep the rest of the file.
     text = TABLE.read_text()
     rows = "".join(f'    "{old}": "{new}",\n' for old, new in sorted(table.items()))
     begin = text.index("{\n", text.index("MODULES:")) + 2

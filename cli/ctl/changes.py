@@ -58,6 +58,7 @@ def changes(client: Client, values: Values, output: Output) -> None:
             count += 1
             last_change = item
     else:
+        # -limit did not cut the list short, so say where the log ends.
         end = history.excerpts[-1].end
         output.note(
             f"changes: {count}; the change log ends at revision {end.revision}, as of "
@@ -90,6 +91,7 @@ def _print_change(change: Change, output: Output, *, with_value: bool, first: bo
         **_bytes_fields("key", entry.key),
     }
     if entry.lease:
+        # Show the lease ID as an unsigned 64-bit number.
         body["lease"] = f"{entry.lease % 2**64:016x}"
     if with_value and kind == "put":
         body |= _bytes_fields("value", entry.value)

@@ -56,10 +56,12 @@ def _is_proxy(values: FlagValues) -> bool:
     count, because one environment may serve both programs.
     """
     settings = values.settings
+    # Leave out what was set under the name of the flag's environment variable.
     names = {name for name in settings if settings[name].name != f.variable(name)}
     proxy_only = names & (_PROXY_NAMES - _SCHEDULER_NAMES)
     scheduler_only = names & (_SCHEDULER_NAMES - _PROXY_NAMES)
     if proxy_only and scheduler_only:
+        # Assume that the smaller group is the mistake.
         misplaced = min(proxy_only, scheduler_only, key=len)
         owner = "proxy" if misplaced is proxy_only else "scheduler"
         raise BadUsage(f"{settings[min(misplaced)].origin()} is only for a {owner}: remove it")
@@ -103,6 +105,7 @@ def check(_client: Client, values: FlagValues, output: Output) -> None:
             # The message is about a flag, so add the file and line that set it.
             result = evolve(result, message=values.with_location(result.message))
         results.append(result)
+        # A table gets each line at once.  JSON and YAML are printed whole, after the loop.
         if output.form == "table":
             output.show(None, [_result_line(result)])
     output.show([asdict(result) | {"outcome": result.outcome.value} for result in results], [])

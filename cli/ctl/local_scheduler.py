@@ -21,7 +21,8 @@ from etcdmesos.errors import EtcdMesosError
 def local_defaults(default_admin: str, etc: Path = Path("/etc")) -> dict[str, str]:
     """Return -admin and -admin-ca-file for the scheduler that is configured on this machine.
 
-    Return {} unless there is exactly one, or if something else listens at `default_admin`.
+    Return {} if no scheduler or several are configured, or if the settings are unusable.  Also
+    return {} if the scheduler has another address, but something listens at `default_admin`.
     """
     schedulers = list(_configured_schedulers(etc))
     if not schedulers:

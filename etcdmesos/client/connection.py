@@ -213,25 +213,27 @@ class Connection:
         scheduler responds at first.
         """
         scheduler: tuple[str, Document] | None = self._find_scheduler()
-        last: Mapping[str, str] = {"id": "", "time": ""}
+        last_event: Mapping[str, str] = {"id": "", "time": ""}
         while scheduler is not None:
             address, stats = scheduler
             is_leader = stats["role"] == LEADER
-            fields = {"only": only, "after": last["id"]}
+            fields = {"only": only, "after": last_event["id"]}
             query = query_string({name: value for name, value in fields.items() if value})
             url = f"{self._url(address)}/v1/watch?{query}"
             # Even at the deadline, leave time for the first message.
             remaining = max(deadline - time.monotonic(), RETRY_SECONDS)
+            # Follow a standby only briefly, and then look for the leader again.
             seconds = remaining if is_leader else min(remaining, STANDBY_SECONDS)
             try:
                 for message in self._stream(url, seconds):
                     if message.kind == "event":
-                        if _is_duplicate(message.body, last):
+                        if _is_duplicate(message.body, last_event):
                             continue
-                        last = message.body
+                        last_event = message.body
                     yield message
             except RequestFailed as error:
                 if is_leader and time.monotonic() < deadline:
+                    # Tell the caller that the stream was interrupted.
                     yield Message("cut", f"{address}: {error}")
             scheduler = yield from self._reconnect(deadline)
 
@@ -368,6 +370,7 @@ class Connection:
         if url.startswith(HTTPS):
             if "certificate is not trusted" in str(error):
                 return "; -admin-ca-file=FILE must be the scheduler's -ca-cert-file"
+            # This is OpenSSL's error when the server answers in plain HTTP.
             plain = "wrong version number" in str(error)
             return ": it does not use HTTPS, so omit -admin-ca-file and https://" if plain else ""
         if isinstance(error, NotConnected) or not _speaks_tls(url):

@@ -120,7 +120,7 @@ class Restore(Operation):
             last = status["restores"][-1]
             restore = {**last, "backup": last["source"], "as_of": last["taken_at"]}
         elif not restore.get("revision") or restore == self._before["restore"]:
-            return None
+            return None  # no choice yet, or the status still shows an earlier restore
         texts = (restore.get(name, "") for name in ("backup", "as_of", "caveat"))
         self._choice = ChosenRevision(restore["revision"], *texts)
         return str(self._choice)
@@ -170,6 +170,7 @@ def _matches(request: RestoreRequest, running: Document) -> bool:
         if not source.endswith(f" at {at}") and str(at) not in chosen:
             return False
         source = source.removesuffix(f" at {at}")
+    # A request that names no source, or `latest`, matches a restore from any source.
     names = ("", LATEST, source, running.get("backup", ""))
     return _canonical_source(request.source) in map(_canonical_source, names)
 
@@ -190,6 +191,7 @@ def dry_run(connection: Connection, request: RestoreRequest) -> Document:
     # `over_living` means that the restore replaces a running cluster.
     if result["refused"] or not result.get("over_living", request.over_living):
         return result
+    # The comparison is optional: any failure, even an old scheduler, becomes a warning.
     try:
         if "over_living" not in result:
             raise Refused("this scheduler is too old: upgrade it")
@@ -226,6 +228,7 @@ def with_revision(
         plan = folder.plan(repository.source_named(name, at))
     except EtcdMesosError as error:
         # The scheduler has its own credentials and keys, and the newest writes in its memory.
+        # So it may succeed, unless the folder was readable, is up to date, and has no good backup.
         if (
             isinstance(error, NoSuchBackup | DamagedBackup)
             and folder

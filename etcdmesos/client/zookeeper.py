@@ -72,7 +72,11 @@ class ZooKeeperSchedulers:
             self._session.close()
 
     def _tls_failure(self) -> str:
-        """Return the reason if a certificate was rejected, because kazoo does not report it."""
+        """Try a TLS connection to the first server.  Return ": REASON" if it fails, or else "".
+
+        The text is for appending to an error message, as kazoo does not report a rejected
+        certificate.
+        """
         if self._tls_files is None:
             return ""
         url, limits = f"https://{self._url.hosts[0]}", Limits(total=TLS_PROBE_SECONDS)

@@ -942,6 +942,7 @@ def _render_template(text: str, about: Mapping[str, Any]) -> str:
     """
 
     def render_part(match: re.Match[str]) -> str:
+        # The text inside [brackets], or None for a part outside them.
         optional = match[1]
         if optional is None:
             return _DETAIL.sub(render_detail, match[0])

@@ -39,9 +39,9 @@ def plan_uninstall(context: Context) -> Context:
         return context.wake_by(context.now + NEXT_STEP_DELAY)
     # Note at the backup target that this cluster is uninstalled.  Otherwise the next cluster of
     # this name would find its backups, and refuse to start empty.
-    context, marking_backups = mark_backups_uninstalled(context)
+    context, still_marking_backups = mark_backups_uninstalled(context)
     if model.framework_uninstalled:
-        if marking_backups or model.settings.run_mode is not RunMode.UNINSTALL:
+        if still_marking_backups or model.settings.run_mode is not RunMode.UNINSTALL:
             return context
         return gate.tear_down(context)  # Only the record is left to delete.
     remaining_tasks = tasks_to_stop(model)
@@ -52,6 +52,7 @@ def plan_uninstall(context: Context) -> Context:
     context = _release_member_volumes(context)
     volumes = context.model.record.volumes_left
     volume_deadline = task_deadline + model.settings.member_timeout
+    # `asked` is set once Mesos has been asked to destroy the volume.
     if all(volume.agent_id in model.gone_agents and not volume.asked for volume in volumes):
         # Their agents are gone for good, so wait only briefly.  If the machines had returned under
         # new agent IDs, Mesos would offer the volumes within this time.
@@ -59,7 +60,7 @@ def plan_uninstall(context: Context) -> Context:
     if volumes and context.now < volume_deadline:
         # A task that has returned with its agent would keep its volume in use.
         return _stop_tasks(context, remaining_tasks.values()).wake_by(volume_deadline)
-    return context if marking_backups else gate.tear_down(context)
+    return context if still_marking_backups else gate.tear_down(context)
 
 
 def _stop_tasks(context: Context, tasks: Iterable[StopTask]) -> Context:

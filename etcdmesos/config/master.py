@@ -48,6 +48,7 @@ class MasterConfig:
             raise BadUsage(
                 "-master is missing: set it to the Mesos master's host:port or zk://…/mesos"
             )
+        # These two calls only validate: they raise if the address or a name is invalid.
         _master_address(self)
         framework_name(self.cluster_name, self.framework_name)
         if self.mesos_authentication_secret_file and not self.mesos_authentication_principal:

@@ -191,6 +191,8 @@ def reseed_timeout(config: SchedulerConfig) -> float:
 
 
 def _check_syntax(config: SchedulerConfig) -> None:
+    """Raise BadUsage, naming the flag, if the text of a flag cannot be parsed."""
+
     def check(flag: str, parse: Callable[[str], str], texts: Iterable[str]) -> None:
         try:
             for text in texts:
@@ -210,6 +212,7 @@ def _check_syntax(config: SchedulerConfig) -> None:
 
 
 def _check_numbers(config: SchedulerConfig) -> None:
+    """Raise BadUsage if a numeric flag is out of range."""
     if config.cluster_size is not None and not 1 <= config.cluster_size <= MAX_CLUSTER_SIZE:
         raise BadUsage(f"-cluster-size={config.cluster_size}: must be 1 to {MAX_CLUSTER_SIZE}")
     defaults = fields(Settings)
@@ -242,6 +245,7 @@ def _check_numbers(config: SchedulerConfig) -> None:
 
 
 def _check_addresses(config: SchedulerConfig) -> None:
+    """Raise BadUsage if a flag has an invalid host, port or URL."""
     if config.advertise_address and not _is_host(config.advertise_address):
         raise BadUsage(
             f"-advertise-address={config.advertise_address:.200}: must be a host name or IP "
@@ -267,7 +271,7 @@ def _check_addresses(config: SchedulerConfig) -> None:
                 f"-zk-framework-persist={masked(url):.200}: must be zk://host:port/path, or "
                 "file:///path on this machine"
             ) from None
-    target_url(config)
+    target_url(config)  # raises if -backup-url is invalid
 
 
 def _is_host(address: str) -> bool:
@@ -292,6 +296,7 @@ def _check_manual_task(config: SchedulerConfig) -> None:
 
 
 def _check_combinations(config: SchedulerConfig) -> None:
+    """Raise BadUsage if a flag lacks another that it needs, or two flags conflict."""
     if config.volume_size and config.mesos_role == "*":
         raise BadUsage(
             "-volume-size needs -mesos-role=ROLE: Mesos cannot reserve resources for the default "

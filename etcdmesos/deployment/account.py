@@ -38,6 +38,7 @@ class Account:
                 if uid not in (0, entry.pw_uid):
                     raise BadUsage(f"-service-user={name}: run this command as {name} or as root")
                 return cls(entry.pw_name, entry.pw_uid, entry.pw_gid)
+        # A `name` gets this far only if the lookup above has not found it.
         if name:
             raise BadUsage(
                 f"-service-user={name}: no such user: run useradd --system --user-group {name}"

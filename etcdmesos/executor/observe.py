@@ -194,6 +194,7 @@ def handle_etcd_prepared(context: Context) -> Context:
         spec=evolve(spec, listens_on=prepared.listens_on),
         etcd_version=prepared.version,
         memory=prepared.memory,
+        # `data_from` is the sandbox of an earlier task, whose data this one takes over.
         had_data=spec.data_from != "",
         log_message=f"prepared to run etcd {prepared.version}",
     ).with_reseed(kept=prepared.kept)

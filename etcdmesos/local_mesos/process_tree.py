@@ -58,6 +58,7 @@ def container_pids(leaders: set[int], directories: tuple[str, ...] = ()) -> set[
             _, group, session = table[pid]
             groups.add(group)
             sessions.add(session)
+        # Never spread to our own group or session, which would include whatever started us.
         own_group, own_session = os.getpgrp(), os.getsid(0)
         groups -= {own_group, 0}
         sessions -= {own_session, 0}
@@ -151,6 +152,7 @@ class Watchdog:
             cwd="/",
         )
         os.close(read_fd)
+        # "=" tells `watch` that this directory contains the sandboxes.
         self._send(f"={work_dir}{os.sep}")
 
     def _send(self, line: str) -> None:

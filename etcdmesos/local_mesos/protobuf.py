@@ -199,6 +199,7 @@ def _convert_message(message: str, value: Json) -> Json:
             raise NotAMessage(f"Not expecting a JSON array for field '{name}'")
         elements = raw if isinstance(raw, list) and field.label == _REPEATED else [raw]
         converted = (_convert_value(field, element) for element in elements if element is not None)
+        # An unknown enum value converts to None, and is left out like a JSON null.
         items = [item for item in converted if item is not None]
         if items:
             result[name] = items if field.label == _REPEATED else items[0]
@@ -241,6 +242,7 @@ def _convert_scalar(name: str, kind: str, value: Any) -> Any:
     json_type = "boolean" if kind == "bool" else "number"
     if isinstance(value, str):
         value = _parse_quoted(name, json_type, value)
+    # Reject a boolean in a numeric field, and anything else in a boolean field.
     if isinstance(value, bool) != (kind == "bool"):
         raise _type_error(name, value)
     if kind == "double":
@@ -262,6 +264,7 @@ def _parse_quoted(name: str, json_type: str, text: str) -> Any:
     except ValueError:
         problem = f"syntax error at line 1 near: {unparsed_remainder(text)}"
     else:
+        # Accept a bool for a boolean field, and a number otherwise.  Python's bool is also an int.
         if isinstance(value, bool) == (json_type == "boolean") and isinstance(value, int | float):
             return value
         problem = "Unexpected JSON type parsed"

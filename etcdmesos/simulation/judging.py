@@ -80,7 +80,11 @@ class Oracle:
             raise TypeError(f"oracle {self.name} is async and would never run; use a plain def")
 
     def complaints(self, ledger: Ledger, fact: Fact) -> Iterator[str]:
-        """Run this oracle on the observed event `fact`, and yield a message per violation."""
+        """Run this oracle on the observed event `fact`, and yield a message per violation.
+
+        `judge` may return a message, or an iterable of messages.  None, True and "" mean that all
+        is well.  Any other result, such as False, is a violation.
+        """
         verdict: Any = self.judge(ledger, fact)
         if hasattr(verdict, "__iter__") and not isinstance(verdict, str):
             verdict = yield from verdict  # a generator can also return a verdict
@@ -124,6 +128,7 @@ class Judge:
         kind = type(fact)
         if kind not in self._by_kind:
             self._by_kind[kind] = [o for o in self._oracles if issubclass(kind, o.kinds or Fact)]
+        # `hear` records what a process has learned, for the oracles.  `note` records the effects.
         ledger.hear(fact)
         for oracle in self._by_kind[kind]:
             checks[oracle.name] += 1

@@ -226,6 +226,7 @@ class Options(FaultPlan):
 
 
 def _check_values(options: Options) -> None:
+    """Raise BadUsage if an option has an invalid value, or conflicts with `config`."""
     if not isinstance(options.config, SchedulerConfig | None):
         raise BadUsage("Options.config must be a SchedulerConfig")
     for argument in fields(Options):
@@ -234,6 +235,7 @@ def _check_values(options: Options) -> None:
             raise BadUsage(f"Options.{name} must be more than 0")
         if name != "seed" and isinstance(value, int | float) and value < 0:
             raise BadUsage(f"Options.{name} must not be negative")
+        # `_SETTING` marks the options that `config` replaces.
         if options.config and argument.metadata == _SETTING and value != argument.default:
             raise BadUsage(f"Options.{name} cannot be used with config: change the config instead")
     if unknown := sorted(set(options.faults) - set(registered())):
@@ -276,12 +278,15 @@ def _test_settings(options: Options, settings: Settings) -> Settings:
     return evolve(
         settings,
         constraints=parse(options.constraints),  # they may name simulated agents
+        # How often a standby reads the record.
         standby_look=max(60.0, 4 * options.probe_interval),
         probe_jitter=options.probe_jitter,
         probe_interval_settling=0.25,
         membership_interval=max(10.0, options.probe_interval),
         bootstrap_limit=options.bootstrap_limit,
         reseed_timeout=options.reseed_timeout,
+        # The "again" settings are the first and the longest delay of a backoff.  `not_again` is the
+        # time after a restore in which no automatic one starts.
         reseed_again=10.0,
         reseed_again_most=60.0,
         tls=tls and evolve(tls, lifetime=3600.0),

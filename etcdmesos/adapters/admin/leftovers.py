@@ -32,6 +32,7 @@ def snapshot_response(sandboxes: Sandboxes, model: Model, member: str) -> Respon
         leftover.task.agent_id, f"{sandbox}/{snapshot_download_path(model, leftover)}"
     )
     try:
+        # Read a block now, while a failure can still be answered with an error status.
         first = next(blocks, b"")
     except Unreadable as error:
         where = f"{leftover.member.sandbox}/{snapshot.path} on {leftover.member.hostname}"

@@ -85,6 +85,7 @@ def private_folder(parent: Path | None, size: int) -> Iterator[Path]:
             tempfile.TemporaryDirectory(prefix=_FOLDER_PREFIX, dir=parent) as name,
             _locked(Path(name)),
         ):
+            # This marker tells an abandoned folder from a new one that is not locked yet.
             (Path(name) / "locked").touch()
             yield Path(name)
     except OSError as error:
@@ -126,6 +127,7 @@ def scratch_etcd(
     folder = snapshot.parent
     timeout = TIMEOUT_SECONDS + snapshot.stat().st_size / COPY_BYTES_PER_SECOND
     peer = f"unix://{_PEER_SOCKET}"
+    # etcd checks tokens with this key, so we can sign one for root without knowing its password.
     key = secrets.token_hex(32)
     (folder / "key").write_text(key)
     member_flags = (
@@ -151,13 +153,13 @@ def scratch_etcd(
         # The folder's own path may be too long for a socket.
         url = f"{UNIX_SCHEME}/proc/self/fd/{folder_fd}/{_CLIENT_SOCKET}"
         with programs.run_etcd(command, url) as running:
-            pause = partial(_pause, running, programs, folder, restored_at + timeout)
+            wait_or_raise = partial(_pause, running, programs, folder, restored_at + timeout)
             while (auth_revision := _auth_revision(url)) is None:
-                pause()
+                wait_or_raise()
             hasher = Hasher(url, timeout, lambda call: call(_root_token(key, auth_revision)))
             yield ScratchEtcd(
                 hasher=hasher,
-                revision=_wait_for_revision(hasher, pause),
+                revision=_wait_for_revision(hasher, wait_or_raise),
                 restore_seconds=restored_at - started_at,
                 start_seconds=time.monotonic() - restored_at,
             )

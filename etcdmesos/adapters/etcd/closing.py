@@ -36,9 +36,9 @@ def allow_writes(gateway: Gateway, alarm: Alarm) -> None:
 def _save_applied_index(gateway: Gateway) -> None:
     """Make etcd 3.4 save its applied index, which it does only together with a change.
 
-    A member that restarted before the next change would apply the rejected writes again, now
-    without the alarm, and diverge from the others.  Adding and deleting a role is a change that
-    creates no revision.
+    This is needed after disarming an alarm that made etcd reject writes.  A member that restarted
+    before the next change would replay those writes, accept them, and diverge from the others.
+    Adding and deleting a role is a change that creates no revision.
     """
     try:
         gateway.call("/v3/auth/role/add", {"name": _ROLE})

@@ -171,6 +171,7 @@ class Finder:
             quota = self._gateway(url).quota()
             v2 = read_v2_usage(url, Deadline.from_now(self.timeout), self.tls_identity)
         except GatewayError as error:
+            # `unmeasured` says why the quota and the v2 usage are unknown.
             member = evolve(member, unmeasured=str(error))
         else:
             member = evolve(member, quota=quota, v2=v2, unmeasured="" if quota else _NO_METRICS)

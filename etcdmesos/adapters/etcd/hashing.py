@@ -176,6 +176,7 @@ class Hasher:
         return response
 
     def _send(self, method: str, request: bytes, token: str) -> Message:
+        """Make one gRPC call with the auth `token`, and return the reply.  Raises GatewayError."""
         try:
             responses = call_grpc(
                 self.client_url,
@@ -212,6 +213,7 @@ def hash_members(
         except GatewayError as error:
             skipped[name] = str(error)
     ready = {name: member for name, member in members.items() if name not in skipped}
+    # Try again if a compaction has removed the revision, or the hashes' scopes differ.
     for _ in range(ROUNDS):
         hashes, failures = _hash_each_once(ready)
         compacted = {name: ready[name] for name, reason in failures.items() if is_compacted(reason)}
@@ -261,6 +263,7 @@ def read_positions(members: Mapping[str, Hasher], *, with_compacted: bool) -> di
             later_revision, later_compacted = read(members[name])
             positions[name] = Position(
                 revision=(revision, later_revision),
+                # 0 may mean that it was not read, so it sets no upper bound.
                 compacted=(compacted, later_compacted or math.inf),
             )
     return positions

@@ -207,6 +207,7 @@ def put_back(
         keys.read_key(options.prefix) if options.exact else keys.read_prefix(options.prefix)
     )
     differences = keys_to_write(backup, current_entries, options, progress, start_revision)
+    # Peek, so that `before_writing` is called only if there is something to write.
     first = list(islice(differences, 1))
     if first and not options.dry_run:
         before_writing(start_revision)

@@ -32,6 +32,7 @@ def read_newest_meta(descriptor: int) -> bbolt.Meta:
             return meta_at(_USUAL_PAGE_SIZE)
         raise
     with suppress(bbolt.NotReadable):
+        # A Meta sorts by its first field, the transaction ID.
         return max(first, meta_at(first.page_size))
     return first
 
@@ -78,6 +79,7 @@ class Reader:
         if bucket not in self._buckets:
             return
         offset, value = self._buckets[bucket]
+        # A bucket's header starts with the number of its root page, or with 0.
         if len(value) >= bbolt.BUCKET.size and (root := bbolt.BUCKET.unpack_from(value)[0]):
             yield from self._leaves_below(root, backwards)
             return

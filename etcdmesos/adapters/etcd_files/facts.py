@@ -26,6 +26,7 @@ def read_facts(reader: Reader) -> Facts:
     meta = dict(reader.entries(buckets.META))
     auth = dict(reader.entries(buckets.AUTH))
     compacted = max(buckets.revision_in(meta[name]) if name in meta else 0 for name in compactions)
+    # The entries of this bucket are named and sorted by revision, so the last is the newest.
     newest = 0
     if last_leaf := next(reader.leaves(buckets.KEYS, backwards=True), None):
         _offset, page = last_leaf

@@ -38,6 +38,7 @@ def scan_for_alarms(blocks: Iterable[bytes], on_alarm: Callable[[], None]) -> It
     This byte search needs no file, but it also finds a disarmed alarm on a free page.
     """
     tail = b""  # kept because a match may span two blocks
+    # `_NOT_EMPTY` matches the alarm bucket's header, `_INLINE_LEAF`, and a nonzero entry count.
     overlap = len(_INLINE_LEAF)
     for block in blocks:
         if _NOT_EMPTY.search(tail + block[:overlap]) or _NOT_EMPTY.search(block):

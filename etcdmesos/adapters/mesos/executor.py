@@ -99,6 +99,7 @@ def _load_tls_identity(environment: Mapping[str, str]) -> Identity:
         authorities=_read_tls_file(environment, "CA_FILE", read_certificates) if verifies else b"",
         certificate=_read_tls_file(environment, "CERT_FILE", read_certificates),
         key=_read_tls_file(environment, "KEY_FILE", read_private_key),
+        # The agent is on this machine, so its host name is not checked.
         local=True,
     )
 
@@ -218,6 +219,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
         """
         super().__init__(None)
         self._agent = agent_from_environment(os.environ)
+        # pymesos calls its peer the master, even if that is an agent.
         self._master = self._agent.address.host_port
         self._post = post
         self._timestamps = stamps
@@ -287,6 +289,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
         connection = AgentStream(agent.address, self, agent.tls_identity, self._cancellation)
         with contextlib.closing(connection) as stream:
             poll = select.poll()
+            # Another thread can end the wait through this pipe.
             poll.register(self._wakeup_fds[0], select.POLLIN)
             poll.register(stream.fileno(), select.POLLIN | select.POLLOUT)
             while True:
@@ -303,6 +306,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
                     stream.write()
                 if not stream.want_write():
                     poll.modify(stream.fileno(), select.POLLIN)
+                # The socket is readable, closed or in error.
                 if events & ~select.POLLOUT:
                     stream.read()
 

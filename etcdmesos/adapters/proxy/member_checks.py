@@ -71,7 +71,7 @@ class MemberChecks(Functions):
         self._close_unused(_UNUSED_SECONDS)
         with self._lock:
             idle = self._idle_probes.pop(endpoint, None)
-        probe = idle[0] if idle else Probe(endpoint, self._identity)
+        probe = idle[0] if idle else Probe(endpoint, self._identity)  # idle is (probe, last use)
         condition, reason = probe.check()
         with self._lock:
             self._idle_probes[endpoint] = probe, time.monotonic()
@@ -197,6 +197,7 @@ class Probe:
         header = self._call("/v3/kv/range", request)
         if header is None and self._endpoint.uses_tls and self._avoids_reads is None:
             # With TLS, etcd logs a stack trace for each read that it denies.
+            # So later checks use a linearizable member list instead, if this version has one.
             _, versions = self._request("GET", "/version")
             self._avoids_reads = has_linearizable_member_list(json.loads(versions)["etcdserver"])
         return header

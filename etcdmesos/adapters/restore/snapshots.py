@@ -124,6 +124,7 @@ class Snapshots:
         snapshot = self._cached
         if snapshot is None or _content_key(snapshot.point) != _content_key(point):
             snapshot = self._recreate(point, seconds, max_bytes)
+        # `closed` (the cluster had no later writes) is not in the cache key, so keep the caller's.
         return evolve(snapshot.point, closed=point.closed), snapshot.read
 
     @contextlib.contextmanager
@@ -170,6 +171,7 @@ class Snapshots:
         if source.path:
             return self._check_local_path(command)
         try:
+            # This is "" for the cluster's own folder, or else a URL that ends in a cluster's name.
             folder = source.folder
             cluster = unquote(folder).rpartition("/")[2] or self._cluster
             cache = None if folder else self._cache
@@ -281,6 +283,7 @@ class Snapshots:
                 file = file.with_name(backup.name + SNAPSHOT_SUFFIX)
             snapshot = self._open_local(file, backup, source.at)
             point = snapshot.point
+            # Test the snapshot with a trial restore, if that is wanted and possible.
             trial = partial(
                 try_snapshot, snapshot.content, point.size, self._tools, self._cancelled
             )
@@ -313,11 +316,13 @@ class Snapshots:
         backups = [
             backup
             for backup in repository.catalogue().backups
+            # The name is "" for `latest`, which may be any of the backups.
             if local_source.name in ("", backup.name)
         ]
         if not (backups and (source.at or repository.log.folders())):
             return None
         result = self._check_in_repository(repository, command)
+        # The result has a name within the folder.  Replace it with the path of the local file.
         if isinstance(result, BackupDamaged):
             name = result.name + SNAPSHOT_SUFFIX if is_backup_name(result.name) else result.name
             return evolve(result, name=name and str(file.parent / name))
@@ -354,12 +359,14 @@ class Snapshots:
         """Build the snapshot of a point that is not cached, as after a scheduler failover."""
         if _needs_stripping(point):
             return self._build_stripped(point, seconds, max_bytes)
+        # A point with no time or revision is a local file, since `reader_for` streams the others.
         if point.moment is None:
             return self._open_local(
                 Path(point.path), backup_at(Path(point.path), _wall_clock, Request())
             )
         source = Source(name="" if point.path else point.name, path=point.path, at=point.moment)
         command = CheckBackup(source=source, origin="", refused=(), seconds=seconds, room=max_bytes)
+        # Checking the source also builds the snapshot, and leaves it in `_cached`.
         result = self._check_source(command)
         if isinstance(result, BackupDamaged):
             raise NoSuchBackup(f"{result.name} {result.reason}".strip())

@@ -59,6 +59,7 @@ def minimum_revision(model: Model, state: Assessment) -> int:
     newest_seen = newest_visible_revision(model)
     intact = [member for member in voters(model.record) if not member.corrupt]
     hashes_were_compared = model.comparison.cluster_id == model.record.cluster_id
+    # `agreeing` names the voters that serve: they apply writes and agree on the leader.
     if hashes_were_compared and all(member.name in state.agreeing for member in intact):
         intact_revisions = (revision_of(model, member) for member in intact)
         return min(newest_seen, max(intact_revisions, default=newest_seen))

@@ -63,7 +63,8 @@ def plan_backups(context: Context) -> Context:
     if settings is None:
         return context
     if (run := context.model.backups.run) is not None and run.is_undo:
-        # This backup was for undoing a restore.  That restore is over, or this would not run.
+        # This backup saves the data that a rollback was about to replace.  The rollback is over,
+        # because this action does not run during one.
         context = fail_backup(context, "the rollback has ended")
     context = _plan_cancel_message(plan_catalogue_read(context))
     if context.model.backups.run is not None:
@@ -82,12 +83,14 @@ def plan_catalogue_only(context: Context) -> Context:
     if rollback_awaits_backup(context.model):
         context = _continue_backup(context, settings)
     elif context.model.backups.run is not None:
+        # This action runs in the phases "lost" and "restoring".
         context = fail_backup(context, "every member is gone")
     return plan_catalogue_read(context)
 
 
 def plan_catalogue_read(context: Context) -> Context:
     """Read the catalogue, the list of the backups at the target, when that is due."""
+    # First save the newest backup's name and the backup policies, so they outlast a failover.
     context = save_backup_notes(context)
     view, settings = context.model.backups, context.model.settings.backups
     if settings is None or context.model.under_way(ReadCatalogue):
@@ -192,6 +195,7 @@ def start_snapshot_upload(
 
     The snapshot is already a file, so the cluster need not serve.
     """
+    # `survivor` holds the snapshot that is queued for upload.  Clear the queue.
     context = context.update(backups=evolve(context.model.backups, survivor=None))
     run = BackupRun(
         member=snapshot.member,
@@ -384,8 +388,9 @@ def with_backup_run(context: Context, run: BackupRun) -> Context:
 def fail_backup(context: Context, reason: str) -> Context:
     """Fail the backup in progress, delete its partial upload, and schedule a retry.
 
-    Two kinds of upload are not retried here, and do not count as a failed backup: a former member's
-    data, and the data that a rollback is about to replace.
+    Two kinds of upload do not count as a failed backup.  A former member's data has its own retry
+    schedule.  For the data that a rollback is about to replace (`is_undo`), the failure is only
+    passed on to the rollback.
     """
     view, settings = context.model.backups, context.model.settings.backups
     assert settings is not None
@@ -397,9 +402,9 @@ def fail_backup(context: Context, reason: str) -> Context:
     if run is not None and (run.is_of_former_member or run.is_undo):
         context = retry_leftover_upload_later(context, run.task_id, reason)
         return _abandon_upload(context.update(backups=evolve(view, run=None)), run)
-    failures = view.failures + 1
+    failures_in_a_row = view.failures + 1
     first_delay = settings.again_first
-    retry_at = context.now + exponential_backoff(first_delay, settings.interval, failures)
+    retry_at = context.now + exponential_backoff(first_delay, settings.interval, failures_in_a_row)
     avoided_until = view.avoided_until
     if run is not None and run.upload_target is not None:
         # The target was ready, so the member may be at fault.  Prefer another one for a while.
@@ -407,9 +412,10 @@ def fail_backup(context: Context, reason: str) -> Context:
     failed = evolve(
         view,
         run=None,
-        failures=failures,
+        failures=failures_in_a_row,
         failed_count=view.failed_count + 1,
         failure=reason,
+        # The operators' requests that waited for this backup end with it.
         requests=view.requests - run.requests if run else view.requests,
         due_at=retry_at,
         avoided_until=avoided_until,

@@ -47,10 +47,10 @@ def start_undo_backup(
         earliest_start = view.upload_prepared_at + MIN_BACKUP_GAP_SECONDS
         if context.now < earliest_start:
             return context.wake_by(earliest_start)
-    stopped = evolve(
+    upload = evolve(
         _snapshot_to_upload(model, member, snapshot, term), leftover=not committed, undo=True
     )
-    return start_snapshot_upload(context, stopped, model.settings.backups)
+    return start_snapshot_upload(context, upload, model.settings.backups)
 
 
 def _snapshot_to_upload(

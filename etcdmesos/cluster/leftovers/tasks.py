@@ -88,6 +88,7 @@ def handle_leftover_status(context: Context) -> Context:
         member,
         tasks=(task,),
         sandbox=absolute_sandbox_path(member.sandbox, status_data.get("sandbox", "")),
+        # A task placed by hostname alone may have searched another machine of that name.
         data_gone=found_no_data(status) and not found_by_name_only(member),
     )
     if member.data_gone:
@@ -145,6 +146,7 @@ def launch_leftover_task(context: Context, leftover: Leftover) -> Context:
     model = context.model
     if not needs_task(model, leftover, context.now):
         return context
+    # Data of an unidentified cluster can wait, unless a lost record is being rebuilt from it.
     is_unknown_data = not leftover.cluster_id and not is_half_rebuilt(model.record)
     if is_unknown_data and not assess(model, context.now).serving:
         return context  # the members may need this capacity to restart

@@ -148,6 +148,7 @@ def _continue_promotion(
     model = context.model
     member = model.record.member(change.member)
     entry = listing.by_id(change.id)
+    # Drop the change if the member has left the record or etcd's list.
     if member is None or entry is None:
         return context.update_record(change=None)
     if not entry.learner:
@@ -189,6 +190,7 @@ def _continue_removal(
         return _cancel_removal(context, member)  # it was restarted on its data
     serves = entry.id in serving_ids(model, context.now)
     if member is not None and serves:
+        # A `planned` removal is that of a healthy member, so serving is no reason to cancel it.
         meant_to_leave_healthy = change.planned and may_leave(model.record, member)
         if not meant_to_leave_healthy:
             # It serves again, or the cluster needs it after all.

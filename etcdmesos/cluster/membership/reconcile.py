@@ -55,19 +55,19 @@ def plan_membership(context: Context) -> Context:
     """Read etcd's member list if needed, continue the current change, or start the next one."""
     state = assess(context.model, context.now)
     context = _track_cut_off_voters(_track_learner_start(context), state)
-    planned = _plan_membership_step(context, state)
+    updated = _plan_membership_step(context, state)
     old_change = context.model.record.change
-    new_change = planned.model.record.change
-    member_removed = len(planned.model.record.members) < len(context.model.record.members)
+    new_change = updated.model.record.change
+    member_removed = len(updated.model.record.members) < len(context.model.record.members)
     if old_change == new_change and not member_removed:
         # No change began or ended.  Check the phase again only if a client drain has just begun.
         was_draining = drains_before_removal(context.model, context.now)
-        drain_began = not was_draining and drains_before_removal(planned.model, context.now)
-        return planned.check_again() if drain_began else planned
+        drain_began = not was_draining and drains_before_removal(updated.model, context.now)
+        return updated.check_again() if drain_began else updated
     if new_change is None:
         # The change is over.  Save that first, and begin the next one in a step of its own.
-        planned = planned.wake_by(context.now + NEXT_STEP_DELAY)
-    return planned.check_again()
+        updated = updated.wake_by(context.now + NEXT_STEP_DELAY)
+    return updated.check_again()
 
 
 def _track_learner_start(context: Context) -> Context:
@@ -112,6 +112,7 @@ def _plan_membership_step(context: Context, state: Assessment) -> Context:
     """Read etcd's member list if it is stale, or else continue or start one change."""
     model = context.model
     view = context.model.membership
+    # Only one command that reads or changes the member list may run at a time.
     if model.under_way(OfMembership):
         return context
     if not state.serving and not _list_may_be_shorter(model, state, context.now):
@@ -143,6 +144,7 @@ def _start_next_change(context: Context, state: Assessment) -> Context:
     """Prepare and start the membership change that is due, or else a planned restart."""
     model = context.model
     upcoming = next_change(model, state, context.now)
+    # A Repair is a removal or promotion.  A `planned` one removes a healthy member.
     if (
         isinstance(upcoming, Repair)
         and upcoming.member is not None
@@ -211,6 +213,7 @@ def _removes_possibly_live_voter(model: Model, repair: Repair) -> bool:
         repair.kind is ChangeKind.REMOVE
         and member is not None
         and member.step is Step.VOTER
+        # A `planned` removal is that of a healthy member that is no longer needed.
         and not (repair.planned or member.corrupt)
         and not model.has_exited(member)
     )
@@ -238,6 +241,7 @@ def _forget_unlisted_members(
     to etcd is to complete a pending promotion, because no removal can start during another change.
     """
     if change is not None and change.kind is ChangeKind.ADD:
+        # Give up a pending addition if etcd does not list the new member.
         newcomer = context.model.record.member(change.member)
         if newcomer is None or listing.by_peer_url(newcomer.peer_url) is not None:
             return context
@@ -264,6 +268,7 @@ def wants_offers_for_new_member(model: Model, now: float) -> bool:
         return False
     return (
         phase_allows_adding
+        # The backoff after a failed addition is over.
         and now >= model.add_attempts.until
         and should_add_learner(model, assess(model, now))
     )

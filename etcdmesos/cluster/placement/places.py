@@ -299,6 +299,7 @@ def _select_agents(
             Candidate(
                 agent_id=agent,
                 zone=(offer.region, offer.zone),
+                # `room` is how many members it may get, and `spare` how many would fit.
                 room=1 if one_per_agent else capacity,
                 values=tuple(constraint.value_of(offer) for constraint in settings.constraints),
                 backed_off=agent in backed_off,

@@ -169,6 +169,7 @@ def open_log_ranges(model: Model, cluster_id: str) -> tuple[Extent, ...]:
     The folder belongs to a backup.  It counts only if that backup is of `cluster_id`, and still
     exists at the backup target.
     """
+    # `follower` is the state of the change log's writer, not a raft follower.
     backup = model.follower.base
     if backup and backup.cluster_id == cluster_id and backup.name in backup_index(model).by_name:
         return model.follower.runs

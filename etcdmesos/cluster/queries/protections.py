@@ -51,30 +51,31 @@ def with_protections(record: Record, model: Model) -> Record:
 
     They come from the record itself, from the flags, and from the manifests of the backups.
     """
-    merged = _safest_protections(record.protections, model.settings)
+    safest = _safest_protections(record.protections, model.settings)
     cluster_existed = record.served or model.store.rebuilding
-    target_is_new_to_record = merged.target and not record.protections.target
+    target_is_new_to_record = safest.target and not record.protections.target
     if cluster_existed and target_is_new_to_record:
         # The target may have backups whose encryption keys the record does not list.
-        merged = evolve(merged, keys_unknown=True)
+        safest = evolve(safest, keys_unknown=True)
         record = with_backup_notes(record, backups_unknown=model.store.rebuilding)
     model = model if record is model.record else evolve(model, record=record)
-    if merged.keys_unknown and model.backups.catalogue is not None:
-        merged = evolve(merged, keys_unknown=False)
+    if safest.keys_unknown and model.backups.catalogue is not None:
+        # The backups have now been listed, so take those keys from the newest one.
+        safest = evolve(safest, keys_unknown=False)
         if newest_first := backups(model):
-            merged = merged.merged(Protections(public_keys=newest_first[0].public_keys))
-    stored, acknowledged_at = _protections_in_manifests(lineage_backups(model))
+            safest = safest.merged(Protections(public_keys=newest_first[0].public_keys))
+    from_manifests, acknowledged_at = _protections_in_manifests(lineage_backups(model))
     notes = backup_notes_of(record)
-    if merged.public_keys and notes.newest_backup:
+    if safest.public_keys and notes.newest_backup:
         # Ignore the encryption keys in the manifests.  Otherwise an attacker who can write to the
         # target could add a key to a manifest, and read all later backups.
-        stored = evolve(stored, public_keys=())
+        from_manifests = evolve(from_manifests, public_keys=())
     # Manifests from before the operator last accepted weaker settings must not undo that choice.
     if acknowledged_at >= notes.protections_acknowledged_at:
-        merged = merged.merged(stored)
+        safest = safest.merged(from_manifests)
     if acknowledged_at > notes.protections_acknowledged_at:
         record = with_backup_notes(record, protections_acknowledged_at=acknowledged_at)
-    return record if merged == record.protections else evolve(record, protections=merged)
+    return record if safest == record.protections else evolve(record, protections=safest)
 
 
 @memoised
@@ -156,9 +157,9 @@ def backup_flags_blocker(model: Model) -> Reason | None:
 
     They may be the newest copy of the data.
     """
-    own = Protections.of(model.settings)
-    cluster = model.record.protections
-    lacks_log = cluster.change_log_interval and not own.change_log_interval
-    if lacks_log or any(_flags_to_reach_target(own, cluster)):
+    from_flags = Protections.of(model.settings)
+    recorded = model.record.protections
+    lacks_log = recorded.change_log_interval and not from_flags.change_log_interval
+    if lacks_log or any(_flags_to_reach_target(from_flags, recorded)):
         return Reason(Code.BACKUPS_NOT_CONFIGURED, flags=" ".join(missing_flags(model)))
     return None

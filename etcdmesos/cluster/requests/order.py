@@ -60,6 +60,7 @@ class PendingRequest:
         completed_at = listed_after[-1].at
         # After a failover, `completed_at` and `self.requested_at` come from different clocks.  So
         # first look for an entry that this step has added.
+        # Entries that appear because the record has only just been loaded do not count.
         added_now = before.may_change_record and all(
             known.at != completed_at for known in listed_before
         )

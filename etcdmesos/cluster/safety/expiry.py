@@ -51,6 +51,7 @@ def may_stop_expired(model: Model, member: Member, now: float) -> Verdict:
         sum(answered_last_probe(model, m) for m in all_voters), len(all_voters)
     ):
         return Wait(Reason(Code.EXPIRY_UNCONFIRMED, members=unseen))
+    # Only a restart that the operator requested may interrupt clients that connect without TLS.
     if member.renewal != BY_OPERATOR and _interrupts_plain_clients(model, member, now):
         return Wait(Reason(Code.RESTART_INTERRUPTS_CLIENTS, member=member.name))
     return Granted()
@@ -80,6 +81,7 @@ def expired_restart_blocker(model: Model, member: Member, now: float) -> Reason 
     if not has_usable_data(model, member):
         return Reason(Code.DATA_GONE, members=(member.name,))
     if artifacts_without_quorum(model, member) is None:
+        # Every available etcd version could change the member's data irreversibly.
         ran = (last_etcd_version(member),)
         configured = model.settings.artifacts.etcd_version
         return Reason(Code.ETCD_OF_THE_DATA, members=(member.name,), ran=ran, given=configured)
@@ -106,6 +108,7 @@ def _is_still_restarting(model: Model, member: Member, now: float) -> bool:
         return False
     if answered_last_probe(model, member) or certificate_expired_at(model, member, now) is not None:
         return False  # the restart has succeeded, or has not helped
+    # Wait for a report about its certificates.
     if certificate_report(model, member) is None:
         return True
     # etcd answers only once it has a quorum, so during an outage a valid certificate must suffice.

@@ -97,6 +97,7 @@ def _backup_json(model: Model, manifest: Manifest) -> dict[str, Any]:
 
     `survivor` marks a backup taken without quorum, and `leftover` one of a former member's data.
     """
+    # `before` names the backup that undoes a restore.
     undo_backups = [restore.before for restore in model.record.restores]
     return {
         "name": manifest.name,
@@ -137,6 +138,7 @@ def backup_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     new_backup_fault_found = after.checks.fault not in ("", before.checks.fault)
     if new_backup_fault_found:
         yield str(backup_check_problem(after)), True
+    # A drill is a trial restore of a backup.
     drill = after.drills.last
     if drill is not None and drill is not before.drills.last:
         yield f"{drill.backup} {drill.result}", not drill.passed_with_intact_log

@@ -95,6 +95,7 @@ def _leftover_reason(model: Model, leftover: Leftover) -> Reason:
         return Reason(Code.LEFTOVER_NOT_FOUND, **{**details, "until": iso(leftover.until)})
     data_was_read = bool(leftover.revision)
     if data_was_read:
+        # `said` is the error message that the text quotes, if there is one.
         details["said"] = _upload_failure(model, leftover)
         if (writes := count_unique_writes(leftover)) is None:
             return Reason(Code.WRITES_MAY_BE_LOST, **details)
@@ -207,6 +208,7 @@ def _will_be_released_soon(model: Model, name: str) -> bool:
         return True
     task_launched = leftover.launches > 0 and not leftover.task.ended
     has_task_to_upload = is_running(model, leftover) or task_launched
+    # No snapshot of a former member is uploaded during a restore.
     return has_task_to_upload and model.phase != "restoring"
 
 

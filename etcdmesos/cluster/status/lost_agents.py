@@ -58,6 +58,7 @@ def _waits_for_quorum(model: Model, now: float) -> bool:
 
 def _lost_hosts(model: Model, now: float) -> dict[str, str]:
     """Return the hostnames of the voters' machines that may be off, by agent ID."""
+    # A machine is not reported if another member on it still appears to be running.
     live_agents = {
         member.agent_id
         for member in model.record.members

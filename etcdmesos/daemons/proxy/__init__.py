@@ -72,6 +72,7 @@ class Proxy(Daemon):
             "listen": front.listen,
         }
         identity = self._files.identity if self._files and config.cert_file else None
+        # Without an etcd binary to run as the front, the proxy forwards TCP itself.
         if self._etcd is None:
             runtime.attach(fronts.tcp_front(runtime.post, config, identity))
         else:

@@ -257,6 +257,7 @@ class CommandExecutor:
         self._send_update(state, describe_exit(wait_status))
 
     def _send_update(self, state: str, message: str | None = None) -> None:
+        """Keep a status update until it is acknowledged, and send it now if connected."""
         status = tasks.status(
             self._executor.first_task.id,
             state,

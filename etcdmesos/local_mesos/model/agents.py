@@ -264,6 +264,7 @@ class Agents:
 
     def _ping(self, agent: AgentRecord) -> None:
         """Ping the agent periodically, and mark it unreachable after too many missed pings."""
+        # Stop if the agent was removed.  If it was admitted again, it has another timer.
         if self._records.agents.get(agent.id) is not agent:
             return
         if agent.unanswered_pings >= self._settings.ping_timeouts_max:
@@ -300,6 +301,7 @@ class Agents:
             agent.stream.send(Shutdown())
             self._remove(agent, "TASK_GONE_BY_OPERATOR", text, reason)
             return
+        # The agent is not registered now, so only its unreachable tasks are left to end.
         for framework in self._records.frameworks.values():
             for task in [t for t in framework.unreachable.values() if t.agent_id == agent_id]:
                 del framework.unreachable[task.id]

@@ -71,6 +71,7 @@ class ChannelEnd:
             return
         network = self._network
         extra_delay = 0.0
+        # `fate` is an injected fault.  It returns a delay, or None to drop the message.
         if network.fate is not None and self.endpoint != self.other.endpoint:
             injected_delay = network.fate(Message.PEER, self.endpoint, self.other.endpoint)
             if injected_delay is None:

@@ -180,7 +180,7 @@ class CutAtChange(Fault):
 
         def on_command(command: Command) -> bool:
             if world.healed:
-                return True
+                return True  # all faults have ended, so stop watching
             if isinstance(command, MEMBERSHIP_CHANGES) and world.random.random() < 0.5:
                 # Cut after the request is sent.  Otherwise the scheduler would know that it failed.
                 agent = world.network.endpoint_at(address_of(command.client_url)[0])
@@ -298,6 +298,7 @@ class VoterDiesAtChange(Fault):
         delay = self.pick // 6 % 5 / 20
 
         def on_command(command: Command) -> bool:
+            """Count the changes, and return True to stop watching."""
             nonlocal changes_left
             if world.healed:
                 return True

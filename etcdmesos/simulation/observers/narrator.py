@@ -52,6 +52,7 @@ class Narrator:
         for command in step.commands:
             if not isinstance(command, QUIET_COMMANDS):
                 self._trace.say(actor, f"asks  {_describe_command(command)}")
+        # The follower copies etcd's writes to the change log.  It has phases of its own.
         if step.model.follower.phase != before.follower.phase:
             self._trace.say(
                 actor, f"follower {before.follower.phase} -> {step.model.follower.phase}"
@@ -152,6 +153,7 @@ def _describe_message(data: bytes) -> str:
 
 
 def _describe_record_changes(before: Record, after: Record) -> str:
+    """Return "EPOCH.SEQUENCE: " and the main changes, or "details" if there are only others."""
     changes = []
     for name in ("epoch", "generation", "served", "cluster_id", "framework_id", "failed_attempts"):
         old, new = getattr(before, name), getattr(after, name)

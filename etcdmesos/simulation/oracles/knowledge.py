@@ -170,6 +170,7 @@ def learn_from_step(knowledge: SchedulerKnowledge, fact: f.Stepped, settings: Se
     saved = fact.step.save
     rebuilding = before.store.rebuilding and not isinstance(event, RecordLoaded)
     if rebuilding and saved is not None and saved.epoch > before.record.epoch:
+        # The scheduler has rebuilt its record, and learns from that as from a loaded one.
         knowledge.rebuilt_epoch = saved.epoch
         _learn_from_record(knowledge, saved)
     handler = _EVENT_HANDLERS.get(type(event))
@@ -178,6 +179,7 @@ def learn_from_step(knowledge: SchedulerKnowledge, fact: f.Stepped, settings: Se
     elif isinstance(event, e.MemberProbed):
         _on_member_probed(knowledge, event, before, settings)
     elif isinstance(event, e.ProgressMade):
+        # "Progress" means that the scheduler's test write was committed.
         knowledge.progress_at = knowledge.quorum_possible_at = knowledge.now
         knowledge.progress_member = event.member
         knowledge.progress_failed_at = None
@@ -241,6 +243,7 @@ def _on_member_probed(
     knowledge.denying_access.discard(event.member)
     member = before.record.member(event.member)
     if event.health.is_serving_voter and member and member.step.value != "removing":
+        # The cluster with this token is now known to have served.
         knowledge.served_tokens.add(before.record.cluster_token)
     same_cluster = event.health.cluster_id == before.record.cluster_id
     # Members keep reporting a dead leader until the next election.
@@ -263,6 +266,7 @@ def _track_stall(knowledge: SchedulerKnowledge, name: str, health: MemberHealth)
         or knowledge.last_probes[name].health.applied_index != health.applied_index
     )
     behind = health.applied_index < committed
+    # A member that advanced but still lags meets both conditions, which restarts its timer.
     if not health.database_blocked and (advanced or not behind):
         knowledge.stalled_since.pop(name, None)
     if health.database_blocked or behind:
@@ -338,6 +342,7 @@ def _on_task_update(knowledge: SchedulerKnowledge, event: e.TaskUpdated) -> None
     if status.state is TaskState.ERROR and "duplicate ID" in status.message:
         return  # only a second launch failed; the first task may still run
     knowledge.live_tasks.discard(status.task_id)
+    # `terminal` is what Mesos says.  Only `dead` proves that the task has exited.
     if status.terminal:
         knowledge.reported_dead.add(status.task_id)
     if status.dead:
@@ -355,6 +360,7 @@ def _on_task_update(knowledge: SchedulerKnowledge, event: e.TaskUpdated) -> None
         knowledge.started_tasks.add(status.task_id)
     if status.state in (TaskState.STARTING, TaskState.RUNNING):
         if not knowledge.reachable_tasks:
+            # With no task reachable until now, the scheduler could not rule out a quorum.
             knowledge.quorum_possible_at = knowledge.now
         knowledge.reachable_tasks.add(status.task_id)
     else:
@@ -368,7 +374,11 @@ def _on_task_update(knowledge: SchedulerKnowledge, event: e.TaskUpdated) -> None
 def _note_quorum_members(
     knowledge: SchedulerKnowledge, health: MemberHealth, record: Record, settings: Settings
 ) -> None:
-    """Update `in_quorum_at` if a quorum of voters recently reported the leader in `health`."""
+    """Note when each voter was last seen in a quorum, in `in_quorum_at`.
+
+    A quorum must have recently reported the same leader and term as `health`.  Voters that had been
+    stalled for STUCK_SECONDS count towards the quorum, but their time is not updated.
+    """
     since = knowledge.now - FRESH_INTERVALS * settings.probe_interval
     voters = [m.name for m in record.members if m.role is Role.VOTER]
     agreeing = [
@@ -416,6 +426,7 @@ def _on_command_failed(knowledge: SchedulerKnowledge, event: CommandFailed) -> N
         knowledge.denying_access.discard(event.command.member)
         if is_access_denied(event.reason):
             knowledge.denying_access.add(event.command.member)
+            # A member that hides its status may be part of a quorum.
             knowledge.quorum_possible_at = knowledge.now
     if isinstance(event.command, c.ProbeProgress) and knowledge.progress_failed_at is None:
         knowledge.progress_failed_at = knowledge.now
@@ -441,9 +452,8 @@ def _learn_from_record(knowledge: SchedulerKnowledge, loaded: Record | None) -> 
         t.id for t in tasks if t.ended and TaskState(t.ended) not in PRESUMED_GONE
     }
     if loaded is not None and loaded.change is not None:
-        knowledge.requested_learners.add(
-            loaded.change.member
-        )  # an earlier scheduler may have requested it
+        # An earlier scheduler may have asked etcd to add this member.
+        knowledge.requested_learners.add(loaded.change.member)
 
 
 def dead_members(knowledge: SchedulerKnowledge, record: Record) -> set[str]:
@@ -466,6 +476,7 @@ def possible_voter_sets(record: Record) -> list[set[str]]:
     There are two during a promotion or removal: with and without that member's vote.
     """
     voters = {m.name for m in record.members if m.role is Role.VOTER and m.step is not Step.ADDING}
+    # Voters that no scheduler added are known only by their IDs.
     voters |= {f"member {member_id}" for member_id in record.foreign_voters}
     change = record.change
     if change is None or change.kind is ChangeKind.ADD:

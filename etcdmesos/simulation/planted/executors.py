@@ -160,6 +160,7 @@ def takes_orders_of_an_old_epoch() -> Cores:
 
     def handle(context: Context) -> Context:
         highest_epoch = context.model.record.epoch
+        # With epoch 0, no command looks old.  Put the real one back unless the command set its own.
         result = ACTIONS["handle_message"](context.with_record(epoch=0))
         return result if result.model.record.epoch else result.with_record(epoch=highest_epoch)
 
@@ -182,6 +183,7 @@ def believes_a_peer_that_replays_its_log() -> Cores:
 
     def handle(context: Context) -> Context:
         event = context.event
+        # AskPeers fails if some peers answer, and none of them lists the member.
         unlisted = isinstance(event, CommandFailed) and isinstance(event.command, AskPeers)
         if not unlisted or context.model.phase != "restarting":
             return ACTIONS["handle_command_result"](context)

@@ -187,6 +187,7 @@ class Operator:
         self._client = EtcdClient(world.network, CLIENT_ENDPOINT, TIMEOUT, user=True)
         self._wanted_auth: bool | None = None
         self._wanted_size: int | None = None
+        # Whether each polling loop has been started, so that none runs twice.
         self._polls_rollouts = False
         self._polls_restores = False
         self._polls_record = False
@@ -507,6 +508,7 @@ class Operator:
             self._reseed_from_named_member()
         if Code.NO_MAJORITY_AGREES in codes:
             self._remove_corrupt_voter()
+        # Keep data that has reappeared during a restore: it may be newer than the backup.
         if Code.DATA_TAKES_ROOM in codes and Code.DATA_IS_BACK not in codes:
             self._release_leftover_data()
         if Code.OUTSIDERS_VOTE in codes and world.observer.final_state().lost_majority:
@@ -644,6 +646,7 @@ class SameNameFramework:
             unused = tuple(offer.id for offer in event.offers)
             self._port.submit(c.Decline(offer_ids=unused, refuse_seconds=1e6))
             return
+        # The task is a member of another cluster, whose framework has the same name as ours.
         member = evolve(new_member(placements[0], 0, 0, settings), name=NAMESAKE)
         task = evolve(member.tasks[0], id=f"{NAMESAKE}-1", executor_id=f"{NAMESAKE}-1")
         member = evolve(member, tasks=(task,))

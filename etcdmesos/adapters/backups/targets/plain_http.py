@@ -73,7 +73,8 @@ class HttpTarget:
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
         """Return the URL for an executor's PUT.
 
-        Index `file` now, so a partial upload is listed.
+        `file` is added to the target's index of files first, so that it is listed even if the
+        upload never finishes.
         """
         self._add_to_index(file)
         return UploadTarget(
@@ -197,6 +198,7 @@ class HttpTarget:
             if self._prefix and not names:
                 # This is the subfolder's first file, so register the subfolder too.
                 self._root._update_folder_index(self._prefix.removesuffix("."), exists=True)
+            # A recent file that the index lacks was either deleted, or must be listed again.
             dropped = self._recently_written() - names - {file}
             deleted = {name for name in dropped if not self._exists(name)}
             self._forget_recent(*deleted)
