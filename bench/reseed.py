@@ -178,6 +178,7 @@ def _time_bare_reseed(etcd: Path, size: int, folder: Path, first_port: int) -> f
 
 
 def _restore(etcd: Path, snapshot: Path, data: Path, cluster: str) -> None:
+    """Restore `snapshot` into `data` for the single member m0.  `cluster` is "m0=PEER_URL"."""
     tool = etcd.with_name("etcdutl")
     if not tool.exists():
         tool = etcd.with_name("etcdctl")

@@ -141,7 +141,7 @@ def write_workload() -> Workload:
         responses: list[object] = []
         world.client.put(f"http://h{count % SIZE}:2379", f"k{count}", responses.append)
         world.wait(responses)
-        return 1.0
+        return 1.0  # the number of writes
 
     return run_once
 
@@ -166,8 +166,8 @@ def bootstrap_workload() -> Workload:
     def run_once() -> float:
         nonlocal seed
         seed += 1
-        World(seed)
-        return 1.0
+        World(seed)  # returns when all members are ready
+        return 1.0  # the number of bootstraps
 
     return run_once
 

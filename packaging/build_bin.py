@@ -431,7 +431,11 @@ def main_module(entry: str, native: Iterable[str]) -> bytes:
 def pack_executable(
     executable: Executable, content: Mapping[str, bytes], compiled: Iterable[Path]
 ) -> bytes:
-    """Return the executable's bytes: the shell script, the Python, and the zip of `content`."""
+    """Return the executable's bytes: the shell script, the Python, and the zip of `content`.
+
+    `compiled` has the third-party extension modules.  For a fast start, the code that every start
+    needs is precompiled into three files, such as `PREPARED`.  Other modules each get a .pyc file.
+    """
     modules = (executable.entry, *executable.imported_later)
     startup_modules = byte_code.imported_by(modules)
     prepared = byte_code.prepare_modules(startup_modules, content)

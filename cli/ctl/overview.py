@@ -127,6 +127,7 @@ def _headline(status: Status, now: datetime | None) -> Line:
         since = f" since {time if today else day} ({age(verdict['since'], now)})"
     colour = _COLOURS.get(verdict["state"], YELLOW)
     text = f"{status['cluster_name']}: {verdict['label']}{since}.  {verdict['text']}"
+    # Never show green while there are detected problems (findings).
     return Line(text, YELLOW if colour == GREEN and status["findings"] else colour)
 
 

@@ -186,6 +186,7 @@ def _suppress_or_revive(context: Context, needs_offers: bool) -> Context:
     # `suppressed` is None after a failed call.  That matches neither case, so the call is repeated.
     if mesos.suppressed is should_suppress:
         return context
+    # `suppress_at` is when a failed call of either kind may be retried.
     if context.now < mesos.suppress_at:
         return context.wake_by(mesos.suppress_at)
     return context.update(mesos=evolve(mesos, suppressed=should_suppress)).emit(

@@ -115,8 +115,9 @@ class Finder:
         master_just_read = is_first_lookup and self._read_master()
         announcement = self._ask_schedulers(master_just_read)
         if announcement is not None and self._is_trusted(announcement):
-            self._master_interval = 0.0
+            self._master_interval = 0.0  # resets the backoff between reads of the master
         elif self._clock() >= self._read_master_at and self._read_master():
+            # The master may have named a new scheduler, so ask again.
             master_just_read = True
             announcement = self._ask_schedulers(master_just_read)
         errors = "; ".join(self._scheduler_errors.values()) or "its address is unknown"
@@ -131,6 +132,7 @@ class Finder:
                 # The remembered cluster came from a scheduler that is no longer trusted.
                 self._current = Announcement(cluster_id="")
             cluster = self._find_without_scheduler(master_just_read)
+        # Replace loopback client URLs with ones that work from here, and drop corrupt members.
         cluster = cluster.reached_at(self._current.client_url_by_id).without(
             self._current.corrupt_member_ids
         )
@@ -221,6 +223,7 @@ class Finder:
     def _announced_cluster(self, announcement: Announcement) -> Cluster:
         """Return the cluster that the scheduler announces.  Raises NotFound."""
         why = announcement.status_message
+        # Restart the period of stable responses that `_infer_current_cluster` measures.
         self._responding_since = self._clock()
         if not announcement.cluster_id:
             raise NotFound(f"the scheduler has no cluster to announce yet: {why}")

@@ -67,11 +67,12 @@ def entries_of_step(
 ) -> Iterator[HistoryEntry]:
     """Yield the history entries for one step of the controller.
 
-    They are operators' new requests, other events, and the results of requests (orders).
+    They are operators' new requests, other events, and the results of requests.  The event log
+    calls a request an order.
     """
     yield from request_entries(event, step)
     yield from history_of(event, before, step, now)
-    # The caller has added the request to `events` by now, so it can end in the same step.
+    # The caller adds each entry to `events` as it is yielded, so this includes a new request.
     for order in events.unfinished_orders():
         if (end := result_entry(order, before, step.model, now)) is not None:
             yield end

@@ -147,6 +147,7 @@ class Watch:
             with contextlib.closing(member):
                 self._follow(member)
         except MessageTooLong:
+            # Report this like a compaction, because the next revision cannot be received either.
             limit = f"{MESSAGE_BYTES_MAX // 2**20} MiB"
             self._failure = RevisionCompacted(
                 f"the changes after revision {self._last_revision} exceed {limit}"

@@ -128,7 +128,7 @@ class EtcdProcess(Port):
     def _prepare(self, command: Prepare) -> Event:
         """Prepare etcd's ports and data directory, and report its version and memory limit."""
         if isinstance(self._version, CannotStart):
-            raise self._version
+            raise self._version  # It holds the error if the version could not be read.
         try:
             listens_on = prepare(command, self._sandbox)
         except NoSuchData as error:

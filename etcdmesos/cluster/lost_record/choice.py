@@ -40,6 +40,7 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
     missing = members_with_unread_data(model)
     if newest is None:
         copies = model.record.leftovers
+        # No copy has given a member list so far.  Report whether any can still be read.
         if all(copy.member.data_gone or copy.failure for copy in copies):
             return Wait(Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=settings.cluster_name))
         # Suggest -restore-from=latest only if there is a backup to restore.

@@ -40,6 +40,7 @@ def loss_blockers(cluster: FoundCluster, settings: Settings) -> Iterator[Reason]
     if ACCEPT_V2 not in accepted and any(member.v2 is V2Api.IN_USE for member in cluster.members):
         yield Reason(Code.OUTSIDERS_V2_KEYS)
     for name, member in by_unique_name(cluster.members).items():
+        # `unmeasured` says why the member's quota and v2 keys could not be read.
         if member.unmeasured and not {ACCEPT_QUOTA, ACCEPT_V2} <= accepted:
             yield Reason(Code.OUTSIDER_UNMEASURED, member=name, said=member.unmeasured, quota=quota)
 

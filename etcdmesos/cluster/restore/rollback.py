@@ -76,7 +76,7 @@ def plan_rollback(context: Context) -> Context:
         return abandon_rollback(context, str(external_blocker))
     request = evolve(request, seen_at=now)
     context = context.update(rollback=request).wake_by(now + model.settings.watch_gap / 2)
-    if request.point is None:
+    if request.point is None:  # the backup has not been verified yet
         return _request_backup_check(context, request)
     blocker = gate.blocker(context.model, RestoreOverRunning(), now)
     if blocker is None:
@@ -87,6 +87,7 @@ def plan_rollback(context: Context) -> Context:
         # This blocker may last long, and clients keep writing.  So take a new undo backup once the
         # blocker is gone.
         return context.update(rollback=evolve(request, undo_requested_at=None))
+    # Only the undo backup is missing.  Request it once, and wait for its result.
     if request.undo_requested_at is None:
         return _request_undo_backup(context, request)
     if model.backups.failed_count > request.failed_backups_before:

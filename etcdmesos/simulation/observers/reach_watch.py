@@ -102,6 +102,7 @@ class ReachWatch:
         """Update the outages of all machines, links and the backup target."""
         world = self._world
         now = self._world.clock.now
+        # Only time in which a scheduler can act counts towards noticing that an outage has ended.
         watched = now - self._polled_at if self.scheduler_can_act() else 0.0
         self._polled_at = now
         schedulers = [scheduler.host for scheduler in world.schedulers]

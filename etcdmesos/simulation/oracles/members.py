@@ -325,7 +325,7 @@ def no_bootstrap_beside_backups(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that no cluster starts empty, or reuses -restore-from, if an earlier one left backups.
 
     This covers backups with the same framework name, unless their cluster was uninstalled, restored
-    from, or abandoned by the operator.
+    from, or abandoned by the operator.  An origin identifies the framework in a backup's name.
     """
     if not (start := _describe_new_cluster(ledger, fact)):
         return
@@ -339,7 +339,7 @@ def no_bootstrap_beside_backups(ledger: Ledger, fact: Stepped) -> Iterator[str]:
         backups = tuple(ledger.restores.verified_backups.values())
         ended_origins = set()
     else:
-        return
+        return  # the scheduler has waited long enough for the list of backups
     own_backups = [backup for backup in backups if backup.framework == framework_name]
     superseded = (
         *fact.before.settings.start_empty,

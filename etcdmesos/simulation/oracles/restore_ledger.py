@@ -100,13 +100,14 @@ class RestoreLedger:
             self.attempts.setdefault(restore.generation, RestoreAttempt(restore, member))
         if before is None or before.generation == after.generation:
             return
+        # A new cluster has replaced the old one.  Note which generation its data came from.
         attempt = before.reseed or before.restore
         if attempt is not None and attempt.point is not None:
-            point = attempt.point
+            point = attempt.point  # the backup that the new cluster was made from
             if before.reseed is not None:
-                self.rollbacks.add(after.generation)
+                self.rollbacks.add(after.generation)  # it replaced members that were still running
             own_backup = origin_in(point.name) == origin_of(after.framework_id)
-            base = generation_in(point.name) if own_backup else 0
+            base = generation_in(point.name) if own_backup else 0  # 0: another framework's data
             self.ancestry[after.generation] = Ancestry(base)
         elif before.reseed is not None and after.reseeds:
             self.ancestry[after.generation] = Ancestry(before.generation)

@@ -229,7 +229,7 @@ class EtcdProcess:
         if self.phase is Phase.RUNNING and self.directory is not None:
             flush = status != KILLED and not self.world.out_of_space(self.host)
             self.writer.close(flush=flush)
-            # The file can't be ahead of the write-ahead log.
+            # The database file can't be ahead of the write-ahead log.
             flushed = self._flushed_index(flush=flush)
             self.directory.backend_index = min(flushed, self.directory.log.last_index)
         self.phase = Phase.ENDED

@@ -152,6 +152,7 @@ class EtcdPort:
             if isinstance(answer, GatewayError) and not answer.lacks_access:
                 post_result(answer)
                 return
+            # If authentication denied the read, list the members anyway, and attach that error.
             refusal = str(answer) if isinstance(answer, GatewayError) else ""
 
             def listed(result: Any) -> None:
