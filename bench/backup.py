@@ -192,6 +192,7 @@ def measure_once(
     client_url = f"http://127.0.0.1:{client_port}"
     file = folder / "saved.db"
     target = create_target(target_spec)
+    # With size=1 the upload has one part, so the saved file can be sent to a single URL.
     plain_url = target.prepare_upload("plain.db", size=1, seconds=600.0).parts[0]
     upload_target = target.prepare_upload(f"{BACKUP_NAME}.db", size=size, seconds=600.0)
     began = time.monotonic()
@@ -229,6 +230,7 @@ def main() -> None:
     parser.add_argument("-webhdfs", action="store_true")
     parser.add_argument("etcd", nargs="+", type=Path)
     options = parser.parse_args()
+    # "ours" is the streamed backup.  "floor" is the baseline: etcdctl's "save" plus "upload".
     columns = ("MiB sending", "MiB reading", "read back", "save", "upload", "ours", "floor")
     for etcd in options.etcd:
         with tempfile.TemporaryDirectory() as name, block_of_ports() as first_port:

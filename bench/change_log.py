@@ -307,6 +307,7 @@ def measure_restores(etcd: Path, mebibytes: int, revisions: int, runs: int) -> N
         columns = ("MiB", "our CPU s", "fetch s", "rebuild s", "ours s", "etcdutl s")
         stand.print_table(title, columns, rows, "")
         medians.append([statistics.median(column) for column in zip(*rows, strict=True)])
+    # These are the growth factors of the columns "MiB", "ours s" and "etcdutl s".
     memory, *_, seconds, baseline = (large / small for small, large in zip(*medians, strict=True))
     print(
         f"At ten times the size: time {seconds:.2f}, memory {memory:.2f}; the floor {baseline:.2f}"

@@ -52,7 +52,7 @@ def _shrink_widths(widths: list[int], min_widths: Iterable[int], max_total: int)
 def _min_column_width(column: Sequence[str]) -> int:
     """Return the smallest allowed width at which different cells still differ when truncated."""
     full_width = max(map(len, column))
-    if column[0] not in TRUNCATABLE_COLUMNS:
+    if column[0] not in TRUNCATABLE_COLUMNS:  # the first cell is the header
         return full_width
     distinct_count = len(set(column))
     for width in range(MIN_TRUNCATED_WIDTH, full_width):

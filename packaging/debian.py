@@ -52,7 +52,7 @@ def debian_mirror() -> str | None:
 def set_up_private_apt(suite: str, folder: Path) -> list[str]:
     """Set up apt in `folder` for one suite, with only Debian's keys, and return apt's options.
 
-    This downloads the suite's package lists.  Raises Refused.
+    This downloads the suite's package lists.  Raises BuildError.
     """
     for name in ("lists/partial", "cache/archives/partial"):
         (folder / name).mkdir(parents=True)
@@ -109,14 +109,14 @@ def unpack(apt: list[str], packages: list[str], folder: Path) -> None:
 
 
 def install(*packages: str) -> None:
-    """Install `packages` on this machine.  Raises Refused if that fails."""
+    """Install `packages` on this machine.  Raises BuildError if that fails."""
     become_root = sudo_prefix()
     if shutil.which("apt-get") is None or (become_root and shutil.which("sudo") is None):
         raise BuildError(f"run `apt-get install {' '.join(packages)}` as root")
     apt = [*become_root, "apt-get", "-qq"]
     install_command = [*apt, "install", "-y", "--no-install-recommends", *packages]
     with progress(lambda: f"apt-get: installing {', '.join(packages)}"):
-        # A fresh machine has no package lists yet.
+        # If the first attempt fails, update and retry: a fresh machine has no package lists yet.
         for command in (install_command, [*apt, "update"], install_command):
             result = subprocess.run(
                 command,

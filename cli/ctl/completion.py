@@ -86,6 +86,9 @@ complete -F {function} {program}
 
 
 def _bash_script(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
+    """Return the bash completion script.  `flags` are those that all `commands` accept."""
+    # Flags whose values are completed by the same bash code share one `case` branch.  The script
+    # turns --flag into -flag, so the branches need only that spelling.
     flags_by_action: dict[str, list[str]] = {}
     command_flags = [flag for command in commands for flag in command.own_flags()]
     for flag in dict.fromkeys((*flags, *command_flags)):
@@ -137,6 +140,7 @@ def _bash_value(program: str, flag: f.Flag) -> str:
         names = _bash_names(program, LISTED_BY[flag.name])
         return f'mapfile -t COMPREPLY < <(compgen -W "{names}" -- "$current"); '
     if (values := _flag_choices(flag)) is None:
+        # The value is a path, so complete file names.
         return 'compopt -o filenames; mapfile -t COMPREPLY < <(compgen -f -- "$current"); '
     if not values:
         return ""
@@ -251,6 +255,7 @@ def _fish_script(program: str, flags: Sequence[f.Flag], commands: Sequence[Comma
 def _fish_flag(program: str, flag: f.Flag) -> str:
     """Return fish's `complete` command for the flag."""
     values = _flag_choices(flag)
+    # In fish, -xa requires a value and offers the given words.  -rF requires one and offers files.
     value_options = ""
     if flag.name in LISTED_BY:
         value_options = f"-xa '({_shell_function_name(program)}_names {LISTED_BY[flag.name]})'"

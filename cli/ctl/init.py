@@ -79,6 +79,7 @@ def _parse_scheduler_config(texts: FlagTexts) -> SchedulerConfig:
 
 
 def _summary(folder: ClusterFolder, account: Account) -> Iterator[Line]:
+    """Yield the lines that say which files `init` created, and what to do with them."""
     yield Line(f"Created in {folder.path}: {', '.join(folder.files)}")
     for name, original in folder.copies.items():
         yield Line(f"{name} is a copy of {original}.  Make later changes in the copy.")

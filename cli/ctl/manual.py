@@ -75,7 +75,7 @@ def _without_fences(lines: Iterable[str]) -> Iterator[str]:
 
 def _section_lines(lines: Iterable[str], anchor: str) -> Iterator[str]:
     """Yield the lines under the anchor's heading, or under the title if `anchor` is empty."""
-    level = 0
+    level = 0  # the number of # signs in the wanted heading; 0 until it is found
     for line in lines:
         hashes, _, title = line.partition(" ")
         if hashes and not hashes.strip("#"):

@@ -76,6 +76,7 @@ def _topic_section(title: str, codes: Sequence[Code], advice: Advice) -> Iterato
     for code in codes:
         message = advice.message(code, "*{}*".format, optional_parts=False)
         by_action[_action_cell(code, advice)].append(f"`{code}`: {message}")
+    # Reasons without advice go into a list below the table.
     others = by_action.pop("", [])
     rows = [(" <br> ".join(entries), action) for action, entries in by_action.items()]
     yield f"## {title}"

@@ -101,6 +101,7 @@ class Coverage:
         within it to its end.
         """
         for run in merge_extents((*self.runs, *extra_extents)):
+            # `_bases` has the backups, sorted by revision, and `_dates` has their times.
             index = bisect_left(self._bases, run.after, key=attrgetter("revision"))
             if index == len(self._bases):
                 continue  # every backup is older than this run

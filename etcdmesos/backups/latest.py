@@ -68,6 +68,7 @@ def _make_candidate(repository: RepositoryView, origin: str) -> _Candidate:
     `origin` is the hash of that ID.  It has one timeline per bootstrap, reseed or restore.
     """
     timelines = repository.timelines_of(origin)
+    # The newest timeline is first.  The oldest has a `branch` if the cluster began as a restore.
     log = repository.log(timelines[0])
     branch = timelines[-1].branch
     end = log.end()

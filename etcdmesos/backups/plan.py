@@ -200,6 +200,7 @@ def _newest_backup_of_origin(
         if not usable:
             continue
         backup = usable[0]
+        # The sort key is a manifest too, adjusted so that the change log's writes count.
         sort_key = _with_log_end_revision(repository, timeline, backup) if with_log else backup
         backups_by_sort_key[sort_key] = backup
     if not backups_by_sort_key:
@@ -518,6 +519,7 @@ def _suggest_backups(
     max_revision = moment.revision if moment and moment.revision else math.inf
     by_origin: dict[str, str] = {}
     for timeline in timelines:
+        # The sort is stable, so backups stay newest first within the good and the failed ones.
         failed_last = sorted(
             timeline.backups, key=lambda backup: backup.name in repository.failed_drills
         )

@@ -111,6 +111,7 @@ class Journal:
 
     def _await_backup(self, before: Document) -> Document:
         """Return the status once the backup for the last request is complete."""
+        # If the scheduler does not know the request, `fallback` compares its status with `before`.
         fallback, deadline = backup_outcome(before), time.monotonic() + BACKUP_START_SECONDS
         while True:
             status, outcome = poll_request(self._connection, self._request_id, fallback)

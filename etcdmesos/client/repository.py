@@ -147,6 +147,7 @@ def describe_plan(plan: Plan, at: Moment | None) -> str:
     """Say which revision and backup the restore `plan` uses for the requested moment `at`."""
     base = plan.base
     if not plan.revision:
+        # The snapshot is used as it is, without the change log.
         return f"{base.name}: revision {base.revision}, {base.size} bytes"
     when = f" as of {iso_ms(plan.at)}" if plan.at else ""
     if not plan.exact:

@@ -36,7 +36,7 @@ def parse_options(
 ) -> EtcdOptions:
     """Check NAME=VALUE `options`, for a sandbox and a volume with these sizes in MiB.
 
-    Raises BadUsage.
+    `retention` is the auto-compaction setting.  Raises BadUsage.
     """
     quota = None
     arguments: list[str] = []

@@ -232,6 +232,7 @@ class FencedRecordStoreContract(RecordStoreContract):
         writer.save(FIRST)
         _await_record(reader, FIRST)
         _await_record(other, FIRST)
+        # `removal` names the method that removes the record.
         getattr(other, removal)()
         assert other.load() is None
         other.save(record)

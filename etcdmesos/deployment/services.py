@@ -74,6 +74,7 @@ class Service:
         """Write the unit, and keep a different previous one as UNIT.old.  Raises BadUsage."""
         try:
             previous = self.unit_path.read_text(errors="replace") if self.unit_path.exists() else ""
+            # Keep the user that the existing unit runs as.
             users = re.findall(r"^User=(\S+)", previous, re.MULTILINE)
             text = self.unit_text(users[-1] if users else Account.for_services().name)
             if text == previous:

@@ -106,6 +106,7 @@ class JsonStreamParser:
         self._text = ""
         self._may_have_surrogates = False
         self._position = 0
+        # `feed` parses only once the buffer `_text` has this many characters.
         self._parse_at_length = 1
         self._containers: list[_OpenContainer] = []
         self._parse_next: Callable[[str, bool], bool] = self._parse_value
@@ -289,7 +290,7 @@ class RecordIoDecoder:
         position = 0
         # An empty record is complete even if its length prefix was the end of `data`.
         while position < len(data) or self._missing_bytes == 0:
-            if self._missing_bytes is None:
+            if self._missing_bytes is None:  # the next length prefix has not been read yet
                 position = self._read_length(data, position)
                 continue
             piece = data[position : position + self._missing_bytes]

@@ -231,7 +231,8 @@ def _with_change_log(options: Options, fault_names: list[str]) -> Options:
     if random.random() >= CHANGE_LOG_SHARE:
         return options
     interval = max(5.0, 2 * options.probe_interval)
-    if random.random() < SMALL_MEMORY_SHARE:  # enough for two intervals
+    if random.random() < SMALL_MEMORY_SHARE:
+        # Shrink the change log that the scheduler keeps in memory to two intervals of writes.
         revisions = 4 + round(2 * interval / options.write_pause)
         options = evolve(options, tail_bytes=revisions * REVISION_BYTES)
     faults = {name: HIGH_WEIGHT for name in fault_names if random.random() < 0.5}
@@ -239,7 +240,10 @@ def _with_change_log(options: Options, fault_names: list[str]) -> Options:
 
 
 def _with_proxy(options: Options, fault_names: list[str]) -> Options:
-    """Add a proxy to some worlds.  About a third of their faults are then aimed at it."""
+    """Add a proxy to some simulated runs, and give its `fault_names` about a third of the weight.
+
+    Runs with long pauses between faults get none: its checks every second would make them slow.
+    """
     random = Random(f"proxy {options.seed}")  # noqa: S311 (nothing secret)
     if (
         not fault_names
@@ -437,8 +441,9 @@ def _draw_session_timeout(seed: int, min_interval: float) -> float:
 def _draw_placement(seed: int, size: int, agents: int) -> tuple[int, str]:
     """Return the number of zones and the placement constraints.  Most worlds have neither.
 
-    The constraints always leave an agent for a missing member, wherever the others run.  For the
-    `half` constraints, the caller must provide twice as many agents as members.
+    The constraints always leave an agent for a missing member, wherever the others run.  The
+    attribute `half` splits the agents into two groups, so a constraint on it needs twice as many
+    agents as members.
     """
     random = Random(f"placement {seed}")  # noqa: S311 (nothing secret)
     if random.random() >= ZONE_SHARE:

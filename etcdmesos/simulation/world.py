@@ -129,13 +129,14 @@ class World(VirtualWorld):
         self.proxy = ProxyHost(self) if options.proxy else None
 
     def _backup_storage(self) -> Storage | None:
+        """Create the simulated backup target, or return None if backups are disabled."""
         if self.settings.backups is None:
             return None
         self.network.add_endpoint(BACKUP_ENDPOINT)
         return Storage(
             self.clock,
             self.network,
-            self.apart("backups"),
+            self.apart("backups"),  # a random generator of its own
             self.observer,
             from_earlier_cluster=self.options.restore_from,
             keeps_partial=self.options.backup_partial,
@@ -148,6 +149,8 @@ class World(VirtualWorld):
             self.neighbour.start()
         if self.outsiders is not None:
             self.outsiders.start()
+        # Let a framework with the same name (`neighbour`), or etcd members outside Mesos
+        # (`outsiders`), come up before the scheduler does.
         if self.neighbour is not None or self.outsiders is not None or self.options.config:
             self.run(HEAD_START_SECONDS)
         for scheduler in self.schedulers:

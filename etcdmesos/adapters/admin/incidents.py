@@ -79,6 +79,7 @@ def _summarise_incident(
     )
     during = events[first:last]
     worst = next((event for event in verdicts if _state(event) == _DOWN), verdicts[0])
+    # A reseed's or restore's event has "data", a text on which writes may be missing.
     losses = [str(event["about"]["data"]) for event in during if "data" in event["about"]]
     intact = "No data was lost." if has_ended else "No data has been discarded so far."
     seconds, exact = _seconds_without_writes(verdicts, now)
@@ -109,6 +110,7 @@ def _seconds_without_writes(verdicts: list[Event], now: float) -> tuple[float, b
     """
     seconds = 0.0
     exact = True
+    # The start of the current outage.  An unknown state does not end it.
     began: float | None = None
     for previous, event in zip([verdicts[0], *verdicts], verdicts, strict=False):
         if _state(event) == _DOWN and began is None:
@@ -119,6 +121,7 @@ def _seconds_without_writes(verdicts: list[Event], now: float) -> tuple[float, b
             began = None
     if began is None:
         return seconds, exact
+    # The last outage has not ended yet.
     return seconds + max(0.0, now - began), exact and _state(verdicts[-1]) == _DOWN
 
 

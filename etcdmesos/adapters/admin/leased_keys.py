@@ -75,6 +75,7 @@ class LeasedKeys:
             )
         except BadUsage as error:
             raise Refused(409, str(error)) from None
+        # Verify the backup as a restore would, but without starting a scratch etcd on it.
         check = evolve(rollback_check_command(model, source), trial=Trial.NONE)
         keys = self._key_client(model, now)
         if not self._comparison_lock.acquire(timeout=QUEUE_SECONDS):
@@ -108,8 +109,10 @@ class LeasedKeys:
     def _compare(
         self, check: CheckBackup, keys: KeyClient, users: Users, *, without_leased: bool
     ) -> dict[str, Any]:
-        """Fetch the backup, and describe how restoring it would change the cluster's leased
-        keys."""
+        """Fetch the backup, and describe how restoring it would change the cluster's leased keys.
+
+        With `without_leased`, the restore omits the backup's leased keys.
+        """
         leases = ClusterLeases()
         with closing(self.open_snapshots()) as snapshots:
             checked = snapshots.check(check)
@@ -123,7 +126,7 @@ class LeasedKeys:
                 changes = leased_changes(
                     database.newest(b""), cluster, without_leased=without_leased
                 )
-        overlap = (
+        lock_warning = (
             two_lock_holders_warning(leases.read_ttls(keys.granted_ttl)) if without_leased else ""
         )
         # These warnings need the fetched snapshot, so the restore's dry run may lack them.
@@ -135,7 +138,7 @@ class LeasedKeys:
             "backup": checked.point.name,
             "revision": database.facts.revision,
             **{effect: key_names_json(names) for effect, names in changes.items()},
-            "lines": [*describe_leased_changes(changes), *filter(None, (overlap, *warnings))],
+            "lines": [*describe_leased_changes(changes), *filter(None, (lock_warning, *warnings))],
         }
 
 

@@ -78,6 +78,7 @@ class ForwardingBackupPort(BackupPort):
         """Prepare the upload at the target, but give the executor a URL on this scheduler."""
         prepared = super()._carry_out(command)
         assert isinstance(prepared, UploadPrepared)
+        # `way` says where and how to upload the snapshot.
         upload = _Upload(prepared.way, command.public_keys, command.seconds)
         self._uploads[prepared.name] = upload
         path = self._intake.expect_upload(upload.run, seconds=command.seconds)

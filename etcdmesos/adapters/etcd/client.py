@@ -96,6 +96,7 @@ def cluster_client(
         ]
     client = clients[0]
     members = FailoverChannel([each_client.channel for each_client in clients])
+    # The FailoverChannel is both the channel and its own interceptor.
     channel = grpc.intercept_channel(members, members)
     if user:
         authenticate = etcd3.etcdrpc.AuthStub(channel).Authenticate
@@ -274,6 +275,7 @@ def list_members(client_url: str, timeout: float, tls_identity: IdentityProvider
     with member_client(client_url, timeout, tls_identity) as client:
         try:
             try:
+                # This linearizable read only proves that the member is in contact with a quorum.
                 client.kvstub.Range(rpc.RangeRequest(key=b"\0", count_only=True), timeout)
             except grpc.RpcError as error:
                 # etcd checks permissions only after a quorum has confirmed the read.
@@ -297,5 +299,6 @@ def list_members(client_url: str, timeout: float, tls_identity: IdentityProvider
     return MemberList(
         cluster_id=f"{response.header.cluster_id:016x}",
         members=tuple(sorted(members, key=lambda member: member.id)),
+        # This tells the caller that other requests may be denied, although the list was read.
         refusal="authentication is enabled",
     )

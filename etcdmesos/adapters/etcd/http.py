@@ -109,7 +109,7 @@ def send_request(
 
     Raises BadUsage for an invalid URL, and GatewayError unless the whole response arrives.
     """
-    host_and_port(client_url)
+    host_and_port(client_url)  # only validates the URL
     url = client_url.rstrip("/") + path
     method = "GET" if body is None else "POST"
     try:

@@ -28,5 +28,6 @@ def parse_pinned_url(url: str) -> tuple[str, IdentityProvider | None]:
     plain, _, certificate = url.partition(_MARK)
     if not certificate:
         return url, None
+    # `local` skips the host name check.
     identity = Identity(authorities=unquote(certificate).encode(), local=True)
     return plain.replace("http://", "https://", 1), lambda: identity

@@ -150,6 +150,7 @@ class ZooKeeperMaster:
         if not masters:
             self._no_leader_reason = f"no leading Mesos master: none is registered {where}"
             return None
+        # The master with the lowest sequence number leads.
         znode = f"{self._path}/{masters[0]}"
         try:
             data, _ = self._session.send_request(lambda client: client.get_async(znode))

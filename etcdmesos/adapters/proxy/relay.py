@@ -88,6 +88,7 @@ class Relay:
         """
         if not self._draining or self._ended.is_set() or self._to_client.blocked:
             return
+        # Without new data, the only bytes that this can return are a GOAWAY frame.
         if goaway := self._on_server_data(b""):
             self._to_client.send(goaway)
         elif self._all_http1_requests_answered():

@@ -78,9 +78,8 @@ def _last_match_since_snapshot(data_directory: Path, pattern: re.Pattern[bytes])
                         snapshot_index, Message(wal.record_at(log, offset).data).get_int(1)
                     )
                 elif kind == wal.ENTRY and (request := pattern.match(log, offset)):
-                    entry_index, _ = decode_varint(
-                        request[1], 0
-                    )  # the pattern captures the raft index
+                    # The pattern's first group captures the raft index.
+                    entry_index, _ = decode_varint(request[1], 0)
                     match_index = max(match_index, entry_index)
             first_index = int(file.stem.partition("-")[2], 16)  # the name is <sequence>-<index>
         if first_index <= snapshot_index:

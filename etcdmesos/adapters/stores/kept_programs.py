@@ -51,7 +51,7 @@ def archive_programs(folder: Path, files: Mapping[str, Path]) -> list[Path]:
             shutil.rmtree(old)
     except OSError as error:
         raise Unavailable(f"{error.filename or folder}: {error.strerror or error}") from error
-    return kept[1:]
+    return kept[1:]  # the first is `current`
 
 
 def _sets_to_keep(sets: list[Path]) -> list[Path]:

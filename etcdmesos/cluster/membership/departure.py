@@ -58,7 +58,8 @@ def max_members(record: Record) -> int:
 
     While the cluster moves out of Mesos, the additional member is an external one.
     """
-    # Leaving with the whole cluster for a move out of Mesos needs no replacement on Mesos.
+    # `outside` is set for an external member, which runs outside Mesos.  A member that leaves
+    # because the whole cluster moves out of Mesos needs no replacement on Mesos.
     replacing = any(m.leaves_individually or m.outside is not None for m in leaving_voters(record))
     external_joining = any(m.outside is not None and m.role is Role.LEARNER for m in record.members)
     extra_members = 1 if replacing or external_joining else 0

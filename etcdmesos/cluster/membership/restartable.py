@@ -46,9 +46,9 @@ def members_to_restart(model: Model, now: float) -> tuple[Member, ...]:
     """
     if (seed := seed_of(model.record)) is not None:
         # A reseed or restore has started its new cluster, whose only member is the seed.
-        recovering = model.phase in ("reseeding", "restoring")
+        still_in_progress = model.phase in ("reseeding", "restoring")
         data_left = exited_with_data(model, seed) or _agent_may_have_new_id(model, seed, now)
-        can_restart = recovering and data_left and artifacts_without_quorum(model, seed)
+        can_restart = still_in_progress and data_left and artifacts_without_quorum(model, seed)
         return (seed,) if can_restart else ()
     if is_choosing_seed(model):
         # A reseed is choosing whose data to use.  Retry missing data, which could be the newest.
@@ -99,9 +99,8 @@ def _may_restart(model: Model, now: float) -> bool:
         # A restart reuses the member's launch config, which the master is about to report.
         return False
     if model.phase == "reseeding":
-        return all_members_exited(
-            model
-        )  # once all members have exited, the reseed is being abandoned
+        # Once all members have exited, the reseed is being abandoned.
+        return all_members_exited(model)
     if model.phase == "restoring":
         return active_restore(model) is None  # true if the restore has just been reverted
     if model.phase != "recovering":
@@ -182,7 +181,7 @@ def next_restart(model: Model, now: float) -> RestartPlan | None:
         return None
     for member in members_due_for_restart(model, now):
         if sandbox_check_deadline(model, member, now) is not None:
-            continue
+            continue  # wait for the agent to say whether the member's data still exists
         claim = model.record.claim_of(member.name)
         candidates = offers_of_members_machine(
             _allowed_offers(offers, model, member, no_quorum), member, model.record
@@ -192,7 +191,7 @@ def next_restart(model: Model, now: float) -> RestartPlan | None:
         ]
         programs = _restart_artifacts(model, member, now)
         if programs is None:
-            continue
+            continue  # no available etcd version suits its data
         for settings in resource_choices(model, member):
             if (place := restart_placement(candidates, member, settings, claim)) is not None:
                 return RestartPlan(member, place, programs, settings)

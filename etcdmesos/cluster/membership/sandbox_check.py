@@ -43,7 +43,10 @@ def check_sandbox(context: Context, member: Member) -> Context:
 
 
 def check_sandboxes_of_gone_tasks(context: Context) -> tuple[Context, bool]:
-    """Look for data in the sandboxes of a bootstrap's TASK_GONE tasks; return whether to wait."""
+    """Ask the agents whether the sandboxes of a bootstrap's TASK_GONE tasks have etcd data.
+
+    Also return whether an answer is still awaited.
+    """
     model = context.model
     tasks = (task for member in model.record.members if not member.volume for task in member.tasks)
     must_wait = False
@@ -109,8 +112,10 @@ def handle_sandbox_listed(context: Context) -> Context:
     """
     event = event_of(context, SandboxListed)
     if not lacks_data(event.entries):
+        # An empty listing proves nothing: the agent also sends it for an unreadable folder.
         found = bool(event.entries)
         return _update_check(context, event.task_id, wait_until=context.now, found=found)
+    # `missed_at` is when the data was found to be missing.
     context = _update_check(context, event.task_id, missed_at=context.now)
     return context.update(write_probe=evolve(context.model.write_probe, next_probe_at=context.now))
 

@@ -105,7 +105,7 @@ def schedule_resubscribe(context: Context, reason: str, *, not_ready: bool = Fal
     """
     mesos = context.model.mesos
     settings = context.model.settings
-    if not not_ready:  # The attempt failed for another reason.
+    if not not_ready:  # The cause is not a master that is still starting.
         not_ready_since = None
     elif mesos.not_ready_since is None:
         not_ready_since = context.now

@@ -236,6 +236,7 @@ def _merge_member_facts(stored: Member, in_memory: Member | None) -> Member:
     # A drain is an observation: the executor reports it only once.
     leaving = BY_DRAIN if in_memory.leaving == BY_DRAIN else stored.leaving
     stored = evolve(stored, tasks=in_memory.tasks, leaving=leaving)
+    # Keep the progress from launching to joining to voter, which is observed and not decided.
     if stored.step not in _OBSERVED_STEPS or in_memory.step not in _OBSERVED_STEPS:
         return stored
     if _OBSERVED_STEPS.index(in_memory.step) < _OBSERVED_STEPS.index(stored.step):

@@ -47,6 +47,7 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
 def _absence_reason(model: Model, member: Member, now: float) -> Reason | None:
     """Return a reason if the voter has not served with the others for too long, or else None."""
     since = model.disconnected_since.get(member.name)
+    # A stuck member answers but applies no writes.  Replacing it is optional.
     if since is None or (_is_stuck(model, member) and not model.settings.repair_slow_members):
         return None
     timeout = _absence_timeout(model, member)

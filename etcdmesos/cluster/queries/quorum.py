@@ -61,6 +61,7 @@ def possible_voter_sets(record: Record) -> tuple[Configuration, ...]:
     Changes that an operator made after the member list was last read are unknown.
     """
     recorded = frozenset(member.name for member in voters(record))
+    # Foreign voters are those that etcd lists, but that no scheduler added.
     foreign = frozenset(_foreign_name(member_id) for member_id in record.foreign_voters)
     return tuple(
         sorted(set(_voters_before_and_after(recorded | foreign, record.change)), key=sorted)

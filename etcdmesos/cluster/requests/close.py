@@ -81,7 +81,7 @@ def _data_blocker(model: Model, now: float) -> Reason | None:
 
 def _change_log_blocker(model: Model) -> Reason | None:
     """Return why the last writes before a move could not be stored in the change log, or None."""
-    log = model.follower
+    log = model.follower  # the state of the change log's writer
     if log.store_failure or model.backups.failures:
         failure = log.store_failure or model.backups.failure
         return refusal(f"the backup target is failing: {failure}")
@@ -117,7 +117,7 @@ def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
     closure = model.record.closure
     if closure is not None and closure.closed_revision:
         return {"refused": "", "lines": [f"writes have stopped at revision {closure.revision}"]}
-    log = model.follower
+    log = model.follower  # the state of the change log's writer
     revision = max(revision_of(model, member) for member in model.record.members)
     backup_reason = new_backup_reason(log, closing=True)
     backup = f", and a new backup is taken, because {backup_reason}" if backup_reason else ""
@@ -154,7 +154,7 @@ def close_result(_order: PendingRequest, _before: Model, after: Model, now: floa
         return None
     stats = closure_stats(after, now)
     if stats is None or stats["failure"] or stats["checking_users"]:
-        return None
+        return None  # wait until nothing fails, and etcd's users have been checked
     return succeeded(stats["text"])
 
 
@@ -197,6 +197,7 @@ def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
         return refused_dry_run(blocker)
     if model.record.closure is None:
         return refused_dry_run(refusal("the cluster is not closed"))
+    # The closed mark tells a restore that the change log has every write of the cluster.
     mark = f"may stay: {STALE_MARK_WARNING}" if force else "is removed"
     lines = [
         f"1. the closed mark at the backup target {mark}",

@@ -59,6 +59,7 @@ def handle_release(context: Context) -> Context:
         context = gate.drop_leftover(context, DropLeftover(leftover, by_operator=True))
     context = mark_volumes_disposable(context, names).update_record(
         lost_members=tuple(
+            # A volume size of 0 and no sandbox path mean that the member has no data anywhere.
             evolve(lost, volume=0.0, sandbox="", data_gone=True) if lost.name in names else lost
             for lost in record.lost_members
         )

@@ -196,6 +196,7 @@ def restore_result(order: PendingRequest, before: Model, after: Model, now: floa
     preparing = after.pending_rollback() is not None or record.deferred_restore is not None
     if preparing or in_progress(after, Operation.RESTORE, now):
         return None
+    # A rollback is a restore over the running cluster, as opposed to that of a lost one.
     is_rollback = "over_living" in order.arguments
     if is_rollback and after.rollback is None and order.predates_failover(after):
         return LOST_IN_FAILOVER
@@ -279,6 +280,7 @@ def _describe_source(
     )
     if period is None:
         return _describe_backup(model, backup, backup.revision)
+    # Without -at=end, the log is used only to restore `latest` into a cluster that is not running.
     uses_log = source.at == END or (source.is_latest and not is_rollback)
     if uses_log:
         extended = f"the change log extends it to revision {period.last}, as of {iso(period.until)}"

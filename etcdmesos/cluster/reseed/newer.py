@@ -99,6 +99,7 @@ def _search_backup_target(context: Context, after: int) -> Context:
     """Search the stored change log for revisions above `after`, which a reseed could recover."""
     cluster_id = context.model.record.cluster_id
     suspect_logs = context.model.record.suspect_logs
+    # The search fails if the target lacks this backup, which is known to exist.
     newest_backup = backup_notes_of(context.model.record).newest_backup
     return context.ask(
         c.FindStoredChanges(
@@ -121,6 +122,7 @@ def handle_changes_found(context: Context) -> Context:
         return context.update(log_search=None)
     best = _best_candidate(model)
     record = model.record
+    # Ignore an outdated result, which is for another cluster or starting revision.
     if best is None or (event.cluster_id, event.after) != (record.cluster_id, best.own_revision):
         return context
     assert record.reseed is not None

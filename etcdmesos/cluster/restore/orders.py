@@ -57,4 +57,5 @@ def _command_for(
     assert point is not None
     if restore.stage is RestoreStage.FETCHING:
         return fetch_backup_command(model, member, point, deadline - context.now)
+    # This command starts a new cluster from the snapshot, with its revision raised by `bump`.
     return gate.seed_command(model, member, point.sha256, restore.bump, context.now)

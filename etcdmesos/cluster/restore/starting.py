@@ -37,6 +37,7 @@ def begin_restore(
 def restore_if_new(context: Context) -> Context:
     """Begin to restore a new cluster that was started with -restore-from.  This is tried once."""
     settings = context.model.settings.restore
+    # An origin flag says where a new cluster gets its data: -restore-from or -adopt.
     if settings.source is None or not origin_flag_pending(context.model):
         return context
     if not gate.allows(context.model, UseOriginFlag(), context.now):
@@ -55,12 +56,13 @@ def restore_if_lost(context: Context) -> Context:
     """Restore a lost cluster from its newest backup, if -restore-policy and safety allow it."""
     verdict = gate.permit(context.model, RestoreLost(), context.now)
     if isinstance(verdict, Wait):
+        # If the restore waits for a search of the members' disks, start that search now.
         context = search_for_data_if_awaited(context, verdict.reason)
         return context if verdict.until is None else context.wake_by(verdict.until)
     if (deferred := context.model.record.deferred_restore) is not None:
         return _resume_deferred(context, deferred)
-    older = context.model.settings.restore.older
-    return begin_restore(context, Source(), "-restore-policy=auto is set", older=older)
+    allow_older = context.model.settings.restore.older  # in case the newest backup is damaged
+    return begin_restore(context, Source(), "-restore-policy=auto is set", older=allow_older)
 
 
 def _resume_deferred(context: Context, restore: Restore) -> Context:

@@ -92,6 +92,7 @@ def reseed_reasons(model: Model, now: float) -> tuple[Reason, ...]:
     if reseed is None:
         return ()
     if reseed.stage is ReseedStage.RELEASING:
+        # The reseed was abandoned, so the members that it stopped must start etcd again.
         abandoned = Reason(Code.RESEED_ABANDONED, said=reseed.why)
         unreleased = _names(unreleased_members(model))
         return (abandoned, Reason(Code.WAITING_FOR_RELEASE, members=unreleased))
@@ -233,7 +234,7 @@ def _reseed_json(reseed: CompletedReseed) -> dict[str, Any]:
     return {
         **fields,
         "at": iso(reseed.at),
-        "past": list(reseed.past),
+        "past": list(reseed.past),  # where the other members ran, and where their data is
         "text": describe_reseed(reseed),
     }
 

@@ -25,7 +25,7 @@ def volumes(model: Model, now: float) -> list[dict[str, Any]]:
 
 
 def _recorded_volumes(model: Model, now: float) -> Iterator[dict[str, Any]]:
-    """Yield a row for each current or former member in the record."""
+    """Yield a row for the persistent volume of each current or former member in the record."""
     record = model.record
     for member in record.members:
         state = "member is dead" if model.has_exited(member) else "in use"
@@ -33,6 +33,7 @@ def _recorded_volumes(model: Model, now: float) -> Iterator[dict[str, Any]]:
     for member in (*record.lost_members, *_found_by_rebuild(model)):
         until = describe_kept_until(model, member.name, now)
         yield _volume_json(member.name, member.hostname, member.volume, "kept", until)
+    # `kept_hosts` maps each former member whose data is kept to its host.
     kept_hosts = kept_data_hosts(model)
     for volume in record.volumes_left:
         if volume.member in kept_hosts and not gate.allows(model, DestroyVolume(volume), now):

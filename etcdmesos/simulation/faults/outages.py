@@ -114,6 +114,7 @@ class SurvivorOlderThanBackup(Fault):
     def inject(self, world: World) -> None:
         """Stage power cuts so that the only survivor has older data than the newest backup."""
         first, *others = _hosts_in_failure_order(world, self.pick)
+        # `first` is off during some writes and a backup, and returns just after the others fail.
         lag_seconds = MISSED_WRITES * world.options.write_pause
         others_fail_after = lag_seconds + MAX_BACKUP_SECONDS
         # Without the pause, the scheduler would replace the member that is behind.

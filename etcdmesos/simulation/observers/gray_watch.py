@@ -31,8 +31,9 @@ class GrayWatch:
         self._world = world
         self._lagging: dict[EtcdProcess, tuple[int, float]] = {}
         """The applied index of each voter that is behind, and since when it has had that index."""
-        # Seconds without a fault: per member name, and for all voters (ignoring shared slowness).
+        # By member name: the seconds since it was last paused, starved or on an impaired disk.
         self._fast_for: defaultdict[str, float] = defaultdict(float)
+        # For how long all voters have been without a fault.  Equally slow disks are no fault.
         self._intact_for = 0.0
         self._slow_disks = False
         self._voters: list[EtcdProcess] = []
@@ -91,6 +92,7 @@ class GrayWatch:
             return
         for voter in voters:
             applied = voter.raft.state.applied
+            # An entry is (applied index, since when).  Keep it while the index does not move.
             if voter in earlier and earlier[voter][0] == applied:
                 self._lagging[voter] = earlier[voter]
             elif applied < leader.raft.commit:
@@ -106,6 +108,7 @@ class GrayWatch:
     def _measure_disks(self, leader: EtcdProcess, voters: list[EtcdProcess]) -> None:
         """Count for how long no voter has had a fault, except for a delay that all disks share."""
         delay = leader.host.disk.delay
+        # Each disk must have the leader's delay.  If that is 0, it must not be impaired at all.
         alike = all(
             not voter.host.starved
             and (voter.host.disk.delay, voter.host.disk.impaired) == (delay, delay > 0.0)

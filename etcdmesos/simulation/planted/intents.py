@@ -353,6 +353,7 @@ def reconciles_once() -> Cores:
 
     def plan(context: Context) -> Context:
         mesos = context.model.mesos
+        # The wait doubles with each request, so a longer one means that the first was sent.
         if mesos.subscribed and mesos.reconcile_wait > context.model.settings.reconcile_first:
             context = context.update(mesos=evolve(mesos, reconcile_at=math.inf))
         return ACTIONS["plan_connections"](context)

@@ -210,6 +210,7 @@ def counts_the_quorum_from_the_target_size() -> Cores:
         serving_count = len(
             [name for name in health.agreeing if not removals or name != removals[0].member]
         )
+        # The bug: drop a valid removal unless the other members are a quorum of the target size.
         if removals and not has_quorum(serving_count, context.model.settings.cluster_size):
             return context
         return result
@@ -266,6 +267,7 @@ def _with_additions_ignoring(overlooked: Callable[[Context], Collection[Member]]
             return (
                 ACTIONS["plan_membership"](context) if context.now >= view.next_list_at else context
             )
+        # Put the hidden members back, and keep the new learner, which is last.
         return result.update_record(
             members=(*model.record.members, result.model.record.members[-1])
         )
@@ -358,6 +360,7 @@ def volumes_end_with_their_tasks() -> Cores:
         model = context.model
         exited = [member for member in model.record.members if model.has_exited(member)]
         context = retire_volumes(context, exited, disposable=True)
+        # Hide the exited members from the volume planner, so that their volumes look unused.
         result = ACTIONS["plan_volumes"](context.update(record=_record_without(context, exited)))
         return ACTIONS["plan_restarts"](result.update_record(members=model.record.members))
 

@@ -61,6 +61,7 @@ def _with_false_record(
             if not when(real_record.restore):
                 return ACTIONS[name](context)
             false_record = evolve(real_record, **overrides)
+            # Afterwards, put the real record back, unless the action has changed the false one.
             result = ACTIONS[name](context.update(record=false_record))
             return (
                 result.update(record=real_record) if result.model.record is false_record else result
@@ -152,6 +153,7 @@ def takes_the_one_before_unasked() -> Cores:
         restore = context.model.record.restore
         if restore is None:
             return ACTIONS["handle_backup_damaged"](context)
+        # `older` is the permission.  Set it for this action only, and then put it back.
         result = ACTIONS["handle_backup_damaged"](
             context.update_record(restore=evolve(restore, older=True))
         )
@@ -173,6 +175,7 @@ def keeps_the_generation_of_the_lost() -> Cores:
         launching = record.restore is not None and record.restore.stage is RestoreStage.LAUNCHING
         if not launching or not record.generation:
             return ACTIONS["plan_restore"](context)
+        # Show the action a lower generation, so that the next one it picks is the current one.
         previous_generation = record.generation - 1
         false_record = evolve(
             record, generation=previous_generation, attempted_generation=previous_generation
@@ -202,6 +205,7 @@ def seeds_before_it_is_on_record() -> Cores:
             or restore.point is None
         ):
             return result
+        # The action has moved on to SEEDING.  Send its command, but keep FETCHING in the record.
         task = model.record.members[0].tasks[-1]
         command = seed_command(
             model, model.record.members[0], restore.point.sha256, restore.bump, result.now

@@ -26,6 +26,7 @@ def new_session() -> Any:
     session = Session()
     in_archive = not Path(BOTOCORE_ROOT).is_dir()
     if in_archive:
+        # botocore expects its service definitions and CA bundle on disk, not in a zip archive.
         session.register_component("data_loader", _ArchiveLoader())
         ca_file = (
             session.get_config_variable("ca_bundle")

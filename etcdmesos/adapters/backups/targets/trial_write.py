@@ -19,6 +19,7 @@ def try_writing(access: Access, cluster: str) -> None:
 
     If the cluster's folder is missing, the file goes where the scheduler would create that folder.
     """
+    # Without `reread`, the target uses the secrets that were already read.
     target = opener(evolve(access, reread=None), cluster)()
     if isinstance(target, DirectoryTarget):
         target = DirectoryTarget(nearest_existing(Path(access.url.path, cluster)))

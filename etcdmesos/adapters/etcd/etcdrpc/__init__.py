@@ -35,6 +35,7 @@ def _stub_class(package: str, service: Any) -> type:
         """Act as the stub's `__init__`: add one attribute for each gRPC call of the service."""
         for method in service.method:
             streams = (method.client_streaming, method.server_streaming)
+            # This names a method of `channel`, such as "unary_unary" or "unary_stream".
             kind = "_".join("stream" if stream else "unary" for stream in streams)
             request, response = (
                 _message_class(_pool.FindMessageTypeByName(name.lstrip(".")))

@@ -328,6 +328,7 @@ class Storage:
                     age=self.unix_time - taken_at(name),
                     counted=committed,
                     abandoned=abandoned,
+                    # The remaining backups: intact ones, and those that a fault has damaged.
                     left=tuple(
                         manifest
                         for manifest in self.manifests()

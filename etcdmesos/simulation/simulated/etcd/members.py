@@ -209,8 +209,8 @@ class Reconfiguration:
     def add(self, exchange: Exchange, peer_urls: tuple[str, ...], learner: bool) -> None:
         """Handle MemberAdd, and respond with the new member."""
         # The real ID depends on the current second.  A counter makes it unique here.
-        now = self._process.world.next_request_id()
-        new = Member(member_id(peer_urls, "", now), tuple(sorted(peer_urls)), learner=learner)
+        counter = self._process.world.next_request_id()
+        new = Member(member_id(peer_urls, "", counter), tuple(sorted(peer_urls)), learner=learner)
         refusal = self._check_add(new)
         if refusal is not None:
             self._server.answer(exchange, refusal)
@@ -261,6 +261,7 @@ class Reconfiguration:
             return None  # A member that is down is not part of the active quorum.
         voters = len(state.voters)
         active = process.links.count_connected_voters(state.voters)
+        # The connected voters that remain must be a quorum of the smaller cluster.
         return UNHEALTHY if active - 1 < quorum(voters - 1) else None
 
     # Promote

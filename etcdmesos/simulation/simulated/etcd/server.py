@@ -77,7 +77,9 @@ class Server:
         self._reconfiguration = Reconfiguration(process, self)
         self._open_exchanges: dict[Exchange, None] = {}
         self._requests_before_ready: list[tuple[Request, Exchange]] = []
+        # Proposals that wait for a leader.
         self._blocked: list[_BlockedProposal] = []
+        # By request ID, the callback for when the proposal is applied.
         self._waiters: dict[int, Callable[[Any], None]] = {}
         self._reads_awaiting_index: dict[int, Callable[[Any], None]] = {}
         self._reads_awaiting_apply: list[tuple[int, Callable[[Any], None]]] = []
@@ -162,6 +164,7 @@ class Server:
     def _allowed_without_login(self, request: Request) -> bool:
         """Return whether `request` is served without a login while auth is enabled."""
         if request.call in _HTTP_PAGE_CALLS:
+            # Plain HTTP status pages need no login, but the peer URL may require a certificate.
             peer_url_closed = (
                 self._process.options.peers_have_certificates and not request.certificate
             )
@@ -283,6 +286,7 @@ class Server:
             self._process.call_after(0.0, self._fail_reads_and_retry_proposals)
 
     def _fail_reads_and_retry_proposals(self) -> None:
+        """After a leader change, fail reads that await a read index, and retry held proposals."""
         reads, self._reads_awaiting_index = self._reads_awaiting_index, {}
         for finish_read in reads.values():
             finish_read(members.LEADER_CHANGED)

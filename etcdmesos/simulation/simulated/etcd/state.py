@@ -115,6 +115,7 @@ class State:
             key: mod_revision for key, mod_revision in self.keys.items() if mod_revision <= revision
         }
         moved.keys |= {key: mod_revision for mod_revision, key in written.items()}
+        # A flip is the silent corruption of one key.
         moved.flips = frozenset(flip for flip in self.flips if flip.key in moved.keys)
         moved.revision = revision
         return moved
@@ -145,6 +146,7 @@ class State:
         if kind is Kind.NOOP:
             return None
         if kind is Kind.REVOKE:
+            # A revoke only tests that the cluster commits, so its lease never exists.
             return refusals.CORRUPT if self.has_alarm(CORRUPT) else refusals.LEASE_NOT_FOUND
         if kind is Kind.ALARM:
             return self._alarm(*entry.data)
@@ -183,6 +185,7 @@ class State:
                 return refusals.CORRUPT
             if self.has_alarm(NOSPACE):
                 return refusals.NO_SPACE
+        # A flip is an injected corruption.  With `lost`, the whole write is missing.
         if self.flips and any(flip.lost and flip.key == key for flip in self.flips):
             # A lost write stays lost when the log is replayed.
             return self.revision
@@ -224,6 +227,7 @@ class State:
                 return refusal
             self.members[data.id] = data
             return self.member_list()
+        # For a removal or a promotion, `data` is only the member's ID.
         member = self.members.get(data)
         if member is None:
             return refusals.MEMBER_NOT_FOUND

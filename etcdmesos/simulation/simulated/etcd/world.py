@@ -57,6 +57,7 @@ class EtcdWorld:
         """The callback that traces starts, elections, exits and similar events."""
         self.serves_pages_without_login = True
         """Whether the HTTP status pages respond without a login while auth is enabled."""
+        # These count the request IDs that were issued, and the calls of `update_links`.
         self._requests = 0
         self._epochs = 0
         self._versions: dict[EtcdProcess, Version] = {}

@@ -160,6 +160,7 @@ class _EtcdPort:
             for port in command.ports
             if self._hosts.etcd.network.listener(command.host, port) is not None
         ]
+        # The target must be empty for a new member, and when data is moved in from elsewhere.
         target_must_be_empty = own_data is None or source not in ("", target)
         if target_must_be_empty and isinstance(existing, DataDirectory) and not existing.empty:
             reason = f"the data directory {command.data_directory} is not empty"
@@ -258,6 +259,7 @@ def find_data(disk: Disk, own: OwnData, data_directory: str) -> str:
             continue
         if hex_id(directory.member_id) == own.member_id:
             return path
+        # If the ID was never known, accept data on a volume ("") or of either task's framework.
         if not own.member_id and _framework_in(path) in frameworks:
             return path
     return ""

@@ -93,6 +93,7 @@ class Subscription:
         self._channel: Channel | None = None
         self._last_event_time = channels.network.clock.now
         self._deadline: Timer | None = None
+        # Unlike `up`, `_established` stays set after the end.  `_refused` is set by an ERROR event.
         self._ended = self._established = self._refused = False
 
     def start(self) -> None:
@@ -246,6 +247,7 @@ class SchedulerPort:
         self._end_subscription("the Mesos adapter was closed")
 
     def _end_subscription(self, reason: str) -> None:
+        """End the subscription.  If a call is in flight on it, report its outcome as unknown."""
         subscription = self._subscription
         if subscription is None:
             return
