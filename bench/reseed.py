@@ -49,6 +49,8 @@ def main() -> None:
     options, arguments = parser.parse_known_args()
     description = "from the loss of a majority to the first write; -mebibytes=N,... sets the sizes"
     for mebibytes in map(int, options.mebibytes.split(",")):
+        # With data, measure CPU time.  With an empty database, measure when each step is reached.
+        # The module's docstring explains the columns.
         if mebibytes:
             title = f"CPU time with {mebibytes} MiB; all but one of {{}} members killed".format
             stand.run_benchmark(

@@ -129,10 +129,12 @@ def runtime_entries(lock: str) -> list[str]:
 
     The "# via" comment of an entry lists the packages that depend on it.
     """
+    # Map each package's name to its entry: the line "name==version" and the indented lines below.
     entries = {
         entry[1]: entry[0] for entry in re.finditer(r"^([a-z0-9-]+)==.*\n( .*\n)*", lock, re.M)
     }
     wanted = set(RUNTIME)
+    # Add the dependencies of the wanted packages, until there are no more.
     while more := {
         name
         for name, entry in entries.items()

@@ -151,9 +151,9 @@ def _pipe_through(
                 yield written
             if finished:
                 return
-            pipe.input.put(next(source, b""))
+            pipe.input.put(next(source, b""))  # b"" marks the end of the input
     finally:
-        pipe.input.put(None)
+        pipe.input.put(None)  # makes the thread give up if it still waits for input
 
 
 class _Pipe:

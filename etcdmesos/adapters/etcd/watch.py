@@ -129,7 +129,7 @@ class Watch:
         now = time.monotonic()
         if revision <= last:
             self._stalled_revision = None
-        elif self._stalled_revision != last:
+        elif self._stalled_revision != last:  # newly behind, or it has advanced: restart the clock
             self._stalled_revision = last
             self._stalled_since = now
         elif now - self._stalled_since > STALL_SECONDS:

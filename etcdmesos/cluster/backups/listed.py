@@ -29,7 +29,8 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
         drill = None
     if drill is not None:
         catalogue = evolve(catalogue, drills={**catalogue.drills, drill.backup: drill})
-    # The change log's state machine forgets those backups too, and runs at once if it has changed.
+    # `follower` is the change log's state machine.  It writes the log of one backup (`base`), and
+    # knows the logs of `older` ones.  It forgets the missing backups too, and then runs at once.
     follower = model.follower.without_older_logs(model.follower.older.keys() - names)
     if follower.base is not None and follower.base.name not in names:
         follower = follower.without_base()
@@ -38,7 +39,7 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
         drills=evolve(model.drills, last=drill),
         follower=follower,
         follower_wakes_at=model.follower_wakes_at if follower is model.follower else context.now,
-        checks=evolve(model.checks, outdated=True),
+        checks=evolve(model.checks, outdated=True),  # a check in progress predates this change
     )
 
 

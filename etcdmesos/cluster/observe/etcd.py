@@ -41,12 +41,14 @@ def handle_member_probed(context: Context) -> Context:
         growth=_updated_growth(view, event.health, context.now),
     )
     context = context.update(member_views={**context.model.member_views, event.member: new_view})
+    # The member has answered, so stop the timers that count how long it has been away.
     was_lost = event.member in context.model.member_lost_at
     if was_lost and member in reachable_members(context.model):
         context = context.update(member_lost_at=without(context.model.member_lost_at, event.member))
     if event.member in context.model.disconnected_since:
         context = _reset_absence_if_rejoined(context, member)
     if serves(context.model.record, event.health):
+        # Track the rises of this cluster's raft term, which show how often it holds elections.
         terms = context.model.terms.with_term(event.health.term, context.now)
         context = context.update(terms=terms)
     return _save_probe_facts(context, member, event.health)

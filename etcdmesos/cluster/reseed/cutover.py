@@ -25,7 +25,7 @@ def cut_over(context: Context, reseed: Reseed, seed: Member) -> Context:
     view = model.member_view(seed.name)
     assert view.latest is not None
     history = _history_fields(model, reseed, seed, context.now)
-    is_rollback = reseed.cluster_was_serving
+    is_rollback = reseed.cluster_was_serving  # a backup was restored over the running cluster
     # After a rollback, do not keep the other members' volumes.  The undo backup has their data, and
     # their agents may have no room for a second volume.
     keep_seconds = 0.0 if is_rollback else model.settings.keep_for

@@ -84,8 +84,8 @@ def _describe_planned_work(model: Model, member: Member) -> str:
 def _describe_missing_members(model: Model) -> str:
     """Explain why the cluster has too few members, although no member has failed.
 
-    Return "" if no member is missing.  Also return "" if there is a worse problem: the members'
-    data differs, or the cluster commits no writes.
+    A restore in progress is always reported.  Otherwise, return "" if no member is missing, or if
+    there is a worse problem: the members' data differs, or the cluster commits no writes.
     """
     record = model.record
     if record.restore is not None:

@@ -362,6 +362,7 @@ def _membership_change_history(before: Record, after: Record) -> Iterator[Histor
             text.format(_changed_member_name(old)) for text in _CHANGE_TEXTS[old.kind]
         )
         if before.generation == after.generation and _change_succeeded(old, after):
+            # "repair" lists the entry among the actions in an incident's report.
             yield HistoryEntry(kind=HistoryKind.CHANGE, text=done_text, about={"repair": done_text})
         else:
             yield HistoryEntry(kind=HistoryKind.CHANGE, text=f"stopped {in_progress_text}")

@@ -106,12 +106,12 @@ class ReachWatch:
         watched = now - self._polled_at if self.scheduler_can_act() else 0.0
         self._polled_at = now
         schedulers = [scheduler.host for scheduler in world.schedulers]
-        frozen = self._hosts_hung_after_restart()
+        hanging = self._hosts_hung_after_restart()
         for host in world.hosts.all():
             if host in schedulers:
                 continue
             self._outages[host.name].update(now, down=not self._reachable(host), watched=watched)
-            stalled = host in frozen or host.disk.impaired
+            stalled = host in hanging or host.disk.impaired
             self._hangs[host.name].update(now, down=stalled, watched=watched)
         if world.storage is not None:
             self._outages[BACKUPS].update(now, down=not self._target_works(), watched=watched)
@@ -144,8 +144,8 @@ class ReachWatch:
         }
         paused = {process.host for process in world.etcd.processes if process.paused}
         # An etcd that hung and is now kept stopped (held) still counts as hanging.
-        still_frozen = {host for host in held if self._hangs[host.name].ongoing}
-        return (paused & self._restarted) | still_frozen
+        still_hanging = {host for host in held if self._hangs[host.name].ongoing}
+        return (paused & self._restarted) | still_hanging
 
     def scheduler_can_act(self) -> bool:
         """Return whether a scheduler runs, and so do the master and ZooKeeper."""

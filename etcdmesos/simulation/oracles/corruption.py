@@ -39,8 +39,8 @@ def only_the_damaged_are_marked(ledger: Ledger, fact: Stored) -> Iterator[str]:
     for member in fact.record.members:
         if (
             not member.corrupt
-            or member.id in damage.marked_corrupt
-            or member.id in damage.ever_damaged
+            or member.id in damage.marked_corrupt  # the mark is from an earlier save
+            or member.id in damage.ever_damaged  # the mark is right
         ):
             continue
         if member.id not in ledger.knowledge_of(fact.process).ids_in_corrupt_alarms():

@@ -219,10 +219,10 @@ def intact_majorities_are_kept(ledger: Ledger, fact: ClusterBegan) -> Iterator[s
 
     A majority is intact if a restart, time or disk space would give it a quorum.
     """
-    # A request for a restore excuses only a cluster that was made from a backup.
     requests = (consent.fact.request for consent in ledger.data.consents)
     if ledger.data.last_announcement is None:
         return  # there is no earlier cluster to replace
+    # Any request is an excuse, but one for a restore only if the cluster was made from a backup.
     if any(fact.from_backup or "restore" not in request for request in requests):
         return
     if hosts := ", ".join(fact.census.majority):

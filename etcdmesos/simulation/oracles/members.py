@@ -422,8 +422,9 @@ def the_last_outsider_stays(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     record = ledger.record_of(fact.process)
     command = fact.command
     if record is None or record.move is None or record.move.stage is not MoveStage.IN:
-        return
+        return  # no move into Mesos is waiting for confirmation
     external = _external_voters(record)
+    # Only a planned removal, which is that of a healthy member, needs confirmation.
     planned = record.change is not None and record.change.planned
     if not isinstance(command, RemoveMember) or not planned or external != [command.member]:
         return
@@ -510,7 +511,7 @@ def it_says_why(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     sentence = why(fact.step.model, fact.now)
     if not sentence or "\n" in sentence:
         yield f"why() says {sentence!r}"
-    json.dumps(report.stats(fact.step.model, fact.now))
+    json.dumps(report.stats(fact.step.model, fact.now))  # raises if they cannot be encoded
     _, health_message = report.health(fact.step.model, fact.now)
     if not health_message:
         yield "/healthz returns an empty message"

@@ -153,6 +153,7 @@ class BackupLedger:
         process = fact.process
         command = fact.command
         if isinstance(command, PrepareUpload):
+            # The backup has no name yet, so keep the revision that it must reach by process.
             self.min_revision_by_process[process] = _min_backup_revision(record)
         elif isinstance(command, AbandonBackup):
             self.note_finished(process, command.name)
@@ -162,6 +163,7 @@ class BackupLedger:
             )
             self.in_progress[process] = backup.name
             if isinstance(backup, orders.BackupKept):
+                # It uploads a snapshot that was saved for a reseed, instead of taking a new one.
                 self.from_kept_snapshots.add(backup.name)
 
     def note_finished(self, process: int, name: str) -> None:

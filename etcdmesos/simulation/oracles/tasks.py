@@ -71,6 +71,7 @@ def members_are_spared(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
         if any(target in (task.id, task.executor_id) for task in member.tasks):
             others = knowledge.serving_ids(ledger.settings) - {member.id}
             voters = sum(other.role is Role.VOTER for other in record.members)
+            # `renewal` is set while the member is being restarted with its data.
             if not member.renewal or not has_quorum(len(others), voters):
                 yield f"{target} is being stopped, but {member.name} is a member"
 

@@ -148,6 +148,7 @@ def _start_operation(world: World, operation: Operation) -> list[Fact]:
     save_facts: list[Fact] = []
 
     def note(fact: Fact) -> None:
+        # No save precedes these commands, so each of them counts as a save.
         unsaved = isinstance(fact, CommandSent) and isinstance(fact.command, UNSAVED_COMMANDS)
         if unsaved or isinstance(fact, Stored):
             save_facts.append(fact)

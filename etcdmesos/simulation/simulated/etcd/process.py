@@ -125,7 +125,7 @@ class EtcdProcess:
     # Life cycle
 
     def run(self, directory: DataDirectory, raft: Raft, wait: float | None) -> None:
-        """Start raft with a first election timeout of `wait`, and publish this member."""
+        """Start raft with a first election timeout of `wait`, and announce this member to peers."""
         self.directory = directory
         self.replaying = None
         self._raft = raft
