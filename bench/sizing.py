@@ -87,6 +87,7 @@ def _measure(admin_port: int, folder: Path, keys: int, value_bytes: int) -> None
         report("writes", partial(write, keys))
         print(f"database: {client.status().db_size >> 20} MiB")
         report("backup and drill", drill)
+        # Choose a revision after the backup, so that the restore must replay the change log.
         write(2 * BATCH_KEYS)
         revision = client.get_response("any").header.revision - 1
     report("restore -at", partial(ctl, "restore", f"-at={revision}", "-over-living", "-wait"))
@@ -112,13 +113,14 @@ def _sample(pid: int, scratch: Path) -> tuple[int, int, int]:
         for field in ("RssAnon", "RssFile")
     )
     files = [Path(parent, name) for parent, _, names in os.walk(scratch) for name in names]
-    sizes = {}
+    bytes_by_inode = {}
+    # The open descriptors add files that are deleted but still use space.
     for path in (*files, *Path(f"/proc/{pid}/fd").iterdir()):
         with suppress(OSError):
             if path.resolve().is_relative_to(scratch):
                 stat = path.stat()
-                sizes[stat.st_ino] = 512 * stat.st_blocks
-    return anonymous, mapped, sum(sizes.values())
+                bytes_by_inode[stat.st_ino] = 512 * stat.st_blocks
+    return anonymous, mapped, sum(bytes_by_inode.values())
 
 
 def _statuses(pid: int) -> Iterator[str]:

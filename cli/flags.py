@@ -272,6 +272,7 @@ def parse(
     if positionals:
         arguments = _make_booleans_explicit(flags, arguments)
     parsed = vars(parser.parse_intermixed_args(list(arguments)))
+    # The command line overrides the environment, which overrides the file of -config.
     settings = from_environment(flags, environment)
     for flag in flags:
         if flag.key in parsed:
@@ -421,6 +422,7 @@ def no_effect_warnings(
         warnings.append(f"{', '.join(ignored)}: ignored; the log goes to stderr and to -log_dir")
     non_default = {flag.name for flag in flags if values[flag.key] != flag.default}
     for flag in flags:
+        # `needs` may name alternatives, as in "a or -b".  One of them must be set.
         if (
             flag.needs
             and flag.name in non_default

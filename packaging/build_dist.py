@@ -31,6 +31,7 @@ def main() -> int:
     try:
         folder.mkdir(parents=True, exist_ok=True)
         with exclusive_lock("dist"):
+            # The last line of the output is the sdist's file name.
             sdist = (
                 folder
                 / run_python("-c", BUILD_SDIST_SCRIPT, str(folder), cwd=ROOT).splitlines()[-1]

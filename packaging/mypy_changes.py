@@ -29,11 +29,11 @@ class Changes(Plugin):
     ) -> Callable[[MethodSigContext], CallableType] | None:
         """Return a signature hook if `fullname` is an update or "with" method of a context
         class."""
-        owner, _, method = fullname.rpartition(".")
-        kind, _, name = method.partition("_")
-        if not owner.endswith("Context") or kind not in ("update", "with"):
+        class_name, _, method = fullname.rpartition(".")
+        verb, _, field_name = method.partition("_")
+        if not class_name.endswith("Context") or verb not in ("update", "with"):
             return None
-        return lambda call: _signature(call, name)
+        return lambda call: _signature(call, field_name)
 
 
 def _signature(call: MethodSigContext, name: str) -> CallableType:
@@ -43,21 +43,24 @@ def _signature(call: MethodSigContext, name: str) -> CallableType:
     `model.record.NAME`.  For a plain `update`, it is "", and they are those of the model.
     """
     declared = call.default_signature
-    changed = model = _attribute_type(get_proper_type(call.type), "model")
+    updated_type = model = _attribute_type(get_proper_type(call.type), "model")
     if name:
-        changed = _attribute_type(model, name) or _attribute_type(
+        updated_type = _attribute_type(model, name) or _attribute_type(
             _attribute_type(model, "record"), name
         )
-    constructor = changed.type.get_method("__init__") if isinstance(changed, Instance) else None
+    constructor = (
+        updated_type.type.get_method("__init__") if isinstance(updated_type, Instance) else None
+    )
     if declared.arg_names != ["changes"] or not isinstance(constructor, FuncDef):
         return declared
-    assert isinstance(changed, Instance)
+    assert isinstance(updated_type, Instance)
     assert isinstance(constructor.type, CallableType)
-    fields = expand_type_by_instance(constructor.type, changed)
+    init_signature = expand_type_by_instance(constructor.type, updated_type)
+    # Take the constructor's arguments without `self`, and make each an optional keyword.
     return declared.copy_modified(
-        arg_names=fields.arg_names[1:],
-        arg_types=fields.arg_types[1:],
-        arg_kinds=[ARG_NAMED_OPT] * (len(fields.arg_names) - 1),
+        arg_names=init_signature.arg_names[1:],
+        arg_types=init_signature.arg_types[1:],
+        arg_kinds=[ARG_NAMED_OPT] * (len(init_signature.arg_names) - 1),
     )
 
 

@@ -140,13 +140,13 @@ def _alerts() -> Iterator[Entry]:
     for group in load(read("alerts.yaml"), "alerts.yaml")["groups"]:
         for rule in group["rules"]:
             if "record" in rule:
-                continue
+                continue  # a Prometheus recording rule, not an alert
             annotations = rule["annotations"]
-            meaning = annotations["summary"].removeprefix("{{ $labels.job }}: ")
-            address = annotations["runbook_url"]
-            summaries[rule["alert"], address].append(meaning)
-    for (name, address), texts in summaries.items():
-        yield Entry("alert", name, "; or ".join(texts), steps=tuple(section(address)))
+            summary = annotations["summary"].removeprefix("{{ $labels.job }}: ")
+            runbook_url = annotations["runbook_url"]
+            summaries[rule["alert"], runbook_url].append(summary)
+    for (name, runbook_url), texts in summaries.items():
+        yield Entry("alert", name, "; or ".join(texts), steps=tuple(section(runbook_url)))
 
 
 def _parse_advice(text: str) -> tuple[str, tuple[str, ...]]:

@@ -36,6 +36,7 @@ def read_tokens(flag: str, path: str) -> dict[str, str]:
     for line in lines:
         name, _, token = line.partition(":")
         has_name = _NAME.fullmatch(name) is not None and len(token) >= MIN_TOKEN_LENGTH
+        # `read_secret` removes comments, except from a file that has only one line.
         if _COMMENTED_NAME.fullmatch(name) and len(token) >= MIN_TOKEN_LENGTH:
             raise BadUsage(f"-{flag}={path}: its only line is a comment ({COMMENT})")
         if len(lines) == 1 and not has_name:

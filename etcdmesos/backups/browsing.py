@@ -104,6 +104,7 @@ def _listing_for(log: Log, period: Period) -> LogListing:
     """List the backups and segments that `period` needs, by revision or else by time."""
     since = period.since
     until = period.until or END
+    # A moment's `revision` or `time` is 0 if it was not given.
     given_in_revisions = (since or until).revision
     if given_in_revisions:
         after_revision = since.revision - 1 if since else 0
@@ -124,7 +125,7 @@ def read_excerpt(
     if period.contains(excerpt.start.revision, excerpt.start.at):
         yield LogStart(mark=excerpt.start, is_oldest=is_oldest)
     read_up_to = excerpt.start
-    damage = ""
+    damage = ""  # the first read error since the last progress, which explains the next gap
     for ref in sorted(excerpt.segments, key=lambda ref: extent_order(ref.extent)):
         extent = ref.extent
         start = LogPoint(revision=extent.after, at=extent.since)

@@ -29,7 +29,7 @@ def purpose_json(manifest: Manifest, undo_backups: Collection[str] = ()) -> dict
     if not manifest.reason:
         if manifest.leftover:
             return {"reason": "former member", "undo": False}
-        if manifest.survivor:
+        if manifest.survivor:  # taken from a member without a quorum
             return {"reason": "before reseed", "undo": False}
     if manifest.before_restore:
         return {"reason": "before restore -prefix", "undo": True}

@@ -64,14 +64,16 @@ class History:
         The backup's name is "" if the revision alone is unambiguous: only one cluster had it, and
         that cluster belongs to the newest framework ID.
         """
-        revision, name = change.revision.number - 1, change.excerpt.log.backups[0].name
+        revision, backup_name = change.revision.number - 1, change.excerpt.log.backups[0].name
         # A reseed or restore may reuse revision numbers, so several clusters can have this one.
         clusters_with_revision = sum(
-            part.start.revision <= revision <= part.end.revision for part in self.excerpts
+            excerpt.start.revision <= revision <= excerpt.end.revision for excerpt in self.excerpts
         )
-        of_newest_framework = origin_in(name) == origin_in(self.excerpts[-1].log.backups[0].name)
+        of_newest_framework = origin_in(backup_name) == origin_in(
+            self.excerpts[-1].log.backups[0].name
+        )
         is_unambiguous = clusters_with_revision == 1 and of_newest_framework
-        return ("" if is_unambiguous else name), revision
+        return ("" if is_unambiguous else backup_name), revision
 
 
 def open_history(connection: Connection, config: RepositoryConfig, period: Period) -> History:
@@ -101,15 +103,15 @@ def _check_revision(bound: Moment, logs: Sequence[Log], reporter: Reporter) -> N
 
     The next revision is allowed, for polling.  Warn if a Unix time seems to be given as a revision.
     """
-    spans = [
+    revision_ranges = [
         (min(backup.revision for backup in log.backups), log.end().revision)
         for log in logs
         if log.backups
     ]
-    end, hint = max(last for _, last in spans), bound.unix_time_hint
-    if bound.revision > end + 1:
+    log_end, hint = max(last for _, last in revision_ranges), bound.unix_time_hint
+    if bound.revision > log_end + 1:
         hint = hint or "; for a time, write 10m, 2026-12-24 or @UNIXTIME"
-        raise NoBackup(f"{bound} is beyond the change log, which ends at revision {end}{hint}")
+        raise NoBackup(f"{bound} is beyond the change log, which ends at revision {log_end}{hint}")
     # Each restore raises the revision by a billion, so a Unix time may also be below the end.
-    if hint and not any(first <= bound.revision <= last + 1 for first, last in spans):
+    if hint and not any(first <= bound.revision <= last + 1 for first, last in revision_ranges):
         reporter.warning(f"warning: the change log does not contain {bound}{hint}")

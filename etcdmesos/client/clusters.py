@@ -59,6 +59,7 @@ def master_of(client: Client) -> str:
 def on_mesos(client: Client, config: MasterConfig, *, try_https: bool) -> Iterator[ClusterSummary]:
     """Yield the clusters at a Mesos master.  Raises BadUsage and Unreadable."""
     for framework in _frameworks(config, try_https=try_https):
+        # `value` is the cluster label of its tasks, or "" if only the framework's name matched.
         name, cluster, url = framework.name, framework.value, framework.webui_url
         try:
             schedulers = normalize_addresses(url)

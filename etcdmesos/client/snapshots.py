@@ -61,6 +61,7 @@ def _fetch(
     plan = selection.plan
     with backup_errors(), scratch_file(config, cleanup) as path:
         if name == LATEST and at is None and plan.log.end().revision > plan.base.revision:
+            # Tell the user that the later writes in the change log are left out.
             connection.reporter.info(SNAPSHOT_ONLY_NOTICE)
         selection.write(path)
     return path

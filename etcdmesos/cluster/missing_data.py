@@ -42,7 +42,7 @@ def record_data_not_found(context: Context, member: Member) -> Context:
         other.name: data_search_of(model, other) for other in _members_with_missing_data(model)
     }
     if still_member and (restart := model.restarts.get(member.name)) is not None:
-        # A "not found" result is valid only for VALID_SECONDS.  Renew the other members' results if
+        # A "not found" result is valid only for a limited time.  Renew other members' results if
         # they were still valid when this search began.  Otherwise, on slow agents, the first result
         # would always expire before the last one arrives, and the data would never count as lost.
         for name, search in searches.items():

@@ -264,6 +264,7 @@ def _rejected_as_too_early(context: Context) -> bool:
 
 def _handle_membership_change_result(context: Context, _command: c.Command) -> Context:
     """Have etcd's member list read again after a change, with a backoff if the change failed."""
+    # Setting `member_list` to None below is what causes the new read.
     view = context.model.membership
     settings = context.model.settings
     if _rejected_as_too_early(context):

@@ -150,6 +150,7 @@ def restore_settings(config: SchedulerConfig, target: str) -> RestoreSettings:
             Source.parse(text, target, config.cluster_name, other_s3=other_s3) if text else None
         )
         if source is not None and source.folder:
+            # Only check the URL and the credentials, so that a mistake is reported now.
             source_access(config, source.folder)
     except BadUsage as error:
         raise BadUsage(f"-restore-from={redact_source(text)}: {error}") from None

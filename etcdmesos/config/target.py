@@ -83,6 +83,7 @@ def s3_settings(config: TargetConfig, prefix: FlagPrefix) -> S3Settings:
 
     Raises BadUsage.
     """
+    # For backups, an empty config makes each setting fall through to its -backup-* flag.
     overrides = config if prefix == "restore" else TargetConfig()
     endpoint = overrides.restore_s3_endpoint or config.backup_s3_endpoint
     region = overrides.restore_s3_region or config.backup_s3_region

@@ -148,6 +148,7 @@ def _health_to_report(context: Context) -> bool | None:
 def _unhealthy_reason(model: Model) -> str:
     """Return the message for a status update that reports the member as unhealthy."""
     etcd = model.etcd
+    # `held` is set while etcd is kept stopped for a reseed.
     if model.record.held is not None:
         return str(model.record.held)
     if model.outage is not None:

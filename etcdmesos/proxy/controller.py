@@ -69,6 +69,7 @@ def _front_learns_members(settings: Settings, running: RunningFront, cluster: Cl
     """
     previous = running.cluster
     # With authentication on, etcd does not send the member list to a front.
+    # Without `as_listed`, that list has addresses other than those that the front must use.
     gets_member_list = (
         _front_syncs_members(settings, running) and cluster.as_listed and not cluster.has_users
     )
@@ -269,6 +270,7 @@ def _persistently_slow_members(model: Model) -> frozenset[str]:
     healthy_alternatives = passing - model.advice.draining
     if not healthy_alternatives:
         return frozenset()
+    # `found_at` is when a lookup last found the cluster.
     return frozenset(
         member_id
         for member_id, since in model.slow_since.items()

@@ -184,6 +184,7 @@ class Trial(VirtualWorld):
 
     def _run_faults_and_settle(self) -> None:
         """Run the controller under random faults, end them, and require that it settles."""
+        # `apart` returns a separate random generator for each topic.
         self.program.max_command_delay = self.apart("slowest").choice(MAX_COMMAND_DELAYS)
         self.program.random_faults = RandomFaults(self.apart("calls"))
         self.program.start()
@@ -195,15 +196,18 @@ class Trial(VirtualWorld):
             self._wait(
                 lambda: self.program.has_changed_state and self._has_settled(), JOB_TIMEOUT_SECONDS
             )
+        # An undisturbed run gets timed faults only if the controller never left its first state.
         if not (undisturbed and self.program.has_changed_state):
             self._inject_timed_faults(self.apart("swarm"))
         self.run(max(0.0, self.program.last_request_at - self.clock.now))
+        # Wait until no outside event can happen any more.
         self._wait(lambda: not events.allowed_names(), JOB_TIMEOUT_SECONDS)
         if random.random() < 0.7:  # the other runs test `settles_within` on an unfinished job
             self._wait(self._has_settled, JOB_TIMEOUT_SECONDS)
             self._wake_with_faults(events, undisturbed=undisturbed)
         self.heal()
         self._require_settling("the last fault")
+        # Jump to each long timer.  The controller must also finish the work that it starts.
         for _ in self._skip_sleeps(early_by=0.0):
             self._require_settling("a long sleep")
         self.see(Settled())
@@ -218,13 +222,15 @@ class Trial(VirtualWorld):
         random = self.apart("sleeps")
         early_by = random.uniform(0.0, 10.0)  # so that a fault can start before the timer fires
         events.stop()
-        for number in self._skip_sleeps(early_by):
-            if number < MIN_SLEEPS:
+        for sleep_index in self._skip_sleeps(early_by):
+            # Only the first few wake-ups get new faults.
+            if sleep_index < MIN_SLEEPS:
                 self.program.reset_fault_limits()
                 if not undisturbed:
                     events.start()
                     self._inject_timed_faults(random)
                     events.stop()
+            # Let the timer fire, and wait until the controller sleeps again.
             self.run(early_by + POLL_SECONDS)
             self._wait(lambda: self._sleep_seconds() > 0, JOB_TIMEOUT_SECONDS)
 
@@ -233,6 +239,7 @@ class Trial(VirtualWorld):
         until = self.clock.now + TOTAL_SLEEP_SECONDS
         for number in range(MAX_SLEEPS):
             seconds = self._sleep_seconds()
+            # Stop if no long timer is left, or enough timers and enough time have been skipped.
             if not seconds or (number >= MIN_SLEEPS and self.clock.now >= until):
                 return
             was_idle = self._run_if_idle(seconds - early_by)
@@ -392,8 +399,8 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> IdleSeeds:
     Returns the seeds of the runs that did nothing, and warns with IdleRuns if there are any.  The
     result's `coverage` lists what no run has tested, which is also logged.
 
-    If a variant only breaks its own invariant, the other seeds still run, because an oracle may
-    find the bug in one of them.
+    If a variant (a purposely modified controller) only breaks its own invariant, that violation is
+    raised after the last seed, because an oracle may find the bug in one of the other runs.
     """
     idle_seeds = []
     runs = 0
@@ -414,11 +421,11 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> IdleSeeds:
             world.go()
         except Violation as violation:
             violation.add_line(replay)
-            tolerated = world.program.broken_invariant if world else None
-            if violation is tolerated:
+            broken_invariant = world.program.broken_invariant if world else None
+            if violation is broken_invariant:
                 postponed = postponed or violation
                 continue
-            if postponed and not tolerated:
+            if postponed and not broken_invariant:
                 violation.add_line(f"in an earlier run, {postponed}")
             raise
         except Exception as error:

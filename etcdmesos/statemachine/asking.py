@@ -132,9 +132,9 @@ def with_request_completed(
         request for request in asked if request is not known and not _is_stale(request, now)
     )
     completed = _mark_completed(known, now)
-    is_repeated = known.every is not None
+    is_periodic = known.every is not None
     has_order_key = known.command.order_key is not None
-    if is_repeated and has_order_key and isinstance(event, CommandUnknown):
+    if is_periodic and has_order_key and isinstance(event, CommandUnknown):
         # After a timeout, the command holds its `order_key` for `longest_delay`.  Start the retry
         # delay only afterwards, or a poll that keeps timing out would never release the key.
         completed = _mark_completed(known, now + known.command.longest_delay)
@@ -151,7 +151,7 @@ def with_request_completed(
             for request in others
         )
         return (*others, completed)
-    return (*others, completed) if is_repeated else others
+    return (*others, completed) if is_periodic else others
 
 
 def _mark_completed(request: Asked, now: float) -> Asked:

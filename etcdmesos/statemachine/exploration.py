@@ -204,7 +204,7 @@ class _Process(VirtualProcess):
     def state_id(self, intern: Numbering) -> int:
         """Return a number that is equal for equal process states, to detect visited ones.
 
-        Two processes with the same identity and the same number of faults have the same future.
+        Two processes with the same state ID and the same number of faults have the same future.
         """
         commands_with_state = zip(self.under_way, self.asked_while, strict=True)
         # The search tries the items of these lists in every order, so their order does not count.
@@ -245,6 +245,7 @@ class _Process(VirtualProcess):
         yield from (
             _Move(_Process._apply_lost_command, (n,)) for n in range(len(self._lost_commands))
         )
+        # The failure of a retry may be exempt from the limit of faults.
         if self.retry_may_fail or len(self.faults) < self.bounds.max_faults:
             yield from self._faulty_moves()
 
@@ -354,7 +355,7 @@ class _Search:
         path."""
         self._tie_breaker = count()
         self._visited: dict[int, bool] = {}
-        """The identity of each visited state, and whether it was visited with `retry_may_fail`."""
+        """The ID of each visited state, and whether it was visited with `retry_may_fail`."""
         self._known_to_settle: set[int] = set()
 
     def run(self) -> Counterexample | None:
@@ -424,7 +425,7 @@ class _Search:
         `before` and `after` are the process before and after that move.
         """
         move = path.last_move
-        # `move.saves` plans the fault of each of the move's first saves, with None for a success.
+        # `save_faults` has the planned fault of each of the move's first saves (None: success).
         unplanned_saves = after.save_count - len(move.save_faults)
         for successful_saves in range(unplanned_saves):
             for fault in filter(after.allows_fault, SAVE_FAULTS):
@@ -434,7 +435,7 @@ class _Search:
     def _check_states(self, states: dict[int, tuple[_Process, _Path]]) -> Counterexample | None:
         """Check that no state was mutated, and that the controller can finish its job from each."""
         for state_id, (process, path) in states.items():
-            # Forks share the model.  If the identity differs now, a fork has changed that model.
+            # Forks share the model.  If the state ID differs now, a fork has changed that model.
             if process.state_id(self._interner) != state_id:
                 message = "a later step changes the model in place: use `context.update`"
                 return self._replay(path, Broken(message))
@@ -453,8 +454,8 @@ class _Search:
         visited = set()
 
         def visit_and_check() -> bool:
-            visited.add(identity := process.state_id(self._interner))
-            return identity in self._known_to_settle
+            visited.add(state_id := process.state_id(self._interner))
+            return state_id in self._known_to_settle
 
         # This run ignores the search's limits and tries only one order, so discard its coverage.
         process._coverage = Coverage()

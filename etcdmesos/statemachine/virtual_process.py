@@ -135,6 +135,7 @@ class VirtualProcess:
         self.unsaved = False
         """Whether the last save failed."""
         self.wakes_at_once = 0
+        """How many times in a row the timer has fired with no time passing."""
         self.asked_while: list[str] = []
         """The state that requested each command in `under_way`."""
         self.failed: list[tuple[Command, float]] = []
@@ -164,7 +165,7 @@ class VirtualProcess:
     def wake(self, at: float) -> None:
         """Fire the timer at the requested time, or now if that has passed."""
         if at <= self.now:
-            self.wakes_at_once += 1  # counts consecutive timers that fire with no time passing
+            self.wakes_at_once += 1
         else:
             self.wakes_at_once = 0
         if self.wakes_at_once > MOST_AT_ONCE:
@@ -249,6 +250,7 @@ class VirtualProcess:
         """Apply `fault` to a command in progress: crash the process, or deliver the failure."""
         self._transcript.step(self.now, command, fault.description)
         if fault.takes_effect:
+            # Execute the command, but keep its response from the controller.
             self._held_responses.append((command, tuple(self.answer(command))))
         if fault.result == "crash":
             self._crash(fault.downtime)
@@ -469,6 +471,7 @@ class VirtualProcess:
 
     def submit(self, command: Command) -> None:
         """Add a command to those in progress.  Raises Broken if it must not be sent now."""
+        # After a failed save, only the command types in `sent_unsaved` are allowed.
         if self.unsaved and not isinstance(command, self._environment.sent_unsaved):
             raise Broken(f"{command} was sent although the record was not saved")
         if command in self.under_way:

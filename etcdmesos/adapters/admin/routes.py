@@ -179,14 +179,16 @@ class LeaderRelay:
         path = http_request.path_params["path"]
         model, _now = self._snapshot()
         leader = leader_admin_address(model.leadership.holder)
+        # `held` means that this scheduler is the active one itself.
         if path not in RELAYED_PATHS or model.leadership.held or not leader:
             return Text("no other scheduler is known to be active\n", status_code=404)
         if not self._lock.acquire(timeout=RELAY_TIMEOUT_SECONDS):
             return Text("too many requests for the active scheduler\n", status_code=503)
         try:
             url = f"{'https' if self._tls_identity else 'http'}://{leader}/v1/{path}"
-            at, status, body = self._cache.get(url, (-RELAY_CACHE_SECONDS, 0, b""))
-            if time.monotonic() - at >= RELAY_CACHE_SECONDS:
+            # The default looks like an expired entry.
+            cached_at, status, body = self._cache.get(url, (-RELAY_CACHE_SECONDS, 0, b""))
+            if time.monotonic() - cached_at >= RELAY_CACHE_SECONDS:
                 status, body = _fetch(url, self._tls_identity)
                 self._cache = {**self._cached_for(leader), url: (time.monotonic(), status, body)}
         finally:

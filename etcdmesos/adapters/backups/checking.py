@@ -100,6 +100,7 @@ class Checker:
         assert isinstance(command, CheckRestorable)
         newest = (command.newest,) if command.newest else ()
         backups = (*newest, *command.older)
+        # Read these manifests again, and open the snapshots to see that they are available.
         recheck = Recheck(manifests=backups, snapshots=backups if self._lists_deleted else newest)
         catalogue = self._reader.read(self._wall_clock(), recheck)
         folders = backups if command.with_log else ()
@@ -125,18 +126,19 @@ class Checker:
             plan = plan_restore(RepositoryView(catalogue, listings), Request(origin=command.origin))
         except (NoSuchBackup, DamagedBackup) as error:
             return Fault(str(error))
-        base = plan.base
+        backup = plan.base
         own_keys = self._own_public_keys()
-        stored = command.stored if base.name == command.newest else None
-        key_problem = encryption_fault(base, command.public_keys, own_keys)
+        # The segments that the scheduler has stored must be found, but only for its newest backup.
+        expected_segments = command.stored if backup.name == command.newest else None
+        key_problem = encryption_fault(backup, command.public_keys, own_keys)
         segment_problem = self._check_sample_segments(
             plan,
             listings,
-            stored,
+            expected_segments,
             encrypted=bool(command.public_keys),
             has_key=bool(own_keys) and not key_problem,
         )
-        log_problem = log_fault(plan, listings.usable_extents(base.name), stored)
+        log_problem = log_fault(plan, listings.usable_extents(backup.name), expected_segments)
         return log_problem or key_problem or segment_problem
 
     def _own_public_keys(self) -> list[str] | None:

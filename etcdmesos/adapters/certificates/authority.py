@@ -154,10 +154,12 @@ class Authority:
         certificate = max(matching, key=lambda ca: ca.not_valid_after_utc)
         if not _is_ca(certificate):
             raise BadUsage(f"-ca-cert-file={certificate_file}: is not a CA certificate (CA:TRUE)")
-        names = dict.fromkeys(map(_fingerprint, (certificate, *sorted(trusted, key=_fingerprint))))
+        unique_fingerprints = dict.fromkeys(
+            map(_fingerprint, (certificate, *sorted(trusted, key=_fingerprint)))
+        )
         return cls(
             certificates=certificates,
-            fingerprints=tuple(names),
+            fingerprints=tuple(unique_fingerprints),
             certificate=certificate,
             chain=_chain_of(certificate, trusted),
             key=key,

@@ -72,6 +72,7 @@ class Identity:
         _add_mesos_ciphers(context)
         # The operator's CA may be an intermediate one, so trust it without its root.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        # A server on this machine (`local`) may have any name, and is verified only if a CA is set.
         if self.local:
             context.check_hostname = False
         if self.local and not self.authorities:
@@ -192,7 +193,7 @@ def identity_from_files(
         )
         if current != last_valid:
             try:
-                _ = current.context
+                _ = current.context  # building the SSL context validates the files
             except (ssl.SSLError, ValueError) as error:
                 raise BadUsage(_describe_load_error(error, authorities, certificate, key)) from None
             last_valid = current

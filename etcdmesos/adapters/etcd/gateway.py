@@ -185,7 +185,7 @@ class Gateway:
         """
         access_error = self._hashkv_access_error(deadline)
         if not access_error:
-            return None
+            return None  # nothing suggests that the read would be denied
         if not has_linearizable_member_list(self._version("etcdserver", deadline)):
             return None
         try:
@@ -206,7 +206,8 @@ class Gateway:
         except GatewayError as error:
             if error.lacks_access:
                 return str(error)
-            # Without a gRPC code, only a missing route (NOT_ETCD) is expected.
+            # A gRPC error is expected, because the revision does not exist.  So is a missing route
+            # (NOT_ETCD).  Anything else is a real failure.
             if error.code is None and error.outcome is not Outcome.NOT_ETCD:
                 raise
         return ""

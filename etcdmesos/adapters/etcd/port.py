@@ -141,6 +141,7 @@ class EtcdAdapter(_MemberPort):
         self._change_timeout = change_timeout
         # On close, wait for probes to time out, but not for membership changes.
         self.close_seconds = max(probe_timeout, progress_timeout) + 0.5
+        # The write probe is slow to import, so a worker imports it later, off the startup path.
         self._import_due = threading.Event()
         self._worker.do(self._import_progress_probe)
 

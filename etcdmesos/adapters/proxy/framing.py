@@ -44,6 +44,7 @@ class Http2Frames:
         """
         position = 0
         while not self._goaway_sent:
+            # Skip the frame's payload, which may continue beyond `data`.
             position += self._payload_remaining
             self._payload_remaining = max(0, position - len(data))
             if self._payload_remaining:
@@ -51,6 +52,7 @@ class Http2Frames:
             if go_away and self._may_insert_frame and not self._header:
                 self._goaway_sent = True
                 return data[:position] + GOAWAY + data[position:]
+            # Collect the next frame's header, which may arrive in several pieces.
             header_end = position + _FRAME_HEADER_BYTES - len(self._header)
             self._header += data[position:header_end]
             if header_end > len(data):
@@ -93,6 +95,7 @@ class Http1Messages:
         """Scan the connection's next bytes for message ends: parse lines, and skip bodies."""
         position = 0
         while self._parsable:
+            # Skip the rest of a body.  What lies beyond `data` is skipped in the next call.
             position += self._body_remaining
             self._body_remaining = max(0, position - len(data))
             line_end = data.find(b"\n", position) if position < len(data) else -1
@@ -132,6 +135,7 @@ class Http1Messages:
             elif b"content-length" in headers:
                 self._skip(int(headers[b"content-length"]))
             elif start["status"] not in (None, b"204"):
+                # Without a length, only a request (no status) or a 204 is known to have no body.
                 raise ValueError("the response ends with the connection")
             self.completed += 1
 

@@ -67,6 +67,7 @@ def raise_index(data: Path, index: int) -> None:
 def _frames_to_append(data: Path, index: int) -> tuple[str, int, bytes]:
     """Return the log's last file, its end, and the frames that commit a snapshot at `index`."""
     records = list(wal.read_backwards(data))
+    # The records are newest first, so in reverse the newest of each kind wins.
     newest = {record.kind: record.data for _, record in reversed(records)}
     if not {wal.SNAPSHOT, wal.STATE} <= newest.keys():
         raise wal.UnreadableLog("the write-ahead log lacks a snapshot or a hard state")

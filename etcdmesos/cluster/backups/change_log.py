@@ -53,14 +53,15 @@ def plan_change_log(context: Context) -> Context:
 def _plan_follower(context: Context) -> Context:
     """Step the change log's state machine if the cluster has changed, or if its timer is due."""
     model = context.model
-    situation = _cluster_facts_for_follower(model, context.now)
+    cluster_facts = _cluster_facts_for_follower(model, context.now)
     wake_at = model.follower_wakes_at
-    if situation != model.follower.cluster:
-        context = context.update(follower=with_fields(model.follower, {"cluster": situation}))
+    if cluster_facts != model.follower.cluster:
+        context = context.update(follower=with_fields(model.follower, {"cluster": cluster_facts}))
     elif wake_at is None:
         return context
     elif context.now < wake_at:
         return context.wake_by(wake_at)
+    # A timer event also makes the state machine (`follower`) act on the new facts.
     return _step_follower(context, TimerFired())
 
 
@@ -140,22 +141,24 @@ def _step_follower(context: Context, event: Event) -> Context:
 
 
 def _cluster_facts_for_follower(model: Model, now: float) -> ClusterFacts:
-    """Return the facts about the cluster and its backups that the change log's writer needs."""
+    """Return the facts about the cluster and its backups for the change log's follower."""
     newest_first = backups_with_quorum(model)
     state = assess(model, now)
-    view = model.backups
-    suspect = tuple(s for s in model.record.suspect_logs if s.cluster_id == model.record.cluster_id)
+    backups = model.backups
+    suspect_logs = tuple(
+        s for s in model.record.suspect_logs if s.cluster_id == model.record.cluster_id
+    )
     return ClusterFacts(
         interval=model.settings.change_log_interval,
         cluster_id=model.record.cluster_id,
         member=_member_to_watch(model, state.leader),
         serving=state.serving,
         public_keys=effective_protections(model).public_keys,
-        suspect=suspect,
+        suspect=suspect_logs,
         # No backup receives segments while a part of the log may come from a corrupt member.
-        newest_backup=None if suspect else next(newest_first, None),
-        previous_backup=None if suspect else next(newest_first, None),
-        backing_up=view.requested or view.run is not None or view.failures > 0,
+        newest_backup=None if suspect_logs else next(newest_first, None),
+        previous_backup=None if suspect_logs else next(newest_first, None),
+        backing_up=backups.requested or backups.run is not None or backups.failures > 0,
         closed_revision=0 if model.record.closure is None else model.record.closure.closed_revision,
     )
 

@@ -74,6 +74,7 @@ def plan_checks(context: Context) -> Context:
         public_keys=effective_protections(model).public_keys,
         stored=stored_segments,
     )
+    # If the backups change during the check, `outdated` is set again and the result is ignored.
     return _update_checks(context, outdated=False).ask(check)
 
 
@@ -129,8 +130,11 @@ def _update_follower_logs(
     It learns which log files are stored, and whether any that it wrote have disappeared.
     """
     follower = context.model.follower
+    # The stored ranges of revisions in older backups' log folders, by backup name.
     known_logs = follower.older
-    if any(name in known_logs and known_logs[name] != runs for name, runs in event.logs.items()):
+    if any(
+        name in known_logs and known_logs[name] != ranges for name, ranges in event.logs.items()
+    ):
         # One folder has changed since it was listed.  Others may have too, so list all again.
         follower = follower.without_older_logs(known_logs)
     follower = follower.with_older_logs(event.logs)
@@ -145,22 +149,25 @@ def _update_follower_logs(
 def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
     """Use a freshly read list of the stored backups, and report if the newest backup is missing."""
     # The list should have the backup that is already reported as lost, or else the newest so far.
-    newest = next(backups_with_quorum(context.model), None)
-    expected = context.model.checks.lost or (newest.name if newest else "")
-    saved_newest = backup_notes_of(context.model.record).newest_backup
-    if catalogue.is_missing(saved_newest):
-        expected = saved_newest
+    previous_newest = next(backups_with_quorum(context.model), None)
+    expected_name = context.model.checks.lost or (previous_newest.name if previous_newest else "")
+    newest_in_record = backup_notes_of(context.model.record).newest_backup
+    if catalogue.is_missing(newest_in_record):
+        expected_name = newest_in_record
     context = with_catalogue(context, catalogue)
+    # The backups' manifests may have safer backup and reseed settings than the record.
     context = context.update(record=with_protections(context.model.record, context.model))
     if describe_missing_backup(context.model):
         context = reread_catalogue_soon(context)
     newest_listed = next(backups_with_quorum(context.model), None)
-    superseded = newest_listed is not None and is_newer(newest_listed.name, expected)
-    if not expected or superseded or expected in backup_index(context.model).by_name:
+    superseded = newest_listed is not None and is_newer(newest_listed.name, expected_name)
+    if not expected_name or superseded or expected_name in backup_index(context.model).by_name:
         # Nothing is missing, so clear an earlier report of a lost backup.
         return _update_checks(context, lost="", fault="") if context.model.checks.lost else context
-    problem = BROKEN_BACKUP_REASON if expected in catalogue.broken else MISSING_AT_TARGET
-    return _report_fault(_update_checks(context, lost=expected), Fault(f"{expected} {problem}"))
+    problem = BROKEN_BACKUP_REASON if expected_name in catalogue.broken else MISSING_AT_TARGET
+    return _report_fault(
+        _update_checks(context, lost=expected_name), Fault(f"{expected_name} {problem}")
+    )
 
 
 def reread_catalogue_soon(context: Context) -> Context:

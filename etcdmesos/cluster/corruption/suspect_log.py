@@ -71,8 +71,8 @@ def _save_suspect_log(context: Context, suspect: SuspectLog) -> Context:
 def plan_marking_suspect_log(context: Context) -> Context:
     """Mark the log segments that may come from a corrupt member as suspect at the backup target.
 
-    This waits until the change log's writer has dropped such revisions from memory.  Otherwise it
-    could store another wrong segment after the others have been marked.
+    This waits until the change log's writer (`follower`) has dropped such revisions from memory.
+    Otherwise it could store another wrong segment after the others have been marked.
     """
     model = context.model
     follower = model.follower

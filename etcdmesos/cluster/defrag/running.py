@@ -83,6 +83,7 @@ def plan_defrag(context: Context) -> Context:
         return context  # wait until every voter has answered since the last step
     if run.early:
         return _plan_early_step(context, run, state)
+    # Once no member remains, the first call returns None, and the alarms are disarmed.
     return _defragment_next_member(context, run, state) or _disarm_nospace(context, run, state)
 
 
@@ -225,6 +226,7 @@ def handle_defrag_outcome(context: Context, command: Command) -> Context:
     if isinstance(context.event, CommandDone) and isinstance(command, DisarmAlarm):
         disarmed = (*run.disarmed, command.alarm)
         return context.update(defrag=evolve(run, last_step_at=context.now, disarmed=disarmed))
+    # A successful `Defragment` is reported as `MemberDefragmented`, so this is a failure.
     failure = getattr(context.event, "reason", "")
     context = reset_absence_timer(context, command.member)
     return _finish_run(

@@ -68,6 +68,7 @@ def next_change(model: Model, state: Assessment, now: float) -> NextChange:
     if should_add_learner(model, state):
         return _place_new_learner(model, now)
     if failed_members := reasons_to_replace(model, now):
+        # These members should be replaced, but no removal was allowed above.
         return Blocked(why=Reason(Code.REMOVAL_UNSAFE, members=tuple(failed_members)))
     if awaited := members_expected_back(model, now):
         why, until = describe_restart_wait(model, awaited, now)
@@ -111,6 +112,7 @@ def membership_change_blocker(model: Model, now: float) -> Reason | None:
     if leader_ended(model, state.leader):
         return Reason(Code.WAITING_FOR_NEW_LEADER)
     change = next_change(model, state, now)
+    # A `Placement` is a place for a new member.  A planned `Repair` removes a healthy member.
     if isinstance(change, Placement):
         return Reason(Code.ADDING_MEMBER_SOON)
     if isinstance(change, Repair) and change.planned:
@@ -124,18 +126,18 @@ def _place_new_learner(model: Model, now: float) -> Placement | Blocked:
     if now < attempts.until:
         backoff = Reason(Code.MEMBER_BACKOFF, failures=attempts.failures)
         return Blocked(why=backoff, until=attempts.until)
-    places = placements_for(model, usable_offers(model, now), count=1, now=now)
-    if not places:
+    placements = placements_for(model, usable_offers(model, now), count=1, now=now)
+    if not placements:
         return Blocked(why=_no_placement_reason(model, now))
-    if places[0].agent_id in avoided_at(model.agent_failures, now):
+    if placements[0].agent_id in avoided_at(model.agent_failures, now):
         # Members failed on this agent: wait a moment for offers of others.
-        offers = [model.offers[i] for i in places[0].offer_ids]
+        offers = [model.offers[i] for i in placements[0].offer_ids]
         max_hold_seconds = model.settings.elsewhere
         deadline = min(held.since for held in offers) + max_hold_seconds
         if now < deadline:
             hosts = tuple(sorted({held.offer.hostname for held in offers}))
             return Blocked(why=Reason(Code.WAITING_FOR_OTHER_AGENT, hosts=hosts), until=deadline)
-    return places[0]
+    return placements[0]
 
 
 def _no_placement_reason(model: Model, now: float) -> Reason:

@@ -99,6 +99,7 @@ def _update_shortages(context: Context) -> Context:
             continue  # the volume is reserved for another role, which explains the wait
         claim = model.record.claim_of(member.name)
         *_, smallest_choice = resource_choices(model, member)
+        # Without an offer from its machine, the last known reason stays.
         shortage = model.restart_shortages.get(member.name)
         if machine_offers := offers_of_members_machine(offers, member, model.record):
             address_changed = seed_address_problem(model, member, machine_offers[0])
@@ -145,7 +146,7 @@ def _clear_finished_recovery(context: Context) -> Context:
     if record.restore is not None and active_restore(model) is None:
         context = context.update_record(restore=None)
     stable_cutoff = context.now - model.settings.retry_most
-    finished = [
+    stable_or_removed = [
         name
         for name, view in model.restarts.items()
         if record.member(name) is None
@@ -155,7 +156,7 @@ def _clear_finished_recovery(context: Context) -> Context:
     committed_at = model.write_probe.committed_at or 0.0
     restarts = {
         name: evolve(view, quorum_served=committed_at > view.restarted_at)
-        for name, view in without(model.restarts, *finished).items()
+        for name, view in without(model.restarts, *stable_or_removed).items()
     }
     return context.update(restarts=restarts) if restarts != model.restarts else context
 
@@ -201,7 +202,7 @@ def _relaunch(context: Context, restart: RestartPlan) -> Context:
     else:
         task = server_task(member, placement, record, settings, own_data=True)
     counters = model.counters
-    planned = bool(restart.member.renewal)
+    planned = bool(restart.member.renewal)  # `renewal` is why a restart was requested
     view = RestartView(tries=tries, restarted_at=context.now, retry_at=retry_at, planned=planned)
     # Give the member its full timeout again.  Otherwise one that restarts late would be removed
     # just before it returns.

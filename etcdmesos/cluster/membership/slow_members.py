@@ -102,6 +102,7 @@ def _may_transfer(model: Model, leader: Member, now: float) -> bool:
     """Return whether the rate limits allow moving the leadership off the slow `leader` now."""
     period = model.slow_period
     slow_since = period.slow_since[leader.name]
+    # The last transfer failed.  Its retries do not count towards `MAX_TRANSFERS`.
     if failures := model.leader_transfer.tries:
         delay = RETRY_SECONDS if failures < MAX_TRANSFER_ATTEMPTS else COOLDOWN_SECONDS
         return now >= period.transfer_tried_at + delay
@@ -110,6 +111,7 @@ def _may_transfer(model: Model, leader: Member, now: float) -> bool:
     done_at = model.leader_transfer.done_at
     if done_at is not None and slow_since <= done_at and now < done_at + COOLDOWN_SECONDS:
         return False  # the operator has chosen a slow member, or etcd has elected it again
+    # If this leader became slow soon after the last transfer, another is unlikely to help.
     last_transfer_helped = slow_since > period.transfer_tried_at + TRIAL_SECONDS
     return last_transfer_helped or now >= period.transfer_tried_at + COOLDOWN_SECONDS
 
@@ -135,9 +137,10 @@ def next_slow_replacement(model: Model, state: Assessment) -> tuple[Member, floa
         if member.name not in period.slow_since or member.id == state.leader:
             continue
         if member.leaving or member.outside is not None:
-            continue
+            continue  # it is already being replaced, or runs outside Mesos
         if member.name in period.replaced:
             continue  # the operator has cancelled its replacement
+        # Replace it only if every other member is clearly faster, and will keep running.
         if all(_can_take_over(model, other, member, state) for other in members if other != member):
             return member, period.slow_since[member.name] + REPLACE_AFTER_SECONDS
     return None

@@ -52,8 +52,8 @@ def _upgrade_blocker(model: Model, versions: Mapping[str, Version]) -> Reason | 
     etcd cannot join a cluster of a newer minor version, or skip a minor version.  Some upgrades
     also need a minimum patch release, or a raft log without v2 data.
     """
-    text = model.settings.artifacts.etcd_version
-    configured = parse_version(text)
+    configured_text = model.settings.artifacts.etcd_version
+    configured = parse_version(configured_text)
     if configured is None or not versions:
         return None
     oldest, name = min((version, name) for name, version in versions.items())
@@ -62,8 +62,10 @@ def _upgrade_blocker(model: Model, versions: Mapping[str, Version]) -> Reason | 
     cluster_minor = cluster[:2]
     next_minor = (oldest[0], oldest[1] + 1)
     if configured_minor < cluster_minor:
-        return Reason(Code.ETCD_TOO_OLD, given=text, version=format_version(cluster_minor))
-    details = {"given": text, "member": name, "runs": format_version(oldest)}
+        return Reason(
+            Code.ETCD_TOO_OLD, given=configured_text, version=format_version(cluster_minor)
+        )
+    details = {"given": configured_text, "member": name, "runs": format_version(oldest)}
     if configured_minor > next_minor:
         return Reason(Code.ETCD_TOO_NEW, **details, version=format_version(next_minor))
     minimum = MIN_UPGRADE_FROM.get(configured_minor, oldest)
@@ -82,8 +84,8 @@ def raft_log_blocker(model: Model, member: Member, version: Version | None) -> R
 
     `version` is the version of the etcd that wrote the log.
     """
-    text = model.settings.artifacts.etcd_version
-    configured = parse_version(text)
+    configured_text = model.settings.artifacts.etcd_version
+    configured = parse_version(configured_text)
     if configured is None or version is None:
         return None
     upgrade_drops_v2_support = any(
@@ -91,12 +93,12 @@ def raft_log_blocker(model: Model, member: Member, version: Version | None) -> R
     )
     if not upgrade_drops_v2_support:
         return None
-    # None means that the executor has not checked the log yet.
+    # The executor's finding: "" if the log is readable, and None if it has not checked yet.
     problem = model.raft_log_problems.get(member.tasks[-1].id) if member.tasks else None
     if problem == "" or not model.may_change_record:
         return None  # the log is readable, or this is a standby, which checks no logs
     details = {
-        "given": text,
+        "given": configured_text,
         "member": member.name,
         "runs": format_version(version),
         "said": problem or "",
@@ -111,12 +113,16 @@ def backup_version_blocker(model: Model, backup: str, etcd_version: str) -> Reas
     etcd 3.4.23 does serve a snapshot of 3.5.30, but etcd does not promise that, and the restore
     cannot be undone.
     """
-    text = model.settings.artifacts.etcd_version
-    configured = parse_version(text)
+    configured_text = model.settings.artifacts.etcd_version
+    configured = parse_version(configured_text)
     source = parse_version(etcd_version)
     if configured is None or source is None or configured[:2] >= source[:2]:
         return None
-    versions = {"taken": etcd_version, "given": text, "version": format_version(source[:2])}
+    versions = {
+        "taken": etcd_version,
+        "given": configured_text,
+        "version": format_version(source[:2]),
+    }
     return Reason(Code.BACKUP_TOO_NEW, backup=backup, **versions)
 
 

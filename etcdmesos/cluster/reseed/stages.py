@@ -80,25 +80,26 @@ def plan_reseed(context: Context) -> Context:
     if reseed is None:
         return context
     context = _kill_unconfirmed_members(context, reseed)
-    decision = _next_decision(context, reseed)
-    if isinstance(decision, Decision):
-        return (
-            decide(RESEED, context, decision).wake_by(context.now + NEXT_STEP_DELAY).check_again()
-        )
-    context = context if decision.until is None else context.wake_by(decision.until)
+    outcome = _next_decision(context, reseed)
+    if isinstance(outcome, Decision):
+        return decide(RESEED, context, outcome).wake_by(context.now + NEXT_STEP_DELAY).check_again()
+    # Nothing can be decided yet, so do the work of the current stage.
+    context = context if outcome.until is None else context.wake_by(outcome.until)
     if reseed.stage is ReseedStage.COPYING and reseed.undo_pending:
         # A restore over a running cluster first backs up the data that it will replace.
         context = undo.plan_upload(context, reseed)
     elif reseed.stage is ReseedStage.COPYING and reseed.point is not None:
+        # The reseed uses a backup, which the chosen member must be able to download.
         context = publish_snapshot(
             context, reseed.point, _stage_deadline(context.model, copy_timeout(context.model))
         )
     if reseed.stage is ReseedStage.HOLDING:
         # While etcd is kept stopped, look for data that is newer than the survivors'.
-        context = search_for_data_if_awaited(context, decision.blocker)
+        context = search_for_data_if_awaited(context, outcome.blocker)
         context = search_change_log(context)
         context = check_newer_backup(context)
     if reseed.stage is ReseedStage.EXTENDING:
+        # The chosen member downloads the change log's later writes, to add them to its snapshot.
         context = publish_changes(context)
     context = _verify_started_seed(context)
     return send_executor_commands(context)
@@ -120,6 +121,7 @@ def _update_stage_timer(context: Context) -> Context:
     elif now - view.seen_at > model.settings.watch_gap:
         view = ReseedView(stage=stage, since=now)
     context = context.update(reseed_view=evolve(view, seen_at=now))
+    # Wake up often enough that an idle period is not taken for a gap.
     return context.wake_by(now + model.settings.watch_gap / 2)
 
 
@@ -239,6 +241,7 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     outcome = decide_after_stop(model, reseed, context.now)
     if isinstance(outcome, Decision):
         return outcome
+    # `outcome` is a reason to wait.  Its `until` is None if it brings no deadline of its own.
     if outcome.until is None and is_reading_newer_copy(model):
         return NotYet()  # a download has its own timeout
     if outcome.until is None and any(
@@ -306,6 +309,7 @@ def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
     model = context.model
     member = context.model.record.member(reseed.seed)
     timeout = copy_timeout(model)
+    # The member either snapshots its own data, or downloads the backup in `reseed.point`.
     uses_own_data = reseed.point is None
     command_type = orders.MeasureCopy if uses_own_data else orders.FetchBackup
     deadline = _stage_deadline(model, timeout)
@@ -324,6 +328,7 @@ def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
     else:
         why = f"had no snapshot after {timeout:g} s"
     if member is not None and _was_last_chance_for_change_log(model, reseed, member):
+        # Give up the backup instead of the only member that is left to reseed from.
         return d.BackupDropped(why=f"did not reach {member.name}, which {why}")
     return d.CandidateFailed(member=reseed.seed, why=why)
 
@@ -410,6 +415,7 @@ def _decide_in_releasing(context: Context, _: Reseed) -> Decision | NotYet:
     ]
     if len(timed_out) == len(unreleased):
         return d.Released()
+    # Stop waiting for the members that have timed out, but keep waiting for the others.
     return d.ReleaseUnconfirmed(members=tuple(timed_out)) if timed_out else NotYet()
 
 

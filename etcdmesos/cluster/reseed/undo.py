@@ -38,6 +38,7 @@ def choose_undo_source(model: Model, reseed: Reseed, *, proven: bool) -> Decisio
     stopped_members = ranked_candidates(model)
     if model.settings.backups is None:
         return d.Abandoned(why="this scheduler has no -backup-url for the undo backup")
+    # Every quorum must include a stopped member, or an acknowledged write could be missed.
     if not _overlaps_every_quorum(model, stopped_members):
         failures = "; ".join(f"{name} {why}" for name, why in reseed.failures.items())
         cause = failures or "too few members are left"
@@ -100,6 +101,7 @@ def _log_is_committed(model: Model, source: Candidate) -> bool:
     By raft's rule, that is so if a quorum stored its last entry during that entry's own term.
     """
     log_end = source.log_position
+    # Count the members that have the last entry, and have not moved on to a later term.
     holders = {
         member.name
         for member in model.record.members
@@ -108,8 +110,8 @@ def _log_is_committed(model: Model, source: Candidate) -> bool:
         and report.last_index >= log_end.last_index
     }
     return all(
-        has_quorum(len(config & holders), len(config))
-        for config in possible_voter_sets(model.record)
+        has_quorum(len(voter_names & holders), len(voter_names))
+        for voter_names in possible_voter_sets(model.record)
     )
 
 

@@ -105,6 +105,7 @@ def plan_rollout(context: Context) -> Context:
         return context.update_record(rollout=None) if _is_obsolete(model, rollout) else context
     is_being_undone = rollout.undone
     if not is_being_undone:
+        # The goal is the launch config that members get.  Compare it with the current flags.
         previous_goal = rollout.goal
         goal = rollout_goal(model.record, model.settings)
         rollout = evolve(rollout, goal=goal)

@@ -50,11 +50,12 @@ def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
     cluster_has_all_its_writes = 0 < leftover.revision <= leftover.base
     if act.by_operator or data_is_gone or cluster_has_all_its_writes:
         return Granted()
-    kept = Reason(Code.LEFTOVER_KEPT, member=leftover.name)
+    keep_reason = Reason(Code.LEFTOVER_KEPT, member=leftover.name)
     if not can_expire(leftover):
-        return Wait(kept)
+        return Wait(keep_reason)
     if unix_now < leftover.until:
-        return Wait(kept, until=now + leftover.until - unix_now)
+        return Wait(keep_reason, until=now + leftover.until - unix_now)
     backed_up = leftover.backup in copies.backup_index(model).by_name
+    # `released` means that its task and volume were already freed for a new member.
     expendable = backed_up or leftover.released or leftover.removed_as_corrupt
-    return Granted() if expendable and assess(model, now).serving else Wait(kept)
+    return Granted() if expendable and assess(model, now).serving else Wait(keep_reason)

@@ -57,17 +57,19 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     )
     if isinstance(verdict := _grant_unless_copy_is_newer(model, act, newer_backup_revision), Wait):
         return verdict
-    lost = tuple(
+    # A voter that was lost only recently may have newer writes.
+    lost_voters = tuple(
         m.name for m in recently_lost_voters(model, now) if not _known_not_newer(model, m, act)
     )
-    if lost and not reseed.by_operator:
-        return Wait(Reason(Code.COPY_JUST_LOST, members=lost))
+    if lost_voters and not reseed.by_operator:
+        return Wait(Reason(Code.COPY_JUST_LOST, members=lost_voters))
     # This scheduler may lack the flags to read the backups.  If it began the reseed itself, it has
     # already waited for the backups.  This check covers a scheduler that took over since.
     if not reseed.by_operator and (
         wait := wait_for_unread_backups(model, model.mesos.subscribed_at, now)
     ):
         return wait
+    # For data that is only possibly newer, -reseed-policy decides how long to wait.
     if backup is None:
         newer_copy_reason = _possibly_newer_copy_blocker(model, act)
     else:
@@ -116,19 +118,25 @@ def _grant_unless_log_is_newer(model: Model, act: ChooseSeed, now: float) -> Ver
     """Grant reseeding from `act.snapshot` unless the change log can still add writes to it."""
     reseed = _current_reseed(model)
     name = act.member.name
-    revision = act.snapshot.committed_revision
+    snapshot_revision = act.snapshot.committed_revision
     if not change_log.may_extend_snapshot(model, act.member):
         return Granted()
+    # The search finds the log's writes after the snapshot, up to revision `continuation.last`.
     search = change_log.search_result_for(model, act.member)
     if search is None:
         return Wait(Reason(Code.LOG_NOT_READ, member=name))
     # The log reaches past the snapshot, and adding its writes has not failed yet.
     if (
-        search.continuation.last > revision
+        search.continuation.last > snapshot_revision
         and change_log.SNAPSHOT_REPLAY_FAILED not in reseed.failures
     ):
         return Wait(
-            Reason(Code.LOG_NEWER, member=name, has=revision, revision=search.continuation.last)
+            Reason(
+                Code.LOG_NEWER,
+                member=name,
+                has=snapshot_revision,
+                revision=search.continuation.last,
+            )
         )
     if change_log.is_complete(model, search):
         return Granted()
@@ -145,6 +153,8 @@ def _grant_unless_log_is_newer(model: Model, act: ChooseSeed, now: float) -> Ver
 
 def unreadable_copy_reason(model: Model, search: LogSearch | None) -> Reason | None:
     """Return a blocker if a backup or the change log is newer than the members, but unreadable."""
+    # In the reason, `has` is the unreadable copy's revision, `kept` is the one that can be reached
+    # without it, and `said` is the error.
     if (unread := model.unread_backup) is not None:
         return Reason(
             Code.NEWER_COPY_UNREADABLE,
@@ -222,8 +232,8 @@ def _grant_unless_copy_is_newer(model: Model, act: ChooseSeed, backup_revision: 
     if not newer:
         return Granted()
     revision, holder = max(newer)
-    kept = backup_revision or act.snapshot.committed_revision
-    return Wait(Reason(Code.COPY_NEWER, holder=holder, has=revision, kept=kept))
+    kept_revision = backup_revision or act.snapshot.committed_revision
+    return Wait(Reason(Code.COPY_NEWER, holder=holder, has=revision, kept=kept_revision))
 
 
 def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
@@ -267,9 +277,12 @@ def _known_not_newer(model: Model, member: Member, act: ChooseSeed) -> bool:
         return member.name in _current_reseed(model).failed_seeds
     if copies.copy_of_member(model, member).revision > act.snapshot.revision:
         return False
-    snapshot = report.complete_snapshot
-    seed_has_its_writes = snapshot is not None and snapshot.revision <= _shared_revision(
-        act.snapshot, report.last_term
+    # Equal revisions can hide different writes if a later leader replaced uncommitted entries.  So
+    # either its snapshot ends within the shared history, or its raft log must not be ahead.
+    member_snapshot = report.complete_snapshot
+    seed_has_its_writes = (
+        member_snapshot is not None
+        and member_snapshot.revision <= _shared_revision(act.snapshot, report.last_term)
     )
     return seed_has_its_writes or not report.position.ahead_of(act.position)
 

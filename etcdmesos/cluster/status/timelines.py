@@ -55,6 +55,7 @@ def timeline_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
         yield HistoryEntry(kind=HistoryKind.BACKUP, text=str(reason), warning=True, reason=code)
     # An origin is the hash of a framework ID, which is part of each backup's name.
     newly_uninstalled = after.endings.marked_origins - before.endings.marked_origins
+    # `unended` has the newest backup of each cluster that the last listing showed as installed.
     for backup in after.endings.unended:
         if origin_in(backup.name) in newly_uninstalled:
             text = f"marked the cluster of {backup.name} as uninstalled; its backups are kept"

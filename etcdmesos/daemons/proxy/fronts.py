@@ -40,13 +40,14 @@ def front_settings(config: ProxyConfig, etcd: Path | None) -> Front:
     version = programs.etcd_version(etcd)
     if kind is FrontKind.V2_PROXY and version >= V2_PROXY_UNTIL:
         raise BadUsage(f"-front={kind.value}: not available in etcd 3.6 and newer; use gateway")
-    usage = _grpc_proxy_usage(etcd) if kind is FrontKind.GRPC_PROXY else ""
+    # The help text shows which options this version of etcd has.
+    help_text = _grpc_proxy_usage(etcd) if kind is FrontKind.GRPC_PROXY else ""
     return Front(
         kind=kind,
-        syncs_members=kind is FrontKind.V2_PROXY or AUTO_SYNC in usage,
+        syncs_members=kind is FrontKind.V2_PROXY or AUTO_SYNC in help_text,
         listen=listen,
         advertise=_address(config, wildcard_as=socket.gethostname()),
-        options=(*tls, *(option for option in KEEPALIVE if option.partition("=")[0] in usage)),
+        options=(*tls, *(option for option in KEEPALIVE if option.partition("=")[0] in help_text)),
         # grpc-proxy would merge different users' watches, so use the gateway where possible.
         kind_with_auth=None if config.front or tls else FrontKind.GATEWAY,
     )

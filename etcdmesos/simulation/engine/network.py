@@ -304,7 +304,7 @@ class Network:
         deadline = self.clock.now + timeout
         exchange = Exchange(self, source, endpoint, timeout, deadline, done)
         exchange._timer = self.clock.call_at(deadline, exchange._time_out)
-        endpoint_exists = endpoint in self._down
+        endpoint_exists = endpoint in self._down  # every endpoint is a key, even if it is up
         if endpoint_exists and self.connected(source, endpoint):
             # The connection succeeds, so after a timeout the request may have taken effect.
             exchange._timeout_failure = CallFailure.NO_ANSWER

@@ -32,6 +32,7 @@ class DataDiffers(Fault):
         candidates = _etcds_with_keys(world)
         process = chosen(candidates, self.pick)
         process.corrupt_value(chosen(_keys_on_disk(process), self.pick))
+        # `pick` is a random integer.  Dividing it makes this choice independent of the member.
         alarm = chosen(ALARMS, self.pick // len(candidates))
         others = [voter for voter in process.raft.state.voters if voter != process.member_id]
         if alarm == "none" or not others:

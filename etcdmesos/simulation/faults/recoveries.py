@@ -160,7 +160,8 @@ class OrderOvertaken(Fault):
             world.scheduler.kill()
 
         def on_command(command: Command) -> bool:
-            if world.healed:
+            """Delay the first message to an executor.  Return True to stop watching commands."""
+            if world.healed:  # the run has stopped injecting faults
                 return True
             if not isinstance(command, SendMessage) or registry.message_delays is not None:
                 return False
@@ -231,6 +232,7 @@ class HitDuringRestore(Fault):
         kill_all_containers(world, 0.0)
 
         def schedule_failure(task_id: str) -> None:
+            # Without a task, only the scheduler can be made to fail.
             applicable_failure = failure if task_id else "scheduler"
             world.clock.call_after(
                 delay, cause_failure, world, applicable_failure, task_id, self.seconds
@@ -375,6 +377,7 @@ def on_restore_stage(world: World, stage: int, callback: Callable[[str], object]
     """
 
     def on_command(command: Command) -> bool:
+        """Call `callback` if `command` begins the stage.  Return True to stop watching."""
         if world.healed:
             return True
         task_id = ""
@@ -477,6 +480,7 @@ class HitDuringBackup(Fault):
             )
 
         def kill_at_verification(command: Command) -> bool:
+            """Kill the scheduler soon after `VerifyBackup`.  Return True to stop watching."""
             if world.healed:
                 return True
             if not isinstance(command, VerifyBackup):

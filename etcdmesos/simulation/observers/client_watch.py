@@ -58,6 +58,7 @@ class ClientWatch:
         quorums = [(leader.raft.term, self.connected_voters(leader)) for leader in committing]
         # A new cluster has committed a write, even if it has failed again before this poll.
         cluster_id = world.ledger.saved_record and world.ledger.saved_record.cluster_id
+        # A change in any of these restarts the measured time.
         conditions = (scheduler.process, cluster_id, writable, can_probe, writable and quorums)
         quorum_came_and_went = self._update_commit_indexes() and not committing
         if conditions != self._conditions or quorum_came_and_went:

@@ -64,8 +64,11 @@ class DataLedger:
         The operator's permissions to lose writes expire if they were given before it started.
         """
         census = self.clusters[fact.cluster].fact.census
+        # Keys that the new cluster has are no longer rolled back.
         self.rolled_back_keys -= self.clusters[fact.cluster].fact.keys
         if self.has_consent("restore -over-living"):
+            # A requested rollback may drop the keys that its undo backup has, and those that a
+            # fault kept out of that backup.
             self.rolled_back_keys |= census.undo | census.uncopyable
         self.last_announcement = fact
         position = self.position(fact.cluster)
@@ -95,6 +98,6 @@ class DataLedger:
         """
         if self.last_announcement is None:
             return False
-        beginning = self.clusters[self.last_announcement.cluster]
-        earlier = self.position(write.cluster) < beginning.position
-        return earlier and write.key not in beginning.fact.keys
+        current_start = self.clusters[self.last_announcement.cluster]
+        written_to_earlier_cluster = self.position(write.cluster) < current_start.position
+        return written_to_earlier_cluster and write.key not in current_start.fact.keys

@@ -233,11 +233,11 @@ def only_the_failed_are_removed(ledger: Ledger, fact: CommandSent) -> Iterator[s
         return
     if member.name in readdressed_members(record):
         return
-    ids = {task.id for task in member.tasks}
-    dead = bool(ids) and ids <= knowledge.proven_dead  # an external member has no tasks
+    task_ids = {task.id for task in member.tasks}
+    dead = bool(task_ids) and task_ids <= knowledge.proven_dead  # an external member has no tasks
     if dead or _counts_as_corrupt(ledger, fact, member) or _removes_surplus_member(ledger, fact):
         return
-    presumed_dead = bool(ids) and ids <= knowledge.reported_dead | knowledge.lost_tasks
+    presumed_dead = bool(task_ids) and task_ids <= knowledge.reported_dead | knowledge.lost_tasks
     timeout = ledger.settings.probe_patience if presumed_dead else ledger.settings.member_timeout
     served_at = knowledge.in_quorum_at.get(member.name)
     if served_at is not None and knowledge.now - served_at < timeout - 0.001:
@@ -260,11 +260,11 @@ def the_serving_stay(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
         or _counts_as_corrupt(ledger, fact, member)
     ):
         return
-    ids = {task.id for task in member.tasks}
-    if (ids and ids <= knowledge.proven_dead) or _removes_surplus_member(ledger, fact):
+    task_ids = {task.id for task in member.tasks}
+    if (task_ids and task_ids <= knowledge.proven_dead) or _removes_surplus_member(ledger, fact):
         return
-    limit = FRESH_INTERVALS * ledger.settings.probe_interval
-    if knowledge.now - knowledge.in_quorum_at.get(member.name, -limit) < limit:
+    max_probe_age = FRESH_INTERVALS * ledger.settings.probe_interval
+    if knowledge.now - knowledge.in_quorum_at.get(member.name, -max_probe_age) < max_probe_age:
         yield f"{_describe(command)}, but the member is serving"
 
 
@@ -355,6 +355,7 @@ def the_way_back_leads_back(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     record = ledger.record_of(fact.process)
     if not isinstance(fact.command, Launch) or record is None or record.rollout is None:
         return
+    # `former` is the config from before the rollout, and `goal` has its new settings.
     rollout = record.rollout
     for task in fact.command.tasks:
         member = record.member_of_task(task.id)

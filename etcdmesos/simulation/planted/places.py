@@ -211,6 +211,7 @@ def removes_before_another_one_serves() -> Cores:
         record = context.model.record
         if not any(member.leaving for member in record.members):
             return ACTIONS["plan_membership"](context)
+        # With a smaller target size, the leaving member looks like a surplus one.
         shrunk = evolve(record, target_size=record.target_size - 1)
         result = ACTIONS["plan_membership"](context.update(record=shrunk))
         return result.update_record(target_size=record.target_size)
@@ -226,6 +227,7 @@ def restarts_whoever_is_to() -> Cores:
     def plan(context: Context) -> Context:
         context = ACTIONS["plan_membership"](context)
         for member in context.model.record.members:
+            # `renewal` is set if a restart of the member was requested.
             if member.renewal and not (
                 context.model.has_exited(member) or context.model.is_being_killed(member)
             ):

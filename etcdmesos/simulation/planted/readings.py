@@ -211,10 +211,10 @@ def health_never_ages() -> Cores:
             name: evolve(view, failing_since=None, latest_at=context.now)
             for name, view in result.model.member_views.items()
         }
-        progress = evolve(result.model.write_probe, failing_since=None)
-        if progress.committed_at is not None:
-            progress = evolve(progress, committed_at=context.now)
-        return result.update(member_views=views, write_probe=progress)
+        write_probe = evolve(result.model.write_probe, failing_since=None)
+        if write_probe.committed_at is not None:
+            write_probe = evolve(write_probe, committed_at=context.now)
+        return result.update(member_views=views, write_probe=write_probe)
 
     return scheduler_with(actions={"handle_command_result": handle})
 

@@ -205,6 +205,7 @@ def launches_before_it_is_listed() -> Cores:
             return result
         member = result.model.record.member(additions[0].member)
         assert member is not None
+        # Plan a second time, as if etcd already listed the learner and no request were in progress.
         unconfirmed = ListedMember(
             id="0" * 16,
             name="",
@@ -233,6 +234,7 @@ def reuses_the_name_of_the_removed() -> Cores:
         additions = [command for command in result.commands if isinstance(command, AddLearner)]
         if not additions or result.model.record.next_member == context.model.record.next_member:
             return result
+        # A new member was just named.  Rename it everywhere to the lowest unused name.
         record = result.model.record
         fresh_name = additions[0].member
         taken = {member.name for member in record.members}
@@ -304,6 +306,7 @@ def accepts_twice() -> Cores:
                 launch = launch_by_task.pop(event.status.task_id, None)
                 if launch is not None and model.phase in SERVING_PHASES:
                     refused.append(launch)
+                    # Hide the refusal from the scheduler, and ask for offers to retry with.
                     result = step(model, TimerFired(), now)
                     return evolve(result, commands=(*result.commands, Revive()))
             result = step(model, event, now)

@@ -361,6 +361,7 @@ def takes_the_first_survivor() -> Cores:
     """Plant a bug: a reseed uses the first survivor instead of the one with the newest Raft log."""
 
     def falsify(model: Model, _: float) -> Mapping[str, Any]:
+        # Zero every log position, so that all survivors look equally new.
         reports = {
             task_id: evolve(
                 report,
@@ -374,6 +375,7 @@ def takes_the_first_survivor() -> Cores:
         }
         return {"reports": reports}
 
+    # Also disable the safety rule that would notice a newer copy.
     return with_patched_module(
         _with_false_model(falsify), seed_choice, _grant_unless_copy_is_newer=lambda *_: Granted()
     )
@@ -474,9 +476,11 @@ def starts_what_is_held() -> Cores:
     """Plant a bug: an executor restarts an etcd that the scheduler has told it to keep stopped."""
 
     def may_run(context: ExecutorDraft) -> bool:
+        # Leave the phase "held", in which etcd is kept stopped.
         return EXECUTOR_GUARDS["may_run"](context) or context.model.phase == "held"
 
     def must_not_run(context: ExecutorDraft) -> bool:
+        # Do not stop etcd again while it starts.
         return EXECUTOR_GUARDS["must_not_run"](context) and context.model.phase != "starting"
 
     return executor_with(conditions={"may_run": may_run, "must_not_run": must_not_run})

@@ -191,6 +191,7 @@ class UploadPort:
             upload.idle_seconds = 0.0
             upload.remaining_seconds -= _STEP_SECONDS
             size = len(upload.content)
+            # Bytes are not simulated, so every progress report says that half were sent.
             self._post(BackupMoved(name=command.name, sent=size // 2, size=size))
         storage.clock.call_after(_STEP_SECONDS, self._advance, upload)
 
@@ -208,6 +209,7 @@ class UploadPort:
             return "no such file or directory"
         if storage.refusing:
             return "the target refuses it with 503"
+        # `cutting` is a fault that breaks the connection before the transfer ends.
         if storage.cutting and upload.remaining_seconds < _TRANSFER_SECONDS[1] / 2:
             return "the connection was cut"
         if upload.etcd is not None and not upload.etcd.running:
@@ -311,6 +313,7 @@ def _is_download_progressing(storage: Storage, published: PublishedDownload, end
     # Revisions in the scheduler's memory need no backup target.
     if published.revisions is not None:
         return connected and not published.clock.paused
+    # Injected faults: the target refuses requests, or breaks connections during a transfer.
     if storage.refusing or storage.cutting:
         raise OfflineFailure("the scheduler answered 502: the target refuses it")
     try:

@@ -151,10 +151,10 @@ class Watch:
                 RevisionCompacted(f"the member has compacted its history to {state.compacted}")
             )
             return
-        written = state.written_after(self._sent_revision)
+        key_by_revision = state.written_after(self._sent_revision)
         self._sent_revision = max(self._sent_revision, state.revision)
         # Tell the simulation's checks that these revisions come from a corrupt member.
         if state.lacks_writes:
-            self._world.observer.log.corrupt_writes.update(written.items())
-        self._world.observer.log.on_delivered(written.values())
-        self._on_revisions([put_revision(number, key) for number, key in written.items()])
+            self._world.observer.log.corrupt_writes.update(key_by_revision.items())
+        self._world.observer.log.on_delivered(key_by_revision.values())
+        self._on_revisions([put_revision(number, key) for number, key in key_by_revision.items()])

@@ -269,6 +269,7 @@ class ReseedPort:
         data = self._data_directory(command.data_directory)
         if self._host.disk.full:
             raise OfflineFailure("no space left on device")
+        # Only a planted bug runs this on the member's own data.
         in_place = command.copy_directory == command.data_directory
         copy = data if in_place else data.copy()
         yield self._draw_duration(_COPY_SECONDS)
@@ -292,8 +293,8 @@ class ReseedPort:
         snapshot = yield from download(
             command, self._storage, self._host.name, self._raise_if_cancelled
         )
-        kept = self.write_snapshot(command.path, snapshot, 0)
-        saved = evolve(kept, size=command.size, revision=command.revision)
+        written = self.write_snapshot(command.path, snapshot, 0)
+        saved = evolve(written, size=command.size, revision=command.revision)
         self.post(SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved))
 
     def _extend(self, command: WriteExtended) -> Iterator[float]:
@@ -301,19 +302,19 @@ class ReseedPort:
         yield self._draw_duration(_READ_SECONDS)
         assert self._storage is not None, "this world has no change log to fetch"
         request = command.order
-        written = yield from download_changes(
+        key_by_revision = yield from download_changes(
             request, self._storage, self._host.name, self._raise_if_cancelled
         )
         snapshot = self._host.disk.read(self._path(command.snapshot.path))
         if not isinstance(snapshot, Snapshot):
             raise OfflineFailure(f"{command.snapshot.path} cannot be read")
         committed = command.snapshot.committed_revision
-        if list(written) != list(range(committed + 1, request.revision + 1)):
+        if list(key_by_revision) != list(range(committed + 1, request.revision + 1)):
             raise OfflineFailure(f"the change log broke off before revision {request.revision}")
         state = snapshot.state
-        if any(state.keys.get(key) != revision for revision, key in written.items()):
+        if any(state.keys.get(key) != revision for revision, key in key_by_revision.items()):
             # The change log overrides the snapshot's writes above its committed revision.
-            state = state.at_revision(committed, {}).at_revision(request.revision, written)
+            state = state.at_revision(committed, {}).at_revision(request.revision, key_by_revision)
         extended = evolve(snapshot, state=state)
         saved = self.write_snapshot(command.path, extended, command.snapshot.applied_index)
         self.post(SnapshotExtended(snapshot=saved))
@@ -357,10 +358,12 @@ class ReseedPort:
         """Undo a restore: move the restored data away, and move the member's old data back."""
         yield self._draw_duration(_RENAME_SECONDS)
         disk = self._host.disk
+        # The old data is in `aside` if the restore has moved it.
         if disk.read(self._path(command.aside)) is not None:
             if disk.read(self._path(command.data_directory)) is not None:
                 self._move(command.data_directory, command.failed)
             self._move(command.aside, command.data_directory)
+        # Delete the data of earlier failed attempts.
         self._remove(command.remove)
         self.post(CommandDone(command=command))
 

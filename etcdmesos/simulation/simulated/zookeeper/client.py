@@ -214,6 +214,7 @@ class Client:
             )
 
     def _send(self, pending: _PendingCall) -> None:
+        """Send a call over the open connection, and start the timeout for its response."""
         channel = self._channel
         seconds = pending.call.timeout
         assert channel is not None

@@ -201,6 +201,7 @@ class Tree:
             raise
 
     def _write(self, write: Write, session: int) -> Any:
+        """Apply one write.  Return the created path, the new stat, or None for a deletion."""
         if isinstance(write, Create):
             path = self._create(write, session)
             return self.znodes[path].stat if write.with_stat else path
@@ -421,9 +422,11 @@ class ZooKeeper:
         except Refusal as refusal:
             return refusal
         if isinstance(request, Children):
+            # Listing children always sets a watch.  The dict serves as an ordered set.
             self._child_watches.setdefault(request.path, {})[session.number] = None
         elif isinstance(request, Transaction):
             for write, result in zip(request.writes, answer, strict=True):
+                # A creation may return its actual path, which can end in a sequence number.
                 path = result if isinstance(result, str) else write.path
                 znode = self.tree.znodes.get(path)
                 if not isinstance(write, SetData):
