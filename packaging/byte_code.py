@@ -94,6 +94,7 @@ def prepare_attrs_methods(modules: Iterable[str]) -> bytes:
     """Compile the methods that attrs generates for `modules`, for executable_start.py to load."""
     generated = json.loads(_script_output(LIST_ATTRS_SOURCES_SCRIPT, ATTRS_GENERATOR, *modules))
     code = {
+        # The key omits numbers, because the source has a hash that differs between processes.
         (file_name, without_numbers(source)): marshal.dumps(
             compile_like_attrs(source, file_name), MARSHAL_VERSION
         )

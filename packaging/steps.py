@@ -51,7 +51,7 @@ def print_fetched(name: str, fetch: Callable[[], Path]) -> int:
 
 
 def run(command: Sequence[str], env: dict[str, str] | None = None, cwd: Path = ROOT) -> None:
-    """Run a command, and show its output on stderr.  Raises Refused if it fails."""
+    """Run a command, and show its output on stderr.  Raises BuildError if it fails."""
     # Stdout is reserved for the script's own result, such as a path.
     status = subprocess.run(command, env=env, cwd=cwd, stdout=sys.stderr.fileno()).returncode
     if status != 0:

@@ -65,6 +65,7 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
         # To fit the screen, shorten the advice, then the proxies, then the problems.
         _, screen_rows = SCREEN
         free_rows = math.inf if width is None else screen_rows - 2 - _row_count([*top, *bottom])
+        # Truncating to 0 rows gives the shortest form: one problem, and a count of the rest.
         if advice and _row_count([*advice, *_truncate_to_rows(problems, 0)]) > free_rows:
             advice = [Line("If the silent machines are off, status -v shows how to skip the wait.")]
         free_rows -= _row_count(advice)

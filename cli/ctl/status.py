@@ -84,6 +84,7 @@ def _print_status_changes(
             print_stderr(f"{message.body}: trying again")
             continue
         now = datetime.now(UTC)
+        # Compare lines without their seconds, so that a running timer is no change.
         current = {without_seconds(line.text): line for line in stable_lines(message.body, now)}
         new = (line for text, line in current.items() if text not in previous)
         stamped = (Line(f"{now.isoformat(timespec='seconds')} {x.text}", x.colour) for x in new)

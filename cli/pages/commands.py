@@ -56,6 +56,7 @@ def _flag_blocks(heading: str, flags: Iterable[Flag], tables: FlagTables) -> Ite
 
 
 def _ctl_command_blocks(tables: FlagTables) -> Iterator[str]:
+    """Yield the Markdown blocks that list the commands of etcd-mesos-ctl and their flags."""
     yield "Every command accepts the flags above."
     yield ctl.EXIT_STATUSES
     for title, commands in ctl.COMMAND_GROUPS.items():

@@ -69,7 +69,7 @@ class Options:
         if not 1 <= self.masters <= MASTERS_MAX:
             raise ValueError(f"masters must be between 1 and {MASTERS_MAX}, not {self.masters}")
         if self.zk:
-            servers_and_path(self.zk)
+            servers_and_path(self.zk)  # only to validate the URL
         elif self.masters > 1:
             raise ValueError(
                 f"{self.masters} masters need zk=zk://host:port/mesos to elect a leader"

@@ -228,6 +228,7 @@ def _is_settled(world: World) -> bool:
         return False
     if settled.lost_majority and external_members(model.record):
         return False  # the operator may declare them dead shortly after they have exited
+    # Exactly one etcd must lead, and the cluster must not be closed to writes (`closure`).
     if settled.leaders != 1 or model.record.closure is not None:
         return False
     log = world.observer.log.final_state()

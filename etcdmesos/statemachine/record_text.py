@@ -92,6 +92,7 @@ class RecordText:
             except (KeyError, ValueError):
                 skipped.append((name, fields))
         loaded = LoadedCommands(commands)
+        # These let a later comparison with the saved commands account for the skipped ones.
         loaded.skipped = skipped
         loaded.dump = _written_entries
         return loaded

@@ -154,6 +154,7 @@ class BackupRepository:
         if manifest.encryption is None:
             self.check(manifest, seconds=seconds)
         else:
+            # `encryption` has the size and hash of the encrypted file, so nothing is decrypted.
             _check_size_and_hash(
                 manifest.name, self._hash_stored_file(manifest.name, seconds), manifest.encryption
             )

@@ -209,7 +209,7 @@ class LoginInterceptor(
         token = self._token
         call = continuation(self._with_token(token, details), request)
         if call.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
-            self._drop_token(token)
+            self._drop_token(token)  # A member that lags behind the token's issuer blocks on it.
         if call.code() is grpc.StatusCode.OK or not login_may_help(call.details() or "", token):
             return call
         self._renew_token(token)

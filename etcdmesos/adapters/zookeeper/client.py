@@ -220,6 +220,7 @@ class ZooKeeperSession:
         self._lock = threading.Lock()
         self._closed = False
         self._client = KazooClient(
+            # kazoo divides the timeout among the hosts, so repeat a short list for more attempts.
             hosts=",".join(url.hosts * math.ceil(_MIN_CONNECT_ATTEMPTS / len(url.hosts))),
             timeout=timeout_seconds,
             connection_retry=_RECONNECT_POLICY,

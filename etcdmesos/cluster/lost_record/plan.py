@@ -102,7 +102,7 @@ def _stop_using_stale_record(context: Context) -> Context:
         just_loaded = isinstance(context.event, RecordLoaded)
         return context if just_loaded else context.update(store=not_loaded)
     if not newer_than_record(model):
-        return context
+        return context  # No task, volume or backup shows that the record is outdated.
     # What was read from the master and from etcd may be outdated too.
     return context.update(
         store=not_loaded,

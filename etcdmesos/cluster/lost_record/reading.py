@@ -58,9 +58,8 @@ def read_copies(context: Context) -> Context:
 
     A task is first launched on each such copy of the data that has none.
     """
-    may_be_newest = members_with_unread_data(
-        context.model
-    )  # the rebuild waits until these are read
+    # The rebuild waits until these are read.
+    may_be_newest = members_with_unread_data(context.model)
     # The newest members go first, because an agent may have room for only one task.
     copies = context.model.record.leftovers
     for copy in sorted(copies, key=lambda leftover: -leftover.member.number):

@@ -46,6 +46,7 @@ def handle_executor_report(context: Context) -> Context:
     if isinstance(report, CertificateReport):
         return handle_certificate_report(context, member, report)
     if isinstance(report, LogReport):
+        # `obstacle` says why a newer etcd could not start on this member's data, or is empty.
         problems = _only_member_tasks(context, context.model.raft_log_problems)
         return context.update(raft_log_problems={**problems, report.task_id: report.obstacle})
     # What remains is a `Report`: the executor's answer to a reseed or restore command.

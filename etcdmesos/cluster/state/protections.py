@@ -48,6 +48,7 @@ class Protections:
             change_log_interval=settings.change_log_interval,
             manual_reseed=not settings.auto_reseed,
             proven_reseed=settings.reseed_policy is not ReseedPolicy.TIMEOUT,
+            # Only a timeout above the default counts as a protection.
             reseed_timeout=timeout if timeout > RESEED_TIMEOUT else 0.0,
         )
 

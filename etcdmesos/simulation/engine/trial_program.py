@@ -290,6 +290,8 @@ class Program(Supervised[Any, Any]):
         for command, state in self._pending_commands:
             if command == completed:
                 self._pending_commands.remove((command, state))
+                # `state` requested it.  A late outcome must not be mistaken for that of a newer
+                # command.
                 check_outcome(controller, model, event, now, command, state)
                 return
 

@@ -269,6 +269,7 @@ class TakeoverContested(Fault):
         successor.pause()
         world.zookeeper.expire_sessions_of(successor.process)
         if not world.settings.elected:
+            # Without an election, restart only `other`, or the two would keep taking over in turn.
             successor.supervised = False
             other.supervised = True
         other.start()

@@ -102,6 +102,7 @@ def _consent_covers(
         # A rollback must keep the write in its undo backup, unless a fault prevented that.
         return write.key in began.census.undo or write.key in began.census.uncopyable
     if request.request != "reseed":
+        # An uninstall gives up everything.  A restore excuses only a cluster made from a backup.
         return request.request == "uninstall" or began.from_backup
     if request.member:
         # A reseed from a named member gives up the data of all others.

@@ -238,6 +238,7 @@ def only_the_proven_dead_are_dead(ledger: Ledger, fact: Stepped) -> Iterator[str
             yield f"{task.id} is recorded as {task.ended}, but that was never reported"
     if model.phase != "lost" or fact.before.phase == "lost":
         return
+    # This step has declared the cluster lost, so every member must be dead.
     launches = (command for command in fact.step.commands if isinstance(command, Launch))
     launched = {task.id for launch in launches for task in launch.tasks}
     for member in model.record.members:

@@ -186,6 +186,7 @@ def launches_stay_within_the_size(ledger: Ledger, fact: CommandSent) -> Iterator
         task_id for task_id in recorded if task_id in ledger.launched and task_id not in dead
     } | pending
     limit = member_limit(record, record)
+    # A task's ID is its member's name, a hyphen and a number.
     member_names = {task_id.rpartition("-")[0] for task_id in may_run}
     if len(member_names) > limit:
         yield f"{len(may_run)} tasks may run: {', '.join(sorted(may_run))}"
@@ -262,8 +263,8 @@ def serving_is_noted(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
 def nothing_grows_beside_written_data(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that, once a write was acknowledged, another cluster starts only through a saved reseed
     or restore, and never through a bootstrap."""
-    if fact.member == NAMESAKE:
-        return  # another framework's member may restart once more after its teardown
+    if fact.member == NAMESAKE:  # the member of another framework with the same name
+        return  # it may restart once more after its teardown
     known_cluster = any(
         fact.generation in attempts
         for attempts in (ledger.seeds, ledger.committed_reseeds, ledger.restores.attempts)
@@ -272,6 +273,7 @@ def nothing_grows_beside_written_data(ledger: Ledger, fact: EtcdStarted) -> Iter
     for key, write in ledger.acknowledged.items():
         if ledger.record_replaced and write.token not in ledger.generation_of_token:
             continue  # an earlier framework's write: see `acknowledged_writes_are_kept`
+        # The token identifies a cluster.  `founds` means that this etcd bootstraps without data.
         if write.token != fact.token and (fact.founds or not known_cluster):
             yield f"{fact.member} bootstraps {fact.token}, but {write.token} has acknowledged {key}"
             return

@@ -144,13 +144,14 @@ def acknowledges_what_it_took_in(_ledger: Ledger, fact: Stepped) -> Iterator[str
     expected = [status.uuid] if status.uuid and fact.before.may_change_record else []
     if acknowledged != expected:
         yield f"{status.state.value} of {status.task_id} is not acknowledged as received"
+    # Check that the model now has the update's state.  A stray is a task of no member.
     stray = step.model.record.member_of_task(status.task_id) is None
     if stray and status.terminal:
         return  # a stray is forgotten when it exits
     if stray or status.task_id in fact.before.tasks:
         old_status = fact.before.tasks.get(status.task_id)
         if old_status is None or old_status.dead:
-            return  # later updates do not replace the first proof of death
+            return  # a new stray need not be stored, and no update replaces a proof of death
     new_status = step.model.tasks.get(status.task_id)
     if acknowledged and (new_status is None or new_status.state is not status.state):
         yield f"{status.state.value} of {status.task_id} is acknowledged, but not processed"

@@ -305,5 +305,6 @@ def to_listed_task(task: Task) -> ListedTask:
         agent_id=task.agent_id,
         executor_id=task.executor_id,
         state=TaskState(task.state),
+        # Reversed, so that the first value wins if a key occurs twice.
         labels={label["key"]: label["value"] for label in reversed(labels)},
     )
