@@ -208,6 +208,7 @@ class PlainCluster(Cluster):
             member.gateway.move_leader(self.follower().gateway.status().member_id)
 
     def _start(self, member: Member, *options: str) -> None:
+        """Start etcd for `member`, with the current voters as its peers."""
         peers = ",".join(f"{peer.name}={_peer_url(peer)}" for peer in {*self._voters, member})
         command = [
             str(self._etcd),

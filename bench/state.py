@@ -36,6 +36,7 @@ def main() -> None:
     size = sum(map(len, blocks)) / 1e6
     server = ThreadingHTTPServer(("127.0.0.1", 0), functools.partial(_Handler, blocks))
     threading.Thread(target=server.serve_forever, daemon=True).start()
+    # A row has the CPU seconds and megabytes of our parser, then those of json.loads ("floor").
     rows = [
         (*_measure_read("ours", server.server_port), *_measure_read("floor", server.server_port))
         for _ in range(options.runs)

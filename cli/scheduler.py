@@ -38,6 +38,7 @@ def run(arguments: list[str]) -> int:
 
 
 def _run(values: FlagValues, arguments: list[str]) -> int:
+    """Run the scheduler until it stops, or only do -adopt-dry-run.  Return the exit status."""
     notify_ready = take_notifier()
     config = to_config(SchedulerConfig, values)
     if values["adopt_dry_run"]:

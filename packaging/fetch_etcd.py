@@ -62,6 +62,7 @@ STABLE_SUITES = ("trixie", "bookworm")
 
 
 def main() -> int:
+    """Fetch the requested etcd versions, print their folders, and return the exit status."""
     parser = argparse.ArgumentParser(description="fetch etcd into .cache/etcd/<version>/")
     parser.add_argument("versions", nargs="+", metavar="VERSION", help="such as 3.4.23 or 3.5.30")
     parser.add_argument("--no-substitute", action="store_true", help="fail if Debian lacks it")
@@ -135,6 +136,7 @@ def fetch_or_substitute(version: str) -> Path:
     A substitute never appears under the name of `version`, because tests rely on that name.
     """
     substitute_link = STORE / f"substitute-for-{version}"
+    # If an earlier run settled for a substitute, do not try to download `version` again.
     if (STORE / version / "etcd").exists() or not substitute_link.exists():
         try:
             return fetch_version(version)
@@ -156,7 +158,7 @@ def programs_of(version: str) -> list[str]:
 
 
 def version_of(binary: Path) -> str:
-    """Return the version that `binary` prints.  Raises Refused if it does not run."""
+    """Return the version that `binary` prints.  Raises BuildError if it does not run."""
     try:
         result = subprocess.run(
             [binary, "--version" if binary.name == "etcd" else "version"],
@@ -269,6 +271,7 @@ def find_on_path(version: str) -> Path | None:
         actual = version_of(etcd)
         if not is_supported(actual):
             raise BuildError(f"{actual} is not supported")
+        # Check that the other programs run, too.  The first is etcd itself.
         for name in programs_of(actual)[1:]:
             version_of(etcd.with_name(name))
     except BuildError as refused:

@@ -159,6 +159,7 @@ def assemble_zookeeper(staging: Path, scratch: Path) -> None:
         download_zookeeper_packages(packages, staging / "debian", scratch)
     for jar in jars:
         unpacked = staging / "debian" / jar.relative_to("/")
+        # Link to the downloaded jar if ZooKeeper was downloaded, or else to the installed one.
         create_symlink(
             staging / "lib" / jar.name, unpacked if ZOOKEEPER_PACKAGES[0] in packages else jar
         )
@@ -200,7 +201,7 @@ def create_symlink(path: Path, target: Path) -> None:
 
 
 def check_zookeeper_runs(folder: Path) -> None:
-    """Raise Refused unless the ZooKeeper in `folder` can print its version."""
+    """Raise BuildError unless the ZooKeeper in `folder` can print its version."""
     command = [
         str(folder / "java"),
         "-cp",

@@ -37,7 +37,7 @@ def _should_proceed(
 ) -> bool:
     """Handle -dry-run and the confirmation, and return whether to request the operation.
 
-    Raises Cancelled and Refused.
+    `loss` tells the operator what would be lost.  Raises Cancelled and Refused.
     """
     if values["dry_run"]:
         show_dry_run(dry_run(), output)

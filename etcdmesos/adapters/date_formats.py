@@ -53,7 +53,10 @@ def standard_form(text: str, *, local: bool) -> str:
 
 
 def _resolve_zone(name: str, *, local: bool) -> str:
-    """Convert a local zone abbreviation to its offset.  Return UTC and offsets unchanged."""
+    """Convert a local zone abbreviation to its offset.  Return UTC and offsets unchanged.
+
+    This machine's abbreviations are accepted only if `local` is set.  Raises ValueError for others.
+    """
     if not name.isalpha() or name in ("Z", "UTC", "GMT"):
         return name
     # Abbreviations are not unique: CST is used in both Chicago and Shanghai.

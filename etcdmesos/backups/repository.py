@@ -79,26 +79,27 @@ class RepositoryView:
         timeline maps to the Unix time until which it is part of B's history.
         """
         valid_until: dict[Timeline, float] = {}
-        current = self.timelines_of(origin)
+        timelines = self.timelines_of(origin)
         until = math.inf
-        framework_name = current[0].owner if current else ""
-        while current:
-            newest = current[0]
-            oldest = current[-1]
+        framework_name = timelines[0].owner if timelines else ""
+        while timelines:
+            newest = timelines[0]
+            oldest = timelines[-1]
             already_visited = newest in valid_until
             if already_visited or not newest.may_belong_to(framework_name):
                 break
-            valid_until |= dict.fromkeys(current, until)
+            valid_until |= dict.fromkeys(timelines, until)
             restore = oldest.branch
             if restore is None:
                 break
-            current = self.timelines_of(origin_in(restore.backup))
+            timelines = self.timelines_of(origin_in(restore.backup))
             until = min(until, restore.at)
         return valid_until
 
     def log(self, timeline: Timeline) -> Log:
         """Return the change log of one etcd cluster (`timeline`), and cache it."""
         if timeline not in self._logs:
+            # These log folders have no intact backup.
             orphans = self._orphaned_log_folders.get((timeline.origin, timeline.generation), ())
             self._logs[timeline] = Log(
                 timeline.cluster_id,
@@ -151,7 +152,8 @@ class RepositoryView:
         raises BadSegment.  This tries the last two segments of the last folder that has any.
         """
         newest_first = folders[::-1]
-        # If the last folder is empty, thousands may be: a versioned bucket lists deleted folders.
+        # List the last folder alone, and the others in one batch only if it is empty.  Thousands
+        # may then be empty, because a versioned bucket lists deleted folders.
         for batch in (newest_first[:1], newest_first[1:]):
             for folder, extents in zip(batch, self._segments.listings(batch), strict=True):
                 for extent in extents[-2:]:

@@ -92,7 +92,7 @@ def is_marked_closed(follower: Follower, revision: int) -> bool:
     follows_newest_backup = follower.base == follower.cluster.newest_backup
     if stored_segments is None or tail is None or not follows_newest_backup:
         return False
-    # `marked` is None while it is unknown whether the last change of the mark reached the target.
+    # `closed_mark_stored` is None while it is unknown whether the target has the mark.
     mark_stored = (
         follower.closed_mark_stored is True
         and stored_segments.closed
@@ -121,9 +121,13 @@ def closed_mark_removed(follower: Follower) -> bool:
     still_closed = bool(cluster.closed_revision)
     if not follows_newest_backup or still_closed:
         return False
-    # `marked` is None while it is unknown whether the last change of the mark reached the target.
-    runs = follower.runs
-    return follower.closed_mark_stored is False and bool(runs) and not runs[-1].closed
+    # `closed_mark_stored` is None while it is unknown whether the target has the mark.
+    stored_ranges = follower.runs
+    return (
+        follower.closed_mark_stored is False
+        and bool(stored_ranges)
+        and not stored_ranges[-1].closed
+    )
 
 
 def _should_mark_closed(model: Follower, tail: TailState) -> bool:
@@ -294,21 +298,24 @@ def _with_tail(context: Context, tail: TailState) -> Context:
 
 
 def handle_log_opened(context: Context) -> Context:
-    """Store new segments in the backup's folder that was just opened, and note what it contains."""
+    """Switch to the log folder that was just opened, and note which revisions it already has.
+
+    Each backup has its own folder of log segments.  New segments go to that of the `base` backup.
+    """
     event = event_of(context, LogOpened)
     model = context.model
     assert isinstance(context.ended, OpenLog)
     base = context.ended.base
-    older = {**model.logs, **event.logs}
-    runs = older.pop(base.name, ())
+    ranges_by_backup = {**model.logs, **event.logs}
+    stored_ranges = ranges_by_backup.pop(base.name, ())
     watched_users = model.tail.users if model.tail is not None else None
     # A log that may be corrupt needs a new backup.  The first folder opened after the reset (`base`
     # is None) may be an old backup's, so only the second one clears that need.
     still_needs_backup = model.needs_new_base and model.base is None
     return context.update(
         base=base,
-        runs=runs,
-        older=older,
+        runs=stored_ranges,
+        older=ranges_by_backup,
         segments=event.segments,
         base_users=base.users or watched_users,
         refill_tried=False,
@@ -325,6 +332,7 @@ def handle_segment_stored(context: Context) -> Context:
         runs=merge_extents((*model.runs, event.extent)),
         segments=model.segments + 1,
         store_failure="",
+        # Any remaining changes count from this upload's start.  If none, `_with_tail` clears it.
         unstored_since=model.store_requested_at,
         stored_users=event.tail.users,
         stored_until=event.extent.until,
@@ -403,6 +411,8 @@ def _should_refill_gap(model: Follower, member_revision: int) -> bool:
     tail = model.tail
     if model.base is None or tail is None:
         return False
+    # Memory has the revisions above `tail.after`, up to `tail.last`.  The next segment begins after
+    # `tail.stored`, but the stored log may end earlier.
     has_gap = tail.stored > model.restorable_revision
     if not has_gap:
         return False
@@ -470,12 +480,12 @@ def store_segment(context: Context) -> Context:
     if context.now < due_at:
         return context.wake_by(due_at)
     command = StoreSegment(cluster_id=model.cluster_id, backup=model.base.name, closed=closed)
-    # `marked` says whether the stored log has the mark "closed to writes for a move".  A failed
-    # upload may still arrive, so a change of the mark is unknown (None) until an upload succeeds.
-    marked_meanwhile = closed if model.closed_mark_stored is closed else None
-    return context.update(store_requested_at=context.now, closed_mark_stored=marked_meanwhile).ask(
-        command
-    )
+    # The stored log can have the mark "closed to writes for a move".  A failed upload may still
+    # arrive, so a change of the mark is unknown (None) until an upload succeeds.
+    mark_during_upload = closed if model.closed_mark_stored is closed else None
+    return context.update(
+        store_requested_at=context.now, closed_mark_stored=mark_during_upload
+    ).ask(command)
 
 
 def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) -> float | None:
@@ -485,20 +495,20 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
     cluster as closed to writes, for a move to another data centre.
     """
     cluster = model.cluster
-    runs = model.runs
+    stored_ranges = model.runs
     watch_has_begun = model.first_watched_revision < math.inf
     catching_up = watch_has_begun and tail.last < model.first_watched_revision
-    stored_as_closed = bool(runs) and runs[-1].closed
+    stored_as_closed = bool(stored_ranges) and stored_ranges[-1].closed
     if catching_up and not tail.has_unstored_changes and not stored_as_closed:
         # An empty segment would wrongly say that the cluster is still at this old revision.
         return None
-    folder_is_empty = not runs
+    folder_is_empty = not stored_ranges
     clock_jumped = tail.unstored_step
     if folder_is_empty or tail.users != model.stored_users or clock_jumped:
         return now
     # Add or remove the closed mark immediately, also if it is unknown whether the target has it.
     mark_is_correct = stored_as_closed == closed and model.closed_mark_stored == closed
-    if tail.last >= runs[-1].last and not mark_is_correct:
+    if tail.last >= stored_ranges[-1].last and not mark_is_correct:
         return now
     watch_is_down = cluster.member is None or bool(model.read_failure) or model.phase == "finishing"
     if model.unstored_since is not None:
@@ -507,7 +517,7 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
     if closed:
         return None
     # An empty segment extends the restorable period of an idle cluster.
-    idle_seconds = tail.until - (model.stored_until or runs[-1].until)
+    idle_seconds = tail.until - (model.stored_until or stored_ranges[-1].until)
     max_idle_seconds = cluster.interval if watch_is_down else IDLE_SEGMENT_SECONDS
     return now if idle_seconds >= max_idle_seconds else None
 
@@ -515,9 +525,9 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
 def request_backup(context: Context) -> Context:
     """Request a backup from which the log can continue, with a growing delay between requests.
 
-    Nothing is requested while a backup is in progress, while the target is failing, or while the
-    gap may still be filled.  The cluster must also serve, because until then the follower has not
-    tried to fill the gap.
+    Nothing is requested while a backup is in progress, while the backup target is failing, or while
+    a restarted watch may still deliver the revisions that the log lacks.  The cluster must also
+    serve, because until then no watch has tried to read them.
     """
     model = context.model
     cluster_serves = model.cluster.member is not None and model.cluster.serving

@@ -39,11 +39,11 @@ class Closing(Operation):
     def handover(self) -> Handover:
         """Wait until writes are stopped and stored, and return the flags to restore elsewhere."""
         self.wait()
-        backups, cluster = self._status["backups"], self._status["cluster_name"]
-        source = f"{backups['target'].rstrip('/')}/{cluster}/latest" if backups else ""
-        target = self._connection.get("backups") if source.startswith("s3://") else {}
-        s3 = {f"s3-{name}": target.get(f"s3_{name}") for name in _S3_SETTINGS}
-        settings = {"from": source, **s3}
+        backups, cluster_name = self._status["backups"], self._status["cluster_name"]
+        source = f"{backups['target'].rstrip('/')}/{cluster_name}/latest" if backups else ""
+        target_info = self._connection.get("backups") if source.startswith("s3://") else {}
+        s3_settings = {f"s3-{name}": target_info.get(f"s3_{name}") for name in _S3_SETTINGS}
+        settings = {"from": source, **s3_settings}
         flags = tuple(f"-restore-{name}={value}" for name, value in settings.items() if value)
         revision = self._status["closure"]["revision"]
         return Handover(revision=revision, restore_from=source, restore_flags=flags)
@@ -112,7 +112,7 @@ def _poll_until_done(
     OperationFailed, with `advice`, once a step has failed for `retry_for` seconds.  Time without an
     active scheduler does not count.
     """
-    reported, failing_since = "", None
+    last_text, failing_since = "", None
     while True:
         failure = ""
         report: Callable[[str], None]
@@ -127,6 +127,7 @@ def _poll_until_done(
             text, report = status["why"], connection.reporter.info
             if status["phase"] == "uninstalling":
                 raise OperationFailed("the cluster is being uninstalled")
+            # Do not judge by the status of a scheduler that is still taking over.
             if status["phase"] != "recovering":
                 if outcome(status) is not None:
                     return dict(status)
@@ -138,7 +139,7 @@ def _poll_until_done(
             raise OperationFailed(f"{text}; {advice}")
         if now >= deadline:
             raise timeout_error(text)
-        if text != reported:
-            reported = text
+        if text != last_text:
+            last_text = text
             report(text)
         time.sleep(POLL_SECONDS)

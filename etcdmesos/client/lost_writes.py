@@ -149,12 +149,12 @@ class LostWritesPlan:
         dry_run: bool,
     ) -> RecoveredWrites:
         """Write the lost writes to the cluster, after showing them to `before_writing`, if set."""
-        progress, changed = Progress(), KeySample()
+        progress, changed_since = Progress(), KeySample()
         with open_snapshot(
             self._snapshot, f"the snapshot of {self.member}", RETRY_ADVICE
         ) as database:
             to_write: Iterable[Difference] = self._keys_to_write(
-                database, changed, progress.skipped
+                database, changed_since, progress.skipped
             )
             if before_writing is not None and (to_write := list(to_write)):
                 preview = write_differences(
@@ -168,12 +168,15 @@ class LostWritesPlan:
             write_differences(
                 to_write, self._cluster, progress, progress_callback(on_progress), dry_run=dry_run
             )
-        return RecoveredWrites(**key_changes(progress), changed_since=KeyNames.of(changed))
+        return RecoveredWrites(**key_changes(progress), changed_since=KeyNames.of(changed_since))
 
     def _keys_to_write(
         self, database: Database, changed: KeySample, leased: KeySample
     ) -> Iterator[Difference]:
-        """Yield the keys to write, and add the skipped keys to `changed` or `leased`."""
+        """Yield the keys to write, and add the skipped keys to `changed` or `leased`.
+
+        `changed` gets the keys that the cluster has changed since, and `leased` those with a lease.
+        """
         for lost in self._selected_writes(database):
             if lost.changed and not self._overwrite:
                 changed.add(lost.difference.key)
@@ -235,6 +238,7 @@ def _choose_former_member(leftovers: Sequence[Document], member: str) -> Documen
         raise KeyRestoreFailed(
             f"no data is kept for {member:.80}; former members with data: {known}"
         )
+    # Without a known revision there is nothing to recover.  "text" describes the member's state.
     if not match["revision"]:
         raise KeyRestoreFailed(match["text"])
     return match

@@ -239,7 +239,7 @@ def restore_outcome(before: Document) -> Outcome:
             return str(status["restores"][-1]["text"])
         reasons = status["reasons"]
         abandon_reasons.extend(
-            x["about"]["said"] for x in reasons if x["reason"] == "reseed_abandoned"
+            entry["about"]["said"] for entry in reasons if entry["reason"] == "reseed_abandoned"
         )
         restore = status["restore"]
         # Ignore an old, failed restore that the status `before` already showed.
@@ -248,6 +248,7 @@ def restore_outcome(before: Document) -> Outcome:
             if restore["stage"] == "failed":
                 raise OperationFailed(f"the restore failed: {restore['failure']}")
         elif seen_in_progress or _scheduler_changed(before, status):
+            # The restore has vanished without completing, or a new scheduler does not have it.
             why = f" ({abandon_reasons[-1]})" if abandon_reasons else ""
             raise OperationFailed(
                 f"the restore was abandoned{why}; the cluster is {status['phase']}"
@@ -262,6 +263,7 @@ def move_in_outcome(status: Document) -> str | None:
     migration = status["outside"]
     if migration is not None and migration["stage"] == "out":
         raise OperationFailed("the move-in was cancelled by etcd-mesos-ctl move-out")
+    # The stage is "" once the move has ended.
     if status["phase"] != "healthy" or (migration is not None and migration["stage"]):
         return None
     removed = [member["name"] for member in migration["may_be_stopped"]] if migration else []

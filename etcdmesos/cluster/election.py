@@ -166,8 +166,8 @@ class Election:
         """Join the election's znode queue, see who leads, and return whether to repeat at once."""
         names: list[str] = yield ListContenders(self._request_timeout())
         queue = election_queue(names)
-        candidates = [name for name in queue if name.startswith(self._name)]
-        session, own_znode = yield from self._find_own_znode(candidates)
+        znodes_with_own_name = [name for name in queue if name.startswith(self._name)]
+        session, own_znode = yield from self._find_own_znode(znodes_with_own_name)
         if self._leading_session is not None and (
             own_znode is None or session != self._leading_session
         ):

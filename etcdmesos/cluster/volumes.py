@@ -196,9 +196,9 @@ def plan_volumes(context: Context) -> Context:
     """
     if not context.model.record.volumes_left:
         return context
-    reserved = context.model.reserved_offers()
+    offers_for_new_members = context.model.reserved_offers()
     for held in list(context.model.offers.values()):
-        if held.offer.id not in reserved:
+        if held.offer.id not in offers_for_new_members:
             context = _destroy_offered(context, held.offer)
     return _forget_gone_volumes(_check_for_gone_agents(context))
 
@@ -264,6 +264,7 @@ def _is_gone(model: Model, volume: FormerMemberVolume, unix_now: float) -> bool:
     offering_agents -= {kill.agent_id for kill in model.pending_kills.values()}
     missing_at_uninstall = model.record.uninstalling and volume.agent_id in offering_agents
     if volume.started:
+        # The member ran, so the volume did exist: give Mesos time to offer it.
         waiting_since = model.unix_time(max(model.mesos.subscribed_at, model.phase_since))
         return missing_at_uninstall and unix_now >= waiting_since + MISSING_VOLUME_TIMEOUT_SECONDS
     # The member never ran.  If its launch failed, the volume was never created, and its agent will

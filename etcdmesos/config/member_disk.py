@@ -49,10 +49,15 @@ def quota(sandbox: float, volume: float, chosen: str | None, options: Sequence[s
         _require_disk_size("-volume-size", volume, _MIN_VOLUME_BYTES)
     disk = DiskBudget.of(sandbox, volume, options)
     if chosen is not None:
+        # Allow a quarter of the disk at most, because a reseed needs space for copies of the data.
         return Quota(disk, _parse_quota(chosen, disk.size // 4, disk.flag))
     # By default, leave room for a reseed, but never exceed the default of earlier releases.
-    earlier = _earlier_default(disk)
-    return Quota(disk, min(earlier, max(disk.largest_database, _SMALL_QUOTA_BYTES)), earlier)
+    old_release_default = _earlier_default(disk)
+    return Quota(
+        disk,
+        min(old_release_default, max(disk.largest_database, _SMALL_QUOTA_BYTES)),
+        old_release_default,
+    )
 
 
 def _earlier_default(disk: DiskBudget) -> int:

@@ -93,18 +93,22 @@ def _check_quota(
     for name, per_member in {"cpus": settings.cpus, "mem": settings.memory, "disk": disk}.items():
         if name not in quota_left or not count:
             continue
-        quota = f"role {settings.role} has {name} {quota_left[name]:g} left in its quota"
+        quota_text = f"role {settings.role} has {name} {quota_left[name]:g} left in its quota"
         if round(quota_left[name] - count * per_member, 3) < 0:
             raise Problem(
-                f"{quota}, but the members need {count * per_member:g}", "raise the quota"
+                f"{quota_text}, but the members need {count * per_member:g}", "raise the quota"
             )
         # To bootstrap, the scheduler holds an offer for every member at once.  Each offer has all
         # free resources of its agent, so the first ones may use up the quota.
-        free = sorted((scalar_total(offer.resources, name) for offer in fitting), reverse=True)
-        if bootstrap and quota_left[name] < (enough := sum(free[: count - 1]) + per_member):
+        offer_sizes = sorted(
+            (scalar_total(offer.resources, name) for offer in fitting), reverse=True
+        )
+        if bootstrap and quota_left[name] < (
+            worst_case_need := sum(offer_sizes[: count - 1]) + per_member
+        ):
             log.warning(
                 "%s, which Mesos may offer on too few agents: raise it by %g, or start with "
                 "-cluster-size=1 and resize",
-                quota,
-                enough - quota_left[name],
+                quota_text,
+                worst_case_need - quota_left[name],
             )

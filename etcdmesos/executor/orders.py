@@ -127,8 +127,11 @@ def handle_message(context: Context) -> Context:
 
 
 def _handle_reseed_command(context: Context, command: ReseedOrder) -> Context:
-    """Apply a reseed command, unless it is outdated.  Either way, answer it with a report."""
-    # If the rollback of an abandoned reseed has failed, every reseed command causes a retry.
+    """Apply a reseed command, unless it is outdated.  Either way, answer it with a report.
+
+    Each reseed attempt has a number, its generation.  A higher one supersedes the earlier attempts.
+    """
+    # Clearing `undo_failed` retries a failed attempt to undo an abandoned reseed.
     context = context.with_reseed(report_due=True, undo_failed=False)
     generation = context.model.record.generation
     kind = command_type_name(type(command))
@@ -247,7 +250,7 @@ def _handle_fetch_backup(context: Context, command: FetchBackup) -> Context:
         return context  # already downloaded
     if reseed.fetch is not None and reseed.fetch.url == command.url:
         return context  # in progress
-    # `measuring` stands for any work that produces the member's snapshot, including a download.
+    # `making_snapshot` covers any work that produces the member's snapshot, including a download.
     return _clear_failure(context, FetchBackup).with_reseed(
         making_snapshot=True, fetch=command, extend=None
     )

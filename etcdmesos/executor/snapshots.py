@@ -42,7 +42,7 @@ from etcdmesos.statemachine.context import event_of
 
 
 def handle_snapshot_saved(context: Context) -> Context:
-    """Record a snapshot that was saved for a reseed, and offer it unless it is out of date."""
+    """Record a new snapshot's file, and use it for the reseed if it is still wanted."""
     event = event_of(context, SnapshotSaved)
     model = context.model
     reseed = model.reseed
@@ -51,9 +51,9 @@ def handle_snapshot_saved(context: Context) -> Context:
         # The snapshot is from an etcd that ran on a copy of the data.  That etcd has also applied
         # the tail: the last log entries, which are not known to be committed.
         snapshot = evolve(snapshot, tail=context.ended.tail)
-    kept = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
+    kept_paths = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
     message = f"saved a snapshot of revision {snapshot.revision}, {snapshot.size} bytes"
-    context = context.with_reseed(kept=kept).update(log_message=message)
+    context = context.with_reseed(kept=kept_paths).update(log_message=message)
     from_running_etcd = not event.of_copy  # otherwise from a copy of the data, or from a backup
     if not from_running_etcd:
         if not reseed.making_snapshot:
@@ -73,17 +73,17 @@ def handle_snapshot_extended(context: Context) -> Context:
     """Record a snapshot onto which the change log was replayed, and use it if still wanted."""
     snapshot = event_of(context, SnapshotExtended).snapshot
     reseed = context.model.reseed
-    kept = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
+    kept_paths = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
     message = f"extended the snapshot to revision {snapshot.revision}, {snapshot.size} bytes"
-    context = context.with_reseed(kept=kept).update(log_message=message)
-    command = context.ended
-    if not isinstance(command, WriteExtended) or command.order != reseed.extend:
+    context = context.with_reseed(kept=kept_paths).update(log_message=message)
+    finished_work = context.ended
+    if not isinstance(finished_work, WriteExtended) or finished_work.order != reseed.extend:
         return context  # the request was cancelled, or replaced by another
-    tail = command.snapshot.tail
+    tail = finished_work.snapshot.tail
     if tail is not None:
         # The tail is the part of a snapshot that is not known to be committed.  The change log has
         # only committed revisions, so the tail now starts after them.
-        tail = evolve(tail, after_revision=command.order.revision)
+        tail = evolve(tail, after_revision=finished_work.order.revision)
     return context.with_reseed(extend=None, extended=evolve(snapshot, tail=tail))
 
 
@@ -294,6 +294,7 @@ def plan_restore(context: Context) -> Context:
     model = context.model
     reseed = model.reseed
     spec = model.spec
+    # Only one operation may work on the data at a time.
     if model.under_way(*DATA_OPERATIONS):
         seed_was_cancelled = reseed.seed is None
         return cancel_data_operation(context) if seed_was_cancelled else context
@@ -315,10 +316,10 @@ def plan_restore(context: Context) -> Context:
         snapshot=reseed.snapshot,
         outage=model.outage,
     )
-    aside = original_data_path(model, seed.generation)
+    original_path = original_data_path(model, seed.generation)
     return (
         context.with_record(seeded=seed.generation)
-        .with_reseed(etcd_ran_on_seed=False, original=original, kept=(*reseed.kept, aside))
+        .with_reseed(etcd_ran_on_seed=False, original=original, kept=(*reseed.kept, original_path))
         .ask(
             RestoreSeed(
                 generation=seed.generation,
@@ -326,7 +327,7 @@ def plan_restore(context: Context) -> Context:
                 snapshot=chosen.path,
                 sha256=seed.snapshot_sha256,
                 data_directory=model.data_directory,
-                aside=aside,
+                aside=original_path,
                 name=spec.name,
                 peer_url=spec.peer_url,
                 token=seed.token,

@@ -116,6 +116,7 @@ class _FrameworkBuilder:
             self.completed.append(_parse_task(value))
 
     def build(self) -> ListedFramework:
+        """Return the framework that the fields and tasks parsed so far describe."""
         scalars = self.scalars
         return ListedFramework(
             id=scalars["id"],

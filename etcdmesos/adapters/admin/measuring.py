@@ -75,8 +75,10 @@ class Reading:
         commits = {}
         for name, upper_bound, value in _LINE.findall(text):
             if upper_bound:
+                # A bucket of the histogram of commit durations.
                 commits[float(upper_bound)] = float(value)
             else:
+                # Puts and deletes add up to the writes.  `max` drops the initial -1.
                 totals[_FIELD_BY_METRIC[name]] = max(0.0, totals[_FIELD_BY_METRIC[name]]) + float(
                     value
                 )
@@ -99,15 +101,15 @@ def load_between(before: Reading, after: Reading) -> Measurement | None:
     """Return one member's load between two readings, or None if it restarted in between."""
     seconds = after.at - before.at
     writes = after.writes - before.writes
-    commits = {
+    latency_buckets = {
         upper_bound: n - before.commits.get(upper_bound, 0.0)
         for upper_bound, n in after.commits.items()
     }
-    if seconds <= 0 or writes < 0 or min(commits.values()) < 0:
+    if seconds <= 0 or writes < 0 or min(latency_buckets.values()) < 0:
         return None
     return Measurement(
         writes_per_second=writes / seconds,
-        commit_seconds=_quantile(commits),
+        commit_seconds=_quantile(latency_buckets),
         db_bytes=int(after.db_bytes),
     )
 
@@ -269,7 +271,7 @@ class LoadMonitor:
             return {"measurements": [series.to_json() for series in self._levels]}
 
     def _run(self) -> None:
-        """Measure the cluster's load and save it periodically, until `close`."""
+        """Read the stored measurements, then measure and save periodically until `close`."""
         try:
             self.load()
             saved_at = time.monotonic()
@@ -285,14 +287,14 @@ class LoadMonitor:
     def measure(self) -> None:
         """Read the metrics of every voter on Mesos, and add the load since the last reading."""
         model, _now = self._snapshot()
-        before, self._last_readings = self._last_readings, {}
+        previous_readings, self._last_readings = self._last_readings, {}
         loads: list[Measurement] = []
         for member in model.record.members:
             if member.step is not Step.VOTER or member.outside is not None:
                 continue
             if self._closed.is_set():
                 return
-            task = member.tasks[-1].id
+            task_id = member.tasks[-1].id
             try:
                 deadline = Deadline.from_now(_MEMBER_SECONDS)
                 response = send_request(
@@ -303,8 +305,11 @@ class LoadMonitor:
                 reading = Reading.parse(text, read_at)
             except (GatewayError, BadUsage, ValueError):
                 continue  # the probes report why the member does not answer
-            self._last_readings[task] = reading
-            if task in before and (load := load_between(before[task], reading)) is not None:
+            self._last_readings[task_id] = reading
+            if (
+                task_id in previous_readings
+                and (load := load_between(previous_readings[task_id], reading)) is not None
+            ):
                 loads.append(load)
         if (measured := cluster_load(loads)) is not None:
             model, now = self._snapshot()

@@ -104,15 +104,15 @@ class CatalogueReader:
         snapshots -= _backups_with(SNAPSHOT_SUFFIX, unreadable) & manifests
         # The listing of an HTTP target may name deleted files.
         manifests -= {
-            backup_name_of_file(f, MANIFEST_SUFFIX)
-            for f, e in unreadable.items()
-            if isinstance(e, NotThere)
+            backup_name_of_file(file_name, MANIFEST_SUFFIX)
+            for file_name, read_error in unreadable.items()
+            if isinstance(read_error, NotThere)
         }
         decoded = [file.decoded for file in files.values()]
         readable = [document for document in decoded if isinstance(document, Manifest)]
-        withheld = [error for error in unreadable.values() if isinstance(error, Withheld)]
-        if withheld and not readable:
-            raise Withheld(str(withheld[0]))
+        access_errors = [error for error in unreadable.values() if isinstance(error, Withheld)]
+        if access_errors and not readable:
+            raise Withheld(str(access_errors[0]))
         self._update_cache(files, unreadable)
         complete = {manifest.name: manifest for manifest in readable if manifest.name in snapshots}
         return Catalogue(
@@ -153,8 +153,9 @@ class CatalogueReader:
     ) -> tuple[dict[str, _File], dict[str, Unreadable]]:
         """Return these backups' manifests and drill results, and the errors of unreadable ones.
 
-        Each file comes from memory, else from the index, else from the target.  The newest backups'
-        files, or else the manifests that `recheck` names, always come from the target.
+        Each file comes from memory, else from the index, else from the backup target.  Some always
+        come from the target: the manifests that `recheck` names, or without `recheck`, the files of
+        each framework's newest backup.
         """
         in_order = _sorted_newest_first(backups)
         wanted = list(self._metadata_files(in_order))

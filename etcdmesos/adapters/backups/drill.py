@@ -120,6 +120,7 @@ def trial_restore(
         hash_compared = _verify_hash(scratch.hasher, manifest.data_hash)
         log_hash = repository.log.newest_hash(manifest.name, log_revision) if log_revision else None
         try:
+            # None means that the hashes could not be compared.  A mismatch raises.
             log_matches: bool | None = _verify_hash(scratch.hasher, log_hash) or None
         except NotRestorable as error:
             log_matches, log_failure = False, f"its change log {error}"
@@ -146,16 +147,17 @@ def _fetch_with_log(
     """
     request = Request(source=Source(name=manifest.name, at=END))
     full_plan = plan_restore(RepositoryView(repository.catalogue(), repository.log), request)
-    last = full_plan.revision
+    last_revision = full_plan.revision
     log_failure = ""
     while True:
-        revision = last if last > manifest.revision else 0
+        # Revision 0 means that the snapshot is used as it is.
+        revision = last_revision if last_revision > manifest.revision else 0
         plan = Plan(base=manifest, log=full_plan.log, revision=revision, at=0.0)
         try:
             rebuilt = rebuild(repository, plan, path, seconds=seconds)
         except LogBroken as error:
             # Try again, and stop before the damage.
-            last = min(error.last_good_revision, last - 1)
+            last_revision = min(error.last_good_revision, last_revision - 1)
             log_failure = str(error)
         else:
             return rebuilt.revision if rebuilt.changed else 0, log_failure

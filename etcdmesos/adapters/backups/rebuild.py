@@ -53,6 +53,7 @@ def rebuild(
     `max_bytes`.  Raises Damaged, LogBroken, NoSuchBackup, TargetFailed, NoKey and OSError.
     """
     base = plan.base
+    # Revision 0 means that the backup is used as it is.
     if not plan.revision:
         repository.fetch(base, path, seconds=seconds)
         return Rebuilt(revision=base.revision, size=base.size, sha256=base.sha256)
@@ -68,17 +69,20 @@ def rebuild(
                 if users_differ
                 else None
             )
-            doubts = RestoreCaveats(
+            caveats = RestoreCaveats(
                 users_changed=users_differ and users_snapshot is None,
                 unknown_users=plan.users is not None and not plan.users.is_known,
                 clock_stepped=plan.time_uncertain,
             )
+            # Only an `exact` plan moves a snapshot back to an earlier revision.
             revision = plan.revision if plan.exact else max(plan.revision, facts.revision)
             must_drop_alarms = alarms and plan.exact
             if revision == facts.revision and users_snapshot is None and not must_drop_alarms:
                 # The backup needs no change.
                 fetched.replace(path)
-                return Rebuilt(revision=revision, size=base.size, sha256=base.sha256, doubts=doubts)
+                return Rebuilt(
+                    revision=revision, size=base.size, sha256=base.sha256, doubts=caveats
+                )
             revisions = plan.log.revisions(facts.revision, revision)
             written = rewrite(
                 fetched,
@@ -86,6 +90,7 @@ def rebuild(
                 revisions,
                 until=revision,
                 users_from=users_snapshot,
+                # Empty the bbolt buckets that are never restored, such as the alarms.
                 emptied=buckets_from(Origin.NOWHERE),
                 max_bytes=max_bytes,
                 verified=True,
@@ -95,15 +100,15 @@ def rebuild(
         except (Compacted, MissingRevision):
             raise not_covered_error(Moment(revision=plan.revision), [plan.log]) from None
         result.replace(path)
-    doubts = evolve(
-        doubts, guessed_ttls=written.guessed_ttls, corrupt_alarm=_has_corrupt_alarm(alarms)
+    caveats = evolve(
+        caveats, guessed_ttls=written.guessed_ttls, corrupt_alarm=_has_corrupt_alarm(alarms)
     )
     return Rebuilt(
         revision=written.revision,
         size=written.size,
         sha256=written.sha256,
         changed=True,
-        doubts=doubts,
+        doubts=caveats,
     )
 
 
@@ -116,13 +121,13 @@ def strip_snapshot(snapshot: Path, to: Path, *, leases: bool) -> Rebuilt:
         written = remove_leased(snapshot, to)
     else:
         written = rewrite(snapshot, to, emptied=buckets_from(Origin.NOWHERE))
-    doubts = RestoreCaveats(corrupt_alarm=_has_corrupt_alarm(_alarms_of(snapshot)))
+    caveats = RestoreCaveats(corrupt_alarm=_has_corrupt_alarm(_alarms_of(snapshot)))
     return Rebuilt(
         revision=written.revision,
         size=written.size,
         sha256=written.sha256,
         changed=True,
-        doubts=doubts,
+        doubts=caveats,
     )
 
 
@@ -162,6 +167,7 @@ def _fetch_snapshot_with_users(
         if other != base and other.users == users:
             try:
                 repository.fetch(other, path, seconds=seconds)
+                # Check that the snapshot really has the users that its manifest lists.
                 return None if users.differs_from(read_snapshot_facts(path).users) else path
             except (Damaged, NotReadable):
                 continue

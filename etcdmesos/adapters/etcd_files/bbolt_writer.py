@@ -82,22 +82,26 @@ class Tree:
         self._link(0, first_name, page)
 
     def extend(self, entries: Iterable[tuple[bytes, bytes]]) -> None:
-        """Add names and values, in new leaves."""
+        """Write the (name, value) `entries` to new leaf pages, filling each page in turn."""
         names_and_values: list[bytes] = []
-        free = capacity = max(_LEAF_BYTES, self._writer.page_size) - bbolt.PAGE.size
+        free_bytes = capacity = max(_LEAF_BYTES, self._writer.page_size) - bbolt.PAGE.size
         header_size = bbolt.LEAF.size
         for entry in entries:
             size = header_size + len(entry[0]) + len(entry[1])
-            if size > free and names_and_values:
+            if size > free_bytes and names_and_values:
                 self._write_leaf(names_and_values)
-                names_and_values, free = [], capacity
+                names_and_values, free_bytes = [], capacity
             names_and_values += entry
-            free -= size
+            free_bytes -= size
         if names_and_values:
             self._write_leaf(names_and_values)
 
     def finish(self) -> int:
-        """Write the remaining branches, and return the root page."""
+        """Write the remaining branches, and return the root page.
+
+        Each of `_levels`, from the leaves up, has the pages without a parent yet.  The root is the
+        page that remains alone on its level.  An empty tree is one empty leaf.
+        """
         if not self._levels:
             return self._writer.add_page(bbolt.IS_LEAF, 0, b"")
         level = 0

@@ -84,6 +84,7 @@ def scratch_table(definition: str) -> Iterator[sqlite3.Connection]:
     Raises OSError.
     """
     try:
+        # With an empty file name, SQLite uses a temporary file and deletes it on closing.
         with closing(sqlite3.connect("", isolation_level=None)) as connection:
             connection.execute(f"CREATE TABLE {definition} WITHOUT ROWID")
             connection.execute("BEGIN")

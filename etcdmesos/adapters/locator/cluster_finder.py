@@ -167,10 +167,11 @@ class _NetworkSources:
         frameworks = []
         for framework in self.reader.read(SUMMARY_PATHS, StateParser(name)).frameworks:
             path = _TASKS.format(framework.id)
-            tasks = self.reader.read((path, f"/master{path}"), TasksParser())
-            if tasks.keys() - {framework.id}:
+            tasks_by_framework = self.reader.read((path, f"/master{path}"), TasksParser())
+            # Tasks of other frameworks show that the master has ignored the filter.
+            if tasks_by_framework.keys() - {framework.id}:
                 raise NotThere("the master cannot list the tasks of one framework")
-            frameworks.append(framework.with_tasks(tasks.get(framework.id, ())))
+            frameworks.append(framework.with_tasks(tasks_by_framework.get(framework.id, ())))
         return frameworks
 
 

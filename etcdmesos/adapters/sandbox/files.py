@@ -164,6 +164,7 @@ def copy_file(old: Path, new: Path, raise_if_cancelled: Callable[[], None]) -> N
 
 
 def _copy_blocks(source_fd: int, target_fd: int, raise_if_cancelled: Callable[[], None]) -> None:
+    """Copy a whole file, checking for cancellation at each block."""
     try:
         while os.copy_file_range(source_fd, target_fd, _BLOCK_BYTES):
             raise_if_cancelled()

@@ -46,19 +46,19 @@ class SandboxRecord:
     def save(self, record: ExecutorRecord, /) -> None:
         """Replace the record atomically and durably.  Raises StoreUnavailable."""
         # While a reseed keeps etcd stopped (held), this file tells operators why.
-        held = self._file.with_name(HELD_FILE)
+        held_file = self._file.with_name(HELD_FILE)
         try:
             if record.held is not None:
                 with suppress(OSError):  # this file is only informational
-                    _replace_file(held, f"{record.held}\n".encode())
+                    _replace_file(held_file, f"{record.held}\n".encode())
             _replace_file(self._file, json.dumps(to_json_data(record)).encode())
             if record.held is None:
-                held.unlink(missing_ok=True)
-            folder = os.open(self._file.parent, os.O_RDONLY | os.O_DIRECTORY)
+                held_file.unlink(missing_ok=True)
+            folder_fd = os.open(self._file.parent, os.O_RDONLY | os.O_DIRECTORY)
             try:
-                os.fsync(folder)
+                os.fsync(folder_fd)
             finally:
-                os.close(folder)
+                os.close(folder_fd)
         except OSError as error:
             raise StoreUnavailable(f"{FILE} cannot be written: {error.strerror}") from error
 
@@ -82,6 +82,7 @@ def _replace_file(path: Path, data: bytes) -> None:
         disk_full = error.errno in (errno.ENOSPC, errno.EDQUOT)
         if not disk_full or len(data) > _SECTOR_BYTES or not path.exists():
             raise
+        # Pad with spaces, so that nothing of the old content remains.
         _write_durably(path, "r+b", data.ljust(path.stat().st_size))
 
 

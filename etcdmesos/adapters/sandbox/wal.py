@@ -108,6 +108,7 @@ def read_ids(data_directory: Path) -> tuple[str, str]:
             for kind, offset in frames(head):
                 if kind == METADATA:
                     ids = Message(record_at(head, offset).data)
+                    # In etcd's protobuf Metadata, field 1 is NodeID and field 2 is ClusterID.
                     return f"{ids.get_int(1):016x}", f"{ids.get_int(2):016x}"
     raise UnreadableLog("the write-ahead log has no metadata")
 

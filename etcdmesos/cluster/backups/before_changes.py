@@ -114,6 +114,7 @@ def _has_recent_backup(model: Model, now: float) -> bool:
     started_at = view.last_started_at
     if view.last is not None and view.last.cluster_id == cluster_id and started_at is not None:
         return now - started_at <= RECENT_BACKUP_SECONDS
+    # This scheduler has not timed a backup of this cluster, so use the newest stored one.
     newest = next(iter(current_backups(model)), None)
     # Its time may come from another host's clock, so do not trust a time far in the future.
     return (

@@ -110,10 +110,12 @@ def handle_drill_outcome(context: Context, command: Command) -> Context:
     """Remember that a test restore's result was stored, or retry one that could not be run."""
     view, backups = context.model.drills, context.model.backups
     if isinstance(command, SaveDrill):
+        # If storing the result failed, `plan_drills` tries again.
         if not isinstance(context.event, CommandDone):
             return context
         relist_now = evolve(backups, next_list_at=context.now)
         return context.update(drills=evolve(view, saved=True), backups=relist_now)
+    # The drill itself could not be run, which says nothing about the backup.
     failures = view.failures + 1
     retry_at = context.now + exponential_backoff(FIRST_RETRY_SECONDS, MAX_RETRY_SECONDS, failures)
     failure = getattr(context.event, "reason", "")

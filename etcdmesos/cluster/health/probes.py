@@ -37,12 +37,13 @@ def _worth_probing(model: Model, member: Member) -> bool:
         declared_dead = bool(member.tasks)
         return bool(member.client_url) and not declared_dead and is_active_scheduler
     task_statuses = statuses(model, member)
+    # Probe if any task that Mesos has reported on may be alive.
     if not all(status.dead for status in task_statuses):
         return True
-    unreported = not task_statuses or any(
+    awaits_mesos_report = not task_statuses or any(
         task.id in model.mesos.unreconciled_tasks for task in member.tasks
     )
-    return unreported and member.step is Step.VOTER and is_active_scheduler
+    return awaits_mesos_report and member.step is Step.VOTER and is_active_scheduler
 
 
 def _plan_member_probe(context: Context, member: Member) -> Context:
@@ -54,17 +55,19 @@ def _plan_member_probe(context: Context, member: Member) -> Context:
     if context.now < due:
         return context.wake_by(due)
     responds = view.latest is not None and view.failing_since is None and not view.refusal
-    measure_delay = (
+    time_the_response = (
         responds and member.step is Step.VOTER and context.now >= view.responses.next_sample_at
     )
     # If writes fail, find out at once whether slow disks are the cause.
     writes_fail = context.model.write_probe.failing_since is not None
-    with_fsyncs = context.now >= view.disk.next_read_at or (measure_delay and writes_fail)
+    read_fsync_metrics = context.now >= view.disk.next_read_at or (
+        time_the_response and writes_fail
+    )
     return context.ask(
         ProbeMember(
             member=member.name,
-            with_fsyncs=with_fsyncs,
-            timed=measure_delay,
+            with_fsyncs=read_fsync_metrics,
+            timed=time_the_response,
             **member.connection_args,
         )
     )

@@ -47,6 +47,7 @@ def ask_for_export(context: Context, leftover: Leftover) -> Context:
         return context
     if context.now < view.upload_at:
         return context.wake_by(view.upload_at)
+    # This command uploads an existing snapshot.  Here the "upload" goes to a file in the sandbox.
     command = BackupKept(
         task_id=leftover.task.id,
         epoch=model.record.epoch,
@@ -64,7 +65,8 @@ def ask_for_export(context: Context, leftover: Leftover) -> Context:
 def snapshot_download_path(model: Model, leftover: Leftover) -> str:
     """Return the path from which to download a former member's snapshot, or "" if it has none.
 
-    That is the copy in the sandbox once it has been made, and otherwise the original.
+    The agent serves only files in the sandbox, so a snapshot on a volume is copied there.  Return
+    that copy once it is complete (`Sending.SENT`), and otherwise the original.
     """
     snapshot = snapshot_of(model, leftover)
     if snapshot is None:

@@ -79,12 +79,14 @@ def stop_etcd_and_read_revision(context: Context, leftover: Leftover) -> Context
         shared_up_to = snapshot.revision if stopped_report.cluster_id == record.cluster_id else 0
         leftover = evolve(leftover, cluster_id=stopped_report.cluster_id, base=shared_up_to)
     if snapshot is not None:
+        # A leader of a later term may have replaced uncommitted writes, so less may be shared.
         last_term = stopped_report.last_term or stopped_report.term
         shared_up_to = shared_revision(leftover.base, leftover.tail, last_term)
         measured = evolve(
             leftover, base=shared_up_to, revision=snapshot.revision, failure="", launches=0
         )
         return with_leftovers(context, measured)
+    # etcd is stopped, but there is no snapshot yet.  MeasureCopy asks for one.
     resend_after = model.settings.order_again
     if failure := command_failure(stopped_report, orders.MeasureCopy):
         context = with_leftovers(context, evolve(leftover, failure=failure))

@@ -127,6 +127,7 @@ def adoption_blockers(model: Model, cluster: FoundCluster, now: float) -> Iterat
         yield Reason(Code.OUTSIDERS_SECURE)
     if ACCEPT_PEERS not in settings.adopt_accept:
         yield from peer_handshake_blockers(cluster)
+    # Check that new members could be launched, and could run alongside the adopted ones.
     model_after_adoption = with_adopted_cluster(model, cluster, now)
     blocker = launch_blocker(model_after_adoption) or mixing_blocker(
         model_after_adoption, running_versions(model_after_adoption), auth=cluster.auth

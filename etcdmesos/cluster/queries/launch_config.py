@@ -184,16 +184,16 @@ def needs_replacement(model: Model, member: Member, wanted: Mapping[str, str]) -
     For example, its agent violates a constraint or may be too small, or its volume is not offered.
     """
     actual = known_launch_config(model, member)
-    larger = any(
+    needs_more = any(
         float(actual.get(name, wanted[name])) < float(wanted[name]) for name in RESOURCE_KEYS
     )
-    other_disk = actual.get("volume", "") != wanted["volume"]
+    volume_differs = actual.get("volume", "") != wanted["volume"]
     # A restarted member would keep running as the user who owns its data.
-    other_user = actual.get("user", wanted["user"]) != wanted["user"]
+    user_differs = actual.get("user", wanted["user"]) != wanted["user"]
     # etcd stores its peer URL with the data, so a restart cannot switch between http and https.
-    other_url = (member.scheme == "https") != (wanted["tls"] == TLS_ONLY)
+    scheme_differs = (member.scheme == "https") != (wanted["tls"] == TLS_ONLY)
     volume_not_offered = bool(foreign_volume_role(member, model.settings))
-    if larger or other_disk or other_user or other_url or volume_not_offered:
+    if needs_more or volume_differs or user_differs or scheme_differs or volume_not_offered:
         return True
     return bool(_violated_constraint(model, member))
 

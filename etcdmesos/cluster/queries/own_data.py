@@ -136,7 +136,8 @@ def _restart_cannot_restore_quorum(model: Model, member: Member) -> bool:
         return True  # a quorum has served since the restart, so this outage has another cause
     if member.name in at_new_address:
         return True  # it cannot rejoin, because its peers connect to the old address
-    # Even with this member, too few voters may be left at their old addresses.
+    # Even with this member, too few voters may be left at their old addresses.  Those at a new
+    # address cannot vote, so they count as `held` (stopped).
     return quorum_impossible(
         possible_voter_sets(model.record), dead=frozenset(), held=at_new_address
     )

@@ -106,13 +106,13 @@ def _settings_keeping_capacity(model: Model, member: Member) -> Settings:
     A database that does not fit stops all writes.  Only a rollout reduces the capacity, because it
     checks the database's size first.
     """
-    settings, previous = model.settings, known_launch_config(model, member)
+    settings, previous_config = model.settings, known_launch_config(model, member)
     if member.renewal == BY_ROLLOUT:
         return settings
-    disk = float(previous.get("disk", 0))
-    quota = int(previous.get("quota-backend-bytes", 0))
-    latest = model.member_view(member.name).latest
-    if not quota and latest is not None and latest.db_size > settings.quota_bytes:
+    disk = float(previous_config.get("disk", 0))
+    quota = int(previous_config.get("quota-backend-bytes", 0))
+    last_probe = model.member_view(member.name).latest
+    if not quota and last_probe is not None and last_probe.db_size > settings.quota_bytes:
         # The quota was not saved.  It was at most a quarter of the disk and the volume (in MiB).
         quota = int((disk + member.volume) * 1024 * 1024 / 4)
     return evolve(

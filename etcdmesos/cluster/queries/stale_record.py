@@ -48,6 +48,7 @@ def _unrecorded_seeds(model: Model) -> Iterator[str]:
         generation = record.restore.generation
     else:
         return
+    # `copies` has each executor's report on its data.  `seeded` is the generation it started.
     for task_id, report in model.copies.items():
         if report.seeded == generation and member_name(task_id) != chosen:
             yield task_id

@@ -20,9 +20,9 @@ def track_quorum_loss(context: Context) -> Context:
     now = context.now
     if not is_quorum_lost(model, now):
         return clear_quorum_loss(reset_quorum_loss_timer(context))
-    loss = model.quorum_watch
-    if loss is None or now - loss.seen_at > model.settings.watch_gap:
-        loss = QuorumWatch(since=now, seen_at=now)
+    watch = model.quorum_watch
+    if watch is None or now - watch.seen_at > model.settings.watch_gap:
+        watch = QuorumWatch(since=now, seen_at=now)
     record = model.record
     if not record.quorum_lost_at:
         lost_at = model.unix_time(writes_stopped_at(model, now)) or 1.0  # 0 would mean not lost
@@ -32,15 +32,15 @@ def track_quorum_loss(context: Context) -> Context:
     # Also track since when any member, and since when a majority, has been reachable.
     reachable_since = None
     if reachable_members(model):
-        reachable_since = now if loss.reachable_since is None else loss.reachable_since
+        reachable_since = now if watch.reachable_since is None else watch.reachable_since
     majority_since = None
     if majority_reachable(model):
-        previous = loss.majority_reachable_since
+        previous = watch.majority_reachable_since
         majority_since = now if previous is None else previous
-    loss = evolve(
-        loss, seen_at=now, reachable_since=reachable_since, majority_reachable_since=majority_since
+    watch = evolve(
+        watch, seen_at=now, reachable_since=reachable_since, majority_reachable_since=majority_since
     )
-    context = context.update(quorum_watch=loss)
+    context = context.update(quorum_watch=watch)
     # Check again soon enough that the interval does not count as a gap in observation.
     return context.wake_by(now + min(model.settings.probe_interval, model.settings.watch_gap / 2))
 

@@ -48,6 +48,7 @@ class Disk:
             return disk  # no fsync has finished, or etcd has restarted
         disk = evolve(disk, intervals=(*self.intervals, delta)[-SLOW_INTERVALS:])
         slow_count = sum(interval.mean >= SLOW_FSYNC_SECONDS for interval in disk.intervals)
+        # The disk becomes slow when all recent intervals are slow, and stays so until `is_fast`.
         became_slow = slow_count == SLOW_INTERVALS
         return evolve(disk, slow=became_slow or (self.slow and not disk.is_fast))
 

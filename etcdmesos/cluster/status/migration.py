@@ -52,6 +52,7 @@ def move_reasons(model: Model) -> Iterator[Reason]:
         yield Reason(Code.LAST_OUTSIDER, member=external[0].name)
     elif external:
         yield Reason(Code.MOVING_IN, members=tuple(member.name for member in external))
+    # After too many new members have failed to join, show a possible cause.
     if adoption_retry_blocker(model) is not None and model.adoption.found_cluster is not None:
         yield from peer_handshake_blockers(model.adoption.found_cluster)
     yield from deferred_tls_warnings(model)
@@ -118,6 +119,7 @@ def _tls_flags(model: Model, member: Member) -> tuple[str, ...]:
         certificate=f"{member.name}.crt",
         key=f"{member.name}.key",
         authorities="ca.crt",
+        # Accept any peer that has a certificate from the CA.
         members_name="",
         version=model.settings.artifacts.etcd_version,
     )

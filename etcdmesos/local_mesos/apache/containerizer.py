@@ -88,6 +88,7 @@ def exec_command(info: dict[str, Any]) -> None:
     if root := variables.pop(ROOT, ""):
         sandbox = variables["MESOS_SANDBOX"]
         if sandbox.startswith(f"{root}/"):
+            # The sandbox is inside the new root, so paths only lose that prefix.
             change_root(root)
             variables = {name: value.replace(root, "") for name, value in variables.items()}
         else:

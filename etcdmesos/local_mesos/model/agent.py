@@ -165,6 +165,7 @@ class Agent(Daemon):
         self._next_attempt = self.dispatch_after(pause, self._attempt_registration)
 
     def _registration_message(self) -> messages.RegisterSlave:
+        """Return the message that registers this agent, or reregisters it if it has an ID."""
         disk = self.disk
         reported = [
             executor for executor in disk.executors.values() if not executor.updates_suppressed
@@ -327,6 +328,7 @@ class ExecutorCalls:
         executor.phase = "running"
         unacknowledged = (*subscribe.get("unacknowledged_tasks", ()), *updates)
         known_task_ids = {item["task_id"]["value"] for item in unacknowledged}
+        # True means that the executor was left without tasks, and has been shut down.
         if self._agent.executors.drop_undelivered_tasks(executor, known_task_ids):
             return
         subscribed = {

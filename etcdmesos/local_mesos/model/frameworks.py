@@ -224,6 +224,7 @@ class TaskCalls:
         framework.send("UPDATE", {"status": status})
 
     def _apply_update(self, agent: AgentRecord, task: Task, update: StatusUpdate) -> None:
+        """Update and publish the task's state, and free its resources if it has ended."""
         task.record_status(update.status)
         # Use the latest state, so that a terminal task frees its resources even while the scheduler
         # still has earlier updates to acknowledge.
@@ -282,6 +283,7 @@ class TaskCalls:
             self._reconcile_task(framework, task_id, agent_id)
             return
         agent, _ = agent_and_task
+        # Ignore a call that names the wrong agent.
         if agent_id not in ("", agent.id):
             return
         if agent.connected:
@@ -357,6 +359,7 @@ class TaskCalls:
         text: str,
         **extra_fields: Any,
     ) -> None:
+        """Send the framework a status update that answers its reconciliation of one task."""
         status = tasks.status(
             task_id,
             tasks.state_for_framework(state, framework.info),

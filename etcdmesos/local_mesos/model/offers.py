@@ -159,6 +159,7 @@ class Allocator:
         agent = self._records.agents[offer.agent_id]
         multi_role = framework.has_capability("MULTI_ROLE")
         host, port = agent.hostname, agent.info["port"]
+        # A libprocess PID has the form name@ip:port.
         ip = agent.pid.partition("@")[2].rpartition(":")[0]
         address = {"hostname": host, "ip": ip, "port": port}
         rendered: Json = {

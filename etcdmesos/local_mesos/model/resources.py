@@ -85,6 +85,7 @@ def _merge_ranges(ranges: Iterable[Range]) -> tuple[Range, ...]:
 
 
 def _subtract_range(ranges: tuple[Range, ...], removed: Range) -> tuple[Range, ...]:
+    """Return the inclusive `ranges` without `removed`, which may split one of them in two."""
     removed_begin, removed_end = removed
     remaining: list[Range] = []
     for begin, end in ranges:
@@ -219,13 +220,13 @@ def parse(resources: Iterable[JsonView]) -> Resources:
     scalars: dict[str, int] = {}
     ranges: dict[str, tuple[Range, ...]] = {}
     for resource in resources:
-        kind = _resource_key(resource)
+        key = _resource_key(resource)
         type_ = resource.get("type")
         if type_ == "SCALAR":
             amount = round(float(resource["scalar"]["value"]) * 1000)
-            scalars[kind] = scalars.get(kind, 0) + amount
+            scalars[key] = scalars.get(key, 0) + amount
         elif type_ == "RANGES":
-            ranges[kind] = _merge_ranges((*ranges.get(kind, ()), *_parse_ranges(resource)))
+            ranges[key] = _merge_ranges((*ranges.get(key, ()), *_parse_ranges(resource)))
         else:
             raise ValueError(f"Invalid resource type {type_}")
     return Resources(scalars, ranges)

@@ -307,6 +307,7 @@ class Supervised(Generic[M, R]):
         """Start a process, unless one runs, the machine is off or the supervisor is disabled."""
         if self.running or not self.host.up or not self.supervised:
             return
+        # Carry over the step count of the earlier processes.
         self._steps_before = self.steps
         self.process = self._world.next_process()
         self._crash_condition = self._saves_until_crash = None

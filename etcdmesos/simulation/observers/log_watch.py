@@ -87,6 +87,7 @@ class LogWatch:
             return
         state = process.raft.state
         history = self._history[hex_id(process.cluster_id)]
+        # A new cluster's history begins with the keys that it already has.
         if hex_id(process.cluster_id) not in self._first_revision:
             self._first_revision[hex_id(process.cluster_id)] = state.revision
             history.update(state.written_after(0))
@@ -95,6 +96,7 @@ class LogWatch:
             and (key := entry.data[0]) in state.keys
             and not state.lacks_writes
         ):
+            # `state.keys` maps each key to its revision.
             history[state.keys[key]] = key
             self._committed_at.setdefault(key, self._world.clock.now)
         elif entry.kind in (Kind.USERS, Kind.PASSWORD):
@@ -193,15 +195,17 @@ class LogWatch:
     def _newest_backup(self) -> tuple[Manifest, Snapshot] | None:
         """Return the newest cluster's backup with the highest revision, even if it is damaged."""
         backups = self._storage.committed_backups()
-        position = self._world.ledger.data.position
+        start_order = self._world.ledger.data.position
+        # Skip the backups of clusters that never ran in this simulation, and of former members.
         candidates = [
             (manifest, snapshot)
             for manifest, snapshot in backups
             if manifest.cluster_id in self._first_revision and not manifest.leftover
         ]
+        # Each pair is (manifest, snapshot).
         return max(
             candidates,
-            key=lambda pair: (position(pair[0].cluster_id), pair[1].revision),
+            key=lambda pair: (start_order(pair[0].cluster_id), pair[1].revision),
             default=None,
         )
 
@@ -234,6 +238,7 @@ class LogWatch:
         segments = self._readable_segments() if stored else []
         if recent:
             segments.append(recent)
+        # Find the revision at which the data with these `keys` ends.
         revision = max((at for at, key in self._history[cluster].items() if key in keys), default=0)
         revision = max(revision, self._first_revision.get(cluster, 0))
         return keys.union(writes_following(revision, segments, cluster).values())
@@ -268,11 +273,12 @@ class LogWatch:
         snapshot = built or base_snapshot
         history = self._history[base.cluster_id]
         sent_at = self._world.workload.sent_at
-        to_the_end = source.at == END or (
+        wants_whole_log = source.at == END or (
             source.at is None and source.is_latest and command.with_log
         )
+        # If the whole log was requested, collect the logged writes that follow the backup.
         logged: dict[int, str] = {}
-        if to_the_end and not base.leftover:
+        if wants_whole_log and not base.leftover:
             segments = self._readable_segments()
             logged = writes_following(base_snapshot.revision, segments, base.cluster_id)
         self._world.see(
@@ -297,6 +303,7 @@ class LogWatch:
     def latest_backup_check(self, at: Moment | None) -> CheckBackup:
         """Return the command that finds the backup for `backup fetch latest`, with optional -at."""
         record = self._world.ledger.saved_record
+        # A backup's origin identifies the framework ID under which it was taken.
         origin = origin_of(record.framework_id) if record is not None else ""
         has_own_backups = any(
             origin_in(backup.name) == origin for backup in self._storage.manifests()
@@ -323,6 +330,7 @@ class LogWatch:
         if model is None or model.phase != "healthy" or not has_managed_voter:
             return None
         state = max((voter.raft.state for voter in voters), key=lambda state: state.applied)
+        # With authentication enabled, a scheduler without credentials cannot watch the keys.
         if state.users and not world.has_etcd_user:
             return None
         newest = self._newest_backup()

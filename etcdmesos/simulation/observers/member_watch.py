@@ -68,6 +68,7 @@ class MemberWatch:
             and p.cluster_id == process.cluster_id
             and p.raft.leadership is not None
         ]
+        # A reseeded cluster starts at a high raft index, so count only the entries since then.
         start = highest_possible_start(index)
         if not leader_commits:
             return
@@ -86,16 +87,17 @@ class MemberWatch:
         member = after.get(member_id) or before.get(member_id)
         if member is None or before.get(member_id) == after.get(member_id):
             return  # the entry had no effect: it is a duplicate, or invalid
-        by_hand = self._world.operator.manual_changes
+        # The peer URLs that the operator added directly in etcd, and the member IDs so removed.
+        manual_changes = self._world.operator.manual_changes
         url = member.peer_urls[0]
-        managed = [m for m in after.values() if not by_hand.intersection(m.peer_urls)]
+        managed = [m for m in after.values() if not manual_changes.intersection(m.peer_urls)]
         self._world.say("etcd's list", f"{kind} {hex_id(member_id)} at {url}: {len(after)} listed")
         self._world.see(
             f.MembersChanged(
                 kind=kind,
                 member=hex_id(member_id),
                 learner=member.learner,
-                by_hand=url in by_hand or hex_id(member_id) in by_hand,
+                by_hand=url in manual_changes or hex_id(member_id) in manual_changes,
                 listed=len(managed),
             )
         )
@@ -136,13 +138,14 @@ class MemberWatch:
             or any(task.id in alive for task in m.tasks)
             or (m.outside is not None and not m.tasks and self._can_external_start(m.name))
         }
+        # A member with a new address does not count, because its peers connect to the old one.
         remaining_urls -= {
             m.peer_url for m in record.members if m.name in readdressed_members(record)
         }
-        lists = [tuple(p.raft.state.members.values()) for p in self._running_members(record)]
-        lists = [self.member_list(record), *lists]
+        member_lists = [tuple(p.raft.state.members.values()) for p in self._running_members(record)]
+        member_lists = [self.member_list(record), *member_lists]
         voter_lists = [
-            voters for members in lists if (voters := [m for m in members if not m.learner])
+            voters for members in member_lists if (voters := [m for m in members if not m.learner])
         ]
         if not voter_lists:
             return len(remaining_urls) < quorum(len(record.members))

@@ -164,6 +164,7 @@ class Observer:
             if isinstance(event, KillAsked):
                 self._world.see(f.EndedByKill(executor=task_id))
             elif not isinstance(event, ShutdownAsked) and not step.model.link.rejected:
+                # Nobody told the executor to stop, and its agent still knows it.
                 self.copies.on_voluntary_exit(before.settings.sandbox)
         for command in step.commands:
             if isinstance(command, StartEtcd):
@@ -202,7 +203,12 @@ class Observer:
     # The backup target
 
     def on_backup_completed(self, manifest: Manifest, upload: UploadedSnapshot | None) -> None:
-        """Report that a manifest was written.  `upload` is None if the snapshot is not intact."""
+        """Tell the oracles that a backup's manifest was written, and what its snapshot really has.
+
+        `upload` is None if the stored snapshot is not `sound`: it does not match the manifest.
+        `damaged` names the source member if its data was corrupt, and `comparable` says whether
+        comparing the members' hashes would have revealed that.
+        """
         self._world.say("backups", f"{manifest.name} is verified")
         self._world.see(
             f.BackupCompleted(
@@ -289,6 +295,7 @@ class Observer:
         self.log.on_entry_applied(process, entry)
         if entry.kind is Kind.PUT and (key := entry.data[0]) not in self._committed_writes:
             cluster = hex_id(process.cluster_id)
+            # Only remember where the write was first committed.  It is not acknowledged yet.
             write = f.WriteAcknowledged(key=key, token=token, index=index, cluster=cluster)
             self._committed_writes[key] = write
         self._members.on_entry_applied(process, index, entry)
@@ -393,12 +400,15 @@ class Observer:
         """Return what is left of the cluster after an uninstall."""
         mesos = self._world.mesos
         record = self._world.ledger.saved_record
-        offered = {name: disk for name, disk in mesos.disks.items() if not disk.has_unreported_exit}
+        # Skip agents whose resources the master may still withhold: it missed an executor's exit.
+        offerable = {
+            name: disk for name, disk in mesos.disks.items() if not disk.has_unreported_exit
+        }
         return f.Uninstalled(
             record_exists=record is not None,
             alive=frozenset(e.first_task.id for e in mesos.executors()),
             reserved=tuple(
-                name for name, disk in offered.items() if self._has_own_reservation(disk.total)
+                name for name, disk in offerable.items() if self._has_own_reservation(disk.total)
             ),
         )
 
@@ -420,18 +430,22 @@ class Observer:
     def final_state(self) -> f.Settled:
         """Return the world's current state, for the oracles that check the end of a run."""
         world = self._world
-        alive = {e.first_task.id for e in world.mesos.executors()}
+        alive_tasks = {e.first_task.id for e in world.mesos.executors()}
         record = world.ledger.saved_record
         listed = self._members.member_list(record)
-        lost_majority = self._members.lost_majority(record, alive, self._members_with_data(record))
+        lost_majority = self._members.lost_majority(
+            record, alive_tasks, self._members_with_data(record)
+        )
         return f.Settled(
             now=world.scheduler.now,
             model=world.scheduler.model,
-            alive=frozenset(alive),
+            alive=frozenset(alive_tasks),
             keys=self._keys_served(record),
             lost_majority=lost_majority,
+            # Whether another framework has the same name.
             namesake=world.neighbour is not None,
             rebuildable=self.copies.can_rebuild(),
+            # Whether any cluster has a leader.  Otherwise its keys, the second item, are None.
             commits=self.copies.serving_cluster()[1] is not None,
             voters=sum(not member.learner for member in listed) if listed else None,
             listed=len(listed) if listed else None,
@@ -440,8 +454,8 @@ class Observer:
             ),
             unsaid=self._undelivered_updates(),
             data=self._data_fingerprints(),
-            # Only a reseed needs a survivor.
-            sound=not lost_majority or self._has_usable_survivor(record, alive),
+            # Whether enough data survives: a majority, or else one member to reseed from.
+            sound=not lost_majority or self._has_usable_survivor(record, alive_tasks),
             operator=world.options.operator,
             restorable=world.operator.can_restore(),
             restored_on_demand=world.options.restore_answered,
@@ -509,7 +523,7 @@ class Observer:
     def _keys_served(self, record: Record | None) -> frozenset[str] | None:
         """Return the keys that the recorded cluster's leader has applied, or None without one."""
         ledger = self._world.ledger
-        token = (
+        cluster_token = (
             record.cluster_token_for(ledger.original_generation(record.generation))
             if record
             else ""
@@ -517,7 +531,9 @@ class Observer:
         leaders = [
             p
             for p in self._world.etcd.processes
-            if p.serving_peers and self._token_of(p) == token and p.raft.leadership is not None
+            if p.serving_peers
+            and self._token_of(p) == cluster_token
+            and p.raft.leadership is not None
         ]
         if not leaders:
             return None

@@ -19,11 +19,12 @@ def a_proxy_serves_only_its_cluster(ledger: Ledger, fact: ProxyServed | Stored) 
     if isinstance(fact, Stored):
         yield from _check_abandoned_clusters(ledger, fact.record.cluster_id)
         return
-    committed = ledger.proxy.saved_clusters
+    # The cluster IDs that the scheduler has saved, oldest first.
+    history = ledger.proxy.saved_clusters
     previous = ledger.proxy.last_served.get(fact.process, "")
     if fact.cluster not in ledger.data.clusters:
         yield f"the proxy serves cluster {fact.cluster}, which belongs to another framework"
-    elif previous in committed and fact.cluster in committed[: committed.index(previous)]:
+    elif previous in history and fact.cluster in history[: history.index(previous)]:
         yield f"the proxy has gone back from cluster {previous} to the replaced {fact.cluster}"
 
 

@@ -73,6 +73,7 @@ def reseeds_only_when_quorum_is_gone(ledger: Ledger, fact: Stored) -> Iterator[s
     for name in _members_reporting_leader(knowledge, ledger, record):
         yield f"a reseed is {reseed.stage.value}, but {name} recently reported a leader"
     quorum_impossible = lacks_quorum_without(record, dead)
+    # RELEASING is the stage of a cancelled attempt, so whatever follows it is a new one.
     begins = before is None or before.stage is ReseedStage.RELEASING
     if not quorum_impossible:
         for name in sorted(knowledge.denying_access - dead):
@@ -100,8 +101,8 @@ def _check_no_recent_commit(
     # An operator need not wait for the timeout, only until later proposals have failed.
     failed_at = knowledge.progress_failed_at
     failing_for = 0.0 if failed_at is None else knowledge.now - failed_at
-    outdated = reseed.by_operator and failing_for > ledger.settings.probe_patience
-    if not outdated and age is not None and age < min_age:
+    operator_may_proceed = reseed.by_operator and failing_for > ledger.settings.probe_patience
+    if not operator_may_proceed and age is not None and age < min_age:
         yield f"a reseed is {reseed.stage.value}, but a proposal was committed {age:.1f} s ago"
 
 
@@ -143,6 +144,7 @@ def reseeds_wait_for_data(ledger: Ledger, fact: Stored) -> Iterator[str]:
     knowledge = ledger.knowledge_of(fact.process)
     if reseed is None or reseed.by_operator or reseed.stage is not ReseedStage.MEASURING:
         return
+    # Check only the first save of each reseed.
     if before is not None and before.generation == reseed.generation:
         return
     # Allow some slack, because survivors keep reporting a dead leader for a few seconds.
@@ -179,12 +181,12 @@ def others_are_dead_or_held(ledger: Ledger, fact: Stored) -> Iterator[str]:
         yield f"generation {reseed.generation} has a seed member, but no hold came first"
     # A held member's executor has confirmed that it keeps etcd stopped.
     held = _held_members(knowledge, record, reseed)
-    safe = lacks_quorum_without(record, dead_members(knowledge, record) | held)
-    if reseed.proven and not safe:
+    old_quorum_impossible = lacks_quorum_without(record, dead_members(knowledge, record) | held)
+    if reseed.proven and not old_quorum_impossible:
         yield (
             f"the reseed from {reseed.seed} is marked as proven, but the old quorum may still serve"
         )
-    if safe:
+    if old_quorum_impossible:
         return
     policy_allows = (
         ledger.settings.reseed_policy is ReseedPolicy.TIMEOUT and ledger.settings.auto_reseed
@@ -192,12 +194,12 @@ def others_are_dead_or_held(ledger: Ledger, fact: Stored) -> Iterator[str]:
     if not policy_allows and not reseed.by_operator:
         yield f"{reseed.seed} is chosen as the seed member, but the old quorum may still serve"
     for member in record.members:
-        ids = {task.id for task in member.tasks}
-        stopped = ids <= knowledge.reported_dead or member.name in held or not ids
+        task_ids = {task.id for task in member.tasks}
+        stopped = task_ids <= knowledge.reported_dead or member.name in held or not task_ids
         if (
             member.role is Role.VOTER
             and not stopped
-            and not ids & knowledge.unreachable_since.keys()
+            and not task_ids & knowledge.unreachable_since.keys()
         ):
             yield (
                 f"{reseed.seed} is chosen as the seed member, "
@@ -209,7 +211,8 @@ def others_are_dead_or_held(ledger: Ledger, fact: Stored) -> Iterator[str]:
 def the_proven_serve_alone(ledger: Ledger, fact: Committed) -> Iterator[str]:
     """Check that a cluster commits nothing after a proven safe reseed has replaced it.
 
-    A cluster that an earlier, unproven reseed replaced may still serve.
+    A cluster that an earlier, unproven reseed replaced may still serve.  So may any cluster once an
+    operator has changed a member list directly in etcd (`by_hand`).
     """
     # Proven safe means that too many old voters were dead or stopped to form a quorum.
     generation = ledger.generation_of_token.get(fact.token, 0)
@@ -231,6 +234,7 @@ def reseeds_are_told(ledger: Ledger, fact: Stored) -> Iterator[str]:
     safe.
     """
     before, after = ledger.saved_record, fact.record
+    # A reseed is complete when the record's generation changes.
     if before is None or before.reseed is None or before.generation == after.generation:
         return
     if before.reseed.cluster_was_serving:
@@ -245,6 +249,7 @@ def reseeds_are_told(ledger: Ledger, fact: Stored) -> Iterator[str]:
     if report.member != reseed.seed or reseed.chosen is None:
         yield f"the reported seed member is {report.member}, but it was {reseed.seed}"
         return
+    # A snapshot's `tail` is its last part, which is not known to be committed.
     tail = reseed.chosen.tail
     committed = reseed.chosen.revision if tail is None else tail.after_revision
     if report.revision != committed or report.highest_revision < report.revision:
@@ -359,7 +364,8 @@ def only_copies_are_forced(_ledger: Ledger, fact: EtcdStarted | ClusterForced) -
 def announced_when_verified(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that a reseed or restore completes only after its new cluster's member was verified.
 
-    The scheduler must have seen it be the leader, list only itself, and commit.
+    The scheduler must have seen it be the leader, list only itself, and commit.  The member is
+    "announced" by the save that changes the record's generation.
     """
     before = ledger.saved_record
     after = fact.record
@@ -368,27 +374,27 @@ def announced_when_verified(ledger: Ledger, fact: Stored) -> Iterator[str]:
         return
     if before.reseed is None and restore_in_progress(before) is None:
         return
-    restored = next((member.name for member in before.members), "nobody")
-    name = before.reseed.seed if before.reseed is not None else restored
-    probe = knowledge.current_probes.get(name)
+    restored_member = next((member.name for member in before.members), "nobody")
+    seed_name = before.reseed.seed if before.reseed is not None else restored_member
+    probe = knowledge.current_probes.get(seed_name)
     member_list = knowledge.member_list
-    if [member.name for member in after.members] != [name]:
-        yield f"the new cluster is recorded with members other than {name}"
+    if [member.name for member in after.members] != [seed_name]:
+        yield f"the new cluster is recorded with members other than {seed_name}"
     if probe is None or probe.health.cluster_id in ("", before.cluster_id):
-        yield f"{name} is announced, but has not reported a new cluster ID"
+        yield f"{seed_name} is announced, but has not reported a new cluster ID"
         return
     if probe.health.leader != probe.health.member_id:
-        yield f"{name} is announced, but is not the leader"
+        yield f"{seed_name} is announced, but is not the leader"
     if member_list is None or member_list.cluster_id != probe.health.cluster_id:
-        yield f"{name} is announced before its member list was read"
+        yield f"{seed_name} is announced before its member list was read"
     elif [entry.id for entry in member_list.members] != [probe.health.member_id]:
-        yield f"{name} is announced, but lists other members"
+        yield f"{seed_name} is announced, but lists other members"
     if (
-        knowledge.progress_member != name
+        knowledge.progress_member != seed_name
         or knowledge.progress_at is None
         or knowledge.progress_at < knowledge.seeding_at
     ):
-        yield f"{name} is announced, but was not seen to commit"
+        yield f"{seed_name} is announced, but was not seen to commit"
 
 
 @oracle(Invariant.SEED, Stored)
@@ -406,6 +412,7 @@ def attempts_have_their_own_generations(ledger: Ledger, fact: Stored) -> Iterato
     same_generation = before.reseed is not None and before.reseed.generation == reseed.generation
     if reseed.stage is ReseedStage.RELEASING and was_holding and same_generation:
         yield f"a release reuses generation {reseed.generation} of the holds before it"
+    # A generation may be used again if a fault has lost the saves that had it.
     if reseed.generation in ledger.forgotten_generations:
         return
     earlier = ledger.seeds.get(reseed.generation)
@@ -436,8 +443,8 @@ def what_is_set_aside_is_kept(
             if fact.data.get(path) != content and "/failed-" not in path:
                 yield f"{path} {'has changed' if path in fact.data else 'is gone'}"
         return
-    kept = ledger.set_aside_data.get(f"{fact.host}:{fact.source}")
-    if kept is not None and kept != fact.content:
+    original_content = ledger.set_aside_data.get(f"{fact.host}:{fact.source}")
+    if original_content is not None and original_content != fact.content:
         yield f"{fact.source} differs from the data that was set aside"
 
 

@@ -80,10 +80,11 @@ class _Experiment:
         self._failure = FAILURES[failure]
         self._warm_up = world.random.uniform(*WARM_UP)
         if failure == "all-data" and (backups := world.settings.backups):
-            # Most writes are lost shortly before the next ones would have been stored.
+            # Aim for the worst case: fail shortly before the next backup or log segment is stored.
             self._warm_up += min(
                 0.8 * (backups.change_log_interval or backups.interval), TIME_LIMIT
             )
+        # What the operator had to do.  The dict serves as an ordered set.
         self._actions: dict[str, None] = {}
         world.listeners.append(self._note_action)
         _start_cluster(world)
@@ -99,6 +100,7 @@ class _Experiment:
         world.say("failure", self._failure.description)
         self._failure.inject(world)
         clients = [client]
+        # If the failure has created an endpoint behind a partition, write from there too.
         if CUT_OFF_CLIENT in world.network.endpoints:
             clients.append(Client(world, CUT_OFF_CLIENT))
         world.clock.call_after(OPERATOR_DELAY, self._call_operator)
@@ -119,27 +121,32 @@ class _Experiment:
         )
 
     def _await_recovery(self) -> float:
-        """Run until nothing more will change.  Return the seconds until all members were back."""
+        """Run until nothing more will change.  Return the seconds until all members were back.
+
+        The run ends once the cluster has stayed healthy, or has long lacked an agent for a missing
+        member.  The result is infinity if a member is still missing then.
+        """
         world = self._world
-        back_after = last_trouble = last_progress = 0.0
+        members_back_after = last_trouble = last_progress = 0.0
         for second in range(int(TIME_LIMIT)):
-            complete = self._has_all_voters()
-            if not complete:
-                back_after = second + 1.0
-            waiting = second < self._failure.seconds or not self._accepts_writes()
-            if waiting or not (complete and healthy(world)):
+            has_all_voters = self._has_all_voters()
+            if not has_all_voters:
+                members_back_after = second + 1.0
+            still_failing = second < self._failure.seconds or not self._accepts_writes()
+            if still_failing or not (has_all_voters and healthy(world)):
                 last_trouble = second
-            if waiting or complete or not _lacks_capacity(world):
+            if still_failing or has_all_voters or not _lacks_capacity(world):
                 last_progress = second
             if (
                 second - last_trouble >= STABLE_SECONDS
                 or second - last_progress >= NO_CAPACITY_SECONDS
             ):
                 break
+            # Give up if no copy of the data is left for the operator to restore.
             if second == OPERATOR_DELAY and self._surviving_keys() is None:
                 break
             world.run(1.0)
-        return back_after if complete else math.inf
+        return members_back_after if has_all_voters else math.inf
 
     def _accepts_writes(self) -> bool:
         """Return whether the client's last completed write succeeded."""
@@ -184,6 +191,7 @@ class _Experiment:
 
 def _start_cluster(world: World) -> None:
     """Run until the cluster is healthy, and has its first backup if it takes any."""
+    # This set is a flag, which the first completed backup clears.
     missing = {"backup"} if world.settings.backups else set()
     world.when(BackupCompleted, 1, missing.clear)
     world.start()

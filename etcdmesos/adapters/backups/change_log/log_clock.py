@@ -36,18 +36,19 @@ class LogClock:
         """
         with self._lock:
             before, wall, after = self._monotonic(), self._wall_clock(), self._monotonic()
-            steady = after + self._offset
+            time_without_jump = after + self._offset
             thread_was_paused = after - before > TOLERANCE_SECONDS / 10
             if thread_was_paused:
-                return steady
-            jump = wall - steady
+                return time_without_jump
+            jump = wall - time_without_jump
             if abs(jump) <= TOLERANCE_SECONDS:
                 self._offset = wall - after
                 self.step = None
                 return wall
+            # Record a new jump, or the new size of a pending one, which keeps its start time.
             if self.step is None or abs(jump - self.step.seconds) > TOLERANCE_SECONDS:
-                self.step = ClockStep(self.step.since if self.step else steady, jump)
-            return steady
+                self.step = ClockStep(self.step.since if self.step else time_without_jump, jump)
+            return time_without_jump
 
     def adopt_step(self, *, backwards: bool) -> float:
         """Adopt a jump of the system clock that has lasted SETTLE_SECONDS.  Return its size, or 0.

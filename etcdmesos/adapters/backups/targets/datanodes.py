@@ -58,7 +58,11 @@ class DataNodes:
 
     @contextlib.contextmanager
     def excluding_on_failure(self, location: str) -> Iterator[None]:
-        """Wrap a request to `location`.  Raises TargetBusy if another DataNode may succeed."""
+        """Wrap a request to the DataNode at `location`, and avoid that node if it is at fault.
+
+        If the node is busy or the HTTP request breaks off, raise TargetBusy, because another node
+        may succeed.  Other errors pass through.  A success clears the node's earlier failure.
+        """
         try:
             yield
         except TargetFailed as error:

@@ -116,6 +116,7 @@ class RaftLog:
         own_entries = self.entries
         for number, entry in enumerate(entries):
             position = offset + number
+            # Skip entries that this log has already compacted, or that it already has.
             if position < 0:
                 continue
             if position < len(own_entries):

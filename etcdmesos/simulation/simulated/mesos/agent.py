@@ -172,11 +172,14 @@ class Agent(agent.Agent):
         An agent does not show deleted sandboxes, or those of tasks that exited before it started.
         """
         executors = (*self._disk.completed_executors, *self._disk.executors.values())
-        latest = {virtual_sandbox_path(e.framework_id, e.executor_id): e.sandbox for e in executors}
-        sandbox = latest.get(sandbox, sandbox)
+        # `sandbox` may be Mesos' virtual path for an executor's latest run.
+        real_paths = {
+            virtual_sandbox_path(e.framework_id, e.executor_id): e.sandbox for e in executors
+        }
+        sandbox = real_paths.get(sandbox, sandbox)
         disk = self._disk.host.disk
-        attached = {executor.sandbox for executor in executors} - self._detached - disk.orphaned
-        if sandbox not in attached:
+        browsable = {executor.sandbox for executor in executors} - self._detached - disk.orphaned
+        if sandbox not in browsable:
             return None
         prefix = f"{sandbox}/"
         inside = (path.removeprefix(prefix) for path in disk.paths if path.startswith(prefix))
@@ -191,6 +194,7 @@ class Agent(agent.Agent):
         self.dispatch(self._handle_request, request, exchange)
 
     def _handle_request(self, request: ExecutorCall, exchange: Exchange) -> None:
+        """Answer an executor's call with a refusal, or with None for success and carry it out."""
         try:
             validate_executor_call(request.body)
             executor = self.calls.calling_executor(request.body)
@@ -233,12 +237,13 @@ class _Machine:
             return None
         channel = self._channels.open(host, MASTER[0])
         daemon = self._daemon
-        master_end = ChannelStream(
+        # Each direction has its own stream, whose callback runs at the receiving end.
+        master_to_agent = ChannelStream(
             channel.server, partial(daemon.dispatch, daemon.on_master_message)
         )
         return ChannelStream(
             channel.client,
-            partial(master.dispatch, master.receive_from_agent, channel.server, master_end),
+            partial(master.dispatch, master.receive_from_agent, channel.server, master_to_agent),
         )
 
     def new_uuid(self) -> str:

@@ -95,6 +95,7 @@ class ExecutorPort:
             self._subscription.end("closed")
 
     def _send_next_update(self) -> None:
+        """Send the next queued update unless one is in flight.  If unsubscribed, fail them all."""
         while self._queued_updates and not self._busy:
             command = self._queued_updates.popleft()
             if self._subscription is None or not self._subscription.up:

@@ -216,16 +216,18 @@ class SimulatedMesos:
         Returns False if the volume does not exist, is in use, or is unreachable.
         """
         records = self.master.records
-        record = records.agents.get(self.agent_id(agent))
-        if not self.master.running or record is None or not record.connected:
+        agent_record = records.agents.get(self.agent_id(agent))
+        if not self.master.running or agent_record is None or not agent_record.connected:
             return False
         self.rescind_offers(agent)
-        free = records.available(record)
-        for kind in [kind for kind in free.scalars if volume_id_of(kind) == volume]:
-            (volume_json,) = resources.render(Resources({kind: free.scalars[kind]}))
+        free = records.available(agent_record)
+        for resource_key in [
+            resource_key for resource_key in free.scalars if volume_id_of(resource_key) == volume
+        ]:
+            (volume_json,) = resources.render(Resources({resource_key: free.scalars[resource_key]}))
             destroy = {"type": "DESTROY", "destroy": {"volumes": [volume_json]}}
             self.master.accept_handler.apply_operation(
-                record, destroy, free, resources.role_of(kind)
+                agent_record, destroy, free, resources.role_of(resource_key)
             )
             return True
         return False

@@ -67,6 +67,8 @@ class Application:
             self.last_served = ProxyServed(process=process, cluster=cluster, now=world.clock.now)
             world.see(self.last_served)
             world.observer.on_write_acknowledged(key, answer)
+            # The expected proxy process and cluster served it, so the wait for a write starts
+            # again.
             if self._expected == (process, cluster):
                 self._waiting_since = world.clock.now
 
@@ -94,8 +96,8 @@ class Application:
         world = self._world
         clients = world.observer.clients
         cluster = world.ledger.proxy.current
-        leaders = (p for p in world.etcd.processes if hex_id(p.cluster_id) == cluster)
-        leader = next(filter(clients.can_commit, leaders), None)
+        cluster_members = (p for p in world.etcd.processes if hex_id(p.cluster_id) == cluster)
+        leader = next(filter(clients.can_commit, cluster_members), None)
         if leader is None or leader.raft.state.alarms or self._is_being_replaced(cluster):
             return ""
         if not clients.is_fault_free(leader, self._proxy.host.name, MASTER[0]):
@@ -104,8 +106,8 @@ class Application:
             return ""
         if world.mesos.registry.frameworks_hidden:
             return ""
-        known = self._scheduler_announces(cluster) or self._tasks_identify_cluster(leader)
-        return cluster if known else ""
+        discoverable = self._scheduler_announces(cluster) or self._tasks_identify_cluster(leader)
+        return cluster if discoverable else ""
 
     def _is_being_replaced(self, cluster: str) -> bool:
         """Return whether a reseed or restore is about to stop the cluster's members."""

@@ -69,7 +69,7 @@ class AuthorityPort:
         self._post = post
 
     def submit(self, command: Command, /) -> None:
-        """Sign the member's public key."""
+        """Pretend to sign the member's public key: the key itself serves as the certificate."""
         assert isinstance(command, SignCertificate)
         signed = CertificateSigned(
             task_id=command.task_id,
@@ -94,7 +94,10 @@ class IdentityPort:
         self._key = f"the key of {container.sandbox}"
 
     def submit(self, command: Command, /) -> None:
-        """Generate the key, read the expiry dates, or install a certificate for the key."""
+        """Generate the key, read the expiry dates, or install a certificate for the key.
+
+        A simulated certificate is simply the public key that it certifies.
+        """
         answer: Event
         if isinstance(command, MakeKey):
             answer = KeyMade(public_key=self._key, key_file="tls/member.key")
@@ -167,6 +170,7 @@ class SchedulerHost(Supervised[Model, Record]):
         offset = world.random.uniform(0.0, 1e5)
         settings = world.settings
         if world.storage is not None or settings.volumes is not None:
+            # Backups and volumes need the Unix time, which is `wall_clock` plus the monotonic time.
             settings = evolve(settings, wall_clock=settings.wall_clock + UNIX_START - offset)
         core: CoreHost[Model, Record] = CoreHost(
             world.clock,

@@ -94,6 +94,7 @@ class ZooKeeperRecord:
             self._client.run(steps, done)
 
     def _load(self) -> Steps[Record | None]:
+        """Read the record, or return None if there is none."""
         wait = self._client.request_timeout
         try:
             # Without the sync the server that we are connected to may be behind.
@@ -104,6 +105,7 @@ class ZooKeeperRecord:
             return None
         except (AnswerLost, NotConnected) as error:
             raise StoreUnavailable(f"cannot read {self._path}: {error}") from error
+        # Set this before decoding, so that an unreadable record can still be archived.
         self._archivable = znode.stat
         record = decode(znode.data)
         self._seen = znode.stat
@@ -219,6 +221,7 @@ class Election:
 
     def _poll(self) -> Steps[float]:
         """Run one round of the schedulers' leader election; return the seconds until the next."""
+        # The real election code is a generator of requests.  Send it each result or error.
         poll = self._rules.poll()
         try:
             request = next(poll)
