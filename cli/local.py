@@ -318,7 +318,7 @@ def _create_token_file(work_dir: Path) -> str:
 
 
 def _create_ca(values: dict[str, Any], folder: Path) -> None:
-    """Create a CA and a client certificate.  Raises BadUsage."""
+    """Create a CA and a client certificate, and point `values` at the CA.  Raises BadUsage."""
     if values["ca_cert_file"]:
         raise BadUsage("-tls creates its own CA: set either -tls or -ca-cert-file")
     folder.mkdir()
@@ -389,6 +389,7 @@ def _print_status_changes(process: subprocess.Popen[bytes], values: Mapping[str,
 
 
 def _print_connection_help(status: Mapping[str, Any], values: Mapping[str, Any]) -> None:
+    """Print the cluster's addresses, and sample commands for etcd-mesos-ctl and etcdctl."""
     endpoints = ",".join(member["client_url"] for member in status["members"])
     admin = f"127.0.0.1:{values['admin_port']}"
     token = Path(values["admin_token_file"]).absolute()

@@ -103,6 +103,10 @@ def _json_value(_instance: object, _field: object, value: Any) -> Any:
 def _report_lines(
     world: Mapping[str, int], rows: Mapping[str, Row], ignored: Sequence[str]
 ) -> Iterator[str]:
+    """Yield the text report: a table with a row per failure, then advice and caveats.
+
+    `world` has the sizes that were simulated, and `ignored` the flags that were not.
+    """
     yield f"Simulated with {_format_pairs(world)}.  Each figure is the worst of the seeds.\n"
     cells = [
         {"failure": name, **_cells(row), "what happens": row.description}

@@ -248,7 +248,7 @@ class Library:
             partial = cached.with_suffix(f".{os.getpid()}")
             with zipfile.ZipFile(partial, "w") as archive:
                 for name, source in self.sources.items():
-                    member = zipfile.ZipInfo(f"{name}c")  # the year 1980
+                    member = zipfile.ZipInfo(f"{name}c")  # x.pyc, with a fixed date (1980)
                     # The encodings are imported before zlib can be, so they are not compressed.
                     stored = name.startswith("encodings/")
                     member.compress_type = zipfile.ZIP_STORED if stored else zipfile.ZIP_DEFLATED
@@ -298,7 +298,7 @@ def loader_of(program: Path) -> Path:
 def required_libraries(loader: Path, files: Iterable[Path]) -> dict[str, Path]:
     """Return the shared libraries that `files` need, by soname.
 
-    Raises Refused if one is missing.
+    Raises BuildError if one is missing.
     """
     libraries = {}
     for file in files:

@@ -65,6 +65,7 @@ def _token(values: FlagValues, variables: Mapping[str, str]) -> Token:
     try:
         return token_from_file(path)
     except BadUsage as error:
+        # `name` is the flag, environment variable or config key that gave the value.
         on_command_line = values.settings["token-file"].name == "-token-file"
         if on_command_line and path != variables.get(f.variable("token-file")):
             raise

@@ -312,9 +312,9 @@ def _kept_by_tiers(backups: tuple[Manifest, ...], keep: Keep, read_at: float) ->
 def _ages(backups: tuple[Manifest, ...], read_at: float, max_gap: float) -> dict[str, float]:
     """Return each backup's age in seconds at `read_at`, by name.  `backups` are newest first.
 
-    Clocks may jump, so the ages err on the young side.  A backup is never older than one that
-    precedes it, and a gap between two backups counts as at most `max_gap`.  The age is negative if
-    the backup's date is in the future.
+    Clocks may jump, so the ages err on the young side.  A backup is never older than one that was
+    taken before it, and a gap between two backups counts as at most `max_gap`.  The age is negative
+    if the backup's date is in the future.
     """
     # From oldest to newest: move each date forward to the latest one so far that is in the past.
     dates = {}

@@ -302,6 +302,7 @@ class Follower(Stateful):
         A listing of the target should have shown the segments in `stored`, but showed only
         `remains`.  Segments that were stored after the listing began still count.
         """
+        # A run is a range of consecutive segments.  Keep the part of each that follows `stored`.
         stored_later = [
             run if run.after > stored.last else evolve(run, after=stored.last, since=stored.until)
             for run in self.runs

@@ -119,7 +119,8 @@ class Client:
         """Start or control an update of the members to the scheduler's flags."""
         # Send `without_backup` only if it is set, because older schedulers do not know it.
         fields = {"action": action, **({"without_backup": True} if without_backup else {})}
-        # A new rollout would be accepted only if some members still differ from the flags.
+        # The lambda tells whether some members still differ from the flags, because only then is a
+        # dry run accepted.  "pause" and "stop" have no outcome to wait for.
         finished = outcomes.rollout_outcome(lambda: not self.dry_run.rollout().refused)
         by_action = {"start": finished, "resume": finished, "undo": outcomes.rollout_undo_outcome}
         return self._start("rollout", fields, by_action.get(action), outcomes.rollout_steps)

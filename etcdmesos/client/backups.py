@@ -130,7 +130,7 @@ def verify_restore(selection: Selection, etcd: EtcdPrograms) -> TrialResult:
         result = trial_restore(
             repository, manifest, tools, threading.Event(), selection.config.seconds
         )
-    if result.log_matches is False:
+    if result.log_matches is False:  # None means that the change log was not compared
         raise NoBackup(f"{manifest.name} restores, but {result.log_failure}: take a new backup")
     return result
 
@@ -153,6 +153,7 @@ def verify_moment(selection: Selection, etcd: EtcdPrograms | None) -> Rebuilt:
         snapshot = selection.write(path)
         if etcd is not None:
             log = selection.folder.repository.log
+            # The trial compares the restored data with a hash that was stored with the change log.
             agreed_hash = log.newest_hash(selection.plan.base.name, snapshot.revision)
             with _restore_tools(selection, etcd) as tools, path.open("rb") as content:
                 try_snapshot(content, snapshot.size, tools, threading.Event(), agreed_hash)

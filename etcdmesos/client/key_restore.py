@@ -120,6 +120,7 @@ class KeyRestorePlan:
                 revision,
                 without_backup=without_backup,
             )
+            # `journal.begin` takes the backup.  `finish` adds the result to the event history.
             with journal:
                 result = self._restore_keys(database, self._options, on_progress, journal.begin)
                 journal.finish(result)

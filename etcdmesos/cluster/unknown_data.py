@@ -65,7 +65,7 @@ def placeholder_task(member: Member, record: Record) -> RecordedTask:
 
 
 def unread_leftover(member: Member, record: Record, unix_now: float) -> Leftover:
-    """Return the record's entry that keeps the data of `member`, which has not been read yet."""
+    """Return a record entry that keeps a former member's data, whose content is still unknown."""
     return Leftover(
         member=evolve(member, tasks=member.tasks or (placeholder_task(member, record),)),
         cluster_id="",  # unknown until the data is read

@@ -19,7 +19,7 @@ class NewFiles:
         self.files: list[Path] = []
 
     def create_folder(self, path: Path, *, private: bool = False) -> None:
-        """Create `path` and its parents.  A `private` folder belongs to the account."""
+        """Create `path` and its parents.  A `private` folder belongs to the services' user."""
         if path.is_dir():
             return
         self.create_folder(path.parent)
@@ -30,7 +30,7 @@ class NewFiles:
             self._chown_to_account(path)
 
     def create_file(self, path: Path, content: bytes, *, private: bool = False) -> None:
-        """Create a file.  Only the account can read a `private` one."""
+        """Create a file.  Only the services' user account can read a `private` one."""
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         self._undo.callback(_remove, path.unlink)
         with open(descriptor, "wb") as file:

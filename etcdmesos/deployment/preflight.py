@@ -126,6 +126,10 @@ class _Preflight:
         log_dir: str,
         flag_warnings: Sequence[str],
     ) -> None:
+        """Prepare the checks, which also report the caller's `size_error` and `flag_warnings`.
+
+        Whatever they open is closed with `resources`.
+        """
         self._config, self._resources, self._size_error = config, resources, size_error
         self._log_dir, self._flag_warnings = log_dir, flag_warnings
         self._now = datetime.now(UTC).timestamp()

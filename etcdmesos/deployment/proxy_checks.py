@@ -62,6 +62,7 @@ class _ProxyChecks:
         """Return the checks, each with its remedy and the earlier checks that it depends on."""
         # With -admin-urls, the proxy can find the scheduler without the Mesos master.
         needs = ("settings", "certificates", "credentials" if self._config.admin_urls else "master")
+        # A check's first tuple names the checks that must not fail.  It only waits for the second.
         return [
             Check("settings", self._check_settings, "correct the setting", local=True),
             Check("certificates", self._check_certificates, "", local=True),
@@ -81,6 +82,7 @@ class _ProxyChecks:
         return f"no warnings for the proxy of cluster {self._config.cluster_name}"
 
     def _check_certificates(self) -> str:
+        """Check the proxy's TLS files, and return a summary.  Warn if they expire soon."""
         self._files = files = read_tls_files(self._config)
         if files is None:
             return "the proxy does not use TLS"
@@ -114,6 +116,7 @@ class _ProxyChecks:
         if not reader.read((*SUMMARY_PATHS, *STATE_PATHS), StateParser(name)).frameworks:
             remedy = "start the scheduler, or check -cluster-name and -framework-name"
             message = f"{detector.leader_address()} has no framework {name}"
+            # With -admin-urls, the proxy can find the scheduler without the master, so only warn.
             if not self._config.admin_urls:
                 raise Problem(message, remedy)
             log.warning("%s: %s", message, remedy)
@@ -130,7 +133,7 @@ class _ProxyChecks:
 
     def _check_members(self) -> str:
         """Probe each member.  Raises if none is usable, and warns if only some are."""
-        lookup = self._lookup
+        lookup = self._lookup  # set by `_check_scheduler`
         if isinstance(lookup, ClusterNotFound):
             raise self._error(lookup.why, connection_errors=cluster_errors(lookup.why))
         identity = self._files.identity if self._files and self._config.cert_file else None

@@ -83,6 +83,7 @@ class StoredEvents:
         self._events = events
         self._store = store
         self._position = 0
+        """How far the changes in `events` have been read."""
         self._pieces: dict[str, _Piece] | None = None
         """The pieces by name, oldest first, or None before they are loaded."""
         self._open_piece = ""
@@ -104,6 +105,7 @@ class StoredEvents:
             self._load()
         changes, position = self._events.changes_since(self._position)
         own_entries = [entry for entry in changes if entry.origin == self._events.origin]
+        # An entry's `position` is that of its first occurrence, so a repeat does not raise it.
         if counts or any(entry.position > self._position for entry in own_entries):
             for entry in sorted(own_entries, key=lambda entry: entry.last_position):
                 if sum(map(len, self._lines.values())) > PIECE_BYTES:
@@ -136,6 +138,7 @@ class StoredEvents:
         self._start_new_piece()
         if pieces and len(data) < PIECE_BYTES:
             self._continued_piece = list(pieces)[-1]
+            # The keys are event IDs.  All copied lines go under 0.
             self._lines = {0: b"".join(line + b"\n" for line in data.splitlines())}
         self._events.merge_stored(entries)
 
@@ -147,7 +150,10 @@ class StoredEvents:
         self._lines = {}
 
     def _write_open_piece(self) -> None:
-        """Store the newest piece of the history, and delete the piece that it was copied from."""
+        """Store the piece of the event history that this scheduler is appending to.
+
+        If it began as a copy of the previous scheduler's last piece, that one is then deleted.
+        """
         assert self._pieces is not None
         data = b"".join(self._lines.values())
         self._store.write(self._open_piece, data)

@@ -307,7 +307,7 @@ class Operator:
     carries_out: tuple[type, ...] = (AnswerOperator,)
 
     def __init__(self, post: Post[Event]) -> None:
-        """`post` sends an event to the controller.
+        """Prepare to send operators' requests to the controller, as events through `post`.
 
         Each request is numbered to match its answer.
         """

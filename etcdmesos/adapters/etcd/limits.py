@@ -38,6 +38,7 @@ class LimitProber:
             # gRPC rejects a message by its announced length, and names the limit.
             if match := _TOO_LONG.search(self._error_for("KV/Range", b"", _MAX_GRPC_LENGTH)):
                 options["max-request-bytes"] = str(int(match[1]) - _GRPC_OVERHEAD)
+            # The index of the first rejected count is one less than that count, so it is the limit.
             counts = range(1, MAX_MEASURED_TXN_OPS + 1)
             options["max-txn-ops"] = str(bisect_left(counts, True, key=self._exceeds_max_txn_ops))
         return options
@@ -56,7 +57,10 @@ class LimitProber:
         raise StreamFailed(error)
 
     def _error_for(self, method: str, request: bytes, announced_length: int | None = None) -> str:
-        """Send `request`, and return etcd's error, or "" if there is none.  Raises StreamFailed."""
+        """Send `request`, and return etcd's error, or "" if there is none.  Raises StreamFailed.
+
+        `announced_length`, if given, is sent in place of the request's real length.
+        """
         responses = call_grpc(
             self.client_url,
             f"/etcdserverpb.{method}",

@@ -53,10 +53,11 @@ class TtlQueue:
         with self._changed:
             if not self._changed.wait_for(lambda: self._waiting, seconds):
                 return 0
+            # `_waiting` maps each lease with an unknown TTL to the revisions that use it.
             batch = itertools.islice(self._waiting.items(), LEASES_PER_BATCH)
             requested = {lease: tuple(revisions) for lease, revisions in batch}
             for lease in requested:
-                self._waiting.move_to_end(lease)
+                self._waiting.move_to_end(lease)  # if it fails, the others get their turn first
         ttls = request(list(requested))
         self._on_ttls(
             [

@@ -62,6 +62,7 @@ class EtcdUser:
         self._token_rejected = False
         """Whether a member has rejected the current token."""
         self._pause_until = 0.0
+        """When logins may resume after a wrong password, by time.monotonic()."""
         self._login_error = GatewayError(Outcome.REFUSED, "")
         """The error with which etcd last rejected the credentials."""
         self._lock = threading.Lock()
@@ -104,7 +105,7 @@ class EtcdUser:
                 self._token = ""
             if not error.lacks_access:
                 raise
-            if time.monotonic() < self._pause_until:
+            if time.monotonic() < self._pause_until:  # etcd has just rejected the credentials
                 raise self._login_error from error
             self._renew_token(authenticate, error, seconds)
         return call(self._token)

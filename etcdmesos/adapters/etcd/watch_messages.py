@@ -44,6 +44,7 @@ class WatchDecoder:
         Raises RevisionCompacted, GatewayError and StreamFailed.
         """
         response = Message(message)
+        # An encoded header begins with the cluster ID.
         if not response.get_bytes(_HEADER).startswith(self._header_start):
             raise GatewayError(Outcome.REFUSED, OTHER_CLUSTER)
         if compacted := response.get_int(_COMPACT_REVISION):
@@ -53,7 +54,7 @@ class WatchDecoder:
                 response.get_bytes(_CANCEL_REASON).decode(errors="replace").rpartition("desc = ")[2]
             )
             raise GatewayError(Outcome.REFUSED, reason or "the member cancelled the watch")
-        revisions: list[DecodedRevision] = []
+        revisions: list[DecodedRevision] = []  # each is (number, changes, lease IDs)
         for event in map(Message, response.get_repeated(_EVENTS)):
             raw_entry = event.get_bytes(_ENTRY)
             entry = Message(raw_entry)

@@ -112,7 +112,7 @@ class WatchedMember:
 
     def _read_users(self, deadline: Deadline) -> Users:
         """Return the auth revision, and whether authentication is enabled (None if unknown)."""
-        denied = self._needs_user(deadline)
+        denied = self._needs_user(deadline)  # whether etcd rejects a call without a token
         revision = self._auth_revision(deadline)
         # An accepted call proves that authentication is off, unless our certificate names a user.
         if denied or not self._certificate_names_user:
@@ -142,6 +142,7 @@ class WatchedMember:
             return 0
         match = _AUTH_REVISION.search(metrics)
         self._has_metrics = match is not None
+        # A known revision is reported as at least 1, because 0 stands for unknown.
         return max(1, int(float(match[1]))) if match else 0
 
     def _auth_enabled_by_login(self, deadline: Deadline) -> bool | None:
@@ -155,7 +156,7 @@ class WatchedMember:
         except GatewayError as error:
             if not error.lacks_access:
                 return False if is_auth_disabled_error(str(error)) else None
-        return True
+        return True  # etcd has checked the login, so authentication is on
 
     def _needs_user(self, deadline: Deadline) -> bool:
         """Return whether etcd denies a call that has no token.

@@ -33,12 +33,12 @@ def find_common_revision(
             number = revision.number
             if number > facts.revision:
                 return facts.revision, chain([revision], revisions)
-            if number > facts.compacted:
+            if number > facts.compacted:  # compacted revisions cannot be compared
                 snapshot_changes = snapshot_changes or _changes_from(database.reader, number)
                 if next(snapshot_changes, None) != revision.changes:
                     return number - 1, chain([revision], revisions)
     if number < last <= facts.revision:
-        raise MissingRevision(last)
+        raise MissingRevision(last)  # `revisions` ended early, so the comparison is incomplete
     return facts.revision, revisions
 
 

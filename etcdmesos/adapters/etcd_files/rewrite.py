@@ -117,6 +117,7 @@ def rewrite(
             )
             compacted = 0 < max_bytes < size + HASH_BYTES
             if compacted:
+                # The open descriptor can still read the first version after `to` is replaced.
                 uncompacted = Reader(file.fileno())
                 file = stack.enter_context(_create_file(to))
                 size = _write_compacted(file, uncompacted, revision)
@@ -136,6 +137,7 @@ def remove_leased(source: Path, to: Path) -> WrittenSnapshot:
     """
     with _open_verified(source) as database, _create_file(to) as file:
         revision = database.facts.revision
+        # Empty the leases' bbolt bucket, and the buckets that are never restored.
         emptied = {buckets.LEASES, *buckets_from(Origin.NOWHERE)}
         size = _write_compacted(file, database.reader, revision, emptied)
         return WrittenSnapshot(
@@ -193,9 +195,11 @@ def _write_with_history(
     keep: int,
     emptied: Collection[bytes],
 ) -> tuple[int, int, dict[int, int]]:
-    """Write the history of `database`, followed by `revisions`.  See `rewrite` for the arguments.
+    """Write the history of `database`, followed by `revisions`.  The result is a bbolt file.
 
-    Returns the final revision, the size in bytes and the guessed TTLs.
+    `until` is the revision of the result, and `keep` the last one to take from `database`; 0 means
+    no limit.  The `emptied` buckets lose their entries.  Returns the final revision, the size in
+    bytes, and the lease TTLs that had to be guessed.
     """
     source, facts = database.reader, database.facts
     writer = Writer(file, source.meta.page_size)
@@ -238,6 +242,8 @@ def _copy_keys(source: Reader, keys: Tree, revision: int) -> int:
     """Copy the entries up to `revision`.  Returns the revision of the last one, or 0."""
     end = buckets.first_key_of_revision(revision + 1)
     newest = b""
+    # An entry's name (its bbolt key) encodes its revision.  Leaf pages are copied whole, except
+    # for the one that reaches `end`.
     for _, leaf in source.leaves(buckets.KEYS):
         first, last = bbolt.first_and_last_name(leaf)
         if not newest < first <= last:
@@ -382,6 +388,7 @@ def _write_compacted(
     writer = Writer(file, source.meta.page_size)
     last_revision_start = buckets.first_key_of_revision(revision)
     keys = Tree(writer)
+    # An entry is (name, value), and the names sort by revision.
     entries = chain(
         takewhile(lambda entry: entry[0] < last_revision_start, live_entries(source, revision)),
         (entry for entry in source.entries(buckets.KEYS) if entry[0] >= last_revision_start),

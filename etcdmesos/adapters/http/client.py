@@ -338,7 +338,7 @@ def _prepare_request(
     method: str, target: SplitResult, headers: Mapping[str, str]
 ) -> http.client.HTTPConnection:
     """Return a client with the request line and the headers buffered.  Raises NotConnected."""
-    client = http.client.HTTPConnection("")
+    client = http.client.HTTPConnection("")  # no host, because the caller supplies the socket
     path = (target.path or "/") + (f"?{target.query}" if target.query else "")
     try:
         client.putrequest(method, path, skip_host=True, skip_accept_encoding=True)

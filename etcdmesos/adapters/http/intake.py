@@ -139,7 +139,7 @@ class _Body:
             raise UploadInterrupted(f"the executor sent nothing for {IDLE_SECONDS:g} s") from None
         except (ClientDisconnect, CancelledError):
             raise UploadInterrupted("the connection to the executor was lost") from None
-        except RuntimeError:
+        except RuntimeError:  # the event loop is closed
             reading.close()
             raise UploadInterrupted("the scheduler is stopping") from None
 

@@ -250,7 +250,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
                 raise
             except StreamEnded as ended:
                 if self._events.established:
-                    raise
+                    raise  # the retry did subscribe, and its stream ended later
                 raise StreamEnded(
                     f"{refused}; retrying without a principal also failed: {ended}"
                 ) from ended
@@ -371,7 +371,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         pymesos silently drops a call when it is not subscribed.  This method raises NotSent
         instead.
         """
-        self._call_reached_send = False
+        self._call_reached_send = False  # `_send` sets this, unless pymesos drops the call
         if not self._subscribed:
             raise NotSent("not subscribed")
         method(*arguments)

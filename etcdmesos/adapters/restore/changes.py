@@ -93,7 +93,10 @@ def _open_log(
     recent: Segment | None,
     expected: str = "",
 ) -> Log:
-    """Open the change log of the command's cluster.  Fail if the backup `expected` is missing."""
+    """Open the change log of the command's cluster.  Fail if the backup `expected` is missing.
+
+    It consists of the segments in `repository`, and of `recent`, the part that is in memory.
+    """
     catalogue = repository.catalogue(expected)
     view = RepositoryView(catalogue, repository.log, recent, command.suspect_logs)
     return view.log_of_cluster(command.cluster_id)
@@ -121,8 +124,9 @@ class ChangesPort(Port):
         certificate: bytes = b"",
         cache: CatalogueCache | None = None,
     ) -> None:
-        """`relay` serves revisions to executors at `address`, with TLS under `certificate`.
+        """Create the handler of the commands that look up and serve the change log's revisions.
 
+        `relay` serves them to executors at `address`, with TLS under `certificate`.
         `opener` opens the cluster's backup folder.  `recent` returns the log's part in memory.
         """
         stored = OrderedWorker("stored-changes")

@@ -37,7 +37,7 @@ class RestorePort(Port):
         snapshots: Snapshots,
         certificate: bytes = b"",
     ) -> None:
-        """`snapshots` finds and builds snapshots.
+        """Create the handler of a restore's commands.  `snapshots` finds and builds snapshots.
 
         `relay` serves them to executors at `address` (http://host:port), and over TLS too if there
         is a `certificate`.

@@ -198,7 +198,7 @@ class ZooKeeperStore:
         """
         self._raise_if_closed()
         expected = self._last_valid_stat
-        if expected is None:
+        if expected is None:  # this store knows of no record, so there must be none
             if self._exists(self._record_path):
                 raise self._conflict()
             return
@@ -313,11 +313,14 @@ class ZooKeeperStore:
             raise
 
     def _request_on_record(self, request: Callable[[KazooClient], Any]) -> Any:
-        """Send a request that needs the record's znode, but does not change its data."""
+        """Send a request that lists or creates children of the record's znode, before a write.
+
+        Returns its result.  Raises SaveConflict if the record's znode has been deleted.
+        """
         try:
             return self._session.send_request(request)
         except NodeExistsError:
-            return None  # an earlier write left its marker znode (pin), so reuse that
+            return None  # the child to create is left from an earlier write, so reuse it
         except NoNodeError as error:
             raise self._conflict() from error
         except (AnswerLost, NotConnected, KazooException) as error:
@@ -391,7 +394,7 @@ class RecordGuard:
     """
 
     def __init__(self, session: ZooKeeperSession, folder: str, post: Post[Event]) -> None:
-        """Start guarding `folder`, which is `/path/<framework name>`.
+        """Start a thread that keeps the ACLs of `folder` (`/path/<framework name>`) restricted.
 
         The caller owns `session`.
         """

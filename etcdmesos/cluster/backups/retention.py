@@ -21,6 +21,7 @@ def plan_backup_retention(context: Context) -> Context:
     expired = gate.expired_backups(model)
     if view.deletion_failure and not expired:  # nothing is left to delete, so stop reporting it
         return context.update(backups=evolve(view, deletion_failure=""))
+    # `delete_backup` may send no command, so try the candidates until a deletion has begun.
     for name in expired[:MAX_DELETION_CANDIDATES]:
         context = gate.delete_backup(context, name)
         if context.model.under_way(DeleteBackup):

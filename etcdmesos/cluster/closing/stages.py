@@ -85,7 +85,7 @@ def _plan_closed(context: Context, closure: Closure) -> Context:
     If the backup target lacks a change, go back to storing it.  Otherwise, if writes may be
     possible, raise the etcd alarm that stops them again.
     """
-    follower = context.model.follower
+    follower = context.model.follower  # it copies etcd's writes to the change log
     written_after_closing = follower.tail is not None and follower.tail.last > closure.revision
     if new_backup_reason(follower) or written_after_closing:
         return decide(decisions.CLOSURE, context, decisions.MarkOutdated())
@@ -202,7 +202,7 @@ def handle_writes_stopped(context: Context) -> Context:
         return _set_failure(context, "a member of another cluster has answered")
     context = _set_failure(context, "")
     if event.revision <= closure.revision:
-        return context
+        return context  # this revision, or a later one, is already saved
     return decide(decisions.CLOSURE, context, decisions.FinalRevisionRead(revision=event.revision))
 
 
@@ -218,6 +218,7 @@ def handle_closing_alarm_outcome(context: Context, command: Command) -> Context:
     stage = closure.stage if closure is not None and model.may_change_record else None
     denied = isinstance(event, CommandFailed) and is_access_denied(reason)
     if isinstance(command, AllowWrites):
+        # Reopening the cluster waits for this answer, and for the alarm to be gone.
         answered = stage is ClosureStage.RESUMING and (denied or isinstance(event, CommandDone))
         view = evolve(model.closing, failure=reason, disarm_answered=answered)
         return context.update(closing=view)

@@ -115,6 +115,7 @@ def _inventory_of(model: Model, framework_id: str) -> MesosInventory:
     volumes = []
     for agent in state.idle_volumes:
         for volume in agent.resources:
+            # The ID of a member's volume is "<member name>.<framework ID>".
             name, _, volume_framework_id = volume_id(volume).partition(".")
             if volume_framework_id == framework_id and name and member_name(name) == name:
                 volumes.append(member_from_volume(agent, name, volume.amount))

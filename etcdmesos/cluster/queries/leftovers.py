@@ -53,6 +53,7 @@ def stop_is_overdue(model: Model, leftover: Leftover) -> bool:
     """
     settings = model.settings
     resend_interval = settings.order_again
+    # A "hold" is the command to stop etcd.  The first one is not a resend.
     resends = leftover_view_of(model, leftover).unconfirmed_holds - 1
     timeout = settings.grace + settings.hold_patience
     return stop_confirmation(model, leftover) is None and resends * resend_interval >= timeout

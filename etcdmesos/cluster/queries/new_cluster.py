@@ -75,8 +75,8 @@ def new_cluster_blocker(model: Model) -> Reason | None:
     # An agent that has yet to register again may run the tasks of such a framework.
     if master_state.outstanding_agents:
         return Reason(Code.WAITING_FOR_AGENTS, count=master_state.outstanding_agents)
-    if (namesake := name_conflict_blocker(model)) is not None:
-        return namesake
+    if (name_conflict := name_conflict_blocker(model)) is not None:
+        return name_conflict
     if record.origin is Origin.EMPTY and (frameworks := frameworks_with_volumes(model)):
         return Reason(Code.EARLIER_CLUSTER_HAS_VOLUMES, frameworks=frameworks)
     cluster_existed = record.origin is Origin.ESTABLISHED
@@ -88,7 +88,7 @@ def name_conflict_blocker(model: Model) -> Reason | None:
     master_state = model.mesos.master_state
     if master_state is None:
         return None
-    for framework in master_state.frameworks:
+    for framework in master_state.frameworks:  # only those with this name are listed
         tasks = tuple(sorted(task.id for task in framework.tasks))
         # ACLs may hide the tasks, but their use of resources still shows.
         has_tasks = tasks or framework.uses_agents

@@ -202,10 +202,10 @@ def record_attempt(context: Context) -> Context:
         began=model.unix_time(context.now),
         why=begun.why,
         by_operator=begun.by_operator,
-        unproven=begun.unproven,
-        member=begun.member,
-        point=begun.point,
-        before=begun.before,
+        unproven=begun.unproven,  # go ahead even if unreachable members could still serve
+        member=begun.member,  # the operator's choice of survivor, if any
+        point=begun.point,  # set if a backup is to replace the running cluster's data
+        before=begun.before,  # in that case, a backup of the data that is being replaced
         undo_pending=bool(begun.before),
         details=begun.details,
     )
@@ -286,7 +286,8 @@ def choose_backup(context: Context) -> Context:
 def drop_backup(context: Context) -> Context:
     """Forget the backup that the reseed was to start from, so that it chooses its data again.
 
-    If the event gives a reason, this reseed no longer combines a backup with the change log.
+    If the event gives a reason, it is saved as a failure.  That keeps this reseed from trying again
+    to replay the change log into a backup.
     """
     why = event_of(context, BackupDropped).why
     failures = _current_reseed(context).failures
@@ -327,7 +328,7 @@ def choose_seed(context: Context) -> Context:
         bump=revision_bump(model, snapshot.revision, _current_reseed(context).generation),
     )
     report = recovery_report(model, best.member)
-    uses_own_data = _current_reseed(context).point is None
+    uses_own_data = _current_reseed(context).point is None  # `point` is a backup to start from
     # A backup must have only committed writes, as the change log may continue it.
     if uses_own_data and chosen.tail is None:
         term = report.term if report else 0
@@ -345,7 +346,7 @@ def _record_change_log_result(context: Context, best: Candidate) -> Context:
     reseed = _current_reseed(context)
     assert best.snapshot is not None
     if reseed.cluster_was_serving:
-        return context  # a rollback does not recover newer writes
+        return context  # this is a restore over a running cluster, which recovers no newer writes
     uses_own_data = reseed.point is None
     if uses_own_data:
         context = context.update_reseed(survivor_revision=_revision_before_extension(model, best))
@@ -408,7 +409,8 @@ def discard_failed_seed(context: Context) -> Context:
 def release_members(context: Context) -> Context:
     """Abandon the reseed, and let all members start etcd on their own data again.
 
-    The command has a new generation, so that executors ignore older commands that arrive late.
+    This only updates the state.  It begins a new generation, so that executors ignore the reseed's
+    earlier commands if they arrive late.
     """
     why = event_of(context, ReleaseNeeded).why
     point = _current_reseed(context).point

@@ -53,7 +53,7 @@ def plan_restore(context: Context) -> Context:
     """Apply the next decision about the restore, or else send the commands of its current stage."""
     reseed = context.model.record.reseed
     if reseed is not None and reseed.is_rollback:
-        return plan_reseed(context)
+        return plan_reseed(context)  # a restore over a running cluster is carried out as a reseed
     context = _update_stage_timer(context)
     restore = context.model.record.restore
     if restore is None or restore.stage is RestoreStage.FAILED:
@@ -168,6 +168,7 @@ def _decide_without_placement(model: Model, restore: Restore, now: float) -> Dec
     if now < all_offers_seen_at:
         return NotYet(all_offers_seen_at)
     if names_with_returned_data(model, now):
+        # A lost member's data is back.  That ends an automatic restore, but not an operator's.
         return NotYet() if restore.by_operator else d.DataReturned()
     return d.DataSearchNeeded()
 
@@ -252,7 +253,7 @@ def _send_stage_commands(context: Context, restore: Restore) -> Context:
         return _remember_earlier_volumes(context)
     if restore.stage not in (RestoreStage.FETCHING, RestoreStage.SEEDING):
         return context
-    member = context.model.record.members[0]
+    member = context.model.record.members[0]  # the only member, which restores the backup
     deadline = _stage_deadline(context.model, restore)
     if restore.stage is RestoreStage.SEEDING and seed_started(context.model, member):
         return plan_verification(context, member)

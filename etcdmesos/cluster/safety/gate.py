@@ -350,6 +350,7 @@ def _may_disarm_etcd_alarm(model: Model, act: acts.DisarmEtcdAlarm, _now: float)
     corrupt_all_removed = bool(record.corrupt_removed) and not any(
         m.corrupt for m in record.members
     )
+    # The scheduler itself raises a "closing" alarm to keep a cluster read-only for a move.
     return _grant_if(
         corrupt_all_removed and all_voters_agree(model) and not is_closing_alarm(act.alarm)
     )
@@ -625,9 +626,9 @@ def seed_command(
 
 
 def discard_command(model: Model, act: acts.DeleteReseedFiles, now: float) -> orders.Order | None:
-    """Return the command to list the data that reseeds left in a sandbox, or None if not granted.
+    """Return the command to delete old data that reseeds left in a sandbox, or None if unsafe.
 
-    The command also deletes the data of the generations below `act.before`.
+    It deletes the data of the generations below `act.before`, and lists what remains.
     """
     if not allows(model, act, now):
         return None

@@ -186,7 +186,8 @@ def wait_for_backup_list(model: Model, now: float) -> Wait | None:
 def with_origin(record: Record, settings: Settings) -> Record:
     """Return `record` with the source of its data: -rebuild-record, -adopt or -restore-from.
 
-    Only a record that has no cluster yet is changed.
+    Only a record that has no cluster yet is changed.  The saved source keeps a later scheduler
+    without the flag from bootstrapping an empty cluster.
     """
     if is_new(record) and settings.origin_flag not in ("", backup_notes_of(record).origin_flag):
         # The flag is new or has changed, so forget the backups that blocked the previous flag.

@@ -531,7 +531,11 @@ class CheckBackup(Paced):
 
     @property
     def request(self) -> Request:
-        """Return the request that selects the backup in the repository that `source` names."""
+        """Return the request that selects the backup in the repository that `source` names.
+
+        Only a plain `latest` is limited to the backups of `owner`.  Backups that are known to be
+        damaged (`refused`) are skipped.
+        """
         return Request(
             source=self.source.without_folder,
             origin=self.origin,

@@ -22,8 +22,9 @@ LOW_INDEX_WARNING_SECONDS = 24 * 3600.0
 def auth_token_warnings(model: Model, now: float) -> Iterator[Reason]:
     """Warn if clients with an auth token from before a reseed or restore may hang.
 
-    One warning is for a recent recovery.  Another is for members whose executor may be too old to
-    prevent that next time.
+    A simple token contains a raft index, and requests hang until the new cluster reaches it.  One
+    warning is for a recent recovery that left the index low.  Another is for members whose executor
+    may be too old to raise the index next time.
     """
     if not auth_enabled(model):
         return

@@ -292,7 +292,7 @@ def _restore_progress(model: Model, _now: float) -> Progress | None:
     """Return the progress of the restore or rollback, or None if there is none."""
     restore = active_restore(model)
     if restore is None:
-        return _rollback_progress(model)
+        return _rollback_progress(model)  # a restore over a running cluster is tracked separately
     if restore.stage is RestoreStage.ENDING:
         return Progress("abandoning a restore attempt", ("stop its task",), steps_done=0)
     stages = {
@@ -308,7 +308,8 @@ def _restore_progress(model: Model, _now: float) -> Progress | None:
 def _rollback_progress(model: Model) -> Progress | None:
     """Return the progress of a restore over a running cluster, or None if there is none.
 
-    During the first two steps, the rollback is a pending request.  Then it is saved as a reseed.
+    Such a restore is called a rollback.  During the first two steps, it is a pending request.  Then
+    it is saved as a reseed.  The "undo backup" preserves the data that the rollback replaces.
     """
     request = model.pending_rollback()
     reseed = model.record.reseed

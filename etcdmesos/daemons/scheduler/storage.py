@@ -53,7 +53,8 @@ class ZooKeeperElection:
     def start(self, post: Post[Event], contender: Contender, /) -> None:
         """Join the schedulers' leader election, and watch which others take part."""
         if self._sets_acls:
-            # The guard sets the ACLs of the saved state before it passes on an election win.
+            # The guard restricts the saved state's ACLs while this scheduler leads.  It learns of
+            # that from the election's events, which it passes on.
             guard = RecordGuard(self._session, self._path, post)
             self._resources.callback(guard.close)
             post = guard.forward_election_event

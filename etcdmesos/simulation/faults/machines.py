@@ -78,6 +78,7 @@ class AllPowerLost(Fault):
         return bool(_powered_agents(world)) and self.pick % 4 == 0
 
     def inject(self, world: World) -> None:
+        """Power off all running agents at once, and power them on again after `seconds`."""
         agents = _powered_agents(world)
         for agent in agents:
             world.mesos.power_off(agent)
@@ -293,6 +294,7 @@ class VolumeDestroyed(Fault):
         volume = executor.container.volume.rpartition("/")[2]
 
         def undo() -> None:
+            """End the fault: the volume is destroyed, and the agent is offered to us again."""
             world.mesos.destroy_volume(host, volume)
             offered_elsewhere.discard(host)
 

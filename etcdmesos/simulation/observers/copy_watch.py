@@ -78,7 +78,7 @@ class CopyWatch:
         self._census_by_seed: dict[str, f.Census] = {}
         """The copies that existed when each seed command was first sent, by its token."""
         self._undo_backup = ""
-        """The backup that the last seed's scheduler offers as the undo of its rollback."""
+        """The backup taken just before a rollback, which is a restore over a running cluster."""
         self._uncopyable: set[str] = set()
         """The keys in data that could not be copied since the last request for a rollback."""
         self._launched_tokens: list[str] = []
@@ -95,6 +95,7 @@ class CopyWatch:
         """What the product destroyed while no quorum had a copy of its own."""
         self._declared_gone: set[DataDirectory] = set()
         self._unnoticed_until: dict[DiskContent, float] = {}
+        """When the scheduler should have noticed each data directory on a disk mounted late."""
         self._created_at: dict[DataDirectory, float] = {}
         self._record_rolled_back_to = math.inf
         """A fault has destroyed what the record said of data that was created after this time."""
@@ -115,11 +116,13 @@ class CopyWatch:
             )
         if any(isinstance(command, c.SendMessage) for command in fact.step.commands):
             reseed = fact.step.model.record.reseed
+            # A rollback restores over a running cluster.  `before` backs up the replaced data.
             self._undo_backup = reseed.before if reseed is not None else ""
-        if self._announced_index < len(self._clusters) - 1:
+        clients_not_yet_sent_to_newest_cluster = self._announced_index < len(self._clusters) - 1
+        if clients_not_yet_sent_to_newest_cluster:
             self._detect_announcement(fact)
         if fact.step.model.phase == "healthy":
-            self._record_rolled_back_to = math.inf
+            self._record_rolled_back_to = math.inf  # the record knows of all current data again
             self.reachability.on_cluster_healthy()
 
     def _on_request_accepted(self, request: Event, *, serving: bool) -> None:
@@ -131,7 +134,7 @@ class CopyWatch:
             self._world.see(f.LossAccepted(request="reseed", member=request.member))
         elif isinstance(request, e.RestoreAsked):
             rollback = request.over_living and serving
-            self._uncopyable.clear()
+            self._uncopyable.clear()  # forget the keys that could not be copied before this request
             self._world.see(
                 f.LossAccepted(request="restore -over-living" if rollback else "restore")
             )
@@ -145,7 +148,8 @@ class CopyWatch:
     def _write_off_members(self, request: e.ReleaseAsked | e.DeclareDeadAsked) -> None:
         """Stop counting the data of the members that the operator releases or declares dead.
 
-        If a member on a Mesos agent is declared dead, only its machine's outage is backdated.
+        The exception is a member on a Mesos agent that is declared dead.  Its data still counts,
+        but its machine is treated as having been unreachable for the whole reseed timeout.
         """
         stored = [
             _StoredData(host, path, data)
@@ -171,7 +175,10 @@ class CopyWatch:
         self._declared_gone |= {item.data for item in stored if sandbox_of(item.path) in folders}
 
     def _detect_announcement(self, fact: f.Stepped) -> None:
-        """Ask `/members`, as a client does, whether a newer cluster serves."""
+        """Report a cluster as announced when the scheduler's `/members` first sends clients to it.
+
+        `_clusters` is in order of creation, and `_announced_index` marks the last announced one.
+        """
         newer = self._clusters[self._announced_index + 1 :]
         ready = [p for p in self._world.etcd.processes if p.ready and p.cluster_id in newer]
         if not ready:
@@ -195,12 +202,12 @@ class CopyWatch:
         message = orders.decode(command.data) if isinstance(command, c.SendMessage) else None
         if isinstance(message, orders.Seed) and message.token not in self._census_by_seed:
             census = self.census()
-            if self._undo_backup:
+            if self._undo_backup:  # taken of a running cluster that a restore is replacing
                 undo = self._world.observer.log.keys_saved_with(self._undo_backup)
                 census = evolve(census, undo=undo, uncopyable=frozenset(self._uncopyable))
             logged = tuple(self._copies_with_change_log())
             self._census_by_seed[message.token] = evolve(census, copies=(*census.copies, *logged))
-        if isinstance(message, orders.Release):
+        if isinstance(message, orders.Release):  # lets an etcd run that a reseed kept stopped
             for executor in self._world.executors.running:
                 if (
                     executor.container.executor_id == message.task_id
@@ -244,14 +251,16 @@ class CopyWatch:
         if process.directory is not None:
             self._created_at.setdefault(process.directory, self._world.clock.now)
         if process.cluster_id in self._clusters or process.options.name == f.NAMESAKE:
-            return
-        token = process.options.token
+            return  # already reported, or the member belongs to another framework
+        token = process.options.token  # etcd's --initial-cluster-token
         if token in self._abandoned_tokens:
             return
         if token in self._launched_tokens:
             # Earlier tokens that no seed has used belong to abandoned bootstraps.
             earlier_tokens = self._launched_tokens[: self._launched_tokens.index(token)]
             self._abandoned_tokens.update(set(earlier_tokens) - self._census_by_seed.keys())
+        # A census lists all copies of the data.  For a reseed or restore, use the one that was
+        # taken when its first member (the seed) was told to start.
         census = self._census_by_seed.get(token) or self.census()
         self._clusters.append(process.cluster_id)
         self._world.see(
@@ -290,6 +299,7 @@ class CopyWatch:
         if not isinstance(content, DataDirectory) or not self._is_intact(content):
             return
         folder = sandbox_of(path)
+        # "Released" means that etcd-mesos has deleted it, or has allowed Mesos to do so.
         volume = folder.rpartition("/")[2] in self._released_volumes
         # A disk that is wiped while its machine is off is a fault, whatever was on it.
         if not host.up or not (volume or self._released_paths & {folder, path}):
@@ -304,13 +314,13 @@ class CopyWatch:
         # Deleting a current member's sandbox is harmless while a quorum still has its data.
         if in_use and not needed and not volume:
             return
-        former = (
+        former_members_copies = (
             self._as_copy(other)
             for other in self._intact_directories()
             if not self._is_in_use(other.data)
         )
         copy = self._as_copy(stored)
-        others = (*self._durable_copies(), *(() if in_use else former))
+        others = (*self._durable_copies(), *(() if in_use else former_members_copies))
         if needed:
             self._destroyed.append(stored)
         self._world.see(
@@ -377,8 +387,9 @@ class CopyWatch:
     def _can_be_found(self, stored: _StoredData) -> bool:
         """Return whether a scheduler could find this data, although the record may have lost it.
 
-        Until the cluster is healthy again, a forgotten sandbox is known only through the executor
-        that runs in it.  Mesos always shows a volume.
+        A fault may replace the record with an older one, which lacks the data created since.  Until
+        the cluster is healthy again, such a sandbox is known only through the executor that runs in
+        it.  Mesos always shows a volume.
         """
         if stored.destroyed or self._created_at.get(stored.data, 0.0) < self._record_rolled_back_to:
             return True
@@ -414,8 +425,8 @@ class CopyWatch:
     def _copies_by_cluster(self) -> Iterator[tuple[f.Copy, int]]:
         """Yield the current members' usable data and all backups, each with its cluster ID."""
         for stored in (*self._intact_directories(), *self._destroyed):
-            sound = not _has_wrong_values(stored.data)
-            if sound and self._is_in_use(stored.data) and self._can_be_found(stored):
+            uncorrupted = not _has_wrong_values(stored.data)
+            if uncorrupted and self._is_in_use(stored.data) and self._can_be_found(stored):
                 yield self._as_copy(stored), stored.data.cluster_id
         storage = self._world.storage
         if storage is None:
@@ -469,13 +480,13 @@ class CopyWatch:
 
     def _copy_at(self, endpoint: str, name: str, keys: frozenset[str]) -> f.Copy:
         """Describe a copy of the cluster's data at `endpoint`, with that machine's reachability."""
-        absence = self.reachability.outage(endpoint)
+        outage = self.reachability.outage(endpoint)
         return f.Copy(
             name=name,
             keys=keys,
-            reachable=not absence.ongoing,
-            away=absence.seconds,
-            longest_away=absence.longest,
+            reachable=not outage.ongoing,
+            away=outage.seconds,
+            longest_away=outage.longest,
         )
 
     def _data_by_member(
@@ -492,7 +503,7 @@ class CopyWatch:
         lists too.
         """
         if self._announced_index < 0:
-            return ()
+            return ()  # clients have not been directed to any cluster yet
         cluster = self._clusters[self._announced_index]
         voters = self._members.voters(cluster)
         stored = self._data_by_member(cluster, tuple(self._destroyed))

@@ -266,7 +266,7 @@ def _note_command(ledger: Ledger, fact: f.CommandSent) -> None:
             ledger.launched[task.id] = generation
             ledger.agent_of_task[task.id] = task.agent_id
             spec = MemberSpec.from_json(task.data)
-            if spec.restores and spec.data_from:
+            if spec.restores and spec.data_from:  # it only keeps or reads data, and runs no etcd
                 ledger.readers.add(task.id)
 
 
@@ -297,8 +297,8 @@ def _note_save(ledger: Ledger, fact: f.Stored) -> None:
 
 
 def _note_reseed(ledger: Ledger, before: Record | None, after: Record) -> None:
-    """Note from two successive records that a reseed has finished or is starting its new cluster,
-    and which executors have not confirmed that their etcd is stopped."""
+    """Note in the ledger how far a reseed has come between two successively saved records."""
+    # A reseed has finished if the generation has changed, and has a reseed report.
     if before is not None and before.reseed is not None and before.generation != after.generation:
         report = after.reseeds[-1] if after.reseeds else None
         if report is not None and report.generation == after.generation:
@@ -307,13 +307,13 @@ def _note_reseed(ledger: Ledger, before: Record | None, after: Record) -> None:
     reseed = after.reseed
     if reseed is None:
         return
-    if reseed.stage is ReseedStage.SEEDING:
+    if reseed.stage is ReseedStage.SEEDING:  # the new cluster's first member is being started
         if reseed.generation not in ledger.seeds:
             writer = ledger.knowledge_of(ledger.writer)
             writer.seeding_at = writer.now
         ledger.seeds[reseed.generation] = reseed
     for member in after.members:
-        if member.name in reseed.disobedient:
+        if member.name in reseed.disobedient:  # it has not confirmed that its etcd is stopped
             ledger.unconfirmed_holds |= {task.executor_id for task in member.tasks}
 
 

@@ -63,11 +63,12 @@ def _note_record_rebuilt(ledger: Ledger, record: Record) -> None:
     _reset_ledger_to(ledger, record)
     if not record.cluster_id:
         return
+    # If it describes a cluster that had been replaced, that cluster's members are current again.
     ledger.removed_members -= ledger.members_of_replaced_cluster.pop(record.cluster_id, set())
-    first = ledger.generation_of_cluster.get(record.cluster_id, record.generation)
-    ledger.renumbered[record.generation] = first
+    original_generation = ledger.generation_of_cluster.get(record.cluster_id, record.generation)
+    ledger.renumbered[record.generation] = original_generation
     ledger.generation_of_token.setdefault(record.cluster_token, record.generation)
-    ledger.restores.ever_current.add(first)
+    ledger.restores.ever_current.add(original_generation)
 
 
 def _reset_ledger_to(ledger: Ledger, record: Record) -> None:
@@ -77,6 +78,7 @@ def _reset_ledger_to(ledger: Ledger, record: Record) -> None:
     for member in (*record.members, *record.lost_members):
         ledger.generation_of[member.name] = member.generation
     ledger.damage.keep_marks_of(_current_and_former_members(record))
+    # Note the names, and the generations of reseeds and restores, that `record` does not know of.
     ledger.forgotten_names = set(_names_newer_than(ledger, record))
     attempts = {*ledger.seeds, *ledger.restores.attempts}
     ledger.forgotten_generations = {attempt for attempt in attempts if attempt > record.generation}
@@ -89,6 +91,7 @@ def _current_and_former_members(record: Record) -> tuple[Member, ...]:
 
 def _names_newer_than(ledger: Ledger, record: Record) -> Iterator[str]:
     """Yield the used member names and task IDs that are too new for `record` to know of."""
+    # Both end in a counter, which `task_number` reads: etcd-3-2 is the second task of etcd-3.
     members = filter(OWN_MEMBER_NAME.fullmatch, ledger.generation_of)
     yield from (name for name in members if task_number(name) >= record.next_member)
     last_task_number = {
@@ -100,7 +103,11 @@ def _names_newer_than(ledger: Ledger, record: Record) -> Iterator[str]:
 
 
 def _forget_reused_names(ledger: Ledger, record: Record) -> None:
-    """Forget the earlier use of names that were lost with a record, if `record` reuses them."""
+    """Erase the ledger's history of the member names and task IDs that `record` may reuse.
+
+    After a record is lost or rolled back, the scheduler cannot know that the `forgotten_names` were
+    used before.  So the oracles must treat them as new.
+    """
     names = {member.name for member in record.members}
     names |= {task.id for member in _current_and_former_members(record) for task in member.tasks}
     for name in names & ledger.forgotten_names:
@@ -142,7 +149,7 @@ def _switch_framework_history(ledger: Ledger, record: Record) -> None:
     """
     if not _current_and_former_members(record) or record.framework_id == ledger.framework_id:
         return
-    if ledger.record_replaced:
+    if ledger.record_replaced:  # a fault has rolled back or deleted the record
         restores = ledger.restores
         ledger.other_frameworks[ledger.framework_id] = _framework_fields(ledger)
         saved_fields = ledger.other_frameworks.pop(record.framework_id, None)

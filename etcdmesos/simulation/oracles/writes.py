@@ -34,10 +34,11 @@ def losses_are_admitted(ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that a reseed loses no write that its source member had committed, and none up to the
     revision that it reports as preserved."""
     if fact.keys is None:
-        return
+        return  # no cluster serves, so there are no keys to check
+    # `generation` is that of the cluster which the reseed replaced.
     for generation, reseed in ledger.committed_reseeds.items():
         if ledger.restores.restored_since(reseed.generation):
-            continue  # what a backup does not hold is missing, whatever the seed had
+            continue  # a later restore from a backup may have lost the writes
         chosen = reseed.attempt.chosen
         for key, write in ledger.acknowledged.items():
             if key in fact.keys or ledger.generation_of_token.get(write.token) != generation:
@@ -84,14 +85,16 @@ def liveness_problem(fact: Settled, model: Model) -> str:
             return f"reported healthy while etcd lists {fact.voters} voters, {fact.listed} members"
         return "" if _blocked_by_data_mismatch(fact, model) else _adoption_problem(record)
     if Code.REBUILDING_RECORD in _reason_codes(fact, model):
+        # A lost record can be rebuilt if etcd has a leader, or if a member's data still exists.
         possible = fact.commits or fact.rebuildable
         return "the record is not rebuilt, although a member's data is intact" if possible else ""
-    if fact.namesake and Code.CLUSTER_EXISTED in _reason_codes(fact, model):
+    other_framework_has_same_name = fact.namesake
+    if other_framework_has_same_name and Code.CLUSTER_EXISTED in _reason_codes(fact, model):
         return ""  # only the operator knows whose data the other framework had
     if _blocked_by_volumes(fact, model) or _blocked_by_data_mismatch(fact, model):
         return ""
     if Code.EARLIER_CLUSTER_HAS_BACKUPS in _reason_codes(fact, model) and _backup_is_too_new(model):
-        return ""
+        return ""  # only a newer etcd can restore that backup
     if record.is_moving_out and record.uninstalling:
         serves = fact.keys is not None or fact.lost_majority
         return "" if serves else "the cluster has moved out, but is not serving"
@@ -108,9 +111,10 @@ def liveness_problem(fact: Settled, model: Model) -> str:
 
 
 def _lost_members_problem(fact: Settled, model: Model) -> str:
-    """Describe why lost members do not excuse an unhealthy cluster at a run's end, or return "".
+    """Describe what is wrong with a run that ends with an unhealthy cluster, or return "".
 
-    They do if the scheduler cannot recover by itself, and its status names each of them.
+    Such an end is acceptable if so many members are lost that the scheduler cannot recover by
+    itself, and its status names each of them.
     """
     record = model.record
     # A member that is being added has no task to lose yet.  An external member gets a task only
@@ -148,8 +152,9 @@ def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
         return waits_for_offers and "has reserved" in why(model, fact.now)
     if model.phase == "restoring" and not model.record.served:
         return not fact.rebuildable and "has reserved" in why(model, fact.now)
-    waits = model.phase != "restoring" and not fact.operator
-    return waits and Code.DATA_TAKES_ROOM in _reason_codes(fact, model)
+    # `fact.operator` is set if the run has a simulated operator who responds to the scheduler.
+    may_stay_blocked = model.phase != "restoring" and not fact.operator
+    return may_stay_blocked and Code.DATA_TAKES_ROOM in _reason_codes(fact, model)
 
 
 def _backup_is_too_new(model: Model) -> bool:
@@ -189,6 +194,7 @@ def _adoption_problem(record: Record) -> str:
     if record.move is None or record.move.stage is MoveStage.OUT:
         return ""
     external = len(external_members(record))
+    # In the stage IN, the last external member stays until the operator confirms the move.
     allowed = 1 if record.move.stage is MoveStage.IN else 0
     return f"{external} external members remain" if external > allowed else ""
 
@@ -246,9 +252,11 @@ def only_the_sound_count(ledger: Ledger, fact: BackupCompleted) -> Iterator[str]
     """Check that a verified backup is stored intact, and has every revision published before it
     started."""
     backup = fact.manifest
-    if not fact.sound:
+    stored_intact = fact.sound
+    if not stored_intact:
         yield f"{backup.name} is accepted, but the stored file differs from the upload"
         return
+    # A `survivor` backup was taken without quorum, so it may be from any member, and out of date.
     if fact.learner and not backup.survivor:
         yield f"{backup.name} is accepted, but was taken from a learner"
     if fact.revision < backup.revision:
@@ -313,8 +321,9 @@ def old_ones_go_after_newer_ones_count(ledger: Ledger, fact: BackupRemoved) -> I
 
     It keeps the newest backup that was taken with a quorum.
     """
+    was_verified = fact.counted
     if fact.abandoned:
-        if fact.counted:
+        if was_verified:
             yield f"{fact.name} is abandoned after it was verified"
         return
     own_origin = origin_of(ledger.saved_record.framework_id if ledger.saved_record else "")
@@ -329,7 +338,7 @@ def old_ones_go_after_newer_ones_count(ledger: Ledger, fact: BackupRemoved) -> I
     ]
     if not newer:
         yield f"{fact.name} is deleted, but no newer backup is verified and intact"
-    had_quorum = fact.counted and fact.name not in ledger.backups.taken_without_quorum
+    had_quorum = was_verified and fact.name not in ledger.backups.taken_without_quorum
     if newer and had_quorum and all(backup.survivor for backup in newer):
         yield f"{fact.name} is deleted, but all newer backups are survivors' snapshots"
     if fact.age <= MIN_RETENTION_SECONDS:

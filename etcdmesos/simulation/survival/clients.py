@@ -21,6 +21,7 @@ class Client:
     """A client at a network endpoint.  It sends its first write at once."""
 
     def __init__(self, world: World, endpoint: str) -> None:
+        """Start a client that writes once a second from the simulated network's `endpoint`."""
         self.endpoint = endpoint
         self.acknowledged: set[str] = set()
         self.served_by: list[tuple[float, int]] = []
@@ -49,6 +50,7 @@ class Client:
         ]
 
     def _write(self) -> None:
+        """Write a new key to a random member, preferably one with a good disk.  Retry on errors."""
         world = self._world
         sent_at = world.clock.now
         members = self.members()

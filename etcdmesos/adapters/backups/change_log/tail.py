@@ -68,7 +68,7 @@ class Tail:
     def add(self, revisions: Sequence[Revision]) -> None:
         """Append the revisions that follow without a gap, stamped with the current time."""
         with self._lock:
-            now = max(self._clock.now(), self._until)
+            now = max(self._clock.now(), self._until)  # timestamps must never go back
             for number, _, changes, leases in revisions:
                 if number != self._last_revision + 1:
                     continue
@@ -124,7 +124,7 @@ class Tail:
     def state(self) -> TailState:
         """Summarize which revisions are in memory, and what still awaits upload."""
         with self._lock:
-            step = self._clock.step
+            step = self._clock.step  # a jump of the system clock, if any
             return TailState(
                 after=self._base_revision,
                 last=self._last_revision,
@@ -145,7 +145,7 @@ class Tail:
         that mark only if no unstored revision is left over.
         """
         with self._lock:
-            if self._stored_clock_step is not None:
+            if self._stored_clock_step is not None:  # set by `mark_stored`
                 # Adopt a lasting jump of the system clock.  Go back in time only with a new
                 # revision, because segments that end at the same one are ordered by their times.
                 self._shift_times(
@@ -165,6 +165,7 @@ class Tail:
             self._sent_revision = max(self._sent_revision, last_taken)
             complete = last_taken == self._last_revision
             until = self._until if complete else taken[-1].at
+            # Even an empty segment ends later than the one before it.
             until = max(until, self._stored_until + _TICK_SECONDS)
             return self._segment(
                 taken, self._stored_revision, self._stored_until, until, closed and complete
@@ -186,6 +187,7 @@ class Tail:
     def mark_stored(self, segment: Segment) -> None:
         """Record that the target has `segment`, which must be the latest from `next_segment`."""
         with self._lock:
+            # Late TTLs are those of leases whose revisions went out in an earlier segment.
             del self._late_ttls[: len(segment.late_ttls)]
             self._stored_clock_step = segment.clock_step
             new = (

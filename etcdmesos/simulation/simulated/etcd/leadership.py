@@ -97,9 +97,9 @@ class Leadership:
     def _send_append(self, peer: int, progress: Progress) -> None:
         """Send a linked peer its next entries, or a snapshot if they have been compacted."""
         raft, log = self._raft, self._raft.log
-        epoch = self._runtime.link_epoch(peer)
+        epoch = self._runtime.link_epoch(peer)  # grows each time the peer reconnects
         if not epoch:
-            return
+            return  # the link is down
         progress.epoch = epoch
         progress.awaiting_reply = True
         progress.sent_commit = 0
@@ -181,7 +181,7 @@ class Leadership:
             return
         raft.commit_to(index)
         if self._ended:
-            return
+            return  # applying the entries has ended this leadership
         for peer, peer_progress in progress.items():
             self._send_commit_index(peer, peer_progress)
         self._answer_reads()
@@ -196,7 +196,8 @@ class Leadership:
         for member_id in listed:
             if member_id != raft.id and member_id not in self.progress:
                 self.progress[member_id] = Progress(next=raft.log.last_index + 1)
-        if raft.leadership is self:
+        if raft.leadership is self:  # not yet the case when `__init__` calls this
+            # The quorum may be smaller now, so try again to commit.
             self._runtime.call_after(0.0, self._commit_if_leading)
 
     def _commit_if_leading(self) -> None:
@@ -245,9 +246,10 @@ class Leadership:
         for peer_id, progress in self.progress.items():
             epoch = runtime.link_epoch(peer_id)
             if not epoch:
-                continue
+                continue  # the link is down
             peer = runtime.peer(peer_id)
             follows = peer is not None and peer.leader == raft.id and peer.term == raft.term
+            # A link's epoch changes when the peer reconnects.
             if epoch != progress.epoch or not (follows or progress.awaiting_reply):
                 self._send_append(peer_id, progress)
         if self._has_quorum():

@@ -145,6 +145,7 @@ class Raft:
             self._become_candidate(transfer=transfer)
 
     def _become_pre_candidate(self) -> None:
+        """Ask for pre-votes without raising the term.  A sole voter needs none."""
         self.role = Role.PRE_CANDIDATE
         self.leader = 0
         self._votes = {self.id: True}
@@ -156,6 +157,7 @@ class Raft:
             self._ask_for_votes(self.term + 1, pre=True, transfer=False)
 
     def _become_candidate(self, *, transfer: bool) -> None:
+        """Start a new term, and ask for votes once this member's own vote is on disk."""
         self.role = Role.CANDIDATE
         self.leader = 0
         self.term += 1
@@ -212,6 +214,7 @@ class Raft:
             self._grant_vote(sender)
 
     def _grant_vote(self, candidate: int) -> None:
+        """Vote for `candidate`, and tell it so once the vote is on disk."""
         self.vote = candidate
         term = self.term
         if self.election_timer is not None:
@@ -234,6 +237,7 @@ class Raft:
 
     def on_vote_reply(self, sender: int, term: int, granted: bool, pre: bool) -> None:
         """Count a (pre-)vote."""
+        # A granted pre-vote carries the term that we asked about, so it shows no newer election.
         pre_vote_granted = pre and granted and term == self.term + 1
         if term > self.term and not pre_vote_granted:
             self.become_follower(term, 0)
@@ -244,6 +248,7 @@ class Raft:
             self._count_votes()
 
     def _count_votes(self) -> None:
+        """Win or lose the election or pre-vote, once a quorum has granted or refused its votes."""
         voters = self.state.voters
         needed = quorum(len(voters))
         granted = sum(self._votes.get(voter, False) for voter in voters)

@@ -24,7 +24,10 @@ class SimulatedFront:
     def __init__(
         self, post: Post[Event], connect: Callable[[str], EtcdProcess | None], random: Random
     ) -> None:
-        """`connect` returns the process that accepts a connection to a URL, if any."""
+        """Simulate the proxy's TCP listener, with the connection of one application.
+
+        `connect` returns the process that accepts a connection to a URL, if any.
+        """
         self._post = post
         self._connect = connect
         self._random = random
@@ -49,6 +52,7 @@ class SimulatedFront:
         """Return the process that gets the application's next request.  Reconnect if necessary."""
         if self._member is not None and self._member.running:
             return self._member
+        # Try the endpoints that take new connections, in random order.
         for endpoint in self._random.sample(self._routes.accept, len(self._routes.accept)):
             self._endpoint = endpoint
             self._member = self._connect(endpoint.url)

@@ -61,7 +61,7 @@ class ProxyHost(Supervised[Model, None]):
             framework_name=world.settings.framework_name,
             admin_urls=admin_urls if world.options.proxy_has_admin_urls else (),
         )
-        self._random = world.apart("front")
+        self._random = world.apart("front")  # a generator independent of the run's other choices
         self._front: SimulatedFront | None = None
 
     def connected_member(self) -> EtcdProcess | None:
@@ -119,7 +119,7 @@ class _RequestPort:
 
     def submit(self, command: Command, /) -> None:
         """Check a member or look up the cluster, and post the result after its simulated time."""
-        self._sources.elapsed = 0.0
+        self._sources.elapsed = 0.0  # each simulated request below adds its duration
         result: Event
         if isinstance(command, CheckMember):
             condition = self._sources.condition(command.endpoint)

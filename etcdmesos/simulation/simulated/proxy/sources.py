@@ -43,8 +43,9 @@ class SimulatedSources:
     def scheduler_stats(self, url: str) -> Any:
         """Return the body of /stats from the scheduler at `url`.  Raises Unavailable."""
         if self._proxy.firewalls:
-            self._time_out(SCHEDULER_TIMEOUT)
+            self._time_out(SCHEDULER_TIMEOUT)  # always raises
         self._round_trip(address_of(url)[0], SCHEDULER_TIMEOUT)
+        # `staging` is an unrelated framework whose cluster has the same name as ours.
         if url in self._proxy.staging.admin_urls:
             return self._proxy.staging.stats()
         for scheduler in self._world.schedulers:
@@ -98,7 +99,7 @@ class SimulatedSources:
         if not member.raft.leader:
             return Condition.NO_LEADER
         if hex_id(member.member_id) != endpoint.member_id:
-            return Condition.DOWN
+            return Condition.DOWN  # another member now has this address
         if self._committing_leader(member) is None or member.host.disk.delay > MEMBER_TIMEOUT:
             self.elapsed += MEMBER_TIMEOUT
             return Condition.DEGRADED
