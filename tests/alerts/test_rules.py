@@ -53,7 +53,7 @@ def test_schedulers_export_the_process_start_time_metric():
         assert "\nprocess_start_time_seconds " in pages[0]
 
 
-def test_crash_loop_alert_fires_for_a_silent_standby_whose_address_keeps_changing():
+def test_the_crash_loop_alert_fires_even_if_the_schedulers_address_changes():
     job = scrape_timelines("A", "S" + " ." * 10, changing_instance=True)
     assert_alerts(job, pages="EtcdSchedulerCrashLooping")
 
@@ -99,12 +99,12 @@ def test_every_alert_rule_fires_in_at_least_one_test_scenario():
 
 
 @pytest.mark.parametrize("name", ["majority_lost", "zookeeper_down", "all_schedulers_down"])
-def test_a_healthy_cluster_neither_hides_nor_shares_the_alerts_of_another(name):
+def test_alerts_of_two_clusters_are_independent(name):
     case, healthy = CASES[name], evolve(CASES["active_and_standby"].scrape(), name="etcd-blog")
     assert_alerts(case.scrape(), healthy, pages=case.pages, tickets=case.tickets)
 
 
-def test_two_clusters_in_one_prometheus_job_fire_the_alert_for_several_active_schedulers():
+def test_an_alert_fires_if_two_clusters_share_a_prometheus_job():
     job, other = CASES["takeover"].scrape(), CASES["rollout"].scrape()
     renamed = {f"other-{instance}": pages for instance, pages in other.scrapes.items()}
     assert_alerts(evolve(job, scrapes={**job.scrapes, **renamed}), tickets=SEVERAL_ACTIVE)

@@ -38,7 +38,7 @@ def test_each_key_is_compared_once_and_in_order(backup, cluster):
     )
 
 
-def test_a_restored_key_keeps_its_current_lease_and_has_none_if_it_had_been_deleted():
+def test_restoring_a_key_does_not_bring_back_its_old_lease():
     had = Entry(key=b"k", value=b"old", lease=7)
     living = Difference(
         in_backup=had, in_cluster=Entry(key=b"k", value=b"new", lease=8, revision=3)

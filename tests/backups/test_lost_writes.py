@@ -66,7 +66,7 @@ def test_a_backup_of_a_former_members_data_is_restored_only_if_requested_by_name
         choose(catalogue(left), Source(), OURS)
 
 
-def test_former_members_backups_expire_after_a_day_except_the_one_with_the_most_writes() -> None:
+def test_retention_keeps_the_most_complete_backup_of_former_members() -> None:
     best, young, old = leftover(9 * DAY, 1, 47), leftover(DAY - 1, 2, 40), leftover(DAY + 1, 3, 41)
     assert expired_backup_names(
         catalogue(manifest(1.0), best, young, old), Keep(count=1), OURS

@@ -142,9 +142,7 @@ LATEST = {
 
 
 @pytest.mark.parametrize("case", LATEST)
-def test_restoring_latest_picks_the_cluster_with_newer_data_or_fails_if_that_is_unclear(
-    store, case
-):
+def test_restoring_latest_picks_the_cluster_with_the_newest_data(store, case):
     first, since, moment, second, expected = LATEST[case]
     _, older = store.run("first", 1000, 2, **first)
     [newer] = store.run("second", since, source=moment and store.plan(moment), **second)

@@ -87,7 +87,7 @@ def test_unscheduled_backups_do_not_make_scheduled_ones_expire_early(apart: floa
     assert gone == (scheduled[48].name,)
 
 
-def test_retention_by_count_covers_the_same_period_if_backups_are_taken_more_often() -> None:
+def test_extra_backups_do_not_shorten_the_retention_period() -> None:
     made = [manifest(n * INTERVAL / 4, number=n) for n in range(190)]
     gone = expired_backup_names(catalogue(*made), Keep(count=48), OURS, interval=INTERVAL)
     assert gone == (made[47 * 4 + 1].name,)
@@ -136,7 +136,7 @@ def test_the_change_log_of_a_lost_backup_expires_together_with_the_next_backup()
     assert expired_backup_names(listed, Keep(count=1), OURS) == (lost.name, following.name)
 
 
-def test_the_last_backup_before_quorum_loss_is_kept_alongside_those_taken_after_it() -> None:
+def test_retention_keeps_the_last_backup_before_quorum_loss() -> None:
     """A survivor's backup may lack writes that the earlier backup has."""
     whole = manifest(DAY * 2, number=1)
     survivors = [manifest(DAY, number=n, revision=2, survivor=True) for n in (2, 3)]
@@ -366,7 +366,7 @@ def test_the_newest_backups_that_passed_a_test_restore_do_not_expire() -> None:
 
 
 @pytest.mark.parametrize("keep", [Keep(count=1), Keep(daily=1)])
-def test_the_safety_backup_before_a_restore_does_not_expire_the_backup_being_restored(
+def test_retention_keeps_the_backup_that_is_being_restored(
     keep: Keep,
 ) -> None:
     older, source = manifest(3 * DAY, number=1), manifest(2 * DAY, number=2)

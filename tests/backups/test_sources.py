@@ -169,7 +169,7 @@ def test_restoring_latest_raises_an_error_if_the_newest_manifest_is_broken() -> 
     assert choose(known, Source(name=older.name), OURS) == older
 
 
-def test_a_backup_taken_after_quorum_loss_is_chosen_unless_another_has_more_writes() -> None:
+def test_a_restore_prefers_the_backup_with_the_highest_revision() -> None:
     """The survivor may have been lagging when the majority died."""
     quorums, survivors = manifest(1, revision=5), evolve(manifest(2, revision=7), survivor=True)
     assert choose(catalogue(survivors, quorums), Source(), OURS) == survivors

@@ -299,7 +299,7 @@ def test_a_slow_segment_upload_is_not_mistaken_for_a_gap_in_the_change_log(site)
 
 
 @pytest.mark.parametrize("cause", ["backlog", "compaction"])
-def test_a_new_backup_is_requested_if_missed_revisions_are_compacted_or_too_many(site, cause):
+def test_a_new_backup_is_requested_if_the_change_log_cannot_catch_up(site, cause):
     site.run(9, writes_per_tick=1)
     site.start_scheduler()
     site.write(MAX_BACKLOG_REVISIONS + 1 if cause == "backlog" else 50)
@@ -461,7 +461,7 @@ def test_restoring_to_a_time_during_an_outage_reports_the_earlier_time_actually_
     assert site.plan(Source(at=Moment(time=cut_at + 35))).at == cut_at + 35
 
 
-def test_a_read_only_cluster_with_changed_etcd_users_requests_a_backup_every_5_seconds(site):
+def test_backup_requests_do_not_back_off_while_the_cluster_is_read_only(site):
     site.obliges, site.closed_at = False, site.etcd.revision
     site.etcd.users = Users(2, True)
     site.run(60)
@@ -499,7 +499,7 @@ def test_a_reused_lease_id_is_restored_with_the_ttl_that_it_had_at_that_revision
     assert [stored_ttls(site, 2), stored_ttls(site, 3)] == [{7: 5}, {7: 3600}]
 
 
-def test_a_read_only_clusters_change_log_is_complete_only_once_lease_ttls_are_stored(site):
+def test_the_change_log_is_not_finalized_until_lease_ttls_are_stored(site):
     site.write(leases=[7])
     site.closed_at = site.etcd.revision
     site.run(10)
@@ -510,7 +510,7 @@ def test_a_read_only_clusters_change_log_is_complete_only_once_lease_ttls_are_st
     assert stored_ttls(site, 2) == {7: 600}
 
 
-def test_an_unreadable_auth_state_triggers_a_backup_only_once_it_is_readable_again(site):
+def test_a_backup_is_requested_when_etcds_auth_status_becomes_readable_again(site):
     site.etcd.users = Users(0, None)
     site.run(20, writes_per_tick=1)
     site.back_up()

@@ -43,7 +43,7 @@ def test_an_adoption_dry_run_requires_allow_mixed_versions_once_etcd_auth_is_ena
         until(lambda: dry_run("-allow-mixed-versions").possible, "the confirmed dry run passes")
 
 
-def test_the_dry_run_says_that_tls_is_not_enforced_on_a_plain_cluster(tmp_path: Path) -> None:
+def test_an_adoption_dry_run_notes_that_tls_is_not_yet_enforced(tmp_path: Path) -> None:
     """It is a note, not a blocker."""
     with etcd_cluster("3.5.30", 1, tmp_path) as cluster:
         flags = ["-master=127.0.0.1:1", f"-adopt={cluster.members[0].client_url}"]

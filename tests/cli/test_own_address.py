@@ -59,7 +59,7 @@ def test_the_local_address_chosen_to_reach_an_ipv6_peer_is_ipv6() -> None:
     ("given", "reached", "ends"),
     [("", "10.9.0.5", True), ("", "10.0.0.5", False), ("10.9.0.5", "10.9.0.5", False)],
 )
-def test_scheduler_stops_if_it_guessed_its_own_address_on_another_network_than_the_master(
+def test_the_scheduler_stops_if_its_autodetected_address_turns_out_wrong(
     given: str, reached: str, ends: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a power cut, it may start before any master and guess its address from ZooKeeper.

@@ -425,7 +425,7 @@ def test_ctl_refuses_an_admin_ca_file_without_a_certificate(tmp_path) -> None:
         ctl.run(["status", f"-admin-ca-file={tmp_path}/ca.key"], {})
 
 
-def test_signing_checks_a_members_address_but_tolerates_clock_skew(tmp_path) -> None:
+def test_the_ca_signs_certificates_only_for_addresses_in_its_permitted_range(tmp_path) -> None:
     """The executor checks the validity period."""
     certificate, key = authority(constraints(x509.IPAddress(ip_network("10.0.0.0/8"))))
     said: queue.SimpleQueue[Event] = queue.SimpleQueue()

@@ -54,7 +54,7 @@ etcd-option: auth-token=jwt,hunter2
 """
 
 
-def test_the_simulation_report_shows_no_secret_and_flags_override_the_config_file(tmp_path, capsys):
+def test_simulator_flags_override_the_config_file(tmp_path, capsys):
     (path := tmp_path / "scheduler.yaml").write_text(CONFIG)
     flags = "-cluster-size=3 -member-timeout=10s -agents=3 -failure=machine -seeds=1 -jobs=1"
     assert sim.run([f"-config={path}", "-output=json", *flags.split()]) == 0

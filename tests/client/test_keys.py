@@ -96,9 +96,7 @@ def test_a_key_written_between_planning_and_applying_a_restore_is_not_overwritte
     assert site.contents() == {"/orders/2": "newer"}
 
 
-def test_an_exception_inside_a_restore_plans_with_block_propagates_and_leaves_no_files(
-    site, client, tmp_path
-):
+def test_a_key_restore_deletes_its_temporary_files_after_an_exception(site, client, tmp_path):
     source, config = f"file://{site.snapshot}", KeysConfig(work_dir=str(tmp_path))
     planning = plan_key_restore(client, source, prefix="/", at=2, config=config)
     with pytest.raises(FileNotFoundError), planning as plan:

@@ -37,7 +37,7 @@ def test_a_reseeded_cluster_starts_at_a_higher_raft_index_than_all_earlier_clust
 
 
 @pytest.mark.parametrize("clock", [0.0, NOW - YEAR, NOW + 1000 * YEAR])
-def test_the_raft_index_after_a_reseed_stays_in_range_despite_a_wrong_clock_or_index(
+def test_a_reseed_picks_a_valid_raft_index_even_if_the_clock_is_wrong(
     clock: float,
 ) -> None:
     assert RAISED + 500 < seed_index(clock, (RAISED, 2**64 - 1)) < 2**53
@@ -45,7 +45,7 @@ def test_the_raft_index_after_a_reseed_stays_in_range_despite_a_wrong_clock_or_i
 
 @pytest.mark.parametrize("start", [0, RAISED])
 @pytest.mark.parametrize(("applied", "promoted"), [(899, False), (900, True)])
-def test_a_learner_is_promoted_only_when_it_has_most_entries_written_since_the_reseed(
+def test_a_learner_is_promoted_only_after_it_has_caught_up(
     start: int, applied: int, promoted: bool
 ) -> None:
     stage = Stage()
@@ -84,7 +84,7 @@ def test_status_advises_a_rollout_of_outdated_executors_if_etcd_uses_simple_toke
 @pytest.mark.parametrize(
     ("index", "hours", "warned"), [(10, 23, True), (10, 25, False), (RAISED, 0, False)]
 )
-def test_status_advises_client_restarts_if_old_auth_tokens_may_be_valid_after_a_reseed(
+def test_status_warns_of_stale_auth_tokens_after_a_reseed(
     index: int, hours: int, warned: bool
 ) -> None:
     stage = Stage()

@@ -201,9 +201,7 @@ def test_a_deleted_change_log_segment_shortens_the_restorable_range(site, number
 
 
 @pytest.mark.parametrize("unfit", [{"etcd_version": "3.9.0"}, {"size": 2**40}])
-def test_a_new_backup_is_taken_if_the_last_is_too_large_to_restore_or_from_a_newer_etcd(
-    site, unfit
-):
+def test_a_new_backup_is_taken_if_the_latest_cannot_be_restored(site, unfit):
     site.begin(more="etcd=3.5.30")
     backup = site.model.backups.last
     site.put(evolve(backup, **unfit))
@@ -242,9 +240,7 @@ def newest_log_is_encrypted(site):
 
 
 @pytest.mark.parametrize("record", ["current", "of an earlier version"])
-def test_backups_stay_encrypted_after_the_key_flag_is_dropped_until_an_operator_confirms(
-    site, record
-):
+def test_turning_off_backup_encryption_needs_operator_confirmation(site, record):
     encrypted_site(site)
     if record != "current":
         site.stored = evolve(site.stored, protections=UNPROTECTED)
@@ -265,7 +261,7 @@ def test_backups_stay_encrypted_after_the_key_flag_is_dropped_until_an_operator_
     assert not newest_log_is_encrypted(site)
 
 
-def test_writes_during_the_first_unencrypted_backup_are_restorable_without_a_key(site):
+def test_writes_stay_restorable_while_backup_encryption_is_being_turned_off(site):
     encrypted_site(site)
     site.restart()
     site.write(1)
@@ -316,7 +312,7 @@ def test_turning_off_auto_reseed_triggers_one_backup_that_records_the_setting(si
 
 
 @both_listings
-def test_a_backup_target_that_lacks_a_known_backup_is_reported_as_possibly_unmounted(site):
+def test_the_error_for_a_missing_backup_says_the_storage_may_be_unmounted(site):
     site.begin()
     name = site.stats["newest"]["name"]
     for path in site.files("*"):
@@ -350,7 +346,7 @@ def test_unreadable_backup_storage_causes_a_warning_and_known_backups_stay_liste
     assert (site.stats["count"], site.stats["under_way"]) == (1, None)
 
 
-def test_the_restorable_range_shrinks_if_a_change_log_is_deleted_or_a_test_restore_fails(site):
+def test_the_restorable_range_excludes_damaged_or_deleted_backup_files(site):
     site.begin()
     for _ in range(2):
         site.write(1)
@@ -387,7 +383,7 @@ def calls_while_idle(site):
     return len(calls)
 
 
-def test_many_old_backups_neither_delay_the_change_log_nor_add_work_while_idle(site):
+def test_many_old_backups_do_not_slow_down_the_scheduler(site):
     site.begin()
     young, [first] = calls_while_idle(site), site.repository.catalogue().backups
     for seconds in range(1800, 300 * 1800, 1800):
@@ -404,7 +400,7 @@ def test_many_old_backups_neither_delay_the_change_log_nor_add_work_while_idle(s
     assert calls_while_idle(site) < 1.2 * young
 
 
-def test_a_former_member_uploads_its_data_again_if_the_backup_of_that_data_disappears():
+def test_a_former_members_data_is_backed_up_again_if_its_backup_is_lost():
     stage, story = Stage(), (Path(__file__).parent / "scripts/leftover_makes_room.txt").read_text()
     for directives, _ in list(blocks(story))[1:3]:  # a reseed, and its backups
         stage.play(directives)

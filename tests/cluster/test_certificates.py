@@ -173,7 +173,7 @@ def test_an_external_member_needs_https_if_any_member_is_tls_only(stage) -> None
 
 
 @pytest.mark.parametrize("tls", [TlsSettings(lifetime=DAY), None])
-def test_scheduler_state_rebuilt_from_mesos_tasks_shows_which_members_have_certificates(
+def test_recovering_lost_scheduler_state_detects_which_members_use_tls(
     tls,
 ) -> None:
     """The cluster is moving to TLS.  A scheduler without a CA contacts members over HTTP."""
@@ -212,7 +212,7 @@ def test_a_scheduler_without_certificates_does_not_cancel_the_move_to_tls() -> N
 
 
 @pytest.mark.parametrize("optional", [True, False])
-def test_a_rollout_stops_if_the_next_scheduler_has_a_different_tls_optional_flag(
+def test_a_tls_rollout_stops_if_a_scheduler_with_other_tls_flags_takes_over(
     optional: bool,
 ) -> None:
     """A standby takes over with the flags of the previous or the next stage of the move to TLS.

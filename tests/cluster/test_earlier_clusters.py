@@ -59,7 +59,7 @@ def test_backups_of_other_or_uninstalled_frameworks_do_not_block_the_bootstrap()
     ("flags", "then"),
     [("size=3", "tick 1"), ("backups=yes", "catalogue"), ("backups=yes", "outcome failed backed")],
 )
-def test_bootstrap_stays_blocked_if_the_next_scheduler_cannot_see_the_earlier_backups(flags, then):
+def test_a_bootstrap_blocked_by_old_backups_stays_blocked_after_a_restart(flags, then):
     stage = show(staged())
     assert WAITS in stage.play(f"start {flags}\n{RECONNECT}\n{then}\ntick 1000")
     assert not launches(stage)
@@ -71,7 +71,7 @@ def test_a_restore_command_is_accepted_while_old_backups_block_the_bootstrap():
     assert not stage.stored.unended_backups
 
 
-def test_restoring_an_older_backup_bumps_the_revision_above_that_of_the_newest_backup():
+def test_restoring_an_older_backup_does_not_reuse_revision_numbers():
     stage = show(staged(), revision=REVISION_BUMP + 50)
     stage.play("restore\ntick 1\nchecked 900")
     restore = stage.stored.restore
@@ -79,7 +79,7 @@ def test_restoring_an_older_backup_bumps_the_revision_above_that_of_the_newest_b
 
 
 @pytest.mark.parametrize("newest", [NAME, backed_up.name_at(1, EARLIER), backed_up.name_at(1)])
-def test_the_start_empty_flag_applies_only_if_it_names_the_newest_backup(newest):
+def test_starting_empty_despite_backups_requires_naming_the_newest_backup(newest):
     stage = show(staged())
     stage.play(f"start backups=yes 'start_empty=[\"{NAME}\"]'\n{RECONNECT}")
     assert launches(show(stage, name=newest)) == (newest == NAME)
@@ -94,7 +94,7 @@ def test_unreadable_backup_storage_delays_the_bootstrap_for_a_minute():
     assert launches(stage)
 
 
-def test_status_warns_of_another_clusters_backups_unless_it_was_restored_from_ours():
+def test_status_warns_of_an_unrelated_clusters_backups():
     stage = staged("given healthy backups=yes")
     assert "beside_earlier_cluster" in show(stage).play("findings")
     assert "earlier_cluster" not in show(stage, restored_from=backed_up.name_at(900)).play(
@@ -102,7 +102,7 @@ def test_status_warns_of_another_clusters_backups_unless_it_was_restored_from_ou
     )
 
 
-def test_an_uninstall_before_bootstrap_does_not_mark_the_earlier_cluster_as_uninstalled():
+def test_uninstall_does_not_mark_a_previous_cluster_as_uninstalled():
     stage = show(staged())
     assert "tear the framework down" in stage.play("operator uninstall\ntick 1\noutcome done mark")
     assert EARLIER not in marked(stage)
@@ -112,9 +112,7 @@ def test_an_uninstall_before_bootstrap_does_not_mark_the_earlier_cluster_as_unin
 @pytest.mark.parametrize(
     ("mode", "end"), [("uninstall", "delete the record"), ("forget", "put the record aside")]
 )
-def test_removing_a_cluster_waits_briefly_to_write_an_uninstall_marker_to_backup_storage(
-    mode, end, answer
-):
+def test_removing_a_cluster_writes_an_uninstall_marker_to_backup_storage(mode, end, answer):
     stage = staged(f"given healthy\nstart backups=yes run_mode={mode}\nrecord stored")
     assert end not in stage.play("framework-refused Framework has been removed")
     assert marked(stage) == {backed_up.ORIGIN}
@@ -152,7 +150,7 @@ def uses_flag(stage: Stage) -> bool:
 
 
 @pytest.mark.parametrize("flag", [EAST, "restore-from=latest", "adopt=http://old:2379"])
-def test_a_restore_or_adopt_flag_that_an_earlier_cluster_used_is_not_applied_again(flag):
+def test_the_restore_and_adopt_flags_take_effect_only_once(flag):
     stage = staged(f"given looking backups=yes {flag}")
     assert not uses_flag(stage)
     show(stage, origin_flags=(f"-{flag}",))
@@ -162,7 +160,7 @@ def test_a_restore_or_adopt_flag_that_an_earlier_cluster_used_is_not_applied_aga
     assert "answer accepted" in stage.play("restore\ntick 1")
 
 
-def test_a_failed_manual_restore_does_not_fall_back_to_an_already_used_restore_flag():
+def test_a_failed_manual_restore_does_not_trigger_an_automatic_one():
     stage = show(staged(f"given looking backups=yes {EAST}"), origin_flags=(f"-{EAST}",))
     assert USED in stage.play("restore\ntick 1\ndamaged\ntick 100")
     assert stage.stored.restore.by_operator
@@ -176,12 +174,12 @@ def test_a_new_restore_source_or_the_start_empty_flag_unblocks_the_bootstrap(fla
 
 
 @pytest.mark.parametrize("source", ["", backed_up.name_at(900, "0a0b0c0d")])
-def test_the_restore_flag_is_not_reapplied_if_an_old_format_backup_shows_it_was_used(source):
+def test_the_restore_flag_is_ignored_if_the_cluster_was_already_restored(source):
     stage = show(staged(f"given looking backups=yes {EAST}"), restored_from=source)
     assert uses_flag(stage) == (not source)
 
 
-def test_a_startup_restore_is_cancelled_once_backups_show_that_its_flag_was_used_before():
+def test_a_restore_at_startup_is_cancelled_if_it_was_already_done():
     stage = staged("given looking backups=yes restore-from=latest\noutcome failed backed\ntick 61")
     assert "backups_not_read" in stage.play("checked 100\ntick 1")
     assert not launches(stage)

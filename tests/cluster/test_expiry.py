@@ -114,7 +114,7 @@ def test_the_ca_expiry_warning_stays_until_every_member_has_loaded_the_renewed_c
     assert (story.warnings(), story.killed()) == ("", [])
 
 
-def test_a_member_that_reports_an_old_ca_needs_a_rollout_even_if_launched_with_the_new_ca() -> None:
+def test_a_member_that_reports_an_old_ca_counts_as_outdated() -> None:
     """A standby with the old CA may have signed for a member that another scheduler launched."""
     story = Story(tls=NEW)
     story.reports(LASTING)
@@ -123,7 +123,7 @@ def test_a_member_that_reports_an_old_ca_needs_a_rollout_even_if_launched_with_t
 
 
 @pytest.mark.parametrize("launched_with", [OLD, NEW])
-def test_a_member_that_reports_no_certificates_is_assumed_to_have_its_launch_time_ca(
+def test_status_warns_if_the_expiry_of_a_members_ca_is_unknown(
     launched_with,
 ) -> None:
     """Executors of earlier versions ignore DescribeCertificates."""
@@ -214,7 +214,7 @@ def test_status_keeps_reporting_the_certificate_outage_while_a_member_is_relaunc
     assert story.headline() == "Clients cannot write: the members' certificates have expired."
 
 
-def test_a_member_that_fails_to_restart_only_delays_the_restart_of_the_others() -> None:
+def test_a_failed_member_restart_does_not_block_the_other_restarts() -> None:
     """The other two are a quorum."""
     story = recovering()
     story.play("killed etcd-1\ntick 200")
@@ -289,7 +289,7 @@ def test_tls_failures_from_a_wrong_ca_or_clock_do_not_make_the_scheduler_restart
     assert (story.killed(), story.stored.rollout) == ([], None)
 
 
-def test_a_scheduler_whose_certificates_would_not_be_valid_yet_restarts_nothing() -> None:
+def test_a_scheduler_whose_clock_is_a_day_ahead_restarts_no_members() -> None:
     """The members could not start again."""
     story = Story()
     story.take_over(wall_clock=DAY)
@@ -298,7 +298,7 @@ def test_a_scheduler_whose_certificates_would_not_be_valid_yet_restarts_nothing(
     assert "differ by 86400 s" in story.next()
 
 
-def test_members_with_expired_certificates_keep_running_if_another_may_still_serve() -> None:
+def test_certificate_expiry_triggers_no_restart_while_the_cluster_may_be_serving() -> None:
     """This scheduler has the wrong CA for etcd-3, whose certificates are valid."""
     story = Story()
     story.take_over()

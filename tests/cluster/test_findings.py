@@ -132,7 +132,7 @@ def test_the_advice_for_a_small_quota_names_the_matching_disk_flag(
         )
 
 
-def test_a_member_that_was_unreachable_gets_a_grace_period_before_it_is_reported_as_stuck() -> None:
+def test_a_reconnected_member_is_not_immediately_reported_as_stuck() -> None:
     silent = "given healthy\netcd etcd-1 etcd-3 stuck=etcd-2\ntick 40"
     back = f"{silent}\n{ALL} stuck=etcd-2"
     assert found(f"{back}\ntick 5") == []

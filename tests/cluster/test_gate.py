@@ -61,7 +61,7 @@ def expired(stage: Stage, number: int = 9, **fields) -> Leftover:
     )
 
 
-def test_retaining_a_removed_members_data_does_not_evict_that_of_earlier_members() -> None:
+def test_removing_a_member_keeps_the_data_of_previously_removed_members() -> None:
     stage = played("given healthy")
     old = tuple(expired(stage, number, revision=6) for number in range(10, 40))
     model = evolve(stage.model, record=evolve(stage.model.record, leftovers=old))
@@ -81,7 +81,7 @@ def test_retaining_a_removed_members_data_does_not_evict_that_of_earlier_members
         ({"returned": True, "revision": 5}, True),
     ],
 )
-def test_a_former_members_data_expires_only_if_no_write_is_lost_with_it(fields, dropped) -> None:
+def test_a_former_members_data_is_deleted_only_if_no_writes_would_be_lost(fields, dropped) -> None:
     stage = played("given healthy backups=yes wall_clock=1795000000.0", "catalogue 60")
     act = acts.DropLeftover(expired(stage, **fields))
     assert gate.allows(stage.model, act, stage.now) is dropped

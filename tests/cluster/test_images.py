@@ -56,7 +56,7 @@ def test_the_scheduler_learns_an_agents_unknown_work_directory_from_a_failed_tas
 
 
 @pytest.mark.parametrize("work_dir", ["/", "/mesos/", "/srv/slaves/1/"])
-def test_a_restarted_members_container_mounts_all_sandboxes_if_the_agent_id_changed(work_dir):
+def test_old_sandboxes_are_still_mounted_after_an_agent_id_change(work_dir):
     assert mounts_for_old_sandbox(work_dir + RUN, "other", "fw-1") == (f"{work_dir}slaves",)
 
 

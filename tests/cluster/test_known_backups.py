@@ -57,7 +57,7 @@ def test_the_default_reseed_policy_waits_for_missing_backups_only_until_its_time
     assert "waiting_for_seed" in stage.play("tick 11")
 
 
-def test_a_reseed_waits_for_a_missing_backup_that_is_newer_than_the_surviving_member():
+def test_a_reseed_waits_for_the_newest_backup_if_it_goes_missing():
     stage = restarted()
     assert "backup_newer" in stage.play(f"catalogue 60@150\n{LOSE_QUORUM}\ncatalogue\n{HOLD}")
     assert stage.model.under_way(c.CheckBackup).expected == backed_up.name_at(60)
@@ -117,14 +117,14 @@ def test_a_scheduler_that_lost_its_state_recovers_its_safety_settings_from_backu
     assert expired_backups(stage.model)
 
 
-def test_safety_settings_that_the_operator_turned_off_are_not_recovered_from_old_backups():
+def test_safety_settings_are_recovered_from_the_newest_backup_only():
     stage = rebuilt()
     list_backups(stage, (UNPROTECTED, 5.0), (STRICT, 0.0))
     assert not missing_flags(stage.model)
 
 
 @pytest.mark.parametrize("answer", ["tick 1", "catalogue", "outcome failed backed"])
-def test_a_scheduler_that_lost_its_state_reads_the_backups_settings_before_any_reseed(answer):
+def test_after_scheduler_state_loss_no_reseed_starts_until_backups_are_read(answer):
     stage = rebuilt()
     assert "reseeding" not in stage.play(f"{answer}\n{LOSE_QUORUM}\ntick 300")
     list_backups(stage, (UNPROTECTED, 0.0))
@@ -139,7 +139,7 @@ def test_a_reseed_is_abandoned_if_the_backups_show_that_auto_reseed_was_turned_o
     assert stage.stored.reseed.stage.value == "releasing"
 
 
-def test_a_backup_manifest_cannot_add_an_encryption_key_if_the_cluster_already_has_one():
+def test_a_backup_manifest_cannot_change_the_clusters_encryption_keys():
     stage = restarted()
     list_backups(stage, (STRICT, 0.0))
     list_backups(stage, (Protections(public_keys=("age1other",)), 0.0))
@@ -147,7 +147,7 @@ def test_a_backup_manifest_cannot_add_an_encryption_key_if_the_cluster_already_h
 
 
 @pytest.mark.parametrize("owner", [OURS, "production"])
-def test_a_restore_inherits_backup_encryption_keys_only_from_a_framework_of_the_same_name(owner):
+def test_a_restore_inherits_encryption_keys_only_from_the_same_framework(owner):
     stage = staged("given connected backups=yes restore-from=latest\ntick 1\nchecked 100")
     list_backups(stage, (STRICT, 0.0), origin=EARLIER, owner=owner)
     record = stage.model.record

@@ -70,7 +70,7 @@ def test_nospace_advice_says_when_defrag_would_be_refused(third_member, must_wai
     assert ("defragmentation must wait (not all 3 members serve" in text) == must_wait
 
 
-def test_status_explains_why_it_says_writable_when_no_member_is_up():
+def test_status_reports_writable_while_a_test_write_has_recently_succeeded():
     assert verdict(*staged("given healthy\netcd\ntick 6"))["text"] == (
         "Clients can write: a recent test write succeeded, but too few members are up."
     )

@@ -149,7 +149,7 @@ def test_all_members_of_one_machine_restart_after_a_hostname_change() -> None:
         stage.play(f"starting etcd-{number}-2")
 
 
-def test_data_missing_on_a_host_with_the_same_ip_but_another_name_is_not_declared_lost() -> None:
+def test_a_member_restart_is_retried_if_another_host_took_its_ip_address() -> None:
     """The machine that has the data may still return to that address."""
     stage = after_a_power_cut()
     stage.play("offers a:id=b2:name=host-b")
@@ -216,7 +216,7 @@ def launched_last(stage: Stage, count: int) -> list[Task]:
     return [task for c in stage.asked if isinstance(c, Launch) for task in c.tasks][-count:]
 
 
-def test_a_member_with_unknown_launch_settings_drops_new_etcd_options_if_a_restart_fails() -> None:
+def test_a_failed_restart_is_retried_without_newly_added_etcd_options() -> None:
     """The member keeps its etcd version, which may reject the current options."""
     stage = taken_over_from_4a3379c(
         "etcd=3.4.23", """etcd=3.5.30 kept=3.4.23 'etcd_options=["--x=1"]'"""
@@ -230,7 +230,7 @@ def test_a_member_with_unknown_launch_settings_drops_new_etcd_options_if_a_resta
             assert ("--x=1" in MemberSpec.from_json(task.data).options) is (tries == 1)
 
 
-def test_a_member_with_unknown_launch_settings_restarts_with_its_old_user_and_resources() -> None:
+def test_a_member_keeps_its_user_and_resources_after_a_scheduler_upgrade() -> None:
     """The agent has no room for more, and no other user can read the data."""
     stage = taken_over_from_4a3379c("", """memory=8192 'task_user="new"'""")
     assert stage.model is not None
@@ -242,7 +242,7 @@ def test_a_member_with_unknown_launch_settings_restarts_with_its_old_user_and_re
     assert_as_old(stage)
 
 
-def test_a_restart_waits_to_read_the_members_unknown_launch_settings_from_mesos() -> None:
+def test_a_member_that_died_during_a_scheduler_upgrade_keeps_its_settings() -> None:
     """Members that ended while no scheduler ran are restarted as soon as there is one."""
     stage = taken_over_from_4a3379c("", """'task_user="new"'""", was="failed")
     stage.play("offers a b c")
@@ -250,7 +250,7 @@ def test_a_restart_waits_to_read_the_members_unknown_launch_settings_from_mesos(
 
 
 @pytest.mark.parametrize("needed", ["failed etcd-1", "unknown etcd-1 etcd-2 etcd-3"])
-def test_failed_master_state_reads_are_retried_slowly_until_a_member_needs_the_result(
+def test_failed_reads_of_the_master_state_are_retried_slowly_unless_urgent(
     needed: str,
 ) -> None:
     """Each read can be expensive for the master.  Retries speed up once a member needs one."""
@@ -283,7 +283,7 @@ def assert_as_old(stage: Stage) -> None:
     ]
 
 
-def test_a_member_with_unknown_launch_settings_gets_an_etcd_quota_based_on_its_disk_size() -> None:
+def test_a_member_keeps_its_etcd_quota_after_a_scheduler_upgrade() -> None:
     stage = taken_over_from_4a3379c("", f"quota_bytes={1024**2}")
     stage.play(f"etcd etcd-1 etcd-2 etcd-3 db={512 * 1024**2}\ntick 20")
     stage.play("failed etcd-1 etcd-2 etcd-3\noffers a b c")
@@ -301,7 +301,7 @@ def test_a_restarted_members_sandbox_disk_size_excludes_its_persistent_volume() 
     assert (best.disk, best.quota_bytes) == (1024, 1024**3)
 
 
-def test_a_new_scheduler_retries_a_restart_before_old_tasks_are_reconciled() -> None:
+def test_restarting_a_member_does_not_wait_for_task_reconciliation() -> None:
     """After a power cut, agents may have new IDs.
 
     The master does not report on the old IDs for ten minutes.
@@ -328,7 +328,7 @@ def test_machines_with_the_same_hostname_are_told_apart_by_their_ip_address() ->
     assert [task.id for task in launched_last(stage, 1)] == ["etcd-3-1"]
 
 
-def test_data_missing_on_a_host_with_the_same_name_but_another_ip_is_not_declared_lost() -> None:
+def test_a_member_restart_is_retried_if_another_host_took_its_hostname() -> None:
     """No etcd starts at the new address, and the machine with the data may still return."""
     stage = after_a_power_cut()
     stage.play("offers d:name=host-a")
@@ -341,7 +341,7 @@ def test_data_missing_on_a_host_with_the_same_name_but_another_ip_is_not_declare
     assert (spec.name, spec.host, spec.restores) == ("etcd-1", "10.0.0.97", False)
 
 
-def test_data_missing_on_a_possibly_different_host_is_not_declared_lost_after_a_failover() -> None:
+def test_a_new_scheduler_retries_a_member_restart_that_ran_on_the_wrong_host() -> None:
     """When the new scheduler receives the task's failure, it does not declare the data lost."""
     stage = after_a_power_cut()
     stage.play("offers a:id=a2:name=host-z")

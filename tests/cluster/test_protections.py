@@ -58,9 +58,7 @@ CHANGES = [
 
 
 @pytest.mark.parametrize(("first", "second", "flags"), CHANGES)
-def test_dropped_safety_flags_are_still_reported_after_a_second_scheduler_restart(
-    first, second, flags
-):
+def test_warnings_about_removed_safety_flags_survive_a_scheduler_restart(first, second, flags):
     assert " ".join(missing_flags(after(first, second))) == flags
     assert " ".join(missing_flags(after(first, second, second))) == flags
 

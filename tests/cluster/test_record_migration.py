@@ -28,7 +28,7 @@ RESEEDED = evolve(FULL.reseeds[0], unacknowledged=False, survivor_revision=0, lo
 ROLLBACK = evolve(FULL.reseed, details=RestoreDetails())
 
 
-def test_values_that_the_old_schema_packed_into_other_fields_get_their_own_fields():
+def test_schema_migration_splits_combined_values_into_separate_fields():
     record = decode(PACKED)
     assert record == FULL
     assert json.loads(encode(record)) == json.loads(UNPACKED)

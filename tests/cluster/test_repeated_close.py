@@ -30,7 +30,7 @@ def target_after_close(stage: Stage) -> str:
         pytest.param("etcd", 1, id="no member answers"),
     ],
 )
-def test_making_a_cluster_read_only_again_waits_until_current_etcd_users_are_backed_up(
+def test_making_a_cluster_read_only_again_backs_up_its_current_users(
     before: str, users: int
 ) -> None:
     stage = Stage()

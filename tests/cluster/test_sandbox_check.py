@@ -53,7 +53,7 @@ def test_a_member_restarts_at_once_if_its_sandbox_cannot_be_listed(outcome):
     assert actions(stage) == ["launch etcd-3-2"]
 
 
-def test_a_slow_sandbox_listing_neither_delays_a_restart_nor_applies_to_the_next_task():
+def test_a_slow_sandbox_listing_does_not_delay_a_member_restart():
     stage = after_exit()
     stage.play("offers c\ntick 1")
     assert actions(stage) == ["launch etcd-3-2"]
@@ -67,14 +67,14 @@ def test_a_sandbox_listing_that_arrives_too_late_does_not_get_the_member_removed
     assert actions(stage) == ["launch etcd-3-2"]
 
 
-def test_a_member_with_an_empty_sandbox_is_not_removed_if_a_second_member_has_died():
+def test_failed_members_are_relaunched_instead_of_removed_without_quorum():
     stage = after_exit()
     stage.play("etcd etcd-1 progress=timeout\nsandbox etcd-3 stderr\nfailed etcd-2\noffers b c")
     assert actions(stage) == ["launch etcd-2-2", "launch etcd-3-2"]
     assert len(listings(stage)) == 1
 
 
-def test_a_member_with_an_empty_sandbox_is_relaunched_if_quorum_is_lost_during_removal():
+def test_a_member_is_relaunched_if_quorum_is_lost_during_its_removal():
     stage = after_exit()
     stage.play("sandbox etcd-3 stderr\netcd etcd-1 leader=none\nfailed etcd-2\noffers c")
     assert actions(stage) == ["launch etcd-3-2", "remove etcd-3"]

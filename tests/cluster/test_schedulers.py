@@ -39,7 +39,7 @@ def published(**fields):
     return Contender(host="h", pid=1, admin="h:1", settings=settings).to_bytes()
 
 
-def test_comparing_schedulers_flags_skips_host_specific_ones_and_reveals_no_secret():
+def test_the_scheduler_list_shows_which_flags_differ_on_a_standby():
     active = published(admin_token_file="/a", backup_private_key_file="/key")
     zookeeper = "zk://user:hunter2@zk:2181/path"
     standby = published(

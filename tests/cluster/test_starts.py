@@ -113,7 +113,7 @@ def test_status_reports_that_a_tasks_cni_network_is_not_supported() -> None:
     assert "CNI network net1, which is not supported" in says(stage)
 
 
-def test_status_warns_of_extra_memory_after_an_oom_kill_until_the_limit_flag_is_raised() -> None:
+def test_status_advises_raising_the_memory_limit_after_an_oom_kill() -> None:
     """It is in the record, so the next scheduler shows it, too."""
 
     def found() -> list[str]:

@@ -123,7 +123,7 @@ def test_a_retained_volume_is_destroyed_after_a_day_or_on_uninstall() -> None:
     assert destroyed(evolve(left, uninstalling=True), 1.0) == (["etcd-2.fw"], ["cpus", "disk"])
 
 
-def test_a_volume_counts_as_destroyed_if_mesos_does_not_offer_it_again_after_the_request() -> None:
+def test_a_destroyed_volume_is_forgotten_once_mesos_stops_offering_it() -> None:
     """An agent with nothing left to offer would keep an uninstall waiting."""
     left = leaving(record(1, 3), 2)
     asked = evolve(left, volumes_left=tuple(evolve(v, asked=10.0) for v in left.volumes_left))
@@ -188,7 +188,7 @@ def test_a_volume_left_on_an_agent_that_was_marked_gone_is_logged_once() -> None
     assert line.startswith("volume etcd-2.fw-1 on host-b was not destroyed")
 
 
-def test_an_uninstall_waits_briefly_for_gone_agents_to_return_and_offer_their_volumes() -> None:
+def test_uninstall_waits_briefly_for_the_volumes_of_lost_agents() -> None:
     """Such a host offers the old agent's volume, which the framework cannot destroy after its
     teardown."""
     stage = on_volumes()
@@ -246,7 +246,7 @@ def test_status_says_whose_reservations_leave_too_little_room() -> None:
     assert "excluded=1 agent excluded by what framework fw has reserved" in stage.lines[-1]
 
 
-def test_a_restore_that_lacks_disk_space_releases_only_volumes_that_have_no_etcd_data() -> None:
+def test_a_restore_frees_disk_space_by_releasing_only_empty_volumes() -> None:
     """Otherwise a lost cluster could not be restored on agents with room for only one volume.
 
     The backup is verified first, because an operator might still salvage something.  Volumes with

@@ -46,7 +46,7 @@ def listen_flag():
     return f"-listen-client-urls=http://127.0.0.1:{free_port()}"
 
 
-def test_schedulers_are_ready_as_active_and_standby_and_report_each_reload(start, tmp_path):
+def test_schedulers_notify_systemd_of_readiness_and_reloads(start, tmp_path):
     config = tmp_path / "scheduler.yaml"
     record = f"-zk-framework-persist={shared(1).url(f'/{uuid.uuid4()}')}"
     settings = "ca-cert-file: ca.crt\nca-key-file: ca.key\netcd-credentials-file: user\n"
@@ -92,9 +92,7 @@ def test_a_scheduler_without_zookeeper_waits_and_is_not_ready(start):
     [(PROXY, "grpc-proxy"), (str(Path(sys.executable).with_name(PROXY)), "tcp")],
     ids=["executable", "pip"],
 )
-def test_a_proxy_survives_sighup_during_imports_and_is_ready_without_a_cluster(
-    start, program, front
-):
+def test_the_proxy_survives_sighup_during_startup(start, program, front):
     service = start(program, f"-front={front}", f"-etcd-bin={binary(VERSIONS[-1])}", listen_flag())
     maps = Path(f"/proc/{service.process.pid}/maps")
     until(lambda: "libssl" in maps.read_text() or service.has_notified(), pause=0.001)

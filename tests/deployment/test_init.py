@@ -30,7 +30,7 @@ def read(folder):
     return setup_of([f"-config={folder}/scheduler.yaml"])
 
 
-def test_the_generated_folder_still_gives_tls_and_encrypted_backups_after_it_is_moved(tmp_path):
+def test_the_generated_config_folder_still_works_after_it_is_moved(tmp_path):
     output = init(tmp_path / "first", *FLAGS)
     folder = (tmp_path / "first").rename(tmp_path / "standby")
     setup = read(folder)
@@ -144,7 +144,7 @@ def test_init_writes_extra_scheduler_flags_to_the_config_file_unchanged(tmp_path
     assert "-log-format" not in (tmp_path / "etcd-mesos-scheduler-010.service").read_text()
 
 
-def test_init_copies_the_given_ca_and_secret_files_and_keeps_the_given_backup_public_key(tmp_path):
+def test_init_reuses_an_existing_ca_and_secrets(tmp_path):
     old, new = tmp_path / "old", tmp_path / "new"
     init(old, *FLAGS)
     earlier = read(old)

@@ -26,9 +26,7 @@ def update(folder):
 
 
 @pytest.mark.parametrize("daemon", ["scheduler", "proxy"])
-def test_systemd_units_use_type_notify_reload_with_sighup_and_continue_after_an_oom_kill(
-    tmp_path, daemon
-):
+def test_systemd_units_have_the_expected_restart_and_reload_settings(tmp_path, daemon):
     init(tmp_path, *FLAGS)
     settings = directives(unit(tmp_path, daemon))
     assert (settings["Type"], settings["OOMPolicy"]) == ("notify", "continue")
@@ -64,7 +62,7 @@ def test_the_schedulers_folders_are_mounted_and_writable(tmp_path, flag, mount, 
     assert tree(tmp_path) == before
 
 
-def test_updating_a_systemd_unit_applies_the_config_keeps_the_user_and_saves_a_copy(tmp_path):
+def test_updating_a_systemd_unit_keeps_its_user(tmp_path):
     init(tmp_path, *FLAGS)
     config = tmp_path / "scheduler.yaml"
     config.write_text(config.read_text().replace("s3://backups/etcd", f"file://{tmp_path}/link"))

@@ -99,9 +99,7 @@ def test_a_cluster_heals_reseeds_and_restores_on_agents_without_python(roots, se
         assert here.value("key") == "kept"
 
 
-def test_status_shows_where_the_data_is_if_a_container_image_hides_earlier_sandboxes(
-    roots, seen, tmp_path
-):
+def test_status_names_the_sandboxes_that_hold_inaccessible_member_data(roots, seen, tmp_path):
     """After a power cut, the operator can copy the data from those sandboxes.
 
     Once the agents start executors without an image, the members restart with that data.

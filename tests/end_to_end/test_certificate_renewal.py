@@ -93,7 +93,7 @@ def test_a_valid_ca_recovers_a_cluster_whose_certificates_have_expired(
 
 
 @pytest.mark.long
-def test_an_expired_certificate_does_not_auto_restart_a_sole_member_if_tls_is_optional(
+def test_certificate_expiry_does_not_interrupt_clients_that_use_no_tls(
     tmp_path,
 ) -> None:
     """With -tls-optional, the only member still serves the clients that use no TLS."""

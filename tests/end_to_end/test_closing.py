@@ -106,7 +106,7 @@ def restored(here: Stand, name: str, old: Cluster, closed: dict[str, Any]) -> Cl
 
 
 @on_each_etcd
-def test_a_read_only_cluster_is_restored_elsewhere_without_loss_and_can_be_made_writable(
+def test_a_read_only_cluster_is_restored_elsewhere_without_data_loss(
     tmp_path: Path, version: str
 ) -> None:
     with stand(tmp_path) as here:

@@ -105,7 +105,7 @@ def half_replayed_peer(peer_url: str, cluster_id: str) -> Iterator[None]:
             server.shutdown()
 
 
-def test_crashed_members_restart_although_a_lagging_peers_member_list_lacks_them(
+def test_crashed_members_restart_despite_a_peers_stale_member_list(
     tmp_path: Path,
 ) -> None:
     """Two etcds crash while the third does not list them.  Both restart in their tasks, with the

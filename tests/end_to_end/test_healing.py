@@ -261,7 +261,7 @@ def test_a_replacement_avoids_ports_that_another_process_holds(tmp_path: Path) -
 
 
 @pytest.mark.long
-def test_scheduler_waits_instead_of_reseeding_if_busy_ports_keep_most_members_down(
+def test_port_conflicts_do_not_trigger_a_reseed(
     tmp_path: Path,
 ) -> None:
     """Its data is intact, so the scheduler waits beyond -reseed-timeout, and says why."""

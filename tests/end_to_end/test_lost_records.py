@@ -80,7 +80,7 @@ def test_wiped_or_damaged_scheduler_state_is_rebuilt_only_on_request(tmp_path: P
             assert aside == ([GARBAGE] if damage == "garbage" else [])
 
 
-def test_a_scheduler_with_outdated_stored_state_kills_no_member_and_can_rebuild_it(
+def test_a_scheduler_with_stale_state_kills_no_members(
     tmp_path: Path,
 ) -> None:
     """A member was replaced after the copy was made, so the copy does not list the new member."""

@@ -51,7 +51,7 @@ def test_a_reseed_uses_a_backup_that_has_newer_data_than_the_surviving_member(
         assert orders_in(here) == ORDERS
 
 
-def test_a_member_restarted_during_a_reseed_keeps_the_new_writes_that_it_accepted(
+def test_an_executor_crash_during_a_reseed_loses_no_new_writes(
     tmp_path: Path,
 ) -> None:
     """Clients write to the seed while the scheduler is suspended.  Then its executor is killed."""

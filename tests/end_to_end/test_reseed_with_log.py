@@ -136,7 +136,7 @@ def test_a_reseed_by_the_next_scheduler_recovers_writes_from_the_stored_change_l
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_a_reseed_uses_a_backup_if_replaying_the_log_on_the_survivors_snapshot_fails(
+def test_a_reseed_falls_back_to_a_backup_if_replaying_the_change_log_fails(
     tmp_path: Path,
 ) -> None:
     """The extension fails because a folder occupies the path of the extended snapshot."""

@@ -20,7 +20,7 @@ COUNT, AT_ONCE = 10_000, 100
 HALF = f"/orders/{COUNT // 2:05}"
 
 
-def test_deleted_keys_are_recovered_by_a_prefix_restore_and_by_an_undoable_full_restore(
+def test_deleted_keys_can_be_restored_into_a_running_cluster(
     tmp_path: Path,
 ) -> None:
     """An open watch sees the keys of the prefix return, and gets a compaction error after the

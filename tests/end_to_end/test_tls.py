@@ -81,7 +81,7 @@ def test_no_private_key_is_in_a_sandbox(cluster) -> None:
     assert found == []
 
 
-def test_applications_find_the_cluster_and_need_no_certificate_behind_a_proxy(cluster) -> None:
+def test_applications_reach_a_tls_cluster_directly_and_through_the_proxy(cluster) -> None:
     """The library presents the application's certificate, and the proxy presents its own.
 
     Neither needs an etcd user to find the members.

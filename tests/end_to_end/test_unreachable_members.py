@@ -89,7 +89,7 @@ def test_members_keep_running_when_the_master_restarts(real: ApacheMesos, here: 
     assert (healthy(scheduler)["failed_servers"], here.etcds(*GANG)) == (0, etcds)
 
 
-def test_the_scheduler_asks_the_operator_to_declare_members_on_unregistered_agents_dead(
+def test_the_operator_can_declare_members_dead_after_their_agents_shut_down(
     real: ApacheMesos, here: Stand
 ) -> None:
     """An agent that unregisters kills its executors without reporting it.

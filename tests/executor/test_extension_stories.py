@@ -29,7 +29,7 @@ def test_a_reseed_uses_the_snapshot_with_replayed_changes_and_keeps_the_original
     assert set(world.sandbox.snapshots) == {own.path, made.path}
 
 
-def test_reports_omit_the_replayed_snapshot_field_when_there_is_no_such_snapshot() -> None:
+def test_executor_reports_omit_an_unset_optional_snapshot_field() -> None:
     assert b'"extended"' not in encode(held().report)
     for order in (release(), hold(3)):
         world = extended()

@@ -119,7 +119,7 @@ def test_the_executor_reports_a_full_disk_as_the_cause_of_an_etcd_crash(
     assert DOWN not in data(world)
 
 
-def test_an_etcd_that_stops_crashing_is_no_longer_reported_down_even_if_probes_fail() -> None:
+def test_etcd_is_no_longer_reported_down_once_it_stops_crashing() -> None:
     """It waits for a quorum, and the scheduler must not wait for free space instead."""
     world = serving()
     crash_loop(world, 1, disk_full=True)

@@ -120,7 +120,7 @@ def test_a_stop_command_that_cannot_be_saved_fails_and_leaves_etcd_running() -> 
     assert world.model.phase == "held"
 
 
-def test_a_hung_etcd_is_still_killed_and_restarted_if_saving_a_later_stop_command_fails() -> None:
+def test_a_hung_etcd_is_restarted_even_if_saving_executor_state_fails() -> None:
     """etcd hangs after SIGTERM, so it must still be killed and restarted."""
     world = surviving()
     for order in (hold(2), release(2)):
@@ -133,7 +133,7 @@ def test_a_hung_etcd_is_still_killed_and_restarted_if_saving_a_later_stop_comman
     assert world.etcd_run == 2
 
 
-def test_a_task_kill_received_while_the_disk_is_full_still_signals_etcd_later() -> None:
+def test_a_kill_request_is_not_lost_while_the_disk_is_full() -> None:
     """An earlier order's epoch cannot be saved.  etcd is signalled once saves work again."""
     world = World()
     world.serve()
@@ -594,7 +594,7 @@ def test_the_two_newest_snapshots_are_kept() -> None:
     assert sorted(world.sandbox.snapshots) == ["reseed/4/snapshot.db", "reseed/5/snapshot.db"]
 
 
-def test_a_snapshot_that_cannot_be_removed_is_listed_until_the_next_one_is_taken() -> None:
+def test_a_failed_snapshot_deletion_is_retried_after_the_next_snapshot() -> None:
     world = tried(3)
     world.order(snapshot(4))
     world.end(world.of(SaveSnapshot)[0])

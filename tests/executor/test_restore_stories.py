@@ -155,7 +155,7 @@ def test_no_command_makes_a_restoring_member_start_empty() -> None:
         assert world.started == []
 
 
-def test_a_member_with_data_restores_a_backup_only_while_its_etcd_is_kept_stopped() -> None:
+def test_a_member_refuses_to_restore_a_backup_while_its_etcd_is_running() -> None:
     """A release then puts the member's own data back."""
     world = World()
     world.serve()

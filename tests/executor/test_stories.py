@@ -245,7 +245,7 @@ def test_a_crashed_etcd_is_started_again_with_growing_pauses() -> None:
     ]
 
 
-def test_task_status_says_etcd_is_loading_data_after_a_crash_but_not_after_leader_loss() -> None:
+def test_task_status_reports_etcd_as_loading_only_after_a_restart() -> None:
     """The scheduler waits longer for a member that is loading its data."""
     world = World()
     world.serve()

@@ -164,7 +164,7 @@ def test_the_finder_keeps_the_newer_cluster_if_the_scheduler_reports_an_older_on
     assert site.clusters_found() == [OTHER_ID]
 
 
-def test_the_finder_drops_a_reported_cluster_id_once_the_scheduler_is_unsure_of_it():
+def test_the_finder_ignores_a_cluster_id_that_the_scheduler_has_retracted():
     site = Site()
     site.announce(OTHER_ID, 7)
     assert site.clusters_found() == [None]
@@ -199,9 +199,7 @@ def test_the_finder_switches_to_a_reseeded_cluster_even_if_the_old_one_still_ser
 
 
 @pytest.mark.parametrize(("connected", "result"), [(True, OTHER_ID), (False, None)])
-def test_a_new_one_member_cluster_is_used_once_the_scheduler_had_time_to_verify_it(
-    connected, result
-):
+def test_the_finder_waits_before_switching_to_a_new_single_member_cluster(connected, result):
     site = Site()
     assert site.clusters_found() == [ID]
     site.stop(2, 3)

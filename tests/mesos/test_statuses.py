@@ -16,14 +16,16 @@ from etcdmesos.mesos.tasks import (
 )
 
 
-def test_every_task_state_is_exactly_one_of_alive_maybe_running_dead_or_refused() -> None:
+def test_every_mesos_task_state_belongs_to_exactly_one_category() -> None:
     """Alive, perhaps alive, dead, or never accepted: no state is two of them or none."""
     kinds = (ALIVE, MAY_RUN, DEAD, REFUSED)
     assert all(sum(state in kind for kind in kinds) == 1 for state in TaskState)
 
 
 @pytest.mark.parametrize("state", TaskState)
-def test_each_state_is_dead_unreachable_or_neither(state: TaskState) -> None:
+def test_mesos_task_states_are_correctly_classified_as_dead_or_unreachable(
+    state: TaskState,
+) -> None:
     status = TaskStatus(task_id="t", state=state)
     assert (status.dead, status.unreachable) == (
         state in (*DEAD, *REFUSED) and state not in PRESUMED_GONE,
@@ -32,7 +34,7 @@ def test_each_state_is_dead_unreachable_or_neither(state: TaskState) -> None:
 
 
 @pytest.mark.parametrize("state", PRESUMED_GONE)
-def test_a_task_reported_gone_is_dead_only_if_its_agent_said_so_or_it_is_confirmed(
+def test_a_task_reported_gone_counts_as_dead_only_once_confirmed(
     state: TaskState,
 ) -> None:
     """A uuid shows that the agent sent the status.  A silent member confirms it as well."""

@@ -187,7 +187,7 @@ def test_the_dashboards_chart_library_is_bundled_but_its_screenshot_is_not() -> 
             assert {"uplot.min.js", "uplot.min.css", "uplot.LICENSE.md"} <= files
 
 
-def test_the_built_executor_is_byte_identical_after_version_or_scheduler_changes(
+def test_changing_scheduler_code_does_not_change_the_executor_binary(
     tmp_path: Path,
 ) -> None:
     """A new hash forces a rollout, so changes to the version or the scheduler must not alter it."""

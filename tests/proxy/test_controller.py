@@ -236,7 +236,7 @@ def test_the_proxy_process_is_restarted_after_three_failed_checks_if_the_cluster
     assert sent == [[], [], [signal.SIGTERM]]
 
 
-def test_a_failing_proxy_process_is_retried_with_and_without_a_scheme_in_its_endpoints() -> None:
+def test_a_failing_proxy_process_is_retried_with_another_endpoint_format() -> None:
     """Only trying shows whether members accept TLS.  A proxy may get its certificate first."""
     stage, given = serving(FOLLOWS), []
     for _ in range(2):

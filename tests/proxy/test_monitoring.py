@@ -152,7 +152,7 @@ def test_the_metrics_port_opens_once_its_host_name_resolves(machine, monkeypatch
         until(lambda: machine.get("/health")[0] == 200, ignoring=(EtcdMesosError,))
 
 
-def test_the_grpc_proxy_child_process_survives_sighup_and_cannot_notify_systemd(machine):
+def test_the_grpc_proxy_child_process_survives_sighup(machine):
     with Service(
         "etcd-mesos-proxy",
         "-config=proxy.yaml",

@@ -148,7 +148,7 @@ def test_proxy_keeps_using_all_members_if_all_are_degraded():
 
 
 @pytest.mark.parametrize("reason", ["not_serving", "leaving"])
-def test_proxy_avoids_members_reported_as_leaving_or_not_serving_unless_all_are(reason):
+def test_the_proxy_avoids_unavailable_members_if_others_are_available(reason):
     world = World()
     world.advise(**{reason: ids(1)})
     world.run(30)

@@ -55,9 +55,7 @@ def press(world):
         pytest.param(True, "quiet", id="not a method"),
     ],
 )
-def test_a_subclass_recover_method_is_called_only_if_enabled_and_needing_no_arguments(
-    member, state
-):
+def test_a_subclass_may_define_an_unrelated_attribute_named_recover(member, state):
     class World(faulty_world(bell.controller, bell.start)):
         recover = member
 

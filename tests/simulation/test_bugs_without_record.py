@@ -80,7 +80,7 @@ def test_oracles_catch_each_deliberate_bug_in_handling_lost_scheduler_state(
 
 
 @pytest.mark.parametrize("story", [story for story, _ in BUGS])
-def test_correct_code_ends_with_a_healthy_cluster_after_scheduler_state_is_lost(
+def test_the_cluster_recovers_after_the_scheduler_loses_its_state(
     story: Story,
 ) -> None:
     world = serving()
@@ -89,7 +89,7 @@ def test_correct_code_ends_with_a_healthy_cluster_after_scheduler_state_is_lost(
     assert phase(world) == "healthy"
 
 
-def test_oracles_see_all_written_etcd_keys_after_scheduler_state_is_rebuilt() -> None:
+def test_no_etcd_keys_are_lost_when_the_scheduler_loses_its_state() -> None:
     world = serving()
     rebuild(world)
     assert world.observer.final_state().keys >= world.ledger.acknowledged.keys()

@@ -53,7 +53,7 @@ def test_every_write_reaches_backup_storage_within_the_change_log_interval() -> 
         assert fetched.point.revision >= newest
 
 
-def test_old_volumes_may_be_destroyed_once_the_change_log_has_their_last_writes() -> None:
+def test_old_volumes_may_be_destroyed_once_their_writes_are_backed_up() -> None:
     """Clients write after the undo backup of a restore.  A crash delays the destruction of the old
     volumes until the new cluster is in use."""
     world = change_log_cases.cluster_with_change_log(volume_size=1024.0, write_pause=0.3)

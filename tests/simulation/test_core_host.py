@@ -112,7 +112,7 @@ def test_simulated_process_sends_commands_only_after_its_state_is_saved() -> Non
     assert [t for _, t in host.model.seen] == [0.0, 1.0]
 
 
-def test_a_failed_state_save_fails_the_commands_that_waited_for_it_without_sending_them() -> None:
+def test_commands_are_not_sent_if_saving_state_fails() -> None:
     clock, host, voice, _ = made(SaveConflict("somebody else"))
     host.start(Heard(commands=AB, save="r"))
     host.post(Heard())
@@ -153,7 +153,7 @@ def test_the_timer_fires_once_when_due_and_never_in_a_paused_process() -> None:
     )
 
 
-def test_simulated_process_finishes_the_other_commands_of_a_step_before_it_exits() -> None:
+def test_a_simulated_process_sends_its_pending_commands_before_it_exits() -> None:
     clock, host, voice, store = made()
     ends: list[tuple[int, str]] = []
     host.on_exit = lambda status, reason: ends.append((status, reason))

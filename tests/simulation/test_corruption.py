@@ -143,7 +143,7 @@ def test_status_keeps_reporting_an_outage_when_quorum_is_lost_during_an_alarm() 
         assert not reported_writable(world)
 
 
-def test_oracles_ignore_corruption_that_occurs_after_the_cluster_has_left_mesos() -> None:
+def test_corruption_after_migrating_off_mesos_is_not_a_violation() -> None:
     world = a_cluster_is_moved_out(compare_interval=20.0)
     run_until(world, lambda: phase(world) == "uninstalling")
     damage(world.observer.damage.voters()[0])

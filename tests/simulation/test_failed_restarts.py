@@ -41,7 +41,7 @@ def test_scheduler_waits_instead_of_reseeding_while_the_members_ports_are_in_use
 
 
 @pytest.mark.parametrize("count", [2, 3])
-def test_scheduler_recreates_the_cluster_if_members_that_cannot_restart_lose_their_agents(
+def test_the_cluster_is_recreated_if_its_failed_members_hosts_go_down(
     count: int,
 ) -> None:
     world = ports_are_taken(count)

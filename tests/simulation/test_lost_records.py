@@ -59,7 +59,7 @@ def test_rebuilding_lost_scheduler_state_restarts_the_members_from_their_volumes
     uninstall(world)
 
 
-def test_stats_list_the_members_volumes_before_and_while_scheduler_state_is_rebuilt() -> None:
+def test_stats_list_member_volumes_after_the_scheduler_loses_its_state() -> None:
     def listed() -> list[tuple[str, str]]:
         rows = stats(world.scheduler.model, world.scheduler.now)["volumes"]
         return sorted((row["member"], row["state"]) for row in rows)
@@ -86,7 +86,7 @@ def test_rebuilding_scheduler_state_restarts_members_whose_tasks_mesos_still_lis
     assert_restarted_with_every_write(world)
 
 
-def test_scheduler_that_lost_its_state_starts_no_empty_cluster_if_member_volumes_exist() -> None:
+def test_members_restart_from_their_volumes_after_the_scheduler_loses_its_state() -> None:
     assert_restarted_with_every_write(the_operator_waits_for_advice())
 
 
@@ -101,7 +101,7 @@ def test_next_scheduler_finishes_rebuilding_lost_state_even_without_the_rebuild_
     assert_restarted_with_every_write(world)
 
 
-def test_scheduler_with_rebuilt_state_does_not_wait_for_a_members_superseded_task() -> None:
+def test_scheduler_state_recovery_does_not_wait_for_an_obsolete_task() -> None:
     """A new master answers nothing about the ended task until its agent is back."""
     world = cluster_on_volumes()
     *_, late = hosts = member_hosts(world)
@@ -122,7 +122,7 @@ def test_scheduler_with_rebuilt_state_does_not_wait_for_a_members_superseded_tas
     assert_restarted_with_every_write(world)
 
 
-def test_state_rebuild_waits_for_every_members_data_under_the_strict_reseed_policy() -> None:
+def test_scheduler_state_recovery_waits_for_all_members_in_strict_mode() -> None:
     world = cluster_on_volumes()
     hosts = member_hosts(world)
     world.restart_schedulers(reseed_policy=ReseedPolicy.PROVEN)
@@ -148,7 +148,7 @@ def rebuild_with_weaker_flags(**protections: Any) -> World:
     return world
 
 
-def test_state_rebuild_obeys_the_reseed_policy_in_backups_until_the_operator_waives_it() -> None:
+def test_scheduler_state_recovery_uses_the_reseed_policy_stored_in_backups() -> None:
     world = rebuild_with_weaker_flags(reseed_policy=ReseedPolicy.PROVEN)
     assert "acknowledge protection" in status(world)
     assert not saved_record(world).members
@@ -157,14 +157,14 @@ def test_state_rebuild_obeys_the_reseed_policy_in_backups_until_the_operator_wai
     assert not saved_record(world).protections.proven_reseed
 
 
-def test_state_rebuild_waits_for_the_reseed_timeout_stored_in_the_backups() -> None:
+def test_scheduler_state_recovery_uses_the_reseed_timeout_stored_in_backups() -> None:
     world = rebuild_with_weaker_flags(reseed_timeout=300.0)
     assert not saved_record(world).members
     world.run(240.0)
     assert saved_record(world).members
 
 
-def test_state_rebuild_keeps_the_strict_reseed_policy_if_the_next_scheduler_relaxes_it() -> None:
+def test_the_reseed_policy_survives_a_scheduler_restart_during_state_recovery() -> None:
     world = cluster_on_volumes(reseed_policy=ReseedPolicy.PROVEN)
     hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
@@ -175,7 +175,7 @@ def test_state_rebuild_keeps_the_strict_reseed_policy_if_the_next_scheduler_rela
     assert saved_record(world).protections.proven_reseed
 
 
-def test_safety_settings_found_in_backups_apply_despite_an_earlier_operator_waiver() -> None:
+def test_safety_settings_are_recovered_once_backups_become_readable() -> None:
     world = cluster_on_volumes(backup_interval=1800.0, auto_reseed=False)
     hosts = member_hosts(world)
     world.storage.bare = True
@@ -207,7 +207,7 @@ def test_operator_can_restore_a_backup_if_scheduler_state_and_all_member_data_ar
 
 
 @pytest.mark.parametrize("agents", [3, 5])
-def test_state_rebuild_preserves_pre_reseed_volumes_but_restarts_the_current_cluster(
+def test_scheduler_state_recovery_keeps_the_volumes_of_former_members(
     agents: int,
 ) -> None:
     """With three agents the seed is still alone, and with five it has new peers."""
@@ -219,7 +219,7 @@ def test_state_rebuild_preserves_pre_reseed_volumes_but_restarts_the_current_clu
     ]
 
 
-def test_state_rebuild_does_not_start_from_volumes_if_a_backup_is_from_a_later_cluster() -> None:
+def test_scheduler_state_recovery_does_not_start_members_from_outdated_volumes() -> None:
     world = cluster_on_volumes(backup_interval=1800.0)
     former = reseed_without_two(world)
     lose_power_and_record(world, member_hosts(world), former)
@@ -228,13 +228,13 @@ def test_state_rebuild_does_not_start_from_volumes_if_a_backup_is_from_a_later_c
     assert_restarted_with_every_write(world)
 
 
-def test_state_rebuild_reseeds_from_a_backup_that_is_newer_than_the_surviving_data() -> None:
+def test_scheduler_state_recovery_prefers_a_newer_backup_to_older_member_data() -> None:
     world = a_minority_returns_beside_a_newer_backup()
     assert saved_record(world).reseeds[0].backup
     settle(world, 300.0)
 
 
-def test_rebuilding_stale_scheduler_state_destroys_a_removed_members_volume() -> None:
+def test_a_removed_members_volume_is_destroyed_despite_stale_scheduler_state() -> None:
     world = cluster_on_volumes(agents=4)
     old, removed = len(world.records.history) - 1, member_hosts(world)[0]
     world.mesos.power_off(removed)
@@ -249,7 +249,7 @@ def test_rebuilding_stale_scheduler_state_destroys_a_removed_members_volume() ->
     assert not any("/volumes/" in path for path in world.hosts[removed].disk.paths)
 
 
-def test_scheduler_reads_the_revision_of_old_volumes_that_appear_after_a_state_rebuild() -> None:
+def test_volumes_that_reappear_after_scheduler_state_loss_are_inspected() -> None:
     world = cluster_on_volumes()
     former = reseed_without_two(world)
     world.mesos.kill_master()
@@ -264,7 +264,7 @@ def test_scheduler_reads_the_revision_of_old_volumes_that_appear_after_a_state_r
     )
 
 
-def test_reverted_scheduler_state_loses_no_writes_if_all_agents_were_marked_gone() -> None:
+def test_data_on_returning_agents_survives_a_scheduler_state_rollback() -> None:
     world = cluster_on_volumes()
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     machines = member_hosts(world)
@@ -277,7 +277,7 @@ def test_reverted_scheduler_state_loses_no_writes_if_all_agents_were_marked_gone
     assert_restarted_with_every_write(world)
 
 
-def test_reverted_scheduler_state_loses_no_writes_in_sandboxes_of_killed_executors() -> None:
+def test_data_in_sandboxes_survives_a_scheduler_state_rollback() -> None:
     world = cluster_on_volumes(volume_size=0.0)
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     world.mesos.kill_master()  # so that the failures are reported after the rollback
@@ -289,7 +289,7 @@ def test_reverted_scheduler_state_loses_no_writes_in_sandboxes_of_killed_executo
     assert_restarted_with_every_write(world)
 
 
-def test_reverted_scheduler_state_loses_no_writes_on_volumes_of_killed_executors() -> None:
+def test_data_on_volumes_survives_a_scheduler_state_rollback() -> None:
     world = cluster_on_volumes()
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     world.inject(RecordRolledBack(pick=launched, seconds=0.0))
@@ -299,7 +299,7 @@ def test_reverted_scheduler_state_loses_no_writes_on_volumes_of_killed_executors
 
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
-def test_reverted_scheduler_state_loses_no_writes_if_members_have_restarted_since(
+def test_data_of_restarted_members_survives_a_scheduler_state_rollback(
     volume_size: float,
 ) -> None:
     """Mesos reports their first tasks as unknown, just as if they had never been launched."""
@@ -350,7 +350,7 @@ def roll_back_to(world: World, step: bytes) -> None:
         pytest.param(0.0, b"launching", False, True, id="completed task"),
     ],
 )
-def test_reverted_scheduler_state_loses_no_writes_if_mesos_forgot_the_members_tasks(
+def test_data_of_exited_tasks_survives_a_scheduler_state_rollback(
     volume_size: float, step: bytes, new_master: bool, reboot: bool
 ) -> None:
     """Each case is named after the only evidence that the members were launched."""
@@ -359,7 +359,7 @@ def test_reverted_scheduler_state_loses_no_writes_if_mesos_forgot_the_members_ta
     assert_restarted_with_every_write(world)
 
 
-def test_state_rebuild_starts_no_empty_cluster_if_mesos_shows_no_member_data() -> None:
+def test_scheduler_state_recovery_fails_if_no_member_data_is_found() -> None:
     world = after_all_tasks_exited(volume_size=0.0, new_master=True, reboot=True)
     world.records.restore(None)
     world.restart_schedulers(run_mode=RunMode.REBUILD)

@@ -39,7 +39,7 @@ def assert_only_this_cluster_returns(world: World, cluster_id: str) -> None:
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
 @pytest.mark.parametrize("new_master", [False, True])
-def test_stale_scheduler_state_revives_no_old_members_if_mesos_lists_newer_ones(
+def test_a_scheduler_with_stale_state_does_not_restart_replaced_members(
     volume_size: float, *, new_master: bool
 ) -> None:
     """A new master knows the later members only after their agents have returned."""
@@ -52,7 +52,7 @@ def test_stale_scheduler_state_revives_no_old_members_if_mesos_lists_newer_ones(
 
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
-def test_stale_scheduler_state_revives_no_old_members_if_a_backup_shows_a_later_reseed(
+def test_a_scheduler_detects_from_backups_that_its_state_is_stale(
     volume_size: float,
 ) -> None:
     """With sandboxes the master keeps running, because a new master may not show the seed's."""

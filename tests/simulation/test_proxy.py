@@ -20,7 +20,7 @@ RESTART = ProxyRestarted(pick=0, seconds=0.0)
 
 
 @pytest.mark.parametrize("admin_urls", [False, True])
-def test_proxy_stays_with_its_cluster_if_another_framework_takes_its_schedulers_address(
+def test_the_proxy_stays_with_its_cluster_when_schedulers_swap_addresses(
     admin_urls: bool,
 ) -> None:
     world = schedulers_swap_addresses(proxy_has_admin_urls=admin_urls)

@@ -29,7 +29,7 @@ def test_a_reseed_uses_the_survivor_with_the_most_writes() -> None:
     assert phase(world) == "healthy"
 
 
-def test_a_reseed_is_recorded_as_unproven_if_a_pending_removal_may_cause_split_brain() -> None:
+def test_a_reseed_during_a_member_removal_is_flagged_as_a_split_brain_risk() -> None:
     """The scheduler waits until Mesos marks the others unreachable, and reports that they may
     serve."""
     world = a_removal_is_in_progress()
@@ -71,7 +71,7 @@ def test_a_restart_waits_until_the_other_members_form_a_quorum() -> None:
     assert [one.id for one in last.tasks] == [f"{AHEAD}-2"]
 
 
-def test_member_that_dies_while_a_cpu_change_is_being_reverted_gets_the_original_cpus() -> None:
+def test_undoing_a_rollout_completes_even_if_a_member_dies() -> None:
     """Otherwise the undo might never finish."""
     world = a_rollout_is_undone()
     run_until(world, lambda: cpus(world) == [1.0] * 5)
@@ -79,7 +79,7 @@ def test_member_that_dies_while_a_cpu_change_is_being_reverted_gets_the_original
     assert phase(world) == "healthy"
 
 
-def test_member_that_dies_after_a_cpu_change_was_reverted_gets_the_original_cpus() -> None:
+def test_a_member_failure_does_not_reapply_an_undone_rollout() -> None:
     """The flags still have the values of the undone rollout."""
     world = a_rollout_was_undone()
     settle(world)

@@ -43,7 +43,7 @@ def test_availability_is_reported_as_unknown_while_scheduler_state_is_stale() ->
     assert world.scheduler.model.availability.state is State.UNKNOWN
 
 
-def test_scheduler_that_lost_its_state_keeps_waiting_if_all_backups_need_a_newer_etcd() -> None:
+def test_bootstrap_waits_if_the_existing_backups_need_a_newer_etcd() -> None:
     """The target has only the backups from before this world began, which etcd 3.5 took."""
     world = World(Options(seed=5004, elected=False, etcd_version="3.4.23", backup_interval=1800.0))
     world.storage.full = True

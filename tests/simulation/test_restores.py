@@ -123,7 +123,7 @@ def test_a_new_cluster_does_not_start_empty_if_its_backup_is_unavailable() -> No
     assert Code.RESTORE_GIVEN_UP in waits
 
 
-def test_initial_restore_is_not_repeated_after_state_loss_during_a_backup_storage_outage() -> None:
+def test_losing_scheduler_state_does_not_repeat_the_initial_restore() -> None:
     world = healthy_cluster(None, 3, cluster_size=3, backup_interval=1800.0, restore_from=True)
     world.run(20.0)
     lose_data(world, 3)

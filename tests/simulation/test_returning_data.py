@@ -91,12 +91,12 @@ def test_writes_on_a_disk_that_is_remounted_after_a_restore_can_be_recovered(
     assert_writes_recoverable(mount_all(world))
 
 
-def test_writes_of_a_member_declared_dead_are_recoverable_if_it_returns_after_a_restore() -> None:
+def test_writes_of_a_member_wrongly_declared_dead_stay_recoverable() -> None:
     assert_writes_recoverable(scenarios.the_declared_dead_return_after_a_restore())
 
 
 @pytest.mark.parametrize("mounted", [True, False])
-def test_a_restore_looks_for_data_again_before_it_destroys_empty_volumes(mounted: bool) -> None:
+def test_a_restore_rechecks_that_volumes_are_empty_before_destroying_them(mounted: bool) -> None:
     world = without_disks(**FULL_AGENTS)
     world.operator.restore()
     run_until(world, lambda: phase(world) == "restoring")
@@ -121,5 +121,5 @@ def test_operator_can_cancel_a_restore_when_the_members_volumes_reappear() -> No
     assert_restarted(scenarios.volumes_return_during_a_restore())
 
 
-def test_lost_scheduler_state_is_rebuilt_from_volumes_after_a_restore_is_cancelled() -> None:
+def test_members_restart_from_volumes_that_reappear_after_scheduler_state_loss() -> None:
     assert_restarted(scenarios.volumes_return_after_the_record_is_lost())

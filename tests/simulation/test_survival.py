@@ -84,7 +84,7 @@ def test_report_shows_total_data_loss_if_all_disks_are_lost_without_backups():
     assert result.advice.effects.lost_writes <= 10
 
 
-def test_automatic_restore_works_with_volumes_optional_tls_and_the_change_log_combined():
+def test_automatic_restore_works_with_volumes_and_tls_enabled():
     tls = {"ca_cert_file": "ca.crt", "ca_key_file": "ca.key", "tls_optional": True}
     volumes = {"mesos_role": "etcd", "volume_size": 4096}
     result = row("all-data", **BACKUPS, **ZOOKEEPER, **tls, **volumes, restore_policy="auto")
@@ -123,7 +123,7 @@ def test_the_report_on_a_zone_outage_assumes_that_the_zone_does_not_come_back():
     assert result.advice.flags == "-agents=6 -zones=4"
 
 
-def test_scheduler_state_kept_only_in_memory_must_be_rebuilt_after_a_power_cut():
+def test_without_zookeeper_a_power_cut_requires_manual_recovery():
     result = row("power-cut")
     assert result.operator_actions == ("-rebuild-record",)
     assert result.advice.flags == "-zk-framework-persist=URL"

@@ -22,7 +22,7 @@ def has_marks(world):
     return any(file.endswith(".suspect") for files in folders for file in files)
 
 
-def test_a_change_log_read_from_a_corrupt_leader_is_reread_and_a_new_backup_is_taken():
+def test_reading_changes_from_a_corrupt_leader_triggers_a_new_backup():
     world = scenarios.a_corrupt_leader_is_followed()
     assert has_marks(world)
     assert world.storage.intact_backups()[-1].reason == FOR_CHANGE_LOG
@@ -51,7 +51,7 @@ def test_the_next_scheduler_marks_a_change_log_from_a_corrupt_member_as_suspect(
     settle(world, 300.0)
 
 
-def test_the_change_log_is_marked_suspect_if_the_leader_dies_after_one_hash_mismatch():
+def test_changes_read_from_a_possibly_corrupt_leader_are_marked_suspect():
     world = scenarios.a_wrong_history_is_stored()
     run_until(world, lambda: world.scheduler.model.comparison.last_result.differing)
     [leader] = world.scheduler.model.comparison.last_result.differing

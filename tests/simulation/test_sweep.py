@@ -27,7 +27,7 @@ def test_a_sample_of_faults_injected_during_each_operation_breaks_no_invariant(
 @pytest.mark.parametrize(
     "case", ["reseed/6/RecordRolledBack/short", "restore-over-living/8/RecordRolledBack/short"]
 )
-def test_reseeded_cluster_keeps_its_writes_if_scheduler_state_reverts_to_before_reseed(
+def test_a_scheduler_state_rollback_during_a_reseed_loses_no_writes(
     case: str,
 ) -> None:
     outcome = sweep.run(sweep.parse(case))
@@ -39,7 +39,7 @@ def test_reverting_scheduler_state_during_a_restore_launches_no_second_cluster()
     assert sweep.run(sweep.parse("restore/17/RecordRolledBack/short")).violation == ""
 
 
-def test_a_learner_without_data_does_not_replace_a_restored_cluster_after_a_disk_loss() -> None:
+def test_losing_a_disk_during_a_restore_breaks_no_invariant() -> None:
     assert sweep.run(sweep.parse("restore/19/DiskLost/short")).violation == ""
 
 

@@ -85,7 +85,7 @@ def test_restore_over_a_live_cluster_aborts_if_most_members_die_as_it_starts() -
     assert_serves_the_first_clusters_writes(world)
 
 
-def test_cluster_that_loses_all_members_mid_restore_recovers_from_the_pre_restore_backup() -> None:
+def test_the_cluster_recovers_if_all_members_are_lost_during_a_restore() -> None:
     world = busy_cluster(restore_automatic=True, reseed_timeout=40.0)
     directories = [process.directory for process in world.etcd.processes]
 

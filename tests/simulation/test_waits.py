@@ -79,7 +79,7 @@ def test_cluster_heals_at_once_without_a_reseed_if_one_members_ip_address_change
     assert (phase(world), saved_record(world).generation) == ("healthy", 1)
 
 
-def test_status_reports_changed_member_addresses_after_failover_if_auto_reseed_is_off() -> None:
+def test_status_still_reports_changed_member_addresses_after_a_failover() -> None:
     world = cluster_with_writes(3, auto_reseed=False)
     readdress(world, 2)
     world.run(AT_ONCE)
@@ -90,7 +90,7 @@ def test_status_reports_changed_member_addresses_after_failover_if_auto_reseed_i
     assert "resources" not in status(world)
 
 
-def test_scheduler_with_rebuilt_state_does_not_auto_reseed_while_backups_are_missing() -> None:
+def test_missing_backups_block_an_automatic_reseed_after_scheduler_state_loss() -> None:
     world = cluster_with_writes(
         3, reseed_policy=ReseedPolicy.PROVEN, operator=False, backup_interval=1800.0
     )
@@ -107,7 +107,7 @@ def test_scheduler_with_rebuilt_state_does_not_auto_reseed_while_backups_are_mis
     run_until(world, lambda: phase(world) == "healthy")
 
 
-def test_reseed_after_an_address_change_waits_for_a_member_whose_host_is_still_off() -> None:
+def test_a_reseed_waits_for_a_member_whose_host_is_rebooting() -> None:
     world = cluster_with_writes(3)
     late = hosts_with_executors(world)[0]
     readdress(world, 2)

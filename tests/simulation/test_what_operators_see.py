@@ -91,7 +91,7 @@ def world(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["etcd-1", "etcd-2", "etcd-3"])
-def test_a_lost_member_shows_the_cluster_at_risk_and_is_replaced_at_the_predicted_time(world, name):
+def test_a_lost_member_is_replaced_at_the_time_that_the_status_predicts(world, name):
     """One of them is the leader, and the scheduler sends its test writes to one."""
     lost_at, host = world.unix, world.scheduler.model.record.member(name).hostname
     world.switch_off(name)
@@ -155,7 +155,7 @@ def test_predicted_and_recorded_outage_times_match_what_clients_experienced(worl
 
 
 @pytest.mark.parametrize("seconds", [15.0, 100.0], ids=["silent", "unreachable"])
-def test_an_outage_ends_once_the_agents_that_the_status_names_are_marked_gone(world, seconds):
+def test_marking_the_suggested_agents_gone_ends_an_outage(world, seconds):
     lost = world.scheduler.model.record.members[:2]
     world.switch_off(*(member.name for member in lost))
     world.run(seconds)
@@ -207,7 +207,7 @@ def test_incident_report_names_a_requested_restore_as_the_cause(tmp_path):
     ]
 
 
-def test_incident_report_blames_the_resize_not_a_member_after_a_failover_mid_resize(tmp_path):
+def test_incident_report_names_an_unfinished_resize_as_the_cause(tmp_path):
     world = Watched(tmp_path, agents=3)
     world.operator.resize(5)
     world.fail_over()
@@ -222,7 +222,7 @@ def test_status_shows_the_command_to_run_and_no_countdown_if_an_operator_must_ac
     assert re.fullmatch("Now: .*etcd-mesos-ctl reseed.*", world.screen()[1])
 
 
-def test_status_shows_a_dead_cluster_as_down_while_recovering_from_a_master_failover(world):
+def test_status_shows_a_dead_cluster_as_down_after_a_master_failover(world):
     world.switch_off("etcd-1", "etcd-2", "etcd-3")
     world.mesos.fail_over()
     for seconds in (20.0, 300.0):
@@ -298,7 +298,7 @@ def test_status_announces_each_step_of_a_rolling_update_before_it_starts(tmp_pat
     ]
 
 
-def test_a_member_lost_during_a_planned_restart_is_reported_as_an_at_risk_incident(world):
+def test_losing_a_member_during_a_planned_restart_is_reported_as_an_incident(world):
     world.scheduler.post(RestartAsked(number=1, member="etcd-1"))
     world.clock.run_while(lambda: "etcd-1" not in world.scheduler.model.restarts, 60.0)
     world.switch_off("etcd-1")

@@ -107,7 +107,7 @@ class Sandboxes:
         """Read one chunk of a file from `offset`, or its last whole lines if `offset` is None.
 
         Text that matches `noise` is removed.  If little of the tail remains, earlier lines are
-        added.  Raises Unreadable, or its subclass Missing if the file does not exist.
+        added.  Raises Unreadable, or its subclass SandboxFileMissing if the file does not exist.
         """
         agent = self._agent_address(agent_id)
         if offset is not None:
@@ -129,7 +129,7 @@ class Sandboxes:
             text = data[: end - begin].decode(errors="replace") + text
 
     def entries(self, agent_id: str, path: str) -> tuple[str, ...]:
-        """Return the names in a folder.  Raises Unreadable, or Missing for an unknown path."""
+        """Return the names in a folder.  Raises Unreadable or SandboxFileMissing."""
         query = urlencode({"path": path})
         return self._get_json(
             self._agent_address(agent_id), f"/files/browse?{query}", _parse_listing
@@ -223,7 +223,7 @@ def _unreachable_error(agent: MasterAddress, error: Exception) -> Unreadable:
 
 
 def _raise_for_status(agent: MasterAddress, response: Response) -> None:
-    """Raise Missing for a 404, and Unreadable for any other status except 200."""
+    """Raise SandboxFileMissing for a 404, and Unreadable for any other status except 200."""
     if response.status != 200:
         reason = _STATUS_HINTS.get(response.status) or response.excerpt()
         error_class = SandboxFileMissing if response.status == 404 else Unreadable

@@ -16,7 +16,7 @@ from etcdmesos.cluster.state.record import Member
 def has_new_address(model: Model, member: Member) -> bool:
     """Return whether an executor has found the member's data on a machine with a new address."""
     # `address` is where the task runs now, and `host` is the address in etcd's member list.  A
-    # READS_ONLY task never starts etcd, so its address does not matter.
+    # read-only task never starts etcd, so its address does not matter.
     if member.address == member.host or READS_ONLY_KEY in member.launch_config:
         return False
     status = model.tasks.get(member.tasks[-1].id)

@@ -138,7 +138,7 @@ def test_a_flood_of_proxies_with_expired_certificates_is_capped_and_causes_one_w
         assert status_text(capsys, admin, "-v").count("Proxy: ") == MAX_PROXIES
 
 
-def test_ctl_status_shows_a_dead_member_within_24_lines_despite_long_proxy_names():
+def test_ctl_status_fits_the_screen_despite_long_proxy_names():
     with admin_after(ONE_DEAD) as (admin, _):
         send(admin, *(proxy_header(host=letter * 100, version="9" * 100) for letter in "abc"))
         screen = on_a_terminal(f"-admin={admin.address}", "status", NO_COLOR="1")

@@ -68,7 +68,7 @@ def test_the_list_of_backups_is_correct_even_if_the_index_file_is_stale(folder):
     assert folder.catalogue() == folder.without_index()
 
 
-def test_listing_detects_a_corrupt_manifest_once_its_backup_becomes_the_newest(folder):
+def test_listing_backups_detects_that_the_newest_manifest_is_corrupt(folder):
     for name in folder.names[:5]:
         folder.delete(f"{name}.json")
     folder.write(f"{folder.names[5]}.json", b"{")

@@ -155,7 +155,7 @@ def test_a_truncated_backup_fails_verification_and_the_next_backup_succeeds(
     assert scheduler.catalogue().backups == (newer, good)
 
 
-def test_change_log_files_marked_as_suspect_are_ignored_even_if_their_backup_is_damaged(scheduler):
+def test_change_log_files_marked_as_suspect_are_not_listed(scheduler):
     first = scheduler.backed_up()
     scheduler.now += 60
     damaged = scheduler.opened()

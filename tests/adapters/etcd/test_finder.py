@@ -120,7 +120,7 @@ def test_maintenance_calls_work_over_grpc(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_inspecting_etcd_with_auth_requires_a_password_even_with_a_cert_for_user_root(
+def test_inspecting_an_etcd_with_auth_enabled_requires_a_password(
     tmp_path: Path, version: str
 ) -> None:
     """etcd accepts the certificate, but new members will need the password too."""

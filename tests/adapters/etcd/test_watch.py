@@ -218,7 +218,7 @@ def test_watch_finds_the_ttl_of_each_lease_that_still_exists(etcd: Etcd) -> None
         assert ttls(last) == [*expected, (7, 3600)]
 
 
-def test_watch_detects_that_auth_is_enabled_even_with_a_certificate_for_user_root(
+def test_watch_detects_when_authentication_is_switched_on_or_off(
     etcd: Etcd, certificates: Path
 ) -> None:
     root = identity_from_files(
@@ -290,9 +290,7 @@ def test_watch_fails_if_a_revision_that_it_needs_was_compacted(etcd: Etcd) -> No
     assert [one.number for one in etcd.taken] == [before + 2]
 
 
-def test_watch_fails_on_an_oversized_message_as_if_the_revision_were_compacted(
-    etcd: Etcd, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_watch_fails_on_an_oversized_message(etcd: Etcd, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch, "MESSAGE_BYTES_MAX", 10_000)
     following = etcd.watch(1)
     following.poll()

@@ -49,7 +49,7 @@ def member():
         assert server.stop(None).wait(LIMIT)
 
 
-def test_the_auth_state_is_reread_until_all_committed_entries_are_applied(member):
+def test_auth_status_is_not_cached_while_raft_entries_are_unapplied(member):
     with closing(WatchedMember(member.url, "7", None, None)) as watched:
 
         def auth_enabled():

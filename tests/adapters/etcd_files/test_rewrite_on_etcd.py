@@ -201,9 +201,7 @@ def test_any_history_is_restored_exactly(version, before, after, bumped, choice)
         assert_restores(version, path, record, last, last, ttls)
 
 
-def test_etcd_can_compact_a_rewritten_snapshot_that_just_overflows_one_branch_page(
-    tmp_path, version
-):
+def test_etcd_can_compact_a_rewritten_snapshot_with_many_pages(tmp_path, version):
     """A branch page has 120 leaves, and each of these values takes a leaf."""
     with running(version, tmp_path / "empty") as etcd:
         empty = etcd.save(tmp_path / "empty.db")

@@ -276,7 +276,7 @@ def test_idle_connections_do_not_lock_out_an_active_client(
 
 
 @pytest.mark.parametrize("spares", [True, False])
-def test_at_the_connection_limit_the_oldest_response_is_cut_unless_configured_not_to(
+def test_evicting_the_oldest_client_at_the_connection_limit_is_configurable(
     spares: bool,
 ) -> None:
     """File downloads are protected.

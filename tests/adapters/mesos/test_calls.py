@@ -210,7 +210,7 @@ def test_a_command_meant_for_another_adapter_fails_as_unsupported(
         ("504 Gateway Timeout", b"", CommandUnknown, "504"),
     ],
 )
-def test_an_http_error_is_reported_as_a_failure_unless_the_call_may_have_taken_effect(
+def test_http_errors_are_classified_as_failed_or_outcome_unknown(
     subscribed: MesosScheduler,
     master: ScriptedMaster,
     posted: Posted,

@@ -124,7 +124,7 @@ def test_closing_the_adapter_reports_a_queued_subscribe_as_disconnected(
     assert adapter_threads() == []
 
 
-def test_teardown_is_not_sent_if_a_handler_raises_or_the_driver_stops_without_failover(
+def test_stopping_a_subscription_never_tears_down_the_framework(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
 

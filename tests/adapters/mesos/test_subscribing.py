@@ -341,7 +341,7 @@ def test_a_changed_secret_file_is_used_for_the_next_subscription(
         assert master.requests[-1].headers["authorization"] == expected
 
 
-def test_the_scheduler_subscribes_without_a_principal_if_the_master_refuses_to_add_one(
+def test_the_scheduler_subscribes_anonymously_if_its_principal_is_refused(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """Later calls omit the credentials too.  Otherwise the cluster would have no scheduler."""

@@ -216,9 +216,7 @@ def test_reading_and_restoring_large_values_keeps_etcds_responses_near_the_page_
     assert max(sizes) < 1.5 * paging.PAGE_BYTES  # base64 adds a third
 
 
-def test_reading_keys_resumes_with_a_one_key_page_after_failing_over_to_another_member(
-    keys, cluster
-):
+def test_reading_keys_resumes_with_a_small_page_after_a_failover(keys, cluster):
     """A large page may be what killed the previous member."""
     texts = {f"/{n:03}": "x" * 10_000 for n in range(40)}
     write(keys, texts)

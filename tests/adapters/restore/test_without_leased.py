@@ -38,7 +38,7 @@ def save_with_locks(version: str, file: Path) -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_snapshot_stripped_of_leased_keys_is_identical_after_a_scheduler_failover(
+def test_a_restore_without_leased_keys_survives_a_scheduler_failover(
     version: str, tmp_path: Path
 ) -> None:
     file, target = tmp_path / "saved.db", DirectoryTarget(tmp_path / CLUSTER)

@@ -90,9 +90,7 @@ def test_nothing_is_deleted_if_the_limit_is_not_enforced(agent, sandbox, flags):
     assert left(sandbox) == [*KEPT]
 
 
-def test_only_snapshots_are_deleted_if_it_is_unknown_whether_mesos_enforces_disk_limits(
-    agent, sandbox
-):
+def test_freeing_space_deletes_only_snapshots_if_the_disk_limit_may_not_apply(agent, sandbox):
     """Nothing is refused because of a limit that may not apply."""
     ContainerDisk(Posted(), sandbox).require_space(2 * MIB, room(3))
     assert left(sandbox) == [KEPT[2]]

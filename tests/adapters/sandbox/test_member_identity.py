@@ -175,7 +175,7 @@ def test_a_certificate_for_another_key_is_refused(member) -> None:
 SOON, LATE = (int(time.time() + days * DAY) for days in (2, 900))
 
 
-def test_renewing_the_ca_does_not_postpone_the_expiry_of_the_ca_that_etcd_has_loaded(
+def test_a_running_member_reports_the_old_expiry_after_the_ca_is_renewed(
     member,
 ) -> None:
     """Only the member's own certificate lasts longer."""

@@ -315,7 +315,7 @@ def test_a_sandbox_hidden_by_a_container_image_is_inaccessible_not_missing(tmp_p
         own_data.find_member_data(own, Path(own.sandbox).with_name("ours"), NAME)
 
 
-def test_data_on_an_empty_volume_is_reported_as_missing_even_inside_a_container_image(
+def test_an_empty_volume_is_reported_as_having_no_member_data(
     tmp_path: Path,
 ) -> None:
     own = OwnData(sandbox=f"{tmp_path}/slaves/S1/frameworks/fw/executors/e/runs/c", member_id="")

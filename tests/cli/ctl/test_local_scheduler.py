@@ -28,7 +28,7 @@ def find(tmp_path, default_port):
     return lambda: local_defaults(f"127.0.0.1:{default_port.getsockname()[1]}", tmp_path)
 
 
-def test_ctl_defaults_to_the_only_local_clusters_address_and_ca_but_not_its_token(find, tmp_path):
+def test_ctl_defaults_to_the_only_cluster_configured_on_the_host(find, tmp_path):
     (tmp_path / "default").mkdir()
     (tmp_path / "default/etcd-mesos").write_text("# ETCD_MESOS_MASTER=zk://zk1/mesos\n")
     ca_file = f"{tmp_path}/etcd-mesos/shop/ca.crt"

@@ -72,7 +72,7 @@ def test_wait_is_refused_while_a_different_restore_is_in_progress(other):
         ctl.run(["restore", other, "-over-living", "-wait"], running.environment)
 
 
-def test_restoring_a_backup_twice_warns_and_names_the_backup_that_undoes_the_first_time(capsys):
+def test_restoring_the_same_backup_twice_prints_a_warning(capsys):
     with cluster(RESTORED) as running:
         _, other = on_a_terminal(running.environment, f"restore {name_at(60)} -over-living")
         _, screen = on_a_terminal(running.environment, f"restore {BACKUP} -over-living")

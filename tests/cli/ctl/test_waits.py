@@ -48,7 +48,7 @@ def test_waiting_for_a_replacement_ends_only_once_the_old_member_is_removed() ->
     assert told == [None, None, None, "etcd-2 has been replaced"]
 
 
-def test_waiting_for_the_move_in_command_fails_if_the_move_out_command_cancels_it() -> None:
+def test_waiting_for_a_migration_into_mesos_fails_if_it_is_cancelled() -> None:
     stage = Stage()
     assert outcomes.move_in_outcome(status(stage, "given-outside a b c\nmove-in")) is None
     with pytest.raises(OperationFailed, match="move-in was cancelled"):

@@ -76,7 +76,7 @@ def test_a_learner_being_added_does_not_count_as_a_voter() -> None:
     assert possible_voter_sets(record) == (frozenset({"etcd-1", "etcd-2", "etcd-3"}),)
 
 
-def test_stopping_another_member_never_invalidates_the_proof_that_no_quorum_can_form() -> None:
+def test_stopping_more_members_never_makes_a_quorum_possible_again() -> None:
     for _, record, _ in changes(3):
         possible = possible_voter_sets(record)
         names = sorted(frozenset().union(*possible))

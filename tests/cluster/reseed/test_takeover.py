@@ -13,7 +13,7 @@ from etcdmesos.statemachine.step import RecordLoaded
 from tests.cluster import make
 
 
-def test_a_scheduler_that_missed_a_reseed_replaces_its_member_list_with_the_stored_one() -> None:
+def test_a_scheduler_taking_over_uses_the_stored_member_list() -> None:
     member = make.member(1, "a", id="0a", etcd_version="3.5.30")
     old = make.record(member, size=1, epoch=2, sequence=1, served=True)
     seed = evolve(member, generation=2, id="0b")

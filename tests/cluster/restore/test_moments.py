@@ -74,7 +74,7 @@ def test_a_point_in_time_outside_the_restorable_range_is_refused_at_once(at: Mom
 
 
 @pytest.mark.parametrize("at", [Moment(time=TAKEN), Moment(revision=7), END], ids=str)
-def test_status_suggests_restoring_to_the_last_revision_before_a_damaged_change_log_file(
+def test_status_suggests_an_earlier_revision_if_the_change_log_is_damaged(
     at: Moment,
 ) -> None:
     """Revision 7 may be in the backup's own history."""
@@ -130,7 +130,7 @@ def test_the_summary_of_a_restore_includes_its_point_in_time_and_its_warnings() 
     assert said.endswith("  Warning: other users.  Skipped: a is damaged.")
 
 
-def test_status_shows_the_reason_and_warnings_during_and_after_a_live_clusters_restore() -> None:
+def test_status_shows_the_reason_for_a_restore() -> None:
     stage = Stage()
     stage.play("given healthy backups=yes\ncatalogue 60 7200")
     assert answer(stage, over_living=True, older=True, without_leased=True).accepted

@@ -23,7 +23,7 @@ def test_a_cluster_that_kept_its_quorum_must_end_healthy() -> None:
     assert "a majority of the 3 voters is left" in said
 
 
-def test_oracle_accepts_a_cluster_that_stays_down_if_all_members_are_reported_dead() -> None:
+def test_a_simulation_may_end_with_the_cluster_down_if_all_members_died() -> None:
     dead = {t: evolve(DEAD, task_id=t) for m in make.SERVED.members for t in [m.tasks[0].id]}
     lost = make.model(make.SERVED, "lost", tasks=dead)
     assert (
@@ -54,7 +54,7 @@ def test_oracle_rejects_a_cluster_left_without_quorum_although_a_reseed_is_possi
     )
 
 
-def test_oracle_accepts_members_outside_mesos_unless_migration_into_mesos_is_finishing() -> None:
+def test_a_migration_into_mesos_must_end_with_no_external_members() -> None:
 
     def end(stage: MoveStage) -> str:
         first, *others = make.SERVED.members

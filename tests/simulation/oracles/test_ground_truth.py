@@ -98,7 +98,7 @@ def test_oracle_rejects_an_automatic_restore_that_loses_writes_that_are_still_re
 
 
 @pytest.mark.parametrize("excuse", [{}, {"undo": COPY.keys}, {"uncopyable": COPY.keys}])
-def test_restoring_over_a_live_cluster_may_lose_only_backed_up_or_unobtainable_writes(
+def test_restoring_over_a_live_cluster_must_back_up_reachable_writes(
     excuse,
 ) -> None:
     restored = evolve(RESTORED[0], census=evolve(RESTORED[0].census, **excuse))
@@ -113,7 +113,7 @@ def test_a_revision_that_is_issued_twice_is_a_violation() -> None:
 
 
 @pytest.mark.parametrize(("certified_by", "refused"), [(2, False), (1, True)])
-def test_a_tls_member_may_start_only_with_a_certificate_from_the_newest_scheduler(
+def test_starting_etcd_with_a_former_schedulers_certificate_is_a_violation(
     certified_by: int, refused: bool
 ) -> None:
     certificate = evolve(make.command_received(certified_by, recorded=False), certifies=True)

@@ -11,7 +11,7 @@ from tests.simulation.oracles.replaced_records import REBUILT, rebuilt
 LAUNCH = (make.stored(make.LAUNCHING), make.sent(make.launch()))
 
 
-def test_oracle_allows_a_gap_in_cluster_generations_only_if_scheduler_state_is_rebuilt() -> None:
+def test_cluster_generation_numbers_may_skip_only_after_state_recovery() -> None:
     assert make.verdict("served_is_for_ever", *rebuilt()) == ""
     later = make.stored(evolve(REBUILT, generation=201), process=2)
     assert "201 begins after 101" in make.verdict("served_is_for_ever", *rebuilt(), later)
@@ -24,13 +24,13 @@ def test_oracle_rejects_rebuilt_scheduler_state_that_lists_a_running_member_as_d
     assert "etcd-1-1 has exited" in make.verdict("rebuilt_records_fit_what_runs", *trace)
 
 
-def test_oracle_allows_one_reuse_of_a_task_id_missing_from_reverted_scheduler_state() -> None:
+def test_a_task_id_forgotten_in_a_state_rollback_may_be_reused_once() -> None:
     trace = (*LAUNCH, f.RecordReplaced(record=make.record()), *LAUNCH)
     assert make.verdict("launches_are_on_record", *trace) == ""
     assert "a second time" in make.verdict("launches_are_on_record", *trace, *LAUNCH)
 
 
-def test_oracle_rejects_reuse_of_a_task_id_that_reverted_scheduler_state_still_lists() -> None:
+def test_reusing_a_known_task_id_after_a_state_rollback_is_a_violation() -> None:
     trace = (*LAUNCH, f.RecordReplaced(record=make.LAUNCHING), *LAUNCH)
     assert "a second time" in make.verdict("launches_are_on_record", *trace)
 

@@ -506,9 +506,7 @@ def test_oracle_rejects_a_reseed_while_a_member_answers_probes_with_an_auth_erro
 
 
 @pytest.mark.parametrize(("now", "says"), [(49.0, "was committed 39.0 s ago"), (51.0, "")])
-def test_a_committed_write_forbids_a_reseed_only_until_the_reseed_timeout_has_passed(
-    now: float, says: str
-) -> None:
+def test_reseeding_soon_after_a_successful_write_is_a_violation(now: float, says: str) -> None:
     """This holds even if the probe interval is longer than that timeout."""
     settings = evolve(make.SETTINGS, probe_interval=60.0, reseed_timeout=40.0)
     said = make.verdict(
@@ -528,7 +526,7 @@ def test_a_committed_write_forbids_a_reseed_only_until_the_reseed_timeout_has_pa
     ("by_operator", "failed_at", "accepted"),
     [(True, 20.0, True), (True, 48.0, False), (True, 5.0, False), (False, 20.0, False)],
 )
-def test_an_operator_may_reseed_once_writes_have_failed_since_the_last_commit(
+def test_a_manual_reseed_is_allowed_as_soon_as_writes_fail(
     by_operator: bool, failed_at: float, accepted: bool
 ) -> None:
     probe = c.ProbeProgress(member="etcd-3", client_url="")
@@ -548,7 +546,7 @@ def test_an_operator_may_reseed_once_writes_have_failed_since_the_last_commit(
 NOT_COMMITTING = "reported healthy, but no quorum was seen committing"
 
 
-def test_oracle_ignores_stale_reports_of_stopped_members_once_the_reseed_is_over() -> None:
+def test_the_health_invariant_ignores_reports_from_a_finished_reseed() -> None:
     """Two of three members report a hold, which rules out commits unless that reseed is over."""
     for generation, says in ((1, NOT_COMMITTING), (2, "")):
         model = make.model(evolve(make.SERVED, generation=generation), phase="healthy")
@@ -565,7 +563,7 @@ def test_oracle_ignores_stale_reports_of_stopped_members_once_the_reseed_is_over
         ("reconfiguring", False, "reconfiguring with 1 of 1 members lost"),
     ],
 )
-def test_oracle_counts_a_learner_outside_mesos_as_a_survivor_only_if_it_received_data(
+def test_a_learner_that_never_joined_does_not_count_as_a_surviving_member(
     phase: str, joined: bool, says: str
 ) -> None:
     """The only voter is gone.  The external member's disk decides whether the cluster is lost."""
@@ -582,7 +580,7 @@ def test_oracle_counts_a_learner_outside_mesos_as_a_survivor_only_if_it_received
 
 @pytest.mark.parametrize("replaced", [True, False])
 @pytest.mark.parametrize("outdated", [True, False])
-def test_oracle_allows_unknown_availability_only_if_a_fault_made_scheduler_state_stale(
+def test_availability_may_be_unknown_only_while_scheduler_state_is_stale(
     replaced: bool, outdated: bool
 ) -> None:
     fault = [f.RecordReplaced(record=make.SERVED)] if replaced else []

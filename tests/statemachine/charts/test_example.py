@@ -165,7 +165,7 @@ TRAPS = {
 }
 
 
-def test_a_response_event_that_leaves_its_command_pending_fails_the_random_test(run):
+def test_random_testing_detects_a_command_that_never_completes(run):
     """The command would stay in progress forever, and never be requested again."""
     seen = [
         ("  fence_done:", "  seen: x\n  fence_done:"),

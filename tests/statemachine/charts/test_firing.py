@@ -146,7 +146,7 @@ def test_threads_may_share_a_chart() -> None:
 
 
 @pytest.mark.parametrize("name", ["planned", "reviewed"])
-def test_an_event_named_planned_or_reviewed_does_not_fire_automatically(
+def test_events_with_formerly_reserved_names_do_not_fire_automatically(
     name: str,
 ) -> None:
     """Charts of the first release use these names for the steps that follow every event."""

@@ -259,7 +259,7 @@ def test_readers_see_a_new_state_only_after_it_is_saved() -> None:
     assert made.model == ("Said", "SaveFailed", "Said")
 
 
-def test_an_exit_command_is_dropped_if_saving_the_record_in_the_same_step_fails() -> None:
+def test_the_runtime_skips_an_exit_command_if_saving_state_fails() -> None:
     """Not even an Exit is released when its step's save failed."""
     log: list[str] = []
 

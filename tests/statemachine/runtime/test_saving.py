@@ -186,7 +186,7 @@ POLLING = bell.controller.variant(ring=lambda context: context.ask(bell.Ring(), 
 
 
 @pytest.mark.parametrize("record", [None, OLD])
-def test_initial_state_is_saved_before_the_first_command_but_not_before_its_retry(record):
+def test_retrying_a_command_does_not_save_unchanged_state_again(record):
     model = evolve(bell.start(record, 0), phase="ringing", presses=42)
     loop = new_loop(POLLING.step, model)
     assert list(loop.take(TimerFired(), 0)) == [Save(model.record), bell.Ring()]

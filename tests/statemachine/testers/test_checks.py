@@ -104,7 +104,7 @@ def test_a_state_change_caused_by_a_stale_commands_outcome_is_reported(trigger, 
     assert f"({trigger}, failover.yaml:1" in found
 
 
-def test_a_transition_marked_late_may_be_triggered_by_a_stale_commands_outcome(failover, finding):
+def test_a_transition_can_opt_in_to_late_command_results(failover, finding):
     entry = "source: fencing, dest: promoting, late: true"
     assert finding(*failover("check_done", entry), seconds=0, faults=0) == ""
 
@@ -150,7 +150,7 @@ def test_every_test_tool_reports_a_controller_that_exits_before_its_work_is_done
     assert "ringing" in finding(bell.controller.variant(ring=leave), bell.start, Patient)
 
 
-def test_user_checks_also_run_in_states_whose_command_completes_instantly(finding):
+def test_custom_checks_also_run_in_transient_states(finding):
     class Strict(Visitor):
         instant = (bell.Ring,)
 

@@ -42,7 +42,7 @@ def test_a_new_cluster_token_changes_the_ids_only_if_the_member_has_no_data(
     assert two.cluster_id != one.cluster_id
 
 
-def test_a_member_without_data_cannot_join_absent_peers_or_rejoin_its_cluster(
+def test_a_member_with_a_wiped_data_directory_cannot_rejoin_its_cluster(
     cluster: Cluster,
 ) -> None:
     """The data directory determines a member's identity.  Without one, the peers' list does."""

@@ -216,7 +216,7 @@ def test_a_process_on_another_members_directory_takes_that_members_id() -> None:
     assert not again.ready or not thief.running
 
 
-def test_a_second_process_waits_for_a_locked_directory_and_exits_on_a_used_port() -> None:
+def test_two_etcd_processes_cannot_share_a_data_directory_or_port() -> None:
     world = World()
     first = world.bootstrap(1)[0]
     options = EtcdOptions(
