@@ -656,7 +656,7 @@ NAMES: Mapping[str, Mapping[str, str]] = {
         "Keep": "etcdmesos.backups.retention:Keep",
         "LEFTOVERS_KEPT": "etcdmesos.backups.retention:LEFTOVERS_KEPT_SECONDS",
         "YOUNG": "etcdmesos.backups.retention:MIN_AGE_SECONDS",
-        "expired": "etcdmesos.backups.retention:expired",
+        "expired": "etcdmesos.backups.retention:expired_backup_names",
     },
     "etcdmesos.cli.ctl.output": {
         "Command": "etcdmesos.cli.ctl.definition:Command",

@@ -49,7 +49,7 @@ def segments(draw):
 
 @given(segments())
 def test_a_segment_and_its_file_name_survive_a_round_trip(segment):
-    assert Extent.from_file_name(segment.extent.file) == segment.extent
+    assert Extent.from_file_name(segment.extent.file_name) == segment.extent
     assert decode(encode(segment), "c1", segment.extent) == segment
 
 

@@ -63,4 +63,6 @@ def register_master(session, path, address):
     info = json.dumps({"address": {"ip": host, "port": int(port)}}).encode()
     session.catch_up(wait_seconds=LIMIT)
     session.make_path(path)
-    session.ask(lambda client: client.create_async(f"{path}/json.info_", info, sequence=True))
+    session.send_request(
+        lambda client: client.create_async(f"{path}/json.info_", info, sequence=True)
+    )

@@ -104,7 +104,9 @@ def test_the_check_command_passes_a_valid_setup_and_leaves_no_files_znodes_or_fr
     assert (done.returncode, done.stderr) == (0, ""), done.stdout
     assert {result["outcome"] for result in json.loads(done.stdout)} == {"ok"}, done.stdout
     assert tree(tmp_path) == before
-    assert session.ask(lambda zk: zk.get_children_async(path.rpartition("/")[0])) == ["mesos"]
+    assert session.send_request(lambda zk: zk.get_children_async(path.rpartition("/")[0])) == [
+        "mesos"
+    ]
     assert state(master)["frameworks"] == state(master)["completed_frameworks"] == []
 
 
@@ -180,7 +182,7 @@ def test_the_check_reads_the_scheduler_state_in_zookeeper_without_changing_it(co
     session, path = zookeeper
     znode = f"{path}/etcd-shop/record"
     ZooKeeperStore(session, path, "etcd-shop").save(evolve(RECORD, starts_from=Origin.BACKUP))
-    before = session.ask(lambda zk: zk.get_async(znode))
+    before = session.send_request(lambda zk: zk.get_async(znode))
     lines = check(config)
     assert checks_with("FAILED", lines) == ["cluster"]
     assert "-restore-from" in lines["cluster"]
@@ -188,8 +190,8 @@ def test_the_check_reads_the_scheduler_state_in_zookeeper_without_changing_it(co
         "Remedy: use the same ZooKeeper user"
         in check(config, "-zk-authentication-file=wrong")["record"]
     )
-    assert session.ask(lambda zk: zk.get_async(znode)) == before
-    session.ask(lambda zk: zk.set_async(znode, b"damaged"))
+    assert session.send_request(lambda zk: zk.get_async(znode)) == before
+    session.send_request(lambda zk: zk.set_async(znode, b"damaged"))
     assert "-rebuild-record" in check(config)["record"]
 
 

@@ -120,7 +120,12 @@ def test_one_pip_command_installs_the_library_from_git(
     assert (about / "licenses" / "LICENSE").read_bytes() == (ROOT / "LICENSE").read_bytes()
     assert (site / "etcdmesos" / "py.typed").is_file()
     modules = modules_in(site, "etcdmesos")
-    listed = {"etcdmesos", "etcdmesos.simulation", *SMALL["tool"]["setuptools"]["py-modules"]}
+    listed = {
+        "etcdmesos",
+        "etcdmesos.simulation",
+        "etcdmesos.simulation.engine",
+        *SMALL["tool"]["setuptools"]["py-modules"],
+    }
     assert modules == listed | modules_in(repository, "etcdmesos/statemachine")
     run(python, "-Ic", f"import {', '.join(sorted(modules - NEED_HYPOTHESIS))}", cwd=tmp_path)
     assert run(python, "-Ic", CONTROLLER, cwd=tmp_path) == "lit\n"

@@ -228,10 +228,10 @@ def test_a_bad_tls_file_is_reported_by_name_and_repairing_it_needs_no_restart(
         return any(message in lines[failed] for failed in checks_with("FAILED", lines))
 
     with Proxy(machine.config):
-        machine.wait_for_metrics(usable_member_count=1, certificate_usable=1)
+        machine.wait_for_metrics(usable_members=1, certificate_usable=1)
         damage(machine)
         until(lambda: message in logged("ERROR"), message)
-        machine.wait_for_metrics(usable_member_count=usable, certificate_usable=0)
+        machine.wait_for_metrics(usable_members=usable, certificate_usable=0)
         if usable:
             until(machine.serves)
         else:
@@ -240,7 +240,7 @@ def test_a_bad_tls_file_is_reported_by_name_and_repairing_it_needs_no_restart(
             assert message in reason
         until(check_names_the_file)  # on a busy machine, the member may time out instead
         machine.copy(*TLS_FILES)
-        machine.wait_for_metrics(usable_member_count=1, certificate_usable=1)
+        machine.wait_for_metrics(usable_members=1, certificate_usable=1)
         until(machine.serves)
     assert "loaded the TLS files" in caplog.text
     assert "quorum" not in logged("INFO")
@@ -265,4 +265,4 @@ def test_the_check_command_tests_access_to_the_master_the_scheduler_and_the_memb
     monkeypatch.delitem(machine.scheduler.bodies, "/stats")
     until(lambda: checks_with("FAILED", machine.check()) == ["scheduler"])
     with Proxy(machine.config):
-        machine.wait_for_metrics(usable_member_count=1, scheduler_reachable=0)
+        machine.wait_for_metrics(usable_members=1, scheduler_reachable=0)

@@ -63,7 +63,7 @@ def test_changes_read_from_a_possibly_corrupt_leader_are_marked_suspect():
 
 def recovered_keys(world):
     run_until(world, lambda: saved_record(world).generation > 1 and phase(world) == "healthy")
-    return world.observer.damage.damaged_voters()[0].raft.state.keys
+    return world.observer.damage.voters()[0].raft.state.keys
 
 
 @pytest.mark.parametrize("full", [False, True], ids=["marked", "the target takes no marks"])

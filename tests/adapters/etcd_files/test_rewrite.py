@@ -170,7 +170,7 @@ def test_a_damaged_snapshot_with_a_valid_checksum_causes_no_unexpected_exception
         content[at : at + len(wrong)] = wrong
     damaged, path = snapshot.with_name("damaged"), snapshot.with_name("new")
     damaged.write_bytes(content + hashlib.sha256(content).digest())
-    for how in ({}, {"until": 30}, {"room": 1}):
+    for how in ({}, {"until": 30}, {"max_bytes": 1}):
         with suppress(NotReadable):
             rewrite(damaged, path, **how)
     with suppress(NotReadable), Database(damaged) as database:
@@ -189,7 +189,7 @@ def peak():
 snapshot, first, second = map(Path, sys.argv[1:])
 before = peak()
 rewrite(snapshot, first, (put(n, b"%1000d" % n, 1000, n) for n in range(LAST + 1, 20_000)))
-rewrite(first, second, until=19_000, room=1)
+rewrite(first, second, until=19_000, max_bytes=1)
 print((peak() - before) * 1024)
 """
 

@@ -37,7 +37,7 @@ import sys, time
 from pathlib import Path
 from etcdmesos.adapters.stores.file import FileStore
 store = FileStore(Path(sys.argv[1]), "etcd-test")
-store.hold()
+store.take_scheduler_lock()
 print("held", flush=True)
 time.sleep(60)
 """
