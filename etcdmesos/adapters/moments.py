@@ -89,11 +89,16 @@ def parse_moment(
         return _from_unix_time(text, float(match[1]), "as a Unix time")
     if match := _TIME.fullmatch(text) or _TIME.fullmatch(standard_form(text, local=zone is None)):
         return _from_clock_time(match, now, zone)
+    raise _not_a_moment_error(text)
+
+
+def _not_a_moment_error(text: str) -> ValueError:
+    """Return an error that says how to correct `text`, which is neither a revision nor a time."""
     if _parse_duration(text) is not None:
-        raise ValueError(f"'{text:.40}' is a duration: for a time in the past, write -{text:.40}")
+        return ValueError(f"'{text:.40}' is a duration: for a time in the past, write -{text:.40}")
     if _DATE.fullmatch(text):
-        raise ValueError(f"'{text}' has no time of day: write '{text} 14:02:30'")
-    raise UnknownForm(f"'{text:.60}' is not a point in time: use {FORMS}")
+        return ValueError(f"'{text}' has no time of day: write '{text} 14:02:30'")
+    return UnknownForm(f"'{text:.60}' is not a point in time: use {FORMS}")
 
 
 def parse_range_bound(text: str, *, now: float | None = None) -> ParsedMoment:
@@ -149,16 +154,7 @@ def _from_clock_time(match: re.Match[str], now: float, default_zone: tzinfo | No
     text = match[0]
     try:
         zone = _parse_zone(match["zone"]) if match["zone"] else default_zone
-        today = datetime.fromtimestamp(now, zone)
-        wall = (datetime.fromisoformat(match["date"]) if match["date"] else today).replace(
-            hour=int(match["hour"]),
-            minute=int(match["minute"]),
-            second=int(match["second"] or 0),
-            microsecond=1000 * int((match["fraction"] or "")[:3].ljust(3, "0")),
-            tzinfo=zone,
-        )
-        if not match["date"] and min(_possible_unix_times(wall)) > now:
-            wall -= timedelta(days=1)
+        wall = _wall_clock_time(match, now, zone)
         # These differ only if a daylight saving change skipped or repeated this time.
         first, second = _possible_unix_times(wall)
         local = datetime.fromtimestamp(first, UTC).astimezone(zone)
@@ -173,6 +169,22 @@ def _from_clock_time(match: re.Match[str], now: float, default_zone: tzinfo | No
     zone_source = "this machine's time zone" if zone is None else "the time zone"
     name = "UTC" if local.tzname() == "UTC" else f"{local.tzname()}, {_format_offset(local)}"
     return _from_unix_time(text, first, f"in {zone_source} ({name})")
+
+
+def _wall_clock_time(match: re.Match[str], now: float, zone: tzinfo | None) -> datetime:
+    """Return the matched time of day on the matched date, or else its last occurrence by `now`."""
+    today = datetime.fromtimestamp(now, zone)
+    day = datetime.fromisoformat(match["date"]) if match["date"] else today
+    wall = day.replace(
+        hour=int(match["hour"]),
+        minute=int(match["minute"]),
+        second=int(match["second"] or 0),
+        microsecond=1000 * int((match["fraction"] or "")[:3].ljust(3, "0")),
+        tzinfo=zone,
+    )
+    if not match["date"] and min(_possible_unix_times(wall)) > now:
+        wall -= timedelta(days=1)
+    return wall
 
 
 def _parse_zone(text: str) -> tzinfo:

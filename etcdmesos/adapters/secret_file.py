@@ -66,18 +66,22 @@ def read_principal_secret(principal: str, flag: str, path: str) -> str:
     except ValueError:
         document = None
     if isinstance(document, dict):
-        entries = document.get("credentials")
-        for entry in entries if isinstance(entries, list) else [document]:
-            if (
-                isinstance(entry, dict)
-                and entry.get("principal") == principal
-                and entry.get("secret")
-            ):
-                return str(entry["secret"])
+        if secret := _secret_in_json(document, principal):
+            return secret
         raise BadUsage(f"-{flag}={path}: the JSON has no secret for the principal {principal}")
     if "\n" in text:
         raise BadUsage(f"-{flag}={path}: must contain only the secret, on one line")
     return text
+
+
+def _secret_in_json(document: dict[str, object], principal: str) -> str:
+    """Return the principal's secret from one Mesos credential or a list of them, or else ""."""
+    credentials = document.get("credentials")
+    entries = credentials if isinstance(credentials, list) else [document]
+    for entry in entries:
+        if isinstance(entry, dict) and entry.get("principal") == principal and entry.get("secret"):
+            return str(entry["secret"])
+    return ""
 
 
 class SecretFile(Generic[T]):

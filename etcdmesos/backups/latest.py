@@ -114,23 +114,22 @@ def _is_unused_copy(candidate: _Candidate, candidates: Sequence[_Candidate]) -> 
 
 
 def _was_replaced_by_restore(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
-    """Return whether the cluster `candidate` has stopped, and one restored from it took over.
+    """Return whether the cluster `candidate` has stopped, and one restored from it took over."""
+    return any(_took_over_from(other, candidate) for other in candidates)
+
+
+def _took_over_from(successor: _Candidate, source: _Candidate) -> bool:
+    """Return whether the cluster `successor` was restored from `source`, and has replaced it.
 
     The successor must have all of the data, or else have writes of its own and still be installed.
     """
-    for other in candidates:
-        restore = other.branch
-        if restore is None or not other.was_restored_from(candidate):
-            continue
-        stopped_before_restore = candidate.end.at <= restore.at
-        if _restored_everything(restore, candidate):
-            replaced = stopped_before_restore or candidate.closed_to_writes or candidate.uninstalled
-        else:
-            successor_in_use = other.has_own_writes and not other.uninstalled
-            replaced = stopped_before_restore and successor_in_use
-        if replaced:
-            return True
-    return False
+    restore = successor.branch
+    if restore is None or not successor.was_restored_from(source):
+        return False
+    stopped_before_restore = source.end.at <= restore.at
+    if _restored_everything(restore, source):
+        return stopped_before_restore or source.closed_to_writes or source.uninstalled
+    return stopped_before_restore and successor.has_own_writes and not successor.uninstalled
 
 
 def _restored_everything(branch: Branch, source: _Candidate) -> bool:

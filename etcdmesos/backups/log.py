@@ -359,11 +359,7 @@ class Log:
         with_writes = (ref for ref in spanning if ref.extent.after < ref.extent.last)
         intact = list(self._read_intact(with_writes))
         for segment in intact:
-            arrived_count = sum(revision.at <= at for revision in segment.revisions)
-            # If no member answered at `at`, writes since that outage began may have arrived late.
-            outage_starts = (since for since, until in segment.unwatched if since < at < until)
-            known_until = next(outage_starts, at)
-            point = max(point, LogPoint(segment.extent.after + arrived_count, known_until))
+            point = max(point, _point_in_segment(segment, at))
         for extent, _ in spanning:
             if extent.after == extent.last:  # an empty segment: nothing was written
                 point = max(point, LogPoint(extent.last, at))
@@ -403,19 +399,19 @@ class Log:
 
     def users_at(self, point: LogPoint) -> Users | None:
         """Return the state of etcd's users at `point`, or None if the log does not have it."""
-        containing = (
+        started = (
             ref
             for ref in self._segments_near(point)
             if ref.extent.after <= point.revision <= ref.extent.last
+            and ref.extent.since <= point.at
         )
-        started = (ref for ref in containing if ref.extent.since <= point.at)
-        newest_first = self._headers_of(sorted(started, key=lambda ref: -ref.extent.since))
-        # A header lists the states of the users, each with the time at which it began.
-        header = next((header for header in newest_first if header.users), None)
-        if header is None:
-            return None
-        states = [users for since, users in header.users if since <= point.at]
-        return states[-1] if states else None
+        newest_first = sorted(started, key=lambda ref: -ref.extent.since)
+        for header in self._headers_of(newest_first):
+            if header.users:
+                # A header lists the states of the users, each with the time at which it began.
+                states = [users for since, users in header.users if since <= point.at]
+                return states[-1] if states else None
+        return None
 
     def _segments_near(self, point: LogPoint) -> list[SegmentRef]:
         """Return the segments around both the time and the revision of `point`.
@@ -430,6 +426,17 @@ class Log:
         folders = dict(segments)
         final = sorted(times.extents_without_successor(folders))
         return self._headers_of(SegmentRef(extent, folders[extent]) for extent in final)
+
+
+def _point_in_segment(segment: Segment, at: float) -> LogPoint:
+    """Return the newest revision at the Unix time `at`, and until when it is known to be so."""
+    arrived_count = sum(revision.at <= at for revision in segment.revisions)
+    newest = segment.extent.after + arrived_count
+    for outage_start, outage_end in segment.unwatched:
+        if outage_start < at < outage_end:
+            # No member answered, so writes since the outage began may have arrived late.
+            return LogPoint(newest, outage_start)
+    return LogPoint(newest, at)
 
 
 def _end_point(ref: SegmentRef) -> LogPoint:

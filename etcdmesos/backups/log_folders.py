@@ -94,13 +94,24 @@ class LogFolders:
         for direction in (-1, 1):
             edges = [index for index in sorted(chosen) if index + direction not in chosen]
             for edge in edges:
-                for index in range(edge, edge + direction * MAX_EMPTY_FOLDERS, direction):
-                    neighbour = index + direction
-                    if neighbour not in existing or self._segments([index]):
-                        break
-                    chosen.add(neighbour)
+                chosen.update(self._widen_until_segments(edge, direction))
         backups = [backup for index, backup in enumerate(self._backups) if index in chosen]
         return LogListing(backups, self._segments(sorted(chosen, reverse=True)))
+
+    def _widen_until_segments(self, edge: int, direction: int) -> list[int]:
+        """Return the backup indexes to add beyond `edge` to reach a folder that has segments.
+
+        `direction` is -1 or 1.  The result is empty if the folder at `edge` has segments itself.
+        """
+        added = []
+        index = edge
+        for _ in range(MAX_EMPTY_FOLDERS):
+            has_neighbour = 0 <= index + direction < len(self._folders)
+            if not has_neighbour or self._segments([index]):
+                break
+            index += direction
+            added.append(index)
+        return added
 
     def _segments(self, indexes: Iterable[int]) -> list[SegmentRef]:
         """Return the segments of the backups at `indexes`, and cache each new listing."""

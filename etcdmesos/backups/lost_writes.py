@@ -34,13 +34,17 @@ def lost_writes(
     for difference in filter(None, differences(former, cluster)):
         in_former = difference.in_backup  # the former member's data takes the place of a backup
         in_cluster = difference.in_cluster
-        if in_former is None:
-            # If the key existed at `base`, the former member has deleted it.
-            if in_cluster is not None and in_cluster.created <= base:
-                yield LostWrite(difference=difference, changed=in_cluster.revision > base)
-        elif in_former.revision > base:
-            if in_cluster is None:
-                cluster_changed = in_former.created <= base  # it had the key, and has deleted it
-            else:
-                cluster_changed = in_cluster.revision > base
+        if _changed_since(base, in_former, other=in_cluster):
+            cluster_changed = _changed_since(base, in_cluster, other=in_former)
             yield LostWrite(difference=difference, changed=cluster_changed)
+
+
+def _changed_since(base: int, entry: Entry | None, *, other: Entry | None) -> bool:
+    """Return whether a copy of the data has written or deleted a key since the revision `base`.
+
+    `entry` is the key in that copy, and `other` in a second copy that was identical at `base`.
+    """
+    if entry is not None:
+        return entry.revision > base
+    # The key is missing.  If it existed at `base`, it has been deleted.
+    return other is not None and other.created <= base

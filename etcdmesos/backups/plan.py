@@ -164,26 +164,29 @@ def _newest_backup(repository: RepositoryView, request: Request, with_log: bool)
     base = _newest_backup_of_origin(repository, request, origin, with_log)
     if base is None and not request.origin:
         # Fall back on the earlier framework IDs that this one was restored from.
-        fallbacks = (
-            _newest_backup_of_origin(repository, request, timeline.origin, with_log)
-            for timeline in repository.lineage(origin)
-        )
-        base = next(filter(None, fallbacks), None)
-    other_origins = {timeline.origin for timeline in repository.timelines} - {origin}
-    for name in sorted(repository.catalogue.broken, reverse=True):
-        if request.origin:
-            may_be_own = origin_in(name) == origin
-        else:
-            # A framework ID without a readable manifest may be the one that `latest` should mean.
-            may_be_own = origin_in(name) not in other_origins
-        superseded = base is not None and is_newer(base.name, name)
-        if may_be_own and not superseded and name not in request.refused:
+        for timeline in repository.lineage(origin):
+            base = _newest_backup_of_origin(repository, request, timeline.origin, with_log)
+            if base is not None:
+                break
+    for name in _own_broken_backups(repository, request, origin):
+        may_be_newest = base is None or not is_newer(base.name, name)
+        if may_be_newest and name not in request.refused:
             raise DamagedBackup(name, BROKEN_BACKUP_REASON)
     if base is None:
         raise _no_backup_error(repository, request)
     if drill := repository.failed_drills.get(base.name):
         raise DamagedBackup(base.name, drill.result)
     return base
+
+
+def _own_broken_backups(repository: RepositoryView, request: Request, origin: str) -> list[str]:
+    """Name the damaged backups that `latest` may mean.  `origin` is its framework ID's hash."""
+    broken = sorted(repository.catalogue.broken, reverse=True)
+    if request.origin:
+        return [name for name in broken if origin_in(name) == origin]
+    # A framework ID without a readable manifest may be the one that `latest` should mean.
+    other_origins = {timeline.origin for timeline in repository.timelines} - {origin}
+    return [name for name in broken if origin_in(name) not in other_origins]
 
 
 def _newest_backup_of_origin(
@@ -257,11 +260,7 @@ def _plan_to_log_end(base: Manifest, log: Log, *, stop_at_damage: bool) -> Plan:
     """
     last_revision = log.last_revision_to_replay(base.revision)
     if stop_at_damage:
-        try:
-            for _ in log.revisions(base.revision, last_revision):
-                pass  # read only to find damage
-        except LogBroken as broken:
-            last_revision = broken.last_good_revision
+        last_revision = _last_intact_revision(log, base.revision, last_revision)
     end_times = (extent.until for extent, _ in log.segments_ending_at(last_revision))
     end_time = max(end_times, default=base.taken_at)
     closed = log.is_closed_at(last_revision)
@@ -279,6 +278,16 @@ def _plan_to_log_end(base: Manifest, log: Log, *, stop_at_damage: bool) -> Plan:
         closed=closed,
         time_uncertain=log.is_time_uncertain(end),
     )
+
+
+def _last_intact_revision(log: Log, after: int, until: int) -> int:
+    """Read the revisions above `after`, up to `until`, and return the last before any damage."""
+    try:
+        for _ in log.revisions(after, until):
+            pass
+    except LogBroken as broken:
+        return broken.last_good_revision
+    return until
 
 
 # Restoring a time or a revision
@@ -327,13 +336,19 @@ def _plan_to_moment(repository: RepositoryView, request: Request, moment: Moment
     )
     if not moment.revision:
         _require_no_gap(scopes, moment.time, refusal)
-    fully_searched = {scope.log.cluster_id for scope in scopes if scope.until == math.inf}
+    raise NoSuchBackup(refusal + _other_timelines_advice(repository, scopes, moment))
+
+
+def _other_timelines_advice(
+    repository: RepositoryView, searched: Sequence[_SearchScope], moment: Moment
+) -> str:
+    """Suggest backups of timelines that were not fully `searched`, to end an error message."""
+    fully_searched = {scope.log.cluster_id for scope in searched if scope.until == math.inf}
     others = [
         timeline for timeline in repository.timelines if timeline.cluster_id not in fully_searched
     ]
-    if candidates := _suggest_backups(repository, others, moment):
-        refusal += f"; to use another timeline, name its backup: {candidates}"
-    raise NoSuchBackup(refusal)
+    candidates = _suggest_backups(repository, others, moment)
+    return f"; to use another timeline, name its backup: {candidates}" if candidates else ""
 
 
 def _scopes_of_common_history(
@@ -465,16 +480,19 @@ def _require_no_gap(scopes: Sequence[_SearchScope], at: float, refusal: str) -> 
     for log, backups, until in scopes:
         backup = next((backup for backup in backups if backup.taken_at <= at <= until), None)
         if backup is not None:
-            later = [
-                extent for extent, _ in log.list_by_time(at, at).segments if extent.until >= at
-            ]
-            # To join those later segments, the log must lead from the backup to this revision.
-            needed_revision = max((extent.after for extent in later), default=0)
-            reachable_revision = log.last_reachable_revision(backup.revision, needed_revision)
-            if reachable_revision < needed_revision:
-                fault = f"is missing, so {refusal}"
-                raise log.gap_error(reachable_revision, needed_revision, fault)
+            _require_log_reaches(log, backup, at, refusal)
             return
+
+
+def _require_log_reaches(log: Log, backup: Manifest, at: float, refusal: str) -> None:
+    """Raise LogBroken, ending with `refusal`, at a gap between `backup` and the Unix time `at`."""
+    later = [extent for extent, _ in log.list_by_time(at, at).segments if extent.until >= at]
+    # To join those later segments, the log must lead from the backup to this revision.
+    needed_revision = max((extent.after for extent in later), default=0)
+    reachable_revision = log.last_reachable_revision(backup.revision, needed_revision)
+    if reachable_revision < needed_revision:
+        fault = f"is missing, so {refusal}"
+        raise log.gap_error(reachable_revision, needed_revision, fault)
 
 
 def _ambiguous_error(
@@ -515,20 +533,9 @@ def _suggest_backups(
 
     Backups that failed their drill are suggested only if there is no other.
     """
-    max_time = moment.time if moment and moment.time else math.inf
-    max_revision = moment.revision if moment and moment.revision else math.inf
     by_origin: dict[str, str] = {}
     for timeline in timelines:
-        # The sort is stable, so backups stay newest first within the good and the failed ones.
-        failed_last = sorted(
-            timeline.backups, key=lambda backup: backup.name in repository.failed_drills
-        )
-        before = (
-            backup
-            for backup in failed_last
-            if backup.taken_at <= max_time and backup.revision <= max_revision
-        )
-        backup = next(before, None)
+        backup = _last_backup_before(repository, timeline, moment)
         if backup is None or timeline.origin in by_origin:
             continue
         if len(by_origin) == MAX_CANDIDATES_SHOWN:
@@ -537,3 +544,19 @@ def _suggest_backups(
         facts = f"{timeline.summary()}, revision {end.revision} at {iso(end.at)}"
         by_origin[timeline.origin] = f"{backup.name} ({facts})"
     return ", ".join(by_origin.values())
+
+
+def _last_backup_before(
+    repository: RepositoryView, timeline: Timeline, moment: Moment | None
+) -> Manifest | None:
+    """Return the timeline's newest backup up to `moment`, preferring one without a failed drill."""
+    max_time = moment.time if moment and moment.time else math.inf
+    max_revision = moment.revision if moment and moment.revision else math.inf
+    # The sort is stable, so backups stay newest first within the good and the failed ones.
+    failed_last = sorted(
+        timeline.backups, key=lambda backup: backup.name in repository.failed_drills
+    )
+    for backup in failed_last:
+        if backup.taken_at <= max_time and backup.revision <= max_revision:
+            return backup
+    return None

@@ -116,20 +116,16 @@ class RepositoryView:
         matching = [timeline for timeline in self.timelines if timeline.cluster_id == cluster_id]
         if matching:
             return self.log(max(matching, key=lambda timeline: timeline.backups[0].revision))
-        # No manifest names this cluster, so search the log folders of generations without backups.
-        known = {(timeline.origin, timeline.generation) for timeline in self.timelines}
-        without_timeline = (
-            folders for key, folders in self._orphaned_log_folders.items() if key not in known
-        )
-        orphans = next(
-            (
-                folders
-                for folders in without_timeline
-                if self._belong_to_cluster(folders, cluster_id)
-            ),
-            [],
-        )
+        orphans = self._log_folders_without_backups(cluster_id)
         return Log(cluster_id, (), orphans, self._segments, self._memory_segment, self._suspect)
+
+    def _log_folders_without_backups(self, cluster_id: str) -> list[str]:
+        """Find an etcd cluster's log folders among those of the generations without backups."""
+        with_backups = {(timeline.origin, timeline.generation) for timeline in self.timelines}
+        for generation, folders in self._orphaned_log_folders.items():
+            if generation not in with_backups and self._belong_to_cluster(folders, cluster_id):
+                return folders
+        return []
 
     def windows(self, timeline: Timeline) -> tuple[Window, ...]:
         """Return one etcd cluster's restorable periods, oldest first.  This lists its whole log."""

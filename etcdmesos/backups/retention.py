@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Mapping
-from itertools import accumulate
 
 from attrs import asdict, frozen
 
@@ -149,34 +148,39 @@ def expired_backup_names(
     backups = tuple(manifest for manifest in including_former_members if not manifest.leftover)
     if not backups:
         return ()
-    drills = catalogue.drills
-    usable = tuple(
-        backup for backup in backups if backup.name not in drills or drills[backup.name].passed
-    )
-    kept = (
-        _newest_per_generation(backups)
-        | _newest_per_generation(usable)
-        | _last_passed_drills(usable, drills)
-    )
-    kept |= _kept_by_tiers(usable, keep, catalogue.read_at)
+    kept = _protected_names(backups, catalogue, keep)
     period = _needed_for_period(backups, catalogue, keep, max_gap, interval)
     kept.update(backup.name for backup in period)
     ages = _ages(backups, catalogue.read_at, max_gap)
-    # A restore of some keys first takes a backup.  That backup does not count towards `keep`, or
-    # it could make the backup that is being restored expire.
-    newer_counts = accumulate((not backup.before_restore for backup in backups), initial=0)
-    deletable = [
-        (manifest.taken_at, manifest.name)
-        for newer_count, manifest in zip(newer_counts, backups, strict=False)
-        if manifest.name not in kept
-        and _exceeds_count_and_age(newer_count, ages[manifest.name], keep)
-    ]
+    deletable = []
+    newer_count = 0
+    for backup in backups:
+        if backup.name not in kept and _exceeds_count_and_age(newer_count, ages[backup.name], keep):
+            deletable.append((backup.taken_at, backup.name))
+        # A restore of some keys first takes a backup.  That backup does not count towards `keep`,
+        # or it could make the backup that is being restored expire.
+        if not backup.before_restore:
+            newer_count += 1
     deletable += _expired_unfinished(catalogue, origin, backups, period)
     deletable += [
         (backup.taken_at, backup.name)
         for backup in _expired_of_former_members(including_former_members, catalogue.read_at)
     ]
     return tuple(name for _, name in sorted(deletable))
+
+
+def _protected_names(backups: tuple[Manifest, ...], catalogue: Catalogue, keep: Keep) -> set[str]:
+    """Name the `backups` (newest first) that are kept for their generation, drill or tier."""
+    drills = catalogue.drills
+    usable = tuple(
+        backup for backup in backups if backup.name not in drills or drills[backup.name].passed
+    )
+    return (
+        _newest_per_generation(backups)
+        | _newest_per_generation(usable)
+        | _last_passed_drills(usable, drills)
+        | _kept_by_tiers(usable, keep, catalogue.read_at)
+    )
 
 
 def _expired_unfinished(

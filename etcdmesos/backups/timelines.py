@@ -67,10 +67,7 @@ class Timeline:
         # Only the change log, not `self.ending`, shows that a cluster was closed for a move.
         closed = self.ending is None and bool(own_windows) and own_windows[-1].closed
         timeline = evolve(self, ending=Ending.CLOSED) if closed else self
-        text = f"timeline {self.name}: {timeline.summary()}, backups: {len(self.backups)}"
-        if branch := self.branch:
-            text += f", began from {printable(branch.backup) or 'a snapshot'}"
-            text += f" at revision {branch.revision}" if branch.revision else ""
+        branch = self.branch
         return {
             "name": self.name,
             "owner": self.owner,
@@ -78,8 +75,16 @@ class Timeline:
             "branch": {"backup": branch.backup, "revision": branch.revision} if branch else None,
             "ending": timeline.ending.value if timeline.ending else None,
             "windows": [window.to_json() for window in own_windows],
-            "text": text,
+            "text": timeline._description(),
         }
+
+    def _description(self) -> str:
+        """Describe the timeline in one line, with the backup that it began from."""
+        text = f"timeline {self.name}: {self.summary()}, backups: {len(self.backups)}"
+        if branch := self.branch:
+            text += f", began from {printable(branch.backup) or 'a snapshot'}"
+            text += f" at revision {branch.revision}" if branch.revision else ""
+        return text
 
     def may_belong_to(self, owner: str) -> bool:
         """Return whether the framework with the name `owner` may have taken these backups."""

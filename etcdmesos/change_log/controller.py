@@ -377,15 +377,19 @@ def read_changes(context: Context) -> Context:
         outside=member.outside,
         restart_at=model.restorable_revision if refill else restart_at,
     )
-    # Remember which revisions may come from this member, in case it turns out to be corrupt.
+    context = _note_watched_member(context, member.name, member.revision)
+    return context.update(
+        reading_closed_at=model.cluster.closed_revision, refill_tried=model.refill_tried or refill
+    ).ask(command)
+
+
+def _note_watched_member(context: Context, name: str, member_revision: int) -> Context:
+    """Remember which revisions may come from the member `name`, in case it proves to be corrupt."""
+    model = context.model
     if model.tail is None:
-        context = context.update(first_watched_revision=member.revision)
+        context = context.update(first_watched_revision=member_revision)
     last_read_revision = model.tail.last if model.tail else 0
-    context = context.update(
-        reading_closed_at=model.cluster.closed_revision,
-        sources={**model.sources, member.name: max(member.revision, last_read_revision)},
-    )
-    return context.update(refill_tried=model.refill_tried or refill).ask(command)
+    return context.update(sources={**model.sources, name: max(member_revision, last_read_revision)})
 
 
 def _restart_revision(model: Follower, member_revision: int) -> int:
@@ -494,7 +498,6 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
     `tail` describes the revisions in memory.  `closed` says whether the segment would mark the
     cluster as closed to writes, for a move to another data centre.
     """
-    cluster = model.cluster
     stored_ranges = model.runs
     watch_has_begun = model.first_watched_revision < math.inf
     catching_up = watch_has_begun and tail.last < model.first_watched_revision
@@ -510,16 +513,24 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
     mark_is_correct = stored_as_closed == closed and model.closed_mark_stored == closed
     if tail.last >= stored_ranges[-1].last and not mark_is_correct:
         return now
-    watch_is_down = cluster.member is None or bool(model.read_failure) or model.phase == "finishing"
     if model.unstored_since is not None:
-        urgent = watch_is_down or tail.unstored_bytes >= SEGMENT_BYTES
-        return now if urgent else model.unstored_since + STORE_DELAY_SHARE * cluster.interval
+        urgent = _watch_is_down(model) or tail.unstored_bytes >= SEGMENT_BYTES
+        return now if urgent else model.unstored_since + STORE_DELAY_SHARE * model.cluster.interval
     if closed:
         return None
-    # An empty segment extends the restorable period of an idle cluster.
-    idle_seconds = tail.until - (model.stored_until or stored_ranges[-1].until)
-    max_idle_seconds = cluster.interval if watch_is_down else IDLE_SEGMENT_SECONDS
-    return now if idle_seconds >= max_idle_seconds else None
+    return now if _idle_segment_is_due(model, tail) else None
+
+
+def _watch_is_down(model: Follower) -> bool:
+    """Return whether the watch has no member, has failed, or its cluster has been replaced."""
+    return model.cluster.member is None or bool(model.read_failure) or model.phase == "finishing"
+
+
+def _idle_segment_is_due(model: Follower, tail: TailState) -> bool:
+    """Return whether to store an empty segment, to extend an idle cluster's restorable period."""
+    stored_until = model.stored_until or model.runs[-1].until
+    max_idle_seconds = model.cluster.interval if _watch_is_down(model) else IDLE_SEGMENT_SECONDS
+    return tail.until - stored_until >= max_idle_seconds
 
 
 def request_backup(context: Context) -> Context:
@@ -538,16 +549,20 @@ def request_backup(context: Context) -> Context:
     # Start again with the shortest delay once no backup has been requested for a long time.
     requested_recently = context.now < model.requested_at + 2 * MAX_REQUEST_DELAY_SECONDS
     requests = model.requests if requested_recently else 0
-    # The delay does not grow while writes are stopped for a move, because clients are waiting.
-    max_delay = (
-        MIN_REQUEST_DELAY_SECONDS if model.cluster.closed_revision else MAX_REQUEST_DELAY_SECONDS
-    )
-    due_at = model.requested_at + exponential_backoff(
-        MIN_REQUEST_DELAY_SECONDS, max_delay, requests
-    )
+    due_at = model.requested_at + _backup_request_delay(model, requests)
     if context.now < due_at:
         return context.wake_by(due_at)
     return context.update(requests=requests + 1, requested_at=context.now).ask(RequestBackup())
+
+
+def _backup_request_delay(model: Follower, requests: int) -> float:
+    """Return the seconds to wait before requesting another backup, after `requests` recent ones.
+
+    The delay does not grow while writes are stopped for a move, because clients are waiting.
+    """
+    writes_stopped = bool(model.cluster.closed_revision)
+    max_delay = MIN_REQUEST_DELAY_SECONDS if writes_stopped else MAX_REQUEST_DELAY_SECONDS
+    return exponential_backoff(MIN_REQUEST_DELAY_SECONDS, max_delay, requests)
 
 
 @cache

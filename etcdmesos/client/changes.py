@@ -50,13 +50,10 @@ class History:
         """Yield the changes to keys with `prefix`, and the log's gaps and starts, oldest first."""
         for excerpt in self.excerpts:
             for item in read_excerpt(excerpt, self.period, is_oldest=excerpt is self.excerpts[0]):
-                if not isinstance(item, Revision):
+                if isinstance(item, Revision):
+                    yield from _changes_with_prefix(item, prefix, excerpt)
+                else:
                     yield item
-                    continue
-                for deleted, stored in item.changes:
-                    # Searching the bytes is much faster than decoding them.
-                    if prefix in stored and (entry := decode_entry(stored)).key.startswith(prefix):
-                        yield Change(item, deleted, entry, excerpt)
 
     def restore_point_before(self, change: Change) -> tuple[str, int]:
         """Return the backup and the revision that restore the state just before `change`.
@@ -96,6 +93,16 @@ def open_history(connection: Connection, config: RepositoryConfig, period: Perio
             f"warning: {period.since} is in the future: check the time zone"
         )
     return History(period, excerpts)
+
+
+def _changes_with_prefix(revision: Revision, prefix: bytes, excerpt: Excerpt) -> Iterator[Change]:
+    """Yield the changes to keys with `prefix` in one `revision` of the log's `excerpt`."""
+    for deleted, stored in revision.changes:
+        if prefix not in stored:  # searching the bytes is much faster than decoding them
+            continue
+        entry = decode_entry(stored)
+        if entry.key.startswith(prefix):
+            yield Change(revision, deleted, entry, excerpt)
 
 
 def _check_revision(bound: Moment, logs: Sequence[Log], reporter: Reporter) -> None:

@@ -121,14 +121,18 @@ def locate_source(
         config = with_folder(connection, config, folder)
     if name != LATEST or not config.backup_url or config.framework_name:
         return Location(config), name
-    # `latest` depends on whose backups are meant, so ask the scheduler for its framework.
+    return Location(config, _request_for_latest(connection, config, folder)), name
+
+
+def _request_for_latest(connection: Connection, config: RepositoryConfig, folder: str) -> Request:
+    """Ask the scheduler whose backups `latest` means.  `folder` is from the source's URL, or ""."""
     status = connection.get("status")
     request = own_backups_request(status)
     own_folder = (status["backups"] or {}).get("target"), status["cluster_name"]
     if folder or (config.backup_url.rstrip("/"), config.cluster_name) != own_folder:
         # Outside the cluster's own folder, another framework's backups may be used too.
-        request = Request(owner=request.owner, any_owner=True)
-    return Location(config, request), name
+        return Request(owner=request.owner, any_owner=True)
+    return request
 
 
 def split_url(url: str) -> tuple[str, str]:

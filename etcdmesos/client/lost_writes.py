@@ -227,11 +227,7 @@ def _to_lost_write(lost: comparison.LostWrite) -> LostWrite:
 def _choose_former_member(leftovers: Sequence[Document], member: str) -> Document:
     """Pick `member` from the former members (`leftovers`), or else the one with the newest data."""
     if not member:
-        if with_revision := [former for former in leftovers if former["revision"]]:
-            return max(with_revision, key=lambda former: int(former["revision"]))
-        lines = ["no former member is known to have writes that this cluster lacks"]
-        lines += [former["text"] for former in leftovers]
-        raise NoLostWrites("; ".join(lines), lines)
+        return _former_member_with_newest_data(leftovers)
     match = next((former for former in leftovers if former["member"] == member), None)
     if match is None:
         known = ", ".join(former["member"] for former in leftovers) or "none"
@@ -242,6 +238,15 @@ def _choose_former_member(leftovers: Sequence[Document], member: str) -> Documen
     if not match["revision"]:
         raise KeyRestoreFailed(match["text"])
     return match
+
+
+def _former_member_with_newest_data(leftovers: Sequence[Document]) -> Document:
+    """Return the former member with the highest known revision.  Raises NoLostWrites."""
+    if with_revision := [former for former in leftovers if former["revision"]]:
+        return max(with_revision, key=lambda former: int(former["revision"]))
+    lines = ["no former member is known to have writes that this cluster lacks"]
+    lines += [former["text"] for former in leftovers]
+    raise NoLostWrites("; ".join(lines), lines)
 
 
 @contextmanager

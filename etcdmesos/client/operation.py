@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from etcdmesos.client.connection import Connection
@@ -106,15 +106,21 @@ def await_outcome(
             state = status["why"]
             # A recovering scheduler does not know the cluster's state yet.
             if status["phase"] != "recovering":
-                for line in steps(status):
-                    if without_seconds(line) not in reported:
-                        connection.reporter.info(line)
-                        reported.add(without_seconds(line))
+                _report_new_steps(connection, steps(status), reported)
                 if (result := outcome(status)) is not None:
                     return result
         if time.monotonic() >= deadline:
             raise timeout_error(state)
         time.sleep(ORDER_POLL_SECONDS)
+
+
+def _report_new_steps(connection: Connection, lines: Iterable[str], reported: set[str]) -> None:
+    """Report each line that is not yet in `reported`, ignoring its seconds, and add it there."""
+    for line in lines:
+        step = without_seconds(line)
+        if step not in reported:
+            connection.reporter.info(line)
+            reported.add(step)
 
 
 def await_healthy(connection: Connection, timeout: float | None) -> Status:

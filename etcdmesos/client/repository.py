@@ -122,18 +122,25 @@ def open_folder(connection: Connection, location: Location, at: Moment | None) -
         raise NoBackup(f"there is no backup of {config.cluster_name} at {config.backup_url}")
     behind = False
     if at is not None and (log := change_log_status(status)) is not None:
-        # An idle cluster rarely stores a segment, so take the log's end from the scheduler.
-        for window in log["windows"][-1:]:
-            stored = view.log_of_cluster(window["cluster_id"])
-            stored.extend_idle_period(window["last_revision"], window_end(window))
+        _extend_to_scheduler_log_end(view, log)
         behind = log["unstored_seconds"] > 0 and at.time <= now and not log_reaches(log, at, now)
         if behind:
-            why = f": {log['failure']}" if log["failure"] else ""
-            seconds = log["unstored_seconds"]
-            connection.reporter.caveat(
-                f"the last {seconds:.0f} s of writes are not stored yet{why}"
-            )
+            connection.reporter.caveat(_unstored_writes_warning(log))
     return Folder(repository=repository, view=view, request=request, has_unstored_writes=behind)
+
+
+def _extend_to_scheduler_log_end(view: RepositoryView, log_status: Document) -> None:
+    """Take the change log's end from the scheduler, as an idle cluster rarely stores a segment."""
+    if log_status["windows"]:
+        last_window = log_status["windows"][-1]
+        stored = view.log_of_cluster(last_window["cluster_id"])
+        stored.extend_idle_period(last_window["last_revision"], window_end(last_window))
+
+
+def _unstored_writes_warning(log_status: Document) -> str:
+    """Say how far the stored change log is behind the cluster, and why if that is known."""
+    why = f": {log_status['failure']}" if log_status["failure"] else ""
+    return f"the last {log_status['unstored_seconds']:.0f} s of writes are not stored yet{why}"
 
 
 def source_named(name: str, at: Moment | None) -> Source:

@@ -44,16 +44,7 @@ class WatchDecoder:
         Raises RevisionCompacted, GatewayError and StreamFailed.
         """
         response = Message(message)
-        # An encoded header begins with the cluster ID.
-        if not response.get_bytes(_HEADER).startswith(self._header_start):
-            raise GatewayError(Outcome.REFUSED, OTHER_CLUSTER)
-        if compacted := response.get_int(_COMPACT_REVISION):
-            raise RevisionCompacted(f"the member has compacted its history to revision {compacted}")
-        if response.get_int(_CANCELED):
-            reason = (
-                response.get_bytes(_CANCEL_REASON).decode(errors="replace").rpartition("desc = ")[2]
-            )
-            raise GatewayError(Outcome.REFUSED, reason or "the member cancelled the watch")
+        self._check_response(response)
         revisions: list[DecodedRevision] = []  # each is (number, changes, lease IDs)
         for event in map(Message, response.get_repeated(_EVENTS)):
             raw_entry = event.get_bytes(_ENTRY)
@@ -69,3 +60,16 @@ class WatchDecoder:
                 if lease := entry.get_int(_LEASE):
                     leases.add(lease)
         return revisions
+
+    def _check_response(self, response: Message) -> None:
+        """Raise if a WatchResponse is from another cluster, or says that the watch has ended."""
+        # An encoded header begins with the cluster ID.
+        if not response.get_bytes(_HEADER).startswith(self._header_start):
+            raise GatewayError(Outcome.REFUSED, OTHER_CLUSTER)
+        if compacted := response.get_int(_COMPACT_REVISION):
+            raise RevisionCompacted(f"the member has compacted its history to revision {compacted}")
+        if response.get_int(_CANCELED):
+            reason = (
+                response.get_bytes(_CANCEL_REASON).decode(errors="replace").rpartition("desc = ")[2]
+            )
+            raise GatewayError(Outcome.REFUSED, reason or "the member cancelled the watch")

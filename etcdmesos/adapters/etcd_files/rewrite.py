@@ -212,11 +212,7 @@ def _write_with_history(
     with scratch_table("leases (name BLOB PRIMARY KEY, value)") as table:
         leases = _Leases(table, source)
         if revision < facts.revision:
-            # The source has no entry for a lease that expired or was revoked since then.
-            for _, value in live_entries(source, revision):
-                entry = decode_entry(value)
-                if entry.lease and not leases.stored_ttl(entry.lease):
-                    leases.add_unknown(entry.key, entry.lease)
+            _add_ended_leases(leases, source, revision)
         if revision != until:
             converter = _RevisionConverter(revision, leases)
             keys.extend(converter.entries(revisions, until))
@@ -236,6 +232,17 @@ def _write_with_history(
     _copy_buckets(users, writer, users.buckets & matching, emptied)
     _copy_buckets(source, writer, source.buckets - matching - buckets_from(Origin.LOG), emptied)
     return revision, writer.finish(), guessed
+
+
+def _add_ended_leases(leases: _Leases, source: Reader, revision: int) -> None:
+    """Add the leases that keys had at `revision`, but that have since expired or been revoked.
+
+    The snapshot `source` has no entry for them, so their TTLs are unknown.
+    """
+    for _, value in live_entries(source, revision):
+        entry = decode_entry(value)
+        if entry.lease and not leases.stored_ttl(entry.lease):
+            leases.add_unknown(entry.key, entry.lease)
 
 
 def _copy_keys(source: Reader, keys: Tree, revision: int) -> int:
@@ -292,7 +299,10 @@ class _Leases:
         for _, entry in changes:
             key = decode_key(entry)
             self.keys_with_unknown_ttl.pop(hash(key), None)
-            if not all_ttls_known and ttls.get(lease := decode_entry(entry).lease) == 0:
+            if all_ttls_known:
+                continue
+            lease = decode_entry(entry).lease
+            if ttls.get(lease) == 0:
                 self.add_unknown(key, lease)
 
     def add_unknown(self, key: bytes, lease: int) -> None:

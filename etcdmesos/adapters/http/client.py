@@ -197,9 +197,7 @@ def request(
                 # http.client would treat truncated headers as a complete response without a body.
                 raise ConnectionResetError
             if pool:
-                # Some servers send the body only once the head is acknowledged, which Linux delays
-                # by 40 ms on a reused connection.
-                connection.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+                _acknowledge_now(connection.socket)
         yield Response(
             status=response.status,
             headers={name.lower(): value for name, value in response.getheaders()},
@@ -219,6 +217,14 @@ def request(
             pool.put(connection)
         else:
             connection.close()
+
+
+def _acknowledge_now(connection: socket.socket) -> None:
+    """Send the TCP acknowledgement that Linux delays by 40 ms on a reused connection.
+
+    Some servers send a response's body only once its head is acknowledged.
+    """
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
 
 
 @contextlib.contextmanager
@@ -390,20 +396,24 @@ def _open_connection(
                 connection = opened.enter_context(proxy_socket)
                 _open_tunnel(connection, proxy, f"{target.hostname}:{port}", deadline)
             if target.scheme == "https":
-                identity = _load_identity(tls_identity) if tls_identity is not None else None
-                context = identity.context if identity else system_tls_context()
-                server_name = identity.server_name if identity else ""
-                connection = opened.enter_context(
-                    context.wrap_socket(
-                        connection,
-                        server_hostname=server_name or target.hostname,
-                        do_handshake_on_connect=False,
-                    )
-                )
+                tls_socket = _wrap_in_tls(connection, target.hostname, tls_identity)
+                connection = opened.enter_context(tls_socket)
                 opened.enter_context(deadline.cancellation.shutdown_on_cancel(connection))
                 connection.settimeout(deadline.next_timeout())
                 connection.do_handshake()
         yield connection
+
+
+def _wrap_in_tls(
+    connection: socket.socket, host: str | None, tls_identity: IdentityProvider | None
+) -> ssl.SSLSocket:
+    """Return a TLS socket for the `connection` to `host`.  The caller does the handshake."""
+    identity = _load_identity(tls_identity) if tls_identity is not None else None
+    context = identity.context if identity else system_tls_context()
+    server_name = identity.server_name if identity else ""
+    return context.wrap_socket(
+        connection, server_hostname=server_name or host, do_handshake_on_connect=False
+    )
 
 
 def _load_identity(tls_identity: IdentityProvider) -> Identity:
@@ -435,11 +445,7 @@ def _connect_tcp(host: str | None, port: int, deadline: _Deadline) -> Iterator[s
         with socket.socket(family, kind, protocol) as connection:
             with deadline.cancellation.shutdown_on_cancel(connection):
                 try:
-                    timeout = deadline.next_timeout()
-                    # Leave time for the remaining addresses.  The last one gets all of it.
-                    if untried > 1:
-                        timeout = min(timeout / untried, _PER_ADDRESS_SECONDS)
-                    connection.settimeout(timeout)
+                    connection.settimeout(_timeout_for_address(deadline, untried))
                     connection.connect(address)
                     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                     enable_keepalive(connection)
@@ -450,6 +456,12 @@ def _connect_tcp(host: str | None, port: int, deadline: _Deadline) -> Iterator[s
                 yield connection
                 return
     raise failure
+
+
+def _timeout_for_address(deadline: _Deadline, untried: int) -> float:
+    """Return how long to try the next of a host's `untried` addresses, leaving time for others."""
+    timeout = deadline.next_timeout()
+    return min(timeout / untried, _PER_ADDRESS_SECONDS) if untried > 1 else timeout
 
 
 def enable_keepalive(connection: socket.socket) -> None:

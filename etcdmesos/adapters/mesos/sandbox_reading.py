@@ -113,6 +113,12 @@ class Sandboxes:
         if offset is not None:
             chunk = self._read_chunk(agent, path, offset)
             return evolve(chunk, text=_strip_noise(noise, chunk.text))
+        return self._read_tail(agent, path, noise)
+
+    def _read_tail(
+        self, agent: MasterAddress, path: str, noise: re.Pattern[str] | None
+    ) -> FileChunk:
+        """Read a file's last whole lines without `noise`, going further back if little remains."""
         # The offset -1 asks for the file's size.
         size, _ = self._read_bytes(agent, path, -1)
         begin = max(0, size - CHUNK_BYTES)

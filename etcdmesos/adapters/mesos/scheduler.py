@@ -249,24 +249,7 @@ def _send_command(
             # pymesos would decline the offers instead.
             raise NotSent("there is no task to launch")
         case Launch(offer_ids=offer_ids, tasks=tasks):
-            infos = [task_info(task, subscription.framework_id or "") for task in tasks]
-            # Only agents that report the results of operations may get operations with IDs.
-            feedback_agents = (
-                _agents_with_feedback(reader, tasks) if subscription.operation_feedback else ()
-            )
-            preparations = [
-                _with_id(operation, task) if task.agent_id in feedback_agents else operation
-                for task in tasks
-                for operation in (
-                    *_operation_if_any("RESERVE", "resources", task.reserve),
-                    *_operation_if_any("CREATE", "volumes", task.create),
-                )
-            ]
-            if not preparations:
-                call(subscription.launchTasks, _ids_json(offer_ids), infos)
-            else:
-                launch = {"type": "LAUNCH", "launch": {"task_infos": infos}}
-                _accept_offers(subscription, offer_ids, [*preparations, launch])
+            _launch_tasks(subscription, offer_ids, tasks, reader)
         case DestroyVolumes(offer_ids=offer_ids, volumes=volumes, reserved=reserved):
             operations = [
                 *_operation_if_any("DESTROY", "volumes", volumes),
@@ -309,6 +292,32 @@ def _send_command(
         case _:
             raise NotSent(f"the Mesos adapter does not support {type(command).__name__}")
     return CommandDone(command=command)
+
+
+def _launch_tasks(
+    subscription: Subscription,
+    offer_ids: Sequence[str],
+    tasks: Sequence[Task],
+    reader: MasterReader,
+) -> None:
+    """Launch `tasks` on the offers, after any reservations and volumes that they need."""
+    infos = [task_info(task, subscription.framework_id or "") for task in tasks]
+    # Only agents that report the results of operations may get operations with IDs.
+    feedback_agents = (
+        _agents_with_feedback(reader, tasks) if subscription.operation_feedback else ()
+    )
+    preparations: list[dict[str, Any]] = []
+    for task in tasks:
+        operations = _operation_if_any("RESERVE", "resources", task.reserve)
+        operations += _operation_if_any("CREATE", "volumes", task.create)
+        if task.agent_id in feedback_agents:
+            operations = [_with_id(operation, task) for operation in operations]
+        preparations += operations
+    if preparations:
+        launch = {"type": "LAUNCH", "launch": {"task_infos": infos}}
+        _accept_offers(subscription, offer_ids, [*preparations, launch])
+    else:
+        subscription.call(subscription.launchTasks, _ids_json(offer_ids), infos)
 
 
 def _operation_if_any(

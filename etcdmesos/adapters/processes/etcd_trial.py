@@ -277,16 +277,19 @@ def _response_error(
                 return ""
             last_error = ""
         except (GatewayError, ValueError) as error:
-            # A starting member may not respond yet, so only a certificate error counts then.
-            no_response = isinstance(error, GatewayError) and error.outcome in _NO_ANSWER
-            problem = "" if no_response and not is_certificate_error(str(error)) else str(error)
             if not last_error:
                 failing_since = time.monotonic()
-            last_error = problem
+            last_error = "" if _may_still_be_starting(error) else str(error)
         if last_error and time.monotonic() - failing_since > _GRACE_SECONDS:
             return last_error
     log.warning("the test member on this machine did not respond in time")
     return ""
+
+
+def _may_still_be_starting(error: Exception) -> bool:
+    """Return whether `error` shows only that the member does not respond yet."""
+    no_response = isinstance(error, GatewayError) and error.outcome in _NO_ANSWER
+    return no_response and not is_certificate_error(str(error))
 
 
 def warnings(options: Sequence[str]) -> list[str]:

@@ -121,11 +121,7 @@ class Http1Messages:
             if start is None:
                 raise ValueError("not HTTP/1.1")
             self._in_message = True
-            headers = {}
-            while line := (yield):
-                name, _, value = line.lower().partition(b":")
-                if name in (b"connection", b"content-length", b"transfer-encoding"):
-                    headers[name] = value.strip()
+            headers = yield from self._parse_headers()
             if headers.get(b"connection", b"keep-alive") != b"keep-alive":
                 raise ValueError("the connection is closed or upgraded")
             if start["status"] == b"100":
@@ -138,6 +134,15 @@ class Http1Messages:
                 # Without a length, only a request (no status) or a 204 is known to have no body.
                 raise ValueError("the response ends with the connection")
             self.completed += 1
+
+    def _parse_headers(self) -> Generator[None, bytes, dict[bytes, bytes]]:
+        """Return the HTTP headers that say where a message ends.  Each `yield` receives a line."""
+        headers = {}
+        while line := (yield):
+            name, _, value = line.lower().partition(b":")
+            if name in (b"connection", b"content-length", b"transfer-encoding"):
+                headers[name] = value.strip()
+        return headers
 
     def _parse_chunks(self) -> Generator[None, bytes, None]:
         """Skip a chunked HTTP body.  Each `yield` receives one line."""

@@ -103,11 +103,13 @@ def _entries_undoing_removal(data: Path, end: LogEnd) -> list[wal.Entry]:
     ]
     if not removals:
         return []
-    return [
-        entry._replace(kind=_REQUEST, data=b"") if entry.raft_index in removals else entry
-        for entry in _uncommitted_entries(data, end)
-        if entry.raft_index >= min(removals)
-    ][::-1]
+    newest_first = []
+    for entry in _uncommitted_entries(data, end):
+        if entry.raft_index in removals:
+            newest_first.append(entry._replace(kind=_REQUEST, data=b""))  # a no-op
+        elif entry.raft_index > min(removals):
+            newest_first.append(entry)
+    return newest_first[::-1]
 
 
 def _removes_member(entry: wal.Entry, member_id: int) -> bool:

@@ -68,6 +68,11 @@ def take_over(old_data: OwnData, sandbox: Path, target: Path) -> None:
             move(target, aside.with_name(f"failed-{generation_of(aside.name)}"))
         move(aside, target)
         return
+    _move_from_old_sandbox(old_data, sandbox, target)
+
+
+def _move_from_old_sandbox(old_data: OwnData, sandbox: Path, target: Path) -> None:
+    """Find the member's data in an earlier task's sandbox, and move it to `target` in `sandbox`."""
     new_sandbox = _sandbox_path_on_agent(old_data, sandbox)
     source = find_member_data(old_data, new_sandbox, target.name)
     target = new_sandbox / target.relative_to(sandbox)
@@ -124,14 +129,25 @@ def find_member_data(old_data: OwnData, new_sandbox: Path, name: str) -> Path:
         old_sandbox = (work_dir / old_sandbox).resolve()
     for sandbox in _follow_moves(old_sandbox, current_root):
         path = sandbox / DATA / name
-        data = (
-            path
-            if _belongs_to(path, old_data.member_id)
-            else _find_pre_reseed_data(old_data, sandbox, name)
-        )
-        if data is not None:
-            return data
+        if _belongs_to(path, old_data.member_id):
+            return path
+        pre_reseed_data = _find_pre_reseed_data(old_data, sandbox, name)
+        if pre_reseed_data is not None:
+            return pre_reseed_data
     # The data was not found.  Rule out that it is only hidden or damaged.
+    _require_old_sandbox_visible(old_data, old_sandbox, new_sandbox)
+    # Check this task's sandbox too, because it may link to a persistent volume with the data.
+    for sandbox in (*_follow_moves(old_sandbox, current_root), new_sandbox):
+        if damage := _wal_error(sandbox / DATA / name):
+            raise DataInaccessible(
+                f"{sandbox}/data/{name} exists, but its log is damaged: {damage}"
+            )
+    raise NoSuchData(f"{old_sandbox} has no data for {name}")
+
+
+def _require_old_sandbox_visible(old_data: OwnData, old_sandbox: Path, new_sandbox: Path) -> None:
+    """Raise DataInaccessible if a changed --work_dir or a container image hides `old_sandbox`."""
+    current_root = _sandboxes_root(new_sandbox)
     old_root = _sandboxes_root(old_sandbox)
     if old_root is not None and current_root is not None and not old_root.exists():
         raise DataInaccessible(
@@ -145,13 +161,6 @@ def find_member_data(old_data: OwnData, new_sandbox: Path, name: str) -> Path:
             f"it is in {old_data.sandbox}, which this container cannot see: if the agent applies a "
             "default image (--default_container_info), set -container-image to that image"
         )
-    # Check this task's sandbox too, because it may link to a persistent volume with the data.
-    for sandbox in (*_follow_moves(old_sandbox, current_root), new_sandbox):
-        if damage := _wal_error(sandbox / DATA / name):
-            raise DataInaccessible(
-                f"{sandbox}/data/{name} exists, but its log is damaged: {damage}"
-            )
-    raise NoSuchData(f"{old_sandbox} has no data for {name}")
 
 
 def _sandboxes_root(sandbox: Path) -> Path | None:

@@ -37,21 +37,21 @@ def archive_programs(folder: Path, files: Mapping[str, Path]) -> list[Path]:
         if not current.is_dir():
             _copy(files, current)
         os.utime(current)
-        sets = sorted(
-            (
-                entry
-                for entry in folder.iterdir()
-                if entry.is_dir() and not entry.name.startswith(".")
-            ),
-            key=lambda entry: (entry == current, entry.stat().st_mtime),
-            reverse=True,
-        )
+        sets = _sets_newest_first(folder, current)
         kept = _sets_to_keep(sets)
         for old in set(sets) - set(kept):
             shutil.rmtree(old)
     except OSError as error:
         raise Unavailable(f"{error.filename or folder}: {error.strerror or error}") from error
     return kept[1:]  # the first is `current`
+
+
+def _sets_newest_first(folder: Path, current: Path) -> list[Path]:
+    """List the subfolders with archived programs: `current`, and then the others, newest first."""
+    sets = (
+        entry for entry in folder.iterdir() if entry.is_dir() and not entry.name.startswith(".")
+    )
+    return sorted(sets, key=lambda entry: (entry == current, entry.stat().st_mtime), reverse=True)
 
 
 def _sets_to_keep(sets: list[Path]) -> list[Path]:

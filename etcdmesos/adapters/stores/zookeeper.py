@@ -443,24 +443,26 @@ class RecordGuard:
             return
         for znode in (folder, *(f"{folder}/{name}" for name in sorted(names))):
             try:
-                entries, stat = ask(partial(KazooClient.get_acls_async, path=znode))
-                if not any(map(_is_world_writable, entries)):
-                    continue
-                kept = [entry for entry in entries if entry.id.scheme != "world"]
-                acl = [*self._session.acl, *kept]
-                ask(
-                    partial(KazooClient.set_acls_async, path=znode, acls=acl, version=stat.aversion)
-                )
-                log.warning(
-                    "restricted the ACL of a znode that any client could change",
-                    extra={"znode": znode},
-                )
+                self._restrict_acl(znode)
             except NoNodeError:
                 continue
             except NoAuthError:
                 yield f"{znode} is world-writable, and this user cannot change its ACL"
             except KazooException as error:
                 yield f"{znode} is world-writable: ZooKeeper answered {type(error).__name__}"
+
+    def _restrict_acl(self, znode: str) -> None:
+        """Replace the "world" entries of a world-writable `znode` with the session's own ACL."""
+        ask = self._session.send_request
+        entries, stat = ask(partial(KazooClient.get_acls_async, path=znode))
+        if not any(map(_is_world_writable, entries)):
+            return
+        kept = [entry for entry in entries if entry.id.scheme != "world"]
+        acl = [*self._session.acl, *kept]
+        ask(partial(KazooClient.set_acls_async, path=znode, acls=acl, version=stat.aversion))
+        log.warning(
+            "restricted the ACL of a znode that any client could change", extra={"znode": znode}
+        )
 
 
 def _is_world_writable(entry: ACL) -> bool:
