@@ -31,11 +31,11 @@ def auto_compaction(text: str) -> str:
     except ValueError:
         # The range check below rejects this.
         seconds = -1.0
-    if not (seconds == 0 or 1 <= seconds < _MAX_GO_DURATION_SECONDS):
+    if seconds == 0:
+        return "0"
+    if not 1 <= seconds < _MAX_GO_DURATION_SECONDS:
         raise ValueError(f"'{text:.40}' is neither 0 nor a time such as 30m, 12h, 1h30m or 7d")
-    if _ETCD_RETENTION_SYNTAX.fullmatch(text) and seconds:
-        return text
-    return f"{seconds:.0f}s" if seconds else "0"
+    return text if _ETCD_RETENTION_SYNTAX.fullmatch(text) else f"{seconds:.0f}s"
 
 
 def constraints(text: str) -> str:

@@ -120,19 +120,25 @@ def _read_access(
             f"the bucket {url.host} is not a valid host name: set -{prefix}-s3-addressing=path"
         )
     files = {"backup": config.backup_credentials_file, "restore": config.restore_credentials_file}
-    flag, path = f"{credentials}-credentials-file", files[credentials] if credentials else ""
+    flag = f"{credentials}-credentials-file"
+    path = files[credentials] if credentials else ""
 
     def read() -> tuple[str, ...]:
-        lines = [line.strip() for line in read_secret(flag, path).splitlines()]
-        return _aws_profile(lines) or tuple(
-            _AUTHORIZATION_PREFIX.sub("", line) for line in lines if line
-        )
+        return _parse_credentials(read_secret(flag, path))
 
     secrets = read() if path else ()
     try:
         return Access(url=url, secrets=secrets, **s3, reread=read if path else None)
     except BadUsage as error:
         raise BadUsage(f"-{flag}={path}: {error}") from None
+
+
+def _parse_credentials(text: str) -> tuple[str, ...]:
+    """Return the secrets in a credentials file, which has an AWS profile or one secret per line."""
+    lines = [line.strip() for line in text.splitlines()]
+    if aws_secrets := _aws_profile(lines):
+        return aws_secrets
+    return tuple(_AUTHORIZATION_PREFIX.sub("", line) for line in lines if line)
 
 
 def _aws_profile(lines: Sequence[str]) -> tuple[str, ...]:

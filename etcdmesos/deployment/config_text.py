@@ -45,8 +45,11 @@ def config_text(program: str, sections: Sections, settings: FlagTexts) -> str:
     text = f"# Keys are the flags of {program}.  Paths are relative to this file.\n"
     remaining = dict(settings)
     for comment, prefixes in {**sections, "Other settings.": ("",)}.items():
-        if keys := [key for prefix in prefixes for key in remaining if key.startswith(prefix)]:
-            text += f"\n# {comment}\n" + "".join(_entry(key, remaining.pop(key)) for key in keys)
+        keys = [key for prefix in prefixes for key in remaining if key.startswith(prefix)]
+        if keys:
+            text += f"\n# {comment}\n"
+        for key in keys:
+            text += _entry(key, remaining.pop(key))
     return text
 
 

@@ -7,6 +7,7 @@ import os
 import tempfile
 from contextlib import ExitStack, suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from etcdmesos.adapters.backups.scratch_etcd import private_folder
 from etcdmesos.adapters.backups.targets.directory import nearest_existing
@@ -33,6 +34,9 @@ from etcdmesos.etcd.versions import format_version
 from etcdmesos.loggers import get_logger
 from etcdmesos.units import iso
 
+if TYPE_CHECKING:
+    from etcdmesos.adapters.certificates.authority import Authority
+
 log = get_logger(__name__)
 
 
@@ -51,8 +55,21 @@ def check_secrets(config: SchedulerConfig) -> str:
 
 def check_client_certificates(folder: Path, certificates: Certificates, now: float) -> str:
     """Check the expiry of the certificates that `init` and `client-cert` have left in `folder`."""
-    if (authority := certificates.authority) is None:
+    if certificates.authority is None:
         return "clients need no certificates"
+    expiries = _client_expiries(folder, certificates.authority)
+    expired = [f"{path} expired at {iso(at)}" for path, at in expiries.items() if at <= now]
+    if expired:
+        raise Problem("; ".join(expired), f"{RENEW_ADVICE}, or delete it if no client uses it")
+    for path, until in expiries.items():
+        if until < now + CLIENT_WARNING_SECONDS:
+            log.warning("%s expires at %s: %s", path, iso(until), RENEW_ADVICE)
+    valid = (f"{path.name} is valid until {iso(until)}" for path, until in expiries.items())
+    return "; ".join(valid) or f"{folder} has no client certificates"
+
+
+def _client_expiries(folder: Path, authority: Authority) -> dict[Path, float]:
+    """Return when each client certificate in `folder` expires, if `authority` trusts it."""
     expiries: dict[Path, float] = {}
     for path in sorted(folder.glob("*.crt")):
         try:
@@ -65,13 +82,7 @@ def check_client_certificates(folder: Path, certificates: Certificates, now: flo
             expiries[path] = not_after
         elif path.name == "proxy.crt":  # other certificates may be for Mesos or ZooKeeper
             log.warning("%s is not from this cluster's CA: %s", path, RENEW_ADVICE)
-    if expired := [f"{path} expired at {iso(at)}" for path, at in expiries.items() if at <= now]:
-        raise Problem("; ".join(expired), f"{RENEW_ADVICE}, or delete it if no client uses it")
-    for path, until in expiries.items():
-        if until < now + CLIENT_WARNING_SECONDS:
-            log.warning("%s expires at %s: %s", path, iso(until), RENEW_ADVICE)
-    valid = (f"{path.name} is valid until {iso(until)}" for path, until in expiries.items())
-    return "; ".join(valid) or f"{folder} has no client certificates"
+    return expiries
 
 
 def check_programs(config: SchedulerConfig, certificates: Certificates) -> str:
@@ -97,20 +108,23 @@ def check_disks(config: SchedulerConfig, log_dir: str) -> str:
         if folder:
             require_writable(flag, Path(folder))
     if config.backup_url:
-        scratch = Path(config.scratch_dir) if config.scratch_dir else None
-        # A drill (a test restore) needs a scratch folder.  Failing to create one is an error, but
-        # too little space for a full database is only a warning.
-        with private_folder(scratch, 0):
-            pass
-        try:
-            with private_folder(scratch, quota.size):
-                pass
-        except NotTried as error:
-            log.warning("the drill of a full database would fail: %s", error)
+        _check_scratch_folder(config, quota.size)
     return (
         f"{quota.disk.flag}={quota.disk.size // MEBIBYTE}MB has room for a database of "
         f"{quota.size // MEBIBYTE} MiB, and for its reseed"
     )
+
+
+def _check_scratch_folder(config: SchedulerConfig, database_bytes: int) -> None:
+    """Check that a drill (a test restore) can create its folder, and warn if space is short."""
+    scratch = Path(config.scratch_dir) if config.scratch_dir else None
+    with private_folder(scratch, 0):
+        pass
+    try:
+        with private_folder(scratch, database_bytes):
+            pass
+    except NotTried as error:
+        log.warning("the drill of a full database would fail: %s", error)
 
 
 def require_writable(flag: str, folder: Path) -> None:

@@ -58,8 +58,9 @@ def with_defaults(user_flags: FlagTexts) -> FlagTexts:
     for flag, value in _REQUIRED.items():
         if not user_flags.get(flag):
             raise BadUsage(f"-{flag} is missing: set it to {value}")
-    if flag := next((flag for flag in _ONE_TIME_FLAGS if flag in user_flags), ""):
-        raise BadUsage(f"-{flag} would apply to every start: pass it to the scheduler instead")
+    for flag in _ONE_TIME_FLAGS:
+        if flag in user_flags:
+            raise BadUsage(f"-{flag} would apply to every start: pass it to the scheduler instead")
     if ("ca-cert-file" in user_flags) != ("ca-key-file" in user_flags):
         raise BadUsage("-ca-cert-file and -ca-key-file must be set together")
     defaults = {"admin-tls": "true", **_FILE_NAMES}

@@ -278,7 +278,8 @@ class _Preflight:
         """Check that the backup target is writable, and read its list of backups."""
         config, name = self._config, self._config.cluster_name
         self._backups = backups = BackupSetup.read(config, config.mesos_user, None)
-        if (access := target_access(config)) is None or backups.open_target is None:
+        access = target_access(config)
+        if access is None or backups.open_target is None:
             log.warning("the cluster will have no backups: set -backup-url")
             return ""
         for warning in backups.warnings():
@@ -325,10 +326,16 @@ class _Preflight:
             return f"{config.cluster_name} would start from {flag}, which was not tested"
         if not awaits_origin(model.record, Origin.EMPTY):
             raise Problem(str(empty_bootstrap_blocker(model.record)))
-        # Backups of an earlier cluster cause only a warning: the scheduler may know that it was
-        # uninstalled, even if the backup target does not show that.
-        if backups := ",".join(
-            name for name in self._earlier_cluster_backups if name not in config.start_empty
-        ):
-            log.warning(Reason(Code.EARLIER_CLUSTER_HAS_BACKUPS, backups=backups, flag=""))
+        self._warn_about_earlier_backups()
         return f"{config.cluster_name} is new, and would start empty"
+
+    def _warn_about_earlier_backups(self) -> None:
+        """Warn about backups of an earlier cluster, unless -start-empty names them.
+
+        They are not an error: the scheduler may know that the cluster was uninstalled, even if the
+        backup target does not show that.
+        """
+        confirmed = self._config.start_empty
+        backups = ",".join(name for name in self._earlier_cluster_backups if name not in confirmed)
+        if backups:
+            log.warning(Reason(Code.EARLIER_CLUSTER_HAS_BACKUPS, backups=backups, flag=""))

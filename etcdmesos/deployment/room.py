@@ -36,14 +36,9 @@ def check_capacity(
     assert state is not None
     placed = _placed_members(model, state, agents)
     missing = max(0, size - len(placed))
-    # Collect the agents that cannot get a member, each with the reason.  An agent with GPUs is
-    # unusable only if the master keeps such agents for GPU frameworks.
-    unusable = {a: why for a, why in state.withheld.items() if why != GPUS or policy.filters_gpus}
+    unusable = _withheld_agents(state, policy)  # the reasons, by agent ID
     for agent in agents:
-        windows = [
-            entry.window for entry in schedule if entry.matches_agent(agent.hostname, agent.address)
-        ]
-        if any(maintenance_is_near(model, window, unix_time) for window in windows):
+        if _has_maintenance_soon(model, agent, schedule, unix_time):
             unusable[agent.agent_id] = MAINTENANCE
         if policy.is_remote(agent) and not is_region_aware(settings.constraints):
             unusable[agent.agent_id] = "their remote region"
@@ -57,8 +52,10 @@ def check_capacity(
             unusable.pop(member.agent_id, None)
 
     details = f"agents: {len(agents)}"
-    details += f"; members that already have one: {len(placed)}" if placed else ""
-    details += f"; {describe_exclusions(unusable)}" if unusable else ""
+    if placed:
+        details += f"; members that already have one: {len(placed)}"
+    if unusable:
+        details += f"; {describe_exclusions(unusable)}"
     if free_slots < missing:
         capacity = len(placed) + free_slots
         raise Problem(f"room for only {capacity} of {size} members ({details})", REMEDY)
@@ -67,6 +64,28 @@ def check_capacity(
     if free_slots == missing:
         log.warning("%s, but none for a spare (%s): add an agent", fits, details)
     return f"{fits}, and for a spare ({details})"
+
+
+def _withheld_agents(state: MasterState, policy: MasterPolicy) -> dict[str, str]:
+    """Return the IDs of the agents that the master does not offer, each with the reason.
+
+    An agent with GPUs counts only if the master keeps such agents for GPU frameworks.
+    """
+    return {
+        agent_id: reason
+        for agent_id, reason in state.withheld.items()
+        if reason != GPUS or policy.filters_gpus
+    }
+
+
+def _has_maintenance_soon(
+    model: Model, agent: Offer, schedule: Sequence[MachineWindow], unix_time: float
+) -> bool:
+    """Return whether one of the agent's maintenance windows in `schedule` is near."""
+    windows = [
+        entry.window for entry in schedule if entry.matches_agent(agent.hostname, agent.address)
+    ]
+    return any(maintenance_is_near(model, window, unix_time) for window in windows)
 
 
 def _placed_members(model: Model, state: MasterState, agents: Sequence[Offer]) -> Sequence[Placed]:
@@ -103,9 +122,10 @@ def _check_quota(
         offer_sizes = sorted(
             (scalar_total(offer.resources, name) for offer in fitting), reverse=True
         )
-        if bootstrap and quota_left[name] < (
-            worst_case_need := sum(offer_sizes[: count - 1]) + per_member
-        ):
+        if not bootstrap:
+            continue
+        worst_case_need = sum(offer_sizes[: count - 1]) + per_member
+        if quota_left[name] < worst_case_need:
             log.warning(
                 "%s, which Mesos may offer on too few agents: raise it by %g, or start with "
                 "-cluster-size=1 and resize",

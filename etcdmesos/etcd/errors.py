@@ -88,18 +88,22 @@ def last_error_in_log(log: str) -> str:
     """
     lines = [line for line in log.splitlines() if line.strip()]
     entries = [entry for line in lines if (entry := _parse_log_entry(line)) is not None]
-    trailing_text = list(takewhile(lambda line: _parse_log_entry(line) is None, reversed(lines)))
+    trailing_text = _trailing_plain_text(lines)
     # If etcd has logged its panic as an entry, that entry is used instead of the text after it.
     panic_was_logged = bool(entries) and entries[-1].get("level") == "panic"
     if trailing_text and not panic_was_logged:
-        # The log ends with plain text: an error about a flag followed by the usage, or a Go panic
-        # followed by the stack.  The list is reversed, so its last item is the first of those
-        # lines.
-        return _one_line(trailing_text[-1])
+        # This is an error about a flag followed by the usage, or a Go panic followed by the stack.
+        return _one_line(trailing_text[0])
     errors = [entry for entry in entries if entry.get("level") in _ERROR_LEVELS]
     # If flags contradict each other, etcd logs only a warning before it exits.
     candidates = errors or [entry for entry in entries if "error" in entry]
     return _entry_message(candidates[-1]) if candidates else ""
+
+
+def _trailing_plain_text(lines: list[str]) -> list[str]:
+    """Return the lines after the last JSON entry of etcd's log, or all lines if it has none."""
+    last_first = list(takewhile(lambda line: _parse_log_entry(line) is None, reversed(lines)))
+    return last_first[::-1]
 
 
 _LOG_ENTRY_PREFIX = '{"level":"'

@@ -91,14 +91,11 @@ def compare(
 ) -> Comparison:
     """Find the members whose data differs, and the majority that agrees.
 
-    Hashes can be compared only if they cover the same range of revisions (`scope`), so only the
-    most common range is used.  Equal hashes are not enough: a member that has lost its last
-    writes has the right hash at its own revision.  `positions` reveal such a member, because they
-    bound each member's revision at one common raft index.
+    Equal hashes are not enough: a member that has lost its last writes has the right hash at its
+    own revision.  `positions` reveal such a member, because they bound each member's revision at
+    one common raft index.
     """
-    scope_counts = Counter(sorted(digest.revision_range for digest in hashes.values()))
-    scope = max(scope_counts, key=scope_counts.__getitem__, default=None)
-    hashes = {name: digest for name, digest in hashes.items() if digest.revision_range == scope}
+    hashes = _comparable_hashes(hashes)
     position_conflicts = [
         (a, b) for a, b in combinations(positions, 2) if positions[a].contradicts(positions[b])
     ]
@@ -113,10 +110,12 @@ def compare(
     outvoted = {
         name for name in positions if sum(name in pair for pair in position_conflicts) >= majority
     }
-    equal_hash_groups = (
-        {name for name in hashes if hashes[name] == digest} - outvoted for digest in hashes.values()
-    )
-    agreeing = frozenset(next(filter(is_consistent_majority, equal_hash_groups), ()))
+    agreeing: frozenset[str] = frozenset()
+    for digest in hashes.values():
+        group = {name for name in hashes if hashes[name] == digest} - outvoted
+        if is_consistent_majority(group):
+            agreeing = frozenset(group)
+            break
     if agreeing:
         differing = {name for pair in conflicts if pair & agreeing for name in pair - agreeing}
     elif is_consistent_majority({*positions, *hashes} - outvoted):
@@ -131,3 +130,10 @@ def compare(
         agreeing=agreeing,
         differing=frozenset(differing),
     )
+
+
+def _comparable_hashes(hashes: Mapping[str, DataHash]) -> dict[str, DataHash]:
+    """Return the hashes of the most common revision range.  Only equal ranges can be compared."""
+    counts = Counter(sorted(digest.revision_range for digest in hashes.values()))
+    most_common = max(counts, key=counts.__getitem__, default=None)
+    return {name: digest for name, digest in hashes.items() if digest.revision_range == most_common}

@@ -132,12 +132,11 @@ def _health_to_report(context: Context) -> bool | None:
         return False
     if etcd.serving_since is not None:
         return True
+    if etcd.not_serving_since is None:
+        return False
     # Compare with the exact time for which the wake-up timer is set.  A subtraction could round to
     # just below the limit when the timer fires, and the same timer would then be set forever.
-    if (
-        etcd.not_serving_since is None
-        or context.now >= etcd.not_serving_since + UNHEALTHY_AFTER_SECONDS
-    ):
+    if context.now >= etcd.not_serving_since + UNHEALTHY_AFTER_SECONDS:
         return False
     # A lost leader is usually replaced within an election or two, so keep the reported health.
     reported = model.last_reported_status

@@ -99,6 +99,14 @@ def plan_certificate(context: Context) -> Context:
     # that this task has the member's data, so wait until Prepare has moved the data here.
     if state.report_due and state.installed and not model.under_way(ReadExpiry, Prepare):
         context = context.with_certificate(report_due=False).ask(ReadExpiry())
+    return _request_certificate_when_due(context)
+
+
+def _request_certificate_when_due(context: Context) -> Context:
+    """Ask the scheduler for a certificate once it is time.  Generate the key first if necessary."""
+    model = context.model
+    state = model.certificate
+    assert model.task is not None
     if context.now < state.request_at:
         return context.wake_by(state.request_at)
     if not state.public_key:

@@ -232,13 +232,8 @@ def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
     """
     model = step.model
     starts = [command for command in step.commands if isinstance(command, StartEtcd)]
-    # Each start of etcd has a number, `run`.  Run N may start only after run N - 1 was reaped.
-    next_run = model.etcd.last_reaped_run + 1
-    if starts and (starts[0].run != next_run or len(starts) > 1):
-        raise InvariantBroken("a second etcd would be started while the first is running")
-    must_never_restart = model.outage is not None and model.outage.is_permanent
-    if starts and (must_never_restart or model.final_status is not None):
-        raise InvariantBroken("etcd would be restarted after it was removed or asked to stop")
+    if starts:
+        _check_starts(model, starts)
     data_in_use = model.etcd.process is not Process.NONE or model.under_way(*DATA_OPERATIONS)
     final_update_queued = any(update.last for update in model.updates)
     if data_in_use and final_update_queued:
@@ -251,18 +246,25 @@ def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
             _check_seed(model, command)
 
 
+def _check_starts(model: Model, starts: list[StartEtcd]) -> None:
+    """Raise InvariantBroken if `starts` would run a second etcd, or one that must stay stopped."""
+    # Each start of etcd has a number, `run`.  Run N may start only after run N - 1 was reaped.
+    next_run = model.etcd.last_reaped_run + 1
+    if starts[0].run != next_run or len(starts) > 1:
+        raise InvariantBroken("a second etcd would be started while the first is running")
+    must_never_restart = model.outage is not None and model.outage.is_permanent
+    if must_never_restart or model.final_status is not None:
+        raise InvariantBroken("etcd would be restarted after it was removed or asked to stop")
+
+
 def _check_hold(step: Step[Model, ExecutorRecord], starts_etcd: bool) -> None:
     """Raise InvariantBroken if the step would start etcd, or touch its data, at an unsafe time.
 
     A member is "held" while etcd must stay stopped for a reseed.
     """
     model = step.model
-    if starts_etcd and model.record.held is not None:
-        raise InvariantBroken("etcd would be started while the member is held")
-    if starts_etcd and (model.reseed.must_undo_seed or model.under_way(*DATA_OPERATIONS)):
-        raise InvariantBroken("etcd would be started on data that another operation is using")
-    if starts_etcd and model.spec is not None and model.spec.restores:
-        raise InvariantBroken("etcd would be started empty instead of from the backup")
+    if starts_etcd:
+        _check_data_is_ready(model)
     operations = [command for command in step.commands if isinstance(command, DATA_OPERATIONS)]
     etcd_may_be_running = model.etcd.process is not Process.NONE
     if len(operations) > 1 or (operations and etcd_may_be_running):
@@ -272,6 +274,16 @@ def _check_hold(step: Step[Model, ExecutorRecord], starts_etcd: bool) -> None:
     )
     if needs_hold and model.record.held is None:
         raise InvariantBroken("etcd would run on a copy of a member that is not held")
+
+
+def _check_data_is_ready(model: Model) -> None:
+    """Raise InvariantBroken if etcd must wait for a reseed or restore before it starts."""
+    if model.record.held is not None:
+        raise InvariantBroken("etcd would be started while the member is held")
+    if model.reseed.must_undo_seed or model.under_way(*DATA_OPERATIONS):
+        raise InvariantBroken("etcd would be started on data that another operation is using")
+    if model.spec is not None and model.spec.restores:
+        raise InvariantBroken("etcd would be started empty instead of from the backup")
 
 
 def _check_seed(model: Model, command: RestoreSeed) -> None:

@@ -111,6 +111,11 @@ def handle_message(context: Context) -> Context:
     context = context.with_record(epoch=command.epoch)
     if model.final_status is not None:
         return context.update(log_message="ignored a command: the task is stopping")
+    return _dispatch_command(context, command)
+
+
+def _dispatch_command(context: Context, command: Order) -> Context:
+    """Pass a command from the current scheduler to the handler for its type."""
     if isinstance(command, ReseedOrder):
         return _handle_reseed_command(context, command)
     if isinstance(command, Backup | CancelBackup):

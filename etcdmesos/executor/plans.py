@@ -254,8 +254,10 @@ def raft_log_arguments(memory: int, disk: int, version: str) -> tuple[str, ...]:
         # Versions of etcd that lack this option always keep 5,000 such entries.
         catch_up_entries = min(max(entries_in_memory - snapshot_count, 20), 5_000)
         options += option_arguments("snapshot-catchup-entries", catch_up_entries, version)
-    if disk and (wal_files := DiskBudget(size=disk).kept_log_files) < DEFAULT_KEPT_LOG_FILES:
-        options.append(f"--max-wals={wal_files}")
+    if disk:
+        wal_files = DiskBudget(size=disk).kept_log_files
+        if wal_files < DEFAULT_KEPT_LOG_FILES:
+            options.append(f"--max-wals={wal_files}")
     return tuple(options)
 
 

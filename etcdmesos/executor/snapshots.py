@@ -54,14 +54,13 @@ def handle_snapshot_saved(context: Context) -> Context:
     kept_paths = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
     message = f"saved a snapshot of revision {snapshot.revision}, {snapshot.size} bytes"
     context = context.with_reseed(kept=kept_paths).update(log_message=message)
-    from_running_etcd = not event.of_copy  # otherwise from a copy of the data, or from a backup
-    if not from_running_etcd:
+    if event.of_copy:  # from a copy of the data or from a backup, not from the running etcd
         if not reseed.making_snapshot:
             return context  # the scheduler no longer wants it
         context = context.with_reseed(making_snapshot=False, fetch=None)
     # A snapshot for an earlier reseed attempt is valid only while etcd is kept stopped.
     outdated = event.generation != model.record.generation and model.record.held is None
-    redundant = reseed.snapshot is not None and from_running_etcd
+    redundant = reseed.snapshot is not None and not event.of_copy
     reseed_is_over = reseed.released
     if reseed_is_over or outdated or redundant:
         return context
@@ -162,6 +161,14 @@ def plan_snapshot_work(context: Context) -> Context:
     # Otherwise, run etcd on a copy of the data.  That etcd needs the member's certificate, too.
     if operation or lacks_certificate(model):
         return context
+    return _start_etcd_on_copy(context)
+
+
+def _start_etcd_on_copy(context: Context) -> Context:
+    """Run etcd on a copy of the stopped member's data, to take a snapshot of it."""
+    model = context.model
+    reseed = model.reseed
+    assert model.spec is not None
     generation = model.record.generation
     log_end = reseed.log_end or LogEnd()
     return context.ask(

@@ -79,12 +79,11 @@ def _has_mesos_path_under(pid: int, prefixes: tuple[str, ...]) -> bool:
             variables = file.read().split(b"\0")
     except OSError:
         return False
-    paths = [
-        value
-        for name, _, value in (v.partition(b"=") for v in variables)
-        if _is_mesos_variable(name)
-    ]
-    return any(path.startswith(prefix.encode()) for path in paths for prefix in prefixes)
+    for variable in variables:
+        name, _, value = variable.partition(b"=")
+        if _is_mesos_variable(name) and any(value.startswith(p.encode()) for p in prefixes):
+            return True
+    return False
 
 
 def _is_mesos_variable(name: bytes) -> bool:

@@ -194,24 +194,27 @@ def _convert_message(message: str, value: Json) -> Json:
     result = {name: field.default for name, field in fields.items() if field.default is not None}
     for name in sorted(fields.keys() & value.keys()):
         field = fields[name]
-        raw = value[name]
-        if isinstance(raw, list) and field.label != _REPEATED and field.kind != "any":
-            raise NotAMessage(f"Not expecting a JSON array for field '{name}'")
-        elements = raw if isinstance(raw, list) and field.label == _REPEATED else [raw]
-        converted = (_convert_value(field, element) for element in elements if element is not None)
-        # An unknown enum value converts to None, and is left out like a JSON null.
-        items = [item for item in converted if item is not None]
+        items = _convert_field(field, value[name])
         if items:
             result[name] = items if field.label == _REPEATED else items[0]
     return result
 
 
-def _convert_value(field: _Field, value: Any) -> Any:
-    """Convert one JSON value to the protobuf type of `field`.
+def _convert_field(field: _Field, raw: Any) -> list[Any]:
+    """Convert a field's JSON to a list of values, without nulls and unknown enum values."""
+    elements = [raw]
+    if isinstance(raw, list):
+        if field.label == _REPEATED:
+            elements = raw
+        elif field.kind != "any":
+            raise NotAMessage(f"Not expecting a JSON array for field '{field.name}'")
+    converted = (_convert_value(field, element) for element in elements if element is not None)
+    return [item for item in converted if item is not None]
 
-    An unknown enum value gives None, or an error if the field is required.
-    """
-    name, label, kind, _ = field
+
+def _convert_value(field: _Field, value: Any) -> Any:
+    """Convert one JSON value to the protobuf type of `field`.  Unknown enums may give None."""
+    name, kind = field.name, field.kind
     if kind == "any":
         return value
     if kind in MESSAGES:
@@ -219,12 +222,19 @@ def _convert_value(field: _Field, value: Any) -> Any:
             return _convert_message(kind, value)
     elif kind in ENUMS:
         if isinstance(value, str):
-            if value not in _enum_values(kind) and label == _REQUIRED:
-                raise NotAMessage(f"Failed to find enum for '{value}'")
-            return value if value in _enum_values(kind) else None
+            return _convert_enum(field, value)
     elif isinstance(value, str | int | float):
         return _convert_scalar(name, kind, value)
     raise _type_error(name, value)
+
+
+def _convert_enum(field: _Field, value: str) -> str | None:
+    """Return `value` if the field's enum has it.  Otherwise return None, unless it is required."""
+    if value in _enum_values(field.kind):
+        return value
+    if field.label == _REQUIRED:
+        raise NotAMessage(f"Failed to find enum for '{value}'")
+    return None
 
 
 def _type_error(name: str, value: Any) -> NotAMessage:

@@ -154,21 +154,24 @@ def merge_partial_lists(
             listing if merged is None else _add_members(merged, listing.members)
         )
     if previous is not None and previous.cluster_id in by_cluster_id:
-        silent_members = (
-            ListedMember(
+        silent_members = _voters_at(previous, silent_urls)
+        by_cluster_id[previous.cluster_id] = _add_members(
+            by_cluster_id[previous.cluster_id], silent_members
+        )
+    return tuple(by_cluster_id.values())
+
+
+def _voters_at(cluster: Cluster, urls: Collection[str]) -> Iterable[ListedMember]:
+    """Yield a member list entry for each voter that has one of these client `urls`."""
+    for voter in cluster.voters:
+        if set(voter.client_urls) & set(urls):
+            yield ListedMember(
                 id=voter.id,
                 name=voter.name,
                 peer_urls=voter.peer_urls,
                 client_urls=voter.client_urls,
                 learner=False,
             )
-            for voter in previous.voters
-            if set(voter.client_urls) & set(silent_urls)
-        )
-        by_cluster_id[previous.cluster_id] = _add_members(
-            by_cluster_id[previous.cluster_id], silent_members
-        )
-    return tuple(by_cluster_id.values())
 
 
 def _add_members(listing: MemberList, others: Iterable[ListedMember]) -> MemberList:
@@ -199,12 +202,19 @@ def choose_cluster(answers: MemberResponses, *, current_id: str, last_found_id: 
             cluster = Cluster.of(listing)
             if cluster.voters:
                 return cluster
-    # After a mere outage, clients may keep using the cluster that was found last.  They must stop
-    # if there is a sign that it was replaced, or they could write to its former members.
-    another_is_current = current_id not in ("", last_found_id)
-    only_others_respond = bool(cluster_ids) and last_found_id not in cluster_ids
-    outdated = bool(last_found_id) and (another_is_current or only_others_respond)
+    outdated = bool(last_found_id) and _seems_replaced(last_found_id, current_id, cluster_ids)
     raise NotFound(_not_found_reason(answers, cluster_ids, wanted_id), outdated=outdated)
+
+
+def _seems_replaced(cluster_id: str, current_id: str, responding_ids: Collection[str]) -> bool:
+    """Return whether there is a sign that another cluster has replaced `cluster_id`.
+
+    After a mere outage, clients may keep using a cluster.  They must stop if it was replaced, or
+    they could write to its former members.  `current_id` is "" if the current cluster is unknown.
+    """
+    another_is_current = current_id not in ("", cluster_id)
+    only_others_respond = bool(responding_ids) and cluster_id not in responding_ids
+    return another_is_current or only_others_respond
 
 
 def _not_found_reason(answers: MemberResponses, cluster_ids: Sequence[str], wanted_id: str) -> str:

@@ -109,19 +109,7 @@ class Finder:
 
         Without a trusted announcement, infer it from the members and the Mesos master's tasks.
         """
-        self._scheduler_errors = {}
-        # The first lookup learns the framework's ID, so that it can recognize the scheduler.
-        is_first_lookup = self._read_master_at == -math.inf
-        master_just_read = is_first_lookup and self._read_master()
-        announcement = self._ask_schedulers(master_just_read)
-        if announcement is not None and self._is_trusted(announcement):
-            self._master_interval = 0.0  # resets the backoff between reads of the master
-        elif self._clock() >= self._read_master_at and self._read_master():
-            # The master may have named a new scheduler, so ask again.
-            master_just_read = True
-            announcement = self._ask_schedulers(master_just_read)
-        errors = "; ".join(self._scheduler_errors.values()) or "its address is unknown"
-        self.scheduler_failure = "" if announcement else errors
+        announcement, master_just_read = self._fetch_announcement()
 
         if announcement is not None and self._is_trusted(announcement):
             self.advice = announcement.advice
@@ -138,6 +126,26 @@ class Finder:
         )
         self._last_found = evolve(cluster, server_name=self._server_name)
         return self._last_found
+
+    def _fetch_announcement(self) -> tuple[Announcement | None, bool]:
+        """Ask the schedulers about the cluster, and read the Mesos master to find them if needed.
+
+        Return the active scheduler's announcement, if any, and whether the master was read.
+        """
+        self._scheduler_errors = {}
+        # The first lookup learns the framework's ID, so that it can recognize the scheduler.
+        is_first_lookup = self._read_master_at == -math.inf
+        master_just_read = is_first_lookup and self._read_master()
+        announcement = self._ask_schedulers(master_just_read)
+        if announcement is not None and self._is_trusted(announcement):
+            self._master_interval = 0.0  # resets the backoff between reads of the master
+        elif self._clock() >= self._read_master_at and self._read_master():
+            # The master may have named a new scheduler, so ask again.
+            master_just_read = True
+            announcement = self._ask_schedulers(master_just_read)
+        errors = "; ".join(self._scheduler_errors.values()) or "its address is unknown"
+        self.scheduler_failure = "" if announcement else errors
+        return announcement, master_just_read
 
     # With a scheduler
 
@@ -164,10 +172,8 @@ class Finder:
             if announcement is None:
                 self._scheduler_errors[url] = f"{url} is a standby"
                 # Follow the standby's pointer, because the next read of the master may be far off.
-                leader = leader_admin_address(stats.get("holder"))
-                scheme = "https" if url.startswith("https:") else "http"
-                leader_url = f"{scheme}://{leader}"
-                if leader and leader_url not in urls:
+                leader_url = _leader_admin_url(url, stats)
+                if leader_url and leader_url not in urls:
                     urls.append(leader_url)
             elif self._is_trusted(announcement):
                 return announcement
@@ -365,3 +371,10 @@ class Finder:
             current_id=self._current.cluster_id,
             last_found_id=self._last_found.cluster_id if self._last_found else "",
         )
+
+
+def _leader_admin_url(standby_url: str, stats: Any) -> str:
+    """Return the URL of the active scheduler according to a standby's /stats, or ""."""
+    address = leader_admin_address(stats.get("holder"))
+    scheme = "https" if standby_url.startswith("https:") else "http"
+    return f"{scheme}://{address}" if address else ""

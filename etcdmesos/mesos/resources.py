@@ -206,14 +206,18 @@ def take_ports(resources: Iterable[Resource], ports: Iterable[int]) -> tuple[Res
     for resource in resources:
         if resource.name != "ports" or not resource.usable:
             continue
-        offered = [p for p in wanted if any(r.begin <= p <= r.end for r in resource.ranges)]
+        offered = [port for port in wanted if _has_port(resource, port)]
         if offered:
-            ranges = tuple(PortRange(p, p) for p in offered)
+            ranges = tuple(PortRange(port, port) for port in offered)
             taken.append(evolve(resource, ranges=ranges))
-            wanted = [p for p in wanted if p not in offered]
+            wanted = [port for port in wanted if port not in offered]
     if wanted:
         raise ValueError(f"ports {', '.join(map(str, wanted))} are not offered")
     return tuple(taken)
+
+
+def _has_port(resource: Resource, port: int) -> bool:
+    return any(span.begin <= port <= span.end for span in resource.ranges)
 
 
 def subtract_scalars(
@@ -340,28 +344,30 @@ def as_unreserved(resource: Resource) -> Resource:
 
 
 def merge_scalars(resources: Iterable[Resource]) -> tuple[Resource, ...]:
-    """Return `resources` with like scalars added up, as Mesos offers them.
-
-    Scalars are alike if they have the same name and `tags`: role, reservation and disk info.
-    """
+    """Return `resources` with like scalars added up, as Mesos offers them."""
     result: list[Resource] = []
     for resource in resources:
-        # Port ranges are not scalars, and a MOUNT disk can only be used whole.
-        keep_separate = (
-            resource.ranges
-            or resource.tags.get("disk", {}).get("source", {}).get("type") == "MOUNT"
-        )
-        same_kind = (
-            i
-            for i, other in enumerate(result)
-            if (other.name, other.tags) == (resource.name, resource.tags)
-        )
-        index = None if keep_separate else next(same_kind, None)
+        index = _index_to_merge_into(result, resource)
         if index is None:
             result.append(resource)
         else:
             result[index] = evolve(resource, amount=result[index].amount + resource.amount)
     return tuple(result)
+
+
+def _index_to_merge_into(candidates: list[Resource], resource: Resource) -> int | None:
+    """Return the index of the scalar to which `resource` can be added, or None.
+
+    Both must have the same name and `tags`: role, reservation and disk info.
+    """
+    if resource.ranges:
+        return None  # not a scalar
+    if resource.tags.get("disk", {}).get("source", {}).get("type") == "MOUNT":
+        return None  # such a disk can only be used whole
+    for index, other in enumerate(candidates):
+        if (other.name, other.tags) == (resource.name, resource.tags):
+            return index
+    return None
 
 
 def claimed_resources(resources: Iterable[Resource], claim: Claim) -> tuple[Resource, ...]:

@@ -54,10 +54,15 @@ def decode(header: str) -> ProxyReport | None:
         report = ProxyReport(**{name: document[name] for name in fields_dict(ProxyReport)})
     except (ValueError, KeyError, TypeError, RecursionError):
         return None
+    return report if _has_valid_fields(report) else None
+
+
+def _has_valid_fields(report: ProxyReport) -> bool:
+    """Return whether a report that was parsed from JSON has the expected types and values."""
     words = (report.host, report.listen, report.version)
     words_valid = all(
         isinstance(word, str) and word == sanitize_header_field(word) for word in words
     )
     expiry = report.certificate_expiry
     expiry_valid = expiry is None or (type(expiry) in (int, float) and 0 <= expiry < YEAR_10000)
-    return report if isinstance(report.framework, str) and words_valid and expiry_valid else None
+    return isinstance(report.framework, str) and words_valid and expiry_valid

@@ -73,18 +73,18 @@ class Monitor:
         # After a renewal, the failure may be that of a lookup with the previous files.
         if problem or renewed or not failure:
             self._tls_failure_cause = ""
-        else:
+        elif cause := files.cause_of(cluster_errors(failure)):
             # A member's TLS alert is often lost when it resets the connection, so remember it.
-            self._tls_failure_cause = (
-                files.cause_of(cluster_errors(failure)) or self._tls_failure_cause
-            )
+            self._tls_failure_cause = cause
         problem = problem or self._tls_failure_cause
         self._status = evolve(old, certificate_expiry=expiry, certificate_problem=problem)
-        if problem and problem != old.certificate_problem:
-            log.error("cannot use a TLS file", extra={"why": problem})
-        elif not problem and (renewed or old.certificate_problem):
+        if problem:
+            if problem != old.certificate_problem:
+                log.error("cannot use a TLS file", extra={"why": problem})
+            return
+        if renewed or old.certificate_problem:
             log.info("loaded the TLS files", extra={"valid_until": iso(expiry)})
-        if files.cert_file and not problem:
+        if files.cert_file:
             warn_before_expiry(files.cert_file, identity)
 
 

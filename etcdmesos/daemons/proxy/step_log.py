@@ -28,15 +28,7 @@ def _merges_watches(model: Model) -> bool:
 def log_step(event: Event, before: Model, step: Step[Model, None]) -> None:
     """Log what changed in one step: the cluster, the server for clients (front), and routes."""
     model = step.model
-    # A rejected certificate causes alternating errors twice a second, so log each only once.
-    if model.lookup_failure not in ("", before.lookup_failure, *model.earlier_lookup_failures):
-        log.info("waits", extra={"why": model.lookup_failure})
-    if before.lookup_failure and not model.lookup_failure and model.cluster is not None:
-        endpoints = ",".join(model.cluster.endpoints)
-        log.info("found", extra={"cluster": model.cluster.cluster_id, "endpoints": endpoints})
-    elif model.cluster is not None and _destination(model) != _destination(before):
-        endpoints = ",".join(model.cluster.endpoints)
-        log.info("moved", extra={"cluster": model.cluster.cluster_id, "endpoints": endpoints})
+    _log_lookup(before, model)
     if _merges_watches(model) and not _merges_watches(before):
         log.warning(
             "authentication is enabled: watches on the same key will stop receiving events after a "
@@ -54,6 +46,21 @@ def log_step(event: Event, before: Model, step: Step[Model, None]) -> None:
         _log_check(event, before, model)
     _log_routes(before.routes, model.routes)
     _log_scheduler(before.scheduler_failure, model.scheduler_failure)
+
+
+def _log_lookup(before: Model, model: Model) -> None:
+    """Log that the cluster cannot be found, has been found, or has moved."""
+    # A rejected certificate causes alternating errors twice a second, so log each only once.
+    if model.lookup_failure not in ("", before.lookup_failure, *model.earlier_lookup_failures):
+        log.info("waits", extra={"why": model.lookup_failure})
+    if model.cluster is None:
+        return
+    if before.lookup_failure and not model.lookup_failure:
+        endpoints = ",".join(model.cluster.endpoints)
+        log.info("found", extra={"cluster": model.cluster.cluster_id, "endpoints": endpoints})
+    elif _destination(model) != _destination(before):
+        endpoints = ",".join(model.cluster.endpoints)
+        log.info("moved", extra={"cluster": model.cluster.cluster_id, "endpoints": endpoints})
 
 
 def _log_scheduler(old_failure: str | None, new_failure: str | None) -> None:

@@ -45,6 +45,16 @@ def main() -> None:
     status_file = None
     if runtime := environ.get("MESOS_CONTAINERIZER_RUNTIME_DIRECTORY"):
         status_file = os.open(f"{runtime}/status", os.O_WRONLY | os.O_CREAT, 0o600)
+    child = _start_child(info)
+    _, status = os.waitpid(child, 0)
+    if status_file is not None:
+        os.write(status_file, str(status).encode())
+        os.close(status_file)
+    _exit_like_child(status)
+
+
+def _start_child(info: dict[str, Any]) -> int:
+    """Fork a child that runs the container's command, forward signals to it, and return its PID."""
     child = os.fork()
     if child == 0:
         try:
@@ -55,10 +65,11 @@ def main() -> None:
         os._exit(1)
     for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP, signal.SIGCHLD}:
         signal.signal(number, lambda received, _: os.kill(child, received))
-    _, status = os.waitpid(child, 0)
-    if status_file is not None:
-        os.write(status_file, str(status).encode())
-        os.close(status_file)
+    return child
+
+
+def _exit_like_child(status: int) -> None:
+    """End this process with the signal or exit code in the child's wait `status`."""
     if os.WIFSIGNALED(status):
         fatal_signal = os.WTERMSIG(status)
         if fatal_signal != signal.SIGKILL:
@@ -69,11 +80,7 @@ def main() -> None:
 
 def exec_command(info: dict[str, Any]) -> None:
     """Set up the container, and replace this process with its command.  Never returns normally."""
-    for inherited in map(int, os.listdir("/proc/self/fd")):
-        if inherited > 2:
-            # The descriptor that listdir used is already closed.
-            with contextlib.suppress(OSError):
-                os.close(inherited)
+    _close_inherited_descriptors()
     variables = {"PATH": DEFAULT_PATH}
     for variable in info.get("environment", {}).get("variables", []):
         variables[variable["name"]] = variable.get("value", "")
@@ -86,15 +93,9 @@ def exec_command(info: dict[str, Any]) -> None:
         os.makedirs(directory, exist_ok=True)
         os.chdir(directory)
     if root := variables.pop(ROOT, ""):
-        sandbox = variables["MESOS_SANDBOX"]
-        if sandbox.startswith(f"{root}/"):
-            # The sandbox is inside the new root, so paths only lose that prefix.
-            change_root(root)
-            variables = {name: value.replace(root, "") for name, value in variables.items()}
-        else:
-            change_root(root, sandbox)
-            variables["MESOS_SANDBOX"] = SANDBOX
-    if (user := info.get("user")) and os.getuid() == 0 and user != "root":
+        variables = _enter_root(root, variables)
+    user = info.get("user")
+    if user and os.getuid() == 0 and user != "root":
         switch_user(user, info.get("supplementary_groups"))
     command = info["command"]
     if command.get("shell", True):
@@ -103,6 +104,26 @@ def exec_command(info: dict[str, Any]) -> None:
         program = command["value"]
         arguments = command.get("arguments") or [program]
     os.execvpe(program, arguments, variables)  # noqa: S606 - that is what this is for
+
+
+def _close_inherited_descriptors() -> None:
+    """Close all file descriptors except stdin, stdout and stderr."""
+    for inherited in map(int, os.listdir("/proc/self/fd")):
+        if inherited > 2:
+            # The descriptor that listdir used is already closed.
+            with contextlib.suppress(OSError):
+                os.close(inherited)
+
+
+def _enter_root(root: str, variables: dict[str, str]) -> dict[str, str]:
+    """Make `root` the root directory, and return the environment with paths that work there."""
+    sandbox = variables["MESOS_SANDBOX"]
+    if sandbox.startswith(f"{root}/"):
+        # The sandbox is inside the new root, so paths only lose that prefix.
+        change_root(root)
+        return {name: value.replace(root, "") for name, value in variables.items()}
+    change_root(root, sandbox)
+    return {**variables, "MESOS_SANDBOX": SANDBOX}
 
 
 def change_root(root: str, sandbox: str = "") -> None:

@@ -160,21 +160,23 @@ class Executors:
             if executor.framework_id != message.framework_id or not executor.alive:
                 continue
             if message.task_id in executor.queued:
-                termination = Termination(
-                    state="TASK_KILLED",
-                    reason="REASON_TASK_KILLED_DURING_LAUNCH",
-                    message="Killed before delivery to the executor",
-                )
-                self._send_terminal_update(
-                    executor, executor.queued.pop(message.task_id), termination
-                )
-                if executor.idle and executor.phase == "registering":
-                    self.destroy(executor)
+                self._kill_queued_task(executor, message.task_id)
             elif message.task_id in executor.launched and executor.stream is not None:
                 kill: Json = {"task_id": {"value": message.task_id}}
                 if message.kill_policy:
                     kill["kill_policy"] = message.kill_policy
                 executor.stream.send({"type": "KILL", "kill": kill})
+
+    def _kill_queued_task(self, executor: Executor, task_id: str) -> None:
+        """Report an undelivered task as killed.  Destroy an unregistered executor that is idle."""
+        termination = Termination(
+            state="TASK_KILLED",
+            reason="REASON_TASK_KILLED_DURING_LAUNCH",
+            message="Killed before delivery to the executor",
+        )
+        self._send_terminal_update(executor, executor.queued.pop(task_id), termination)
+        if executor.idle and executor.phase == "registering":
+            self.destroy(executor)
 
     def drain(self) -> None:
         """Handle DRAIN_AGENT: kill every task, without a kill policy."""

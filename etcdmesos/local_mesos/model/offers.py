@@ -101,25 +101,34 @@ class Allocator:
         self._random.shuffle(agents)
         offers_by_framework: dict[str, list[Offer]] = {}
         for agent in agents:
-            free = records.available(agent)
-            offered_elsewhere = agent.hostname in records.registry.offered_elsewhere
-            if offered_elsewhere or not is_allocatable(free):
-                continue
-            if len(demands) > 1:
-                demands.sort(key=self._drf_sort_key)
-            for framework, role in demands:
-                for_role = free.allocatable_to(role)
-                if is_allocatable(for_role) and not self._is_filtered(
-                    framework, role, agent, for_role
-                ):
-                    offer = self._create_offer(framework, role, agent, for_role)
-                    offers_by_framework.setdefault(framework.id, []).append(offer)
-                    break
+            offer = self._offer_agent(agent, demands)
+            if offer is not None:
+                offers_by_framework.setdefault(offer.framework_id, []).append(offer)
         for framework_id, offers in offers_by_framework.items():
             framework = records.frameworks[framework_id]
             rendered = [self.render(framework, offer) for offer in offers]
             framework.send("OFFERS", {"offers": rendered})
         return True
+
+    def _offer_agent(
+        self, agent: AgentRecord, demands: list[tuple[Framework, str]]
+    ) -> Offer | None:
+        """Create an offer of the agent's free resources, if a framework can use them.
+
+        `demands` has the frameworks and roles that want offers.  It is sorted in place, so that
+        the smallest dominant share comes first.
+        """
+        free = self._records.available(agent)
+        offered_elsewhere = agent.hostname in self._records.registry.offered_elsewhere
+        if offered_elsewhere or not is_allocatable(free):
+            return None
+        if len(demands) > 1:
+            demands.sort(key=self._drf_sort_key)
+        for framework, role in demands:
+            for_role = free.allocatable_to(role)
+            if is_allocatable(for_role) and not self._is_filtered(framework, role, agent, for_role):
+                return self._create_offer(framework, role, agent, for_role)
+        return None
 
     def _drf_sort_key(self, demand: tuple[Framework, str]) -> tuple[float, int, str]:
         """Order frameworks as Mesos' sorter does: by dominant share, then by number of offers."""

@@ -138,8 +138,9 @@ class Resources:
                 return False
         for kind, wanted in other.ranges.items():
             own = self.ranges.get(kind, ())
-            if not all(any(b <= begin and end <= e for b, e in own) for begin, end in wanted):
-                return False
+            for begin, end in wanted:
+                if not any(own_begin <= begin and end <= own_end for own_begin, own_end in own):
+                    return False
         return True
 
     def is_empty(self) -> bool:

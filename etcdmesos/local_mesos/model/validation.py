@@ -22,6 +22,19 @@ _SECONDS_MAX = 2**63 / 1e9
 
 def framework_error(info: Json, suppressed: Iterable[str]) -> str | None:
     """Return why a framework cannot subscribe with this info and `suppressed` roles, or None."""
+    if error := _roles_error(info, suppressed):
+        return error
+    framework_id = info.get("id", {}).get("value")
+    if framework_id and id_error(framework_id):
+        return id_error(framework_id)
+    timeout = info["failover_timeout"]
+    if abs(timeout) > _SECONDS_MAX:
+        return f"The framework failover_timeout ({timeout:g}) is invalid"
+    return None
+
+
+def _roles_error(info: Json, suppressed: Iterable[str]) -> str | None:
+    """Return why the roles in a FrameworkInfo, or its `suppressed` roles, are invalid, or None."""
     multi_role = has_capability(info, "MULTI_ROLE")
     if multi_role and "role" in info:
         return "'FrameworkInfo.role' must not be set when the framework is MULTI_ROLE capable"
@@ -31,19 +44,14 @@ def framework_error(info: Json, suppressed: Iterable[str]) -> str | None:
     duplicates = sorted({role for role in roles if roles.count(role) > 1})
     if duplicates:
         return f"'FrameworkInfo.roles' contains duplicate items: {{ {', '.join(duplicates)} }}"
-    for error in filter(None, map(role_error, roles)):
-        if multi_role:
-            return f"'FrameworkInfo.roles' contains invalid role: {error}"
-        return f"'FrameworkInfo.role' is not a valid role: {error}"
+    for role in roles:
+        if error := role_error(role):
+            if multi_role:
+                return f"'FrameworkInfo.roles' contains invalid role: {error}"
+            return f"'FrameworkInfo.role' is not a valid role: {error}"
     for role in suppressed:
         if role not in roles:
             return f"Suppressed role '{role}' is not contained in the list of roles"
-    framework_id = info.get("id", {}).get("value")
-    if framework_id and id_error(framework_id):
-        return id_error(framework_id)
-    timeout = info["failover_timeout"]
-    if abs(timeout) > _SECONDS_MAX:
-        return f"The framework failover_timeout ({timeout:g}) is invalid"
     return None
 
 

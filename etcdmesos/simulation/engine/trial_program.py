@@ -463,7 +463,8 @@ class _NetworkPort:
         """Run a command locally or on its machine, with a random delay and possibly a fault."""
         world = self._world
         program = world.program
-        self._open_calls.append(call := _Call(command, program.draw_fault(command)))
+        call = _Call(command, program.draw_fault(command))
+        self._open_calls.append(call)
         delay = program.draw_delay(command)
         local = isinstance(command, (*program.environment.local, *program.environment.instant))
         if call.fault and not call.fault.takes_effect:
@@ -475,7 +476,8 @@ class _NetworkPort:
         if local:
             world.clock.call_after(delay, self._run_locally, call)
             return
-        if (machine := world.where(command)) not in world.machines:
+        machine = world.where(command)
+        if machine not in world.machines:
             raise ImpossibleWorld(f"{machine!r} is none of the machines, and is to do {command}")
         arguments = (
             "controller",

@@ -56,8 +56,9 @@ class MajorityKilled(Fault):
                 if executor is not lagging and not _is_leader(executor)
             ]
             spared = [chosen(followers, self.pick)] if followers else []
-            # Kill nobody if the simulation has ended all faults in the meantime.
-            for executor in () if world.healed else running:
+            if world.healed:
+                return  # the simulation has ended all faults in the meantime
+            for executor in running:
                 if executor is not lagging and executor not in spared:
                     executor.kill()
 

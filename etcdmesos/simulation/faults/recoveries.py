@@ -87,7 +87,8 @@ class OldQuorumReturns(Fault):
         others = [endpoint for endpoint in network.endpoints if endpoint not in isolated]
         from_each_other = self.pick % 2 == 0
         links = [(host, other) for host in isolated for other in others]
-        links += [(a, b) for a in isolated for b in isolated if a < b] if from_each_other else []
+        if from_each_other:
+            links += [(a, b) for a in isolated for b in isolated if a < b]
         for link in links:
             network.cut(*link)
 

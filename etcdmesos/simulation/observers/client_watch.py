@@ -50,10 +50,7 @@ class ClientWatch:
             return
         committing = [process for process in world.etcd.processes if self.can_commit(process)]
         writable = self._writable(committing)
-        auth_enabled = any(
-            process.serving_peers and process.raft.state.users for process in world.etcd.processes
-        )
-        can_probe = _knows_members(model) and (world.has_etcd_user or not auth_enabled)
+        can_probe = self._scheduler_can_probe(model)
         # A new term or process reveals an outage that began and ended between two polls.
         quorums = [(leader.raft.term, self.connected_voters(leader)) for leader in committing]
         # A new cluster has committed a write, even if it has failed again before this poll.
@@ -76,6 +73,14 @@ class ClientWatch:
                     record_outdated=bool(newer_than_record(model)),
                 )
             )
+
+    def _scheduler_can_probe(self, model: Model) -> bool:
+        """Return whether the scheduler knows the members, and has a user if etcd requires one."""
+        world = self._world
+        auth_enabled = any(
+            process.serving_peers and process.raft.state.users for process in world.etcd.processes
+        )
+        return _knows_members(model) and (world.has_etcd_user or not auth_enabled)
 
     def _update_commit_indexes(self) -> bool:
         """Save each cluster's commit index, and return whether one has advanced."""

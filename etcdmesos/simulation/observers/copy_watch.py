@@ -58,6 +58,11 @@ def _has_wrong_values(data: DataDirectory) -> bool:
     return bool(data.log.base.corruptions_from(data.cluster_id))
 
 
+def _contains_quorum(member_ids: tuple[int, ...], voters: set[int]) -> bool:
+    """Return whether `member_ids` include a majority of `voters`."""
+    return len(voters.intersection(member_ids)) >= quorum(len(voters))
+
+
 def _has_outdated_address(stored: _StoredData) -> bool:
     """Return whether the member list in this data has an outdated address for its machine."""
     listed = stored.data.state().members.get(stored.data.member_id)
@@ -194,29 +199,32 @@ class CopyWatch:
                 self._world.see(f.ClusterAnnounced(cluster=cluster, now=now))
 
     def on_command_sent(self, command: Command) -> None:
-        """Note the commands that start a new cluster, let a stopped etcd run, or launch tasks.
+        """Note the commands that start a new cluster, let a stopped etcd run, or launch tasks."""
+        if isinstance(command, c.SendMessage):
+            message = orders.decode(command.data)
+            if isinstance(message, orders.Seed) and message.token not in self._census_by_seed:
+                self._census_by_seed[message.token] = self._census_for_new_cluster()
+            if isinstance(message, orders.Release):
+                self._on_release_sent(message.task_id)
+        elif isinstance(command, c.Launch):
+            for task in command.tasks:
+                token = MemberSpec.from_json(task.data).token
+                if token not in self._launched_tokens:
+                    self._launched_tokens.append(token)
 
-        For a new cluster (`Seed`), record what all disks and backups hold, so that oracles can
-        check that the newest data was used.
-        """
-        message = orders.decode(command.data) if isinstance(command, c.SendMessage) else None
-        if isinstance(message, orders.Seed) and message.token not in self._census_by_seed:
-            census = self.census()
-            if self._undo_backup:  # taken of a running cluster that a restore is replacing
-                undo = self._world.observer.log.keys_saved_with(self._undo_backup)
-                census = evolve(census, undo=undo, uncopyable=frozenset(self._uncopyable))
-            logged = tuple(self._copies_with_change_log())
-            self._census_by_seed[message.token] = evolve(census, copies=(*census.copies, *logged))
-        if isinstance(message, orders.Release):  # lets an etcd run that a reseed kept stopped
-            for executor in self._world.executors.running:
-                if (
-                    executor.container.executor_id == message.task_id
-                    and executor.core.model.record.held
-                ):
-                    self.reachability.on_hold_released(executor.container.host)
-        for task in command.tasks if isinstance(command, c.Launch) else ():
-            if (token := MemberSpec.from_json(task.data).token) not in self._launched_tokens:
-                self._launched_tokens.append(token)
+    def _census_for_new_cluster(self) -> f.Census:
+        """Return what all disks and backups hold, so oracles can check that the newest is used."""
+        census = self.census()
+        if self._undo_backup:  # taken of a running cluster that a restore is replacing
+            undo = self._world.observer.log.keys_saved_with(self._undo_backup)
+            census = evolve(census, undo=undo, uncopyable=frozenset(self._uncopyable))
+        return evolve(census, copies=(*census.copies, *self._copies_with_change_log()))
+
+    def _on_release_sent(self, task_id: str) -> None:
+        """Note that the task's etcd may run again, if a reseed has kept it stopped."""
+        for executor in self._world.executors.running:
+            if executor.container.executor_id == task_id and executor.core.model.record.held:
+                self.reachability.on_hold_released(executor.container.host)
 
     def on_master_call(self, command: Command) -> None:
         """Note the volumes and sandboxes that a scheduler gives up with this call to the master."""
@@ -302,30 +310,39 @@ class CopyWatch:
         # "Released" means that etcd-mesos has deleted it, or has allowed Mesos to do so.
         volume = folder.rpartition("/")[2] in self._released_volumes
         # A disk that is wiped while its machine is off is a fault, whatever was on it.
-        if not host.up or not (volume or self._released_paths & {folder, path}):
+        if not host.up:
+            return
+        released = volume or folder in self._released_paths or path in self._released_paths
+        if not released:
             return
         if _has_wrong_values(content):
             member = hex_id(content.member_id)
             now = self._world.clock.now
             self._world.see(f.DamagedDataDestroyed(member=member, now=now))
-        stored = _StoredData(host, path, content, destroyed=True)
-        in_use = self._is_in_use(content)
-        needed = in_use and not self._others_are_a_quorum(content)
+        self._report_destroyed(_StoredData(host, path, content, destroyed=True), volume=volume)
+
+    def _report_destroyed(self, stored: _StoredData, *, volume: bool) -> None:
+        """Report data that was deleted from a `volume` or a sandbox, and the copies that remain."""
+        in_use = self._is_in_use(stored.data)
+        needed = in_use and not self._others_are_a_quorum(stored.data)
         # Deleting a current member's sandbox is harmless while a quorum still has its data.
         if in_use and not needed and not volume:
             return
-        former_members_copies = (
-            self._as_copy(other)
-            for other in self._intact_directories()
-            if not self._is_in_use(other.data)
-        )
         copy = self._as_copy(stored)
-        others = (*self._durable_copies(), *(() if in_use else former_members_copies))
+        others = tuple(self._durable_copies())
+        if not in_use:
+            others += tuple(self._former_members_copies())
         if needed:
             self._destroyed.append(stored)
         self._world.see(
             f.CopyDestroyed(copy=copy, volume=volume, in_use=in_use, needed=needed, others=others)
         )
+
+    def _former_members_copies(self) -> Iterator[f.Copy]:
+        """Yield the intact data directories that no current member uses."""
+        for stored in self._intact_directories():
+            if not self._is_in_use(stored.data):
+                yield self._as_copy(stored)
 
     def _others_are_a_quorum(self, data: DataDirectory) -> bool:
         """Return whether a quorum of the deleted `data`'s cluster still has its data on disk."""
@@ -515,8 +532,7 @@ class CopyWatch:
         for size in range(quorum(len(voters)), len(own_lists) + 1):
             for group in itertools.combinations(sorted(own_lists), size):
                 hosts = tuple(sorted(stored[voter].host.name for voter in group))
-                lists = (own_lists[voter] for voter in group)
-                agreed = all(len(ids.intersection(group)) >= quorum(len(ids)) for ids in lists)
+                agreed = all(_contains_quorum(group, own_lists[voter]) for voter in group)
                 if agreed and self.reachability.can_work_together(hosts):
                     return hosts
         return ()
