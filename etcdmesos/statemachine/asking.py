@@ -131,13 +131,7 @@ def with_request_completed(
     others = tuple(
         request for request in asked if request is not known and not _is_stale(request, now)
     )
-    completed = _mark_completed(known, now)
-    is_periodic = known.every is not None
-    has_order_key = known.command.order_key is not None
-    if is_periodic and has_order_key and isinstance(event, CommandUnknown):
-        # After a timeout, the command holds its `order_key` for `longest_delay`.  Start the retry
-        # delay only afterwards, or a poll that keeps timing out would never release the key.
-        completed = _mark_completed(known, now + known.command.longest_delay)
+    completed = _mark_completed(known, _completion_time(known, event, now))
     if isinstance(event, CommandFailed | CommandUnknown):
         return (*others, evolve(completed, failures=known.failures + 1, reason=event.reason))
     also_matching = [
@@ -151,7 +145,19 @@ def with_request_completed(
             for request in others
         )
         return (*others, completed)
+    is_periodic = known.every is not None
     return (*others, completed) if is_periodic else others
+
+
+def _completion_time(request: Asked, event: Event, now: float) -> float:
+    """Return when the delay before the next attempt starts, if `event` completes `request` now."""
+    is_periodic = request.every is not None
+    has_order_key = request.command.order_key is not None
+    if is_periodic and has_order_key and isinstance(event, CommandUnknown):
+        # After a timeout, the command holds its `order_key` for `longest_delay`.  Start the retry
+        # delay only afterwards, or a poll that keeps timing out would never release the key.
+        return now + request.command.longest_delay
+    return now
 
 
 def _mark_completed(request: Asked, now: float) -> Asked:

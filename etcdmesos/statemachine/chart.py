@@ -165,20 +165,28 @@ def _check_names(
     """Raise BadChart if a condition or an action is unknown, is `async`, or is never used."""
     condition_uses = [(name, t) for t in definition.transitions for name in t.conditions]
     action_uses = [(name, t) for t in definition.transitions for name in t.before]
-    for kind, functions, uses in (
-        ("condition", conditions, condition_uses),
-        ("action", actions, action_uses),
-    ):
-        for name, transition in uses:
-            if name not in functions:
-                raise BadChart(f"{transition.place}: unknown {kind} {name}")
-            if iscoroutinefunction(functions[name]) or iscoroutinefunction(unwrap(functions[name])):
-                message = (
-                    f"{kind} {name} is never awaited: define it with `def`, and do I/O in commands"
-                )
-                raise BadChart(f"{transition.place}: {message}")
-        if unused := sorted(set(functions) - {name for name, _ in uses}):
-            raise BadChart(f"{definition.origin}: {kind} {', '.join(unused)} is never used")
+    _check_functions("condition", conditions, condition_uses, definition.origin)
+    _check_functions("action", actions, action_uses, definition.origin)
+
+
+def _check_functions(
+    kind: str, functions: Mapping[str, Any], uses: list[tuple[str, Transition]], origin: str
+) -> None:
+    """Raise BadChart unless `uses` names exactly the `functions`, and none of them is `async`.
+
+    For the message, `kind` is "condition" or "action", and `origin` names the chart.
+    """
+    for name, transition in uses:
+        if name not in functions:
+            raise BadChart(f"{transition.place}: unknown {kind} {name}")
+        if iscoroutinefunction(functions[name]) or iscoroutinefunction(unwrap(functions[name])):
+            message = (
+                f"{kind} {name} is never awaited: define it with `def`, and do I/O in commands"
+            )
+            raise BadChart(f"{transition.place}: {message}")
+    unused = sorted(set(functions) - {name for name, _ in uses})
+    if unused:
+        raise BadChart(f"{origin}: {kind} {', '.join(unused)} is never used")
 
 
 def _reasons_by_state_and_event(entries: Iterable[NoTransition]) -> Mapping[tuple[str, str], str]:

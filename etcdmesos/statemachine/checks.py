@@ -117,14 +117,18 @@ def check_outcome(
     wanted_now = controller.wanted(model, now)
     if command in wanted_now:
         return  # the current state is waiting for the same command
-    requests = getattr(model, "commands_asked", ())
-    in_progress = (request.command for request in requests if request.under_way)
-    waits_for_another = any(other != command for other in (*wanted_now, *in_progress))
-    can_be_mistaken = waits_for_another or ends_on_any_success
+    awaited = (*wanted_now, *_commands_in_progress(model))
+    can_be_mistaken = any(other != command for other in awaited) or ends_on_any_success
     if can_be_mistaken and _causes_state_change(controller, model, event, now):
         message = f"the outcome of {command}, requested while {sent_in}, ends {state}"
         advice = _late_outcome_advice(command, event, trigger)
         raise Broken(f"{message}: {advice} ({trigger}, {transitions[0].place})")
+
+
+def _commands_in_progress(model: Any) -> list[Command]:
+    """Return the commands that the model has requested, and whose outcomes it has not seen."""
+    requests = getattr(model, "commands_asked", ())
+    return [request.command for request in requests if request.under_way]
 
 
 def _trigger_of_outcome(chart: Definition, command: Command, event: Event) -> str:

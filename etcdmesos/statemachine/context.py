@@ -123,17 +123,22 @@ def with_fields(value: V, changes: Mapping[str, object]) -> V:
     new_fields = {**old_fields, **changes}
     if len(new_fields) != len(old_fields):
         unknown = sorted(set(changes) - set(old_fields))
-        message = f"{cls.__name__} has no field {', '.join(unknown)}"
-        # A class without the attrs decorator has its fields only as class attributes.
-        if all(hasattr(cls, name) for name in unknown):
-            message += " that can be updated: decorate it with `@frozen(kw_only=True)`"
-        raise TypeError(message)
+        raise TypeError(_unknown_fields_message(cls, unknown))
     # Bypass `__init__`, and the `__setattr__` that makes the class frozen.
     copy: V = object.__new__(cls)
     for name in slots:
         object.__setattr__(copy, name, new_fields.pop(name))
     object.__setattr__(copy, "__dict__", new_fields)
     return copy
+
+
+def _unknown_fields_message(cls: type, unknown: list[str]) -> str:
+    """Return the error message for an update of fields that `cls` does not have."""
+    message = f"{cls.__name__} has no field {', '.join(unknown)}"
+    # A class without the attrs decorator has its fields only as class attributes.
+    if all(hasattr(cls, name) for name in unknown):
+        message += " that can be updated: decorate it with `@frozen(kw_only=True)`"
+    return message
 
 
 @cache

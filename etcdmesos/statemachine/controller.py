@@ -348,14 +348,13 @@ def _apply_event(chart: Chart[C], context: C) -> C:
     completed = request_completed_by(requests, event)
     if completed is not None:
         remaining = with_request_completed(requests, completed, event, context.now)
-        context = with_fields(
-            context.update(commands_asked=remaining), {"ended": completed.command}
-        )
-    if isinstance(event, OUTCOMES) and isinstance(event.command, Exit):
-        # An Exit fails only if the record could not be saved first.  Exit anyway, because that is
-        # no worse than a crash.
-        return context.emit(event.command)
+        context = context.update(commands_asked=remaining)
+        context = with_fields(context, {"ended": completed.command})
     if isinstance(event, OUTCOMES):
+        if isinstance(event.command, Exit):
+            # An Exit fails only if the record could not be saved first.  Exit anyway, because that
+            # is no worse than a crash.
+            return context.emit(event.command)
         if completed is not None:
             trigger = outcome_trigger(chart.definition, event.command, type(event))
         elif find_request(requests, event.command) is None and trigger not in chart_events:

@@ -374,10 +374,7 @@ def _state_event_problems(definition: Definition) -> Iterable[Problem]:
 
     Each pair must have transitions, be ignored, or be impossible.
     """
-    no_transition_places: dict[tuple[str, str], list[str]] = {}
-    for entry in (*definition.ignored, *definition.impossible):
-        for state in entry.source:
-            no_transition_places.setdefault((state, entry.trigger), []).append(entry.place)
+    no_transition_places = _no_transition_places(definition)
     for state in definition.states:
         for event in definition.events:
             pair = f"({state}, {event})"
@@ -394,6 +391,15 @@ def _state_event_problems(definition: Definition) -> Iterable[Problem]:
             elif transitions:
                 for transition, problem in _order_problems(transitions, definition):
                     yield transition.place, f"{pair}: {problem}"
+
+
+def _no_transition_places(definition: Definition) -> dict[tuple[str, str], list[str]]:
+    """Return where the chart declares each (state, event) pair to be ignored or impossible."""
+    places: dict[tuple[str, str], list[str]] = {}
+    for entry in (*definition.ignored, *definition.impossible):
+        for state in entry.source:
+            places.setdefault((state, entry.trigger), []).append(entry.place)
+    return places
 
 
 def _order_problems(
@@ -421,9 +427,7 @@ def _graph_problems(definition: Definition) -> Iterable[Problem]:
     """Yield a problem for each unreachable state, dead end, or final state that can be left."""
     edges = {(state, t.dest) for t in definition.transitions if t.dest for state in t.source}
     edges -= {(state, state) for state in definition.states}
-    reached = {definition.initial}
-    while newly_reached := {dest for source, dest in edges if source in reached} - reached:
-        reached |= newly_reached
+    reached = _reachable_states(definition.initial, edges)
     for state in definition.states:
         if state not in reached:
             message = f"state {state} is never reached: no reachable transition has it as dest"
@@ -431,10 +435,18 @@ def _graph_problems(definition: Definition) -> Iterable[Problem]:
     states_with_exit = {source for source, _ in edges}
     for state in definition.states:
         if state in definition.final and state in states_with_exit:
-            yield (
-                definition.place("states", state),
-                f"state {state} is final but has an outgoing transition",
-            )
+            message = f"state {state} is final but has an outgoing transition"
+            yield definition.place("states", state), message
         if state not in definition.final and state not in states_with_exit:
             message = f"state {state} is a dead end: add a transition with a dest, or make it final"
             yield definition.place("states", state), message
+
+
+def _reachable_states(initial: str, edges: set[tuple[str, str]]) -> set[str]:
+    """Return `initial` and all states that the (source, dest) pairs lead to from there."""
+    reached = {initial}
+    while True:
+        successors = {dest for source, dest in edges if source in reached}
+        if successors <= reached:
+            return reached
+        reached |= successors

@@ -230,21 +230,17 @@ class _Process(VirtualProcess):
         """Yield all that can happen next: a command's result, an event, the timer, or a fault."""
         for command in self.under_way:
             yield _Move(_Process.end, (command, "done"))
-        yield from (
-            _Move(_Process._fire_environment_event, (name,))
-            for name in self._enabled_environment_events()
-        )
-        yield from (
-            _Move(_Process._deliver_outside_event, (n,)) for n in range(len(self.events_left))
-        )
+        for name in self._enabled_environment_events():
+            yield _Move(_Process._fire_environment_event, (name,))
+        for index in range(len(self.events_left)):
+            yield _Move(_Process._deliver_outside_event, (index,))
         wake_at = self._next_timer
         if wake_at is not None and wake_at <= self.bounds.seconds:
             yield _Move(_Process.wake, (wake_at,))
         for command in filter(self._can_respond_late, self.under_way):
             yield _Move(_Process._apply_without_response, (command,))
-        yield from (
-            _Move(_Process._apply_lost_command, (n,)) for n in range(len(self._lost_commands))
-        )
+        for index in range(len(self._lost_commands)):
+            yield _Move(_Process._apply_lost_command, (index,))
         # The failure of a retry may be exempt from the limit of faults.
         if self.retry_may_fail or len(self.faults) < self.bounds.max_faults:
             yield from self._faulty_moves()
@@ -398,11 +394,8 @@ class _Search:
                 return self._replay(path, error)
             self._enqueue_save_faults(before, after, path)
             state_id = after.state_id(self._interner)
-            if state_id in self._visited:
-                # Visit a state again only if it has a new move now: the failure of a retry.
-                visited_with_failing_retry = self._visited[state_id]
-                if visited_with_failing_retry or not after.retry_may_fail:
-                    continue
+            if not self._needs_visit(state_id, after):
+                continue
             if len(states) >= self._max_states:
                 self.exhausted = False
                 break
@@ -418,6 +411,13 @@ class _Search:
             for move in after.possible_moves():
                 self._enqueue(after, path.with_move(move))
         return self._check_states(states)
+
+    def _needs_visit(self, state_id: int, process: _Process) -> bool:
+        """Return whether the state is new, or has a new move now: the failure of a retry."""
+        if state_id not in self._visited:
+            return True
+        visited_with_failing_retry = self._visited[state_id]
+        return not visited_with_failing_retry and process.retry_may_fail
 
     def _enqueue_save_faults(self, before: _Process, after: _Process, path: _Path) -> None:
         """Queue copies of `path` in which a save of the record fails or crashes in the last move.

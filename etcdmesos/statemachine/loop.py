@@ -193,21 +193,23 @@ def describe_busy_loop(event: Event, before: M, step: Step[M, R], now: float) ->
 
     The step function is pure, so it repeats the same step on an unchanged model.
     """
+    problem = _describe_immediate_repeat(event, step, now)
+    if problem and before == step.model:
+        return f"{_state_prefix(before)}{problem}, and nothing has changed"
+    return ""
+
+
+def _describe_immediate_repeat(event: Event, step: Step[M, R], now: float) -> str:
+    """Describe how `step` at once repeats the timer or command behind `event`, or return ""."""
     if isinstance(event, TimerFired) and step.wake_at is not None and step.wake_at <= now:
-        problem = f"{_state_prefix(before)}the timer is set to a time in the past"
-    elif (
-        isinstance(event, CommandDone | CommandFailed | CommandUnknown)
-        and event.command in step.commands
-        # An Exit whose step could not be saved is sent again on purpose, and ends the loop.
-        and not isinstance(event.command, Exit)
-    ):
-        result = "succeeded" if isinstance(event, CommandDone) else f"failed ({event.reason})"
-        problem = (
-            f"{_state_prefix(before)}{type(event.command).__name__} {result} and is requested again"
-        )
-    else:
+        return "the timer is set to a time in the past"
+    if not isinstance(event, CommandDone | CommandFailed | CommandUnknown):
         return ""
-    return f"{problem}, and nothing has changed" if before == step.model else ""
+    # An Exit whose step could not be saved is sent again on purpose, and ends the loop.
+    if event.command in step.commands and not isinstance(event.command, Exit):
+        result = "succeeded" if isinstance(event, CommandDone) else f"failed ({event.reason})"
+        return f"{type(event.command).__name__} {result} and is requested again"
+    return ""
 
 
 def _state_prefix(model: object) -> str:

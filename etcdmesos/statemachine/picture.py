@@ -113,17 +113,7 @@ def _events_section(definition: Definition) -> Iterable[str]:
     yield from ("Each entry has the form `states: [conditions] actions → next state; reason`.", "")
     for event in events:
         yield f"- `{event}`: {definition.events[event]}"
-        for row in definition.transitions:
-            if row.trigger == event:
-                sources = _format_states(definition, row.source)
-                yield f"  - {sources}: {_format_transition(row)}; {row.why}"
-        for label, entries in (
-            ("ignored", definition.ignored),
-            ("impossible", definition.impossible),
-        ):
-            for entry in entries:
-                if entry.trigger == event:
-                    yield f"  - {_format_states(definition, entry.source)}: {label}; {entry.why}"
+        yield from _event_results(definition, event)
     yield from ("", "## Every state and event", "")
     yield f"| event | {' | '.join(definition.states)} |"
     yield "|---" * (len(definition.states) + 1) + "|"
@@ -131,6 +121,18 @@ def _events_section(definition: Definition) -> Iterable[str]:
         cells = [cell(definition, state, event) for state in definition.states]
         yield f"| `{event}` | {' | '.join(cells)} |"
     yield from ("", "`-` means that the event is ignored, and `!` that it is impossible.", "")
+
+
+def _event_results(definition: Definition, event: str) -> Iterable[str]:
+    """Yield a list item for each transition of `event`, then where it is ignored or impossible."""
+    for row in definition.transitions:
+        if row.trigger == event:
+            sources = _format_states(definition, row.source)
+            yield f"  - {sources}: {_format_transition(row)}; {row.why}"
+    for label, entries in (("ignored", definition.ignored), ("impossible", definition.impossible)):
+        for entry in entries:
+            if entry.trigger == event:
+                yield f"  - {_format_states(definition, entry.source)}: {label}; {entry.why}"
 
 
 def cell(definition: Definition, state: str, event: str) -> str:

@@ -45,16 +45,7 @@ def from_json_data(kind: Any, data: Any, where: str = "") -> Any:
         [value_type] = [argument for argument in arguments if argument is not type(None)]
         return None if data is None else from_json_data(value_type, data, where)
     if origin is tuple:
-        items = _require_type(list, data, where)
-        has_any_length = arguments[1:] == (...,)  # as in tuple[int, ...]
-        item_types = (arguments[0],) * len(items) if has_any_length else arguments
-        if len(item_types) != len(items):
-            raise ValueError(
-                f"{where or 'it'} must have {len(item_types)} values, not {len(items)}"
-            )
-        return tuple(
-            from_json_data(kind, item, where) for kind, item in zip(item_types, items, strict=True)
-        )
+        return _build_tuple(arguments, _require_type(list, data, where), where)
     if origin is not None:  # the only other generic type is a mapping with str keys
         pairs = _require_type(dict, data, where).items()
         return {key: from_json_data(arguments[1], item, where) for key, item in pairs}
@@ -66,6 +57,18 @@ def from_json_data(kind: Any, data: Any, where: str = "") -> Any:
         number = data if type(data) is int else _require_type(float, data, where)
         return _finite_float(number, where)
     return _require_type(kind, data, where)
+
+
+def _build_tuple(item_types: tuple[Any, ...], items: list[Any], where: str) -> tuple[Any, ...]:
+    """Convert a JSON list to a tuple of `item_types`.  Raises ValueError, which names `where`."""
+    has_any_length = item_types[1:] == (...,)  # as in tuple[int, ...]
+    if has_any_length:
+        item_types = (item_types[0],) * len(items)
+    if len(item_types) != len(items):
+        raise ValueError(f"{where or 'it'} must have {len(item_types)} values, not {len(items)}")
+    return tuple(
+        from_json_data(kind, item, where) for kind, item in zip(item_types, items, strict=True)
+    )
 
 
 def _build_attrs_instance(kind: Any, data: dict[str, Any], where: str) -> Any:

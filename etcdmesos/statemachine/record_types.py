@@ -121,8 +121,11 @@ def _component_types(kind: Any) -> Iterable[Any] | None:
         return [argument for argument in arguments if argument is not ...]
     if isinstance(kind, typing.NewType):
         return (kind.__supertype__,)
-    if not isinstance(kind, type):
-        return None
+    return _class_component_types(kind) if isinstance(kind, type) else None
+
+
+def _class_component_types(kind: type) -> Iterable[Any] | None:
+    """Return the types of the class's fields, if it has any, or None if it is not supported."""
     if _field_names(kind) is not None:
         return field_types(kind).values()
     if issubclass(kind, enum.Enum):

@@ -51,8 +51,8 @@ def _load_json(text: str, origin: str) -> Any:
         raise BadChart(f"{origin}: not JSON: {error}") from error
 
 
-def _load_yaml(text: str, origin: str) -> Any:
-    """Parse YAML into `Located` mappings, and reject duplicate keys.  Raises BadChart."""
+def _strict_loader_class() -> Any:
+    """Return a safe PyYAML loader that builds `Located` mappings and rejects duplicate keys."""
     import yaml
 
     # The C version of the loader is seven times faster, but PyYAML may be built without it.
@@ -89,8 +89,16 @@ def _load_yaml(text: str, origin: str) -> Any:
         for first_letter in "yYnNoO"
     }
     Loader.add_constructor("tag:yaml.org,2002:map", Loader.construct_located)
+    return Loader
+
+
+def _load_yaml(text: str, origin: str) -> Any:
+    """Parse YAML into `Located` mappings, and reject duplicate keys.  Raises BadChart."""
+    import yaml
+
+    loader = _strict_loader_class()
     try:
-        return yaml.load(text, Loader)  # noqa: S506 - a safe loader
+        return yaml.load(text, loader)  # noqa: S506 - a safe loader
     except yaml.MarkedYAMLError as error:
         if error.problem_mark is not None:
             origin = f"{origin}:{error.problem_mark.line + 1}"

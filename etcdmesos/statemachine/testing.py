@@ -280,20 +280,9 @@ class World(VirtualProcess, RuleBasedStateMachine):
         event_weight = random.choice((0.02, 0.2, 0.5))
         timer_weight = random.choice((0.02, 0.02, 1.0))
         for _ in range(steps):
-            moves: dict[Callable[[], None], float] = {
-                **{partial(self._finish_command, command): 1 for command in self.under_way},
-                **{
-                    partial(self._apply_lost_command, n): 0.5
-                    for n in range(len(self._lost_commands))
-                },
-                **{
-                    partial(self._fire_environment_event, name): event_weight
-                    for name in self._enabled_environment_events()
-                },
-            }
-            if events:
-                moves[lambda: self.hear(events.pop(0))] = event_weight
-            if (wake_at := self._next_timer) is not None:
+            moves = self._command_and_event_moves(events, event_weight)
+            wake_at = self._next_timer
+            if wake_at is not None:
                 moves[partial(self.wake, wake_at)] = timer_weight if self.under_way else 1
             elif not self.under_way and not self._job_is_done() and random.random() < 0.5:
                 # The controller hangs: it is not done, and has no command and no timer.  Stop half
@@ -307,6 +296,21 @@ class World(VirtualProcess, RuleBasedStateMachine):
                 moves[crash] = sum(moves.values()) / 3
             [move] = random.choices(list(moves), weights=list(moves.values()))
             move()
+
+    def _command_and_event_moves(
+        self, events: list[Event], event_weight: float
+    ) -> dict[Callable[[], None], float]:
+        """Return a function for each command or event that can take effect now, with its weight."""
+        moves: dict[Callable[[], None], float] = {}
+        for command in self.under_way:
+            moves[partial(self._finish_command, command)] = 1
+        for index in range(len(self._lost_commands)):
+            moves[partial(self._apply_lost_command, index)] = 0.5
+        for name in self._enabled_environment_events():
+            moves[partial(self._fire_environment_event, name)] = event_weight
+        if events:
+            moves[lambda: self.hear(events.pop(0))] = event_weight
+        return moves
 
     def _finish_command(self, command: Command) -> None:
         """Complete `command`, with a random fault if this run draws faults."""

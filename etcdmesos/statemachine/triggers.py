@@ -66,16 +66,18 @@ def check_events(
     known = {*posted, *outcomes, *map(event_name, OF_THE_LIBRARY), *definition.automatic}
     for name in definition.events:
         if name not in known:
-            message = f"unknown event {name}: the controller has no class for it"
-            # Suggest a known event whose name differs only in its underscores.
-            for other in known:
-                if other.replace("_", "") == name.replace("_", ""):
-                    message = f"unknown event {name}: did you mean {other}?"
+            message = f"unknown event {name}: {_unknown_event_hint(name, known)}"
             raise BadChart(f"{definition.place('events', name)}: {message}")
     for name, cls in posted.items():
         if name not in definition.events:
             message = f"events is missing {name}, which is posted as {cls.__name__}"
             raise BadChart(f"{definition.place('events')}: {message}")
+
+
+def _unknown_event_hint(name: str, known: Iterable[str]) -> str:
+    """Suggest a known event that differs from `name` only in its underscores, if there is one."""
+    similar = [other for other in known if other.replace("_", "") == name.replace("_", "")]
+    return f"did you mean {similar[-1]}?" if similar else "the controller has no class for it"
 
 
 def bind_functions(
@@ -174,15 +176,21 @@ def _triggers_of(declared: Any) -> Iterator[str]:
     """Yield the chart triggers that a parameter annotated with the type `declared` accepts."""
     for alternative in alternatives(declared):
         event_class = typing.get_origin(alternative) or alternative
-        if event_class not in OUTCOMES:
+        if event_class in OUTCOMES:
+            for command in _command_classes_of(alternative):
+                yield outcome_name(command, event_class)
+        else:
             yield from map(event_name, _class_and_subclasses(event_class))
-            continue
-        # CommandDone[Fence] stands for `fence_done`, and a bare CommandDone for any success.
-        (command_type,) = typing.get_args(alternative) or (Command,)
-        for command in alternatives(Command if command_type is Any else command_type):
-            yield from (
-                outcome_name(subclass, event_class) for subclass in _class_and_subclasses(command)
-            )
+
+
+def _command_classes_of(outcome_type: Any) -> Iterator[Any]:
+    """Yield the command classes that an outcome's annotation covers.
+
+    CommandDone[Fence] covers Fence and its subclasses, and a bare CommandDone covers all commands.
+    """
+    (command_type,) = typing.get_args(outcome_type) or (Command,)
+    for command in alternatives(Command if command_type is Any else command_type):
+        yield from _class_and_subclasses(command)
 
 
 def _class_and_subclasses(cls: type[Any]) -> Iterator[type[Any]]:

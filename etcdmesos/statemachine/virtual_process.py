@@ -404,16 +404,7 @@ class VirtualProcess:
         If the process has died, it restarts.  Otherwise it gets the loop's next urgent event.  If
         there is none, a command that the environment declares `instant` completes.
         """
-        # The loop is a generator that yields each I/O request, and is resumed with the response.
-        io_requests = self.loop.take(event, self.now)
-        response = None
-        try:
-            while True:
-                response = self.do(io_requests.send(response))
-        except StopIteration:
-            downtime = None  # the process has survived the step
-        except _Killed as killed:
-            downtime = killed.downtime
+        downtime = self._run_loop_step(event)
         instant_commands = [
             command for command in self.under_way if isinstance(command, self._environment.instant)
         ]
@@ -426,6 +417,19 @@ class VirtualProcess:
             self._check_environment()
             if instant_commands:
                 self._complete(instant_commands[0])
+
+    def _run_loop_step(self, event: Event) -> float | None:
+        """Let the loop process `event`.  Return the downtime if the process dies, or else None."""
+        # The loop is a generator that yields each I/O request, and is resumed with the response.
+        io_requests = self.loop.take(event, self.now)
+        response = None
+        try:
+            while True:
+                response = self.do(io_requests.send(response))
+        except StopIteration:
+            return None
+        except _Killed as killed:
+            return killed.downtime
 
     def do(self, asked: Request[Any]) -> Any:
         """Execute a request of the loop: save or read the record, or send a command."""
@@ -440,16 +444,21 @@ class VirtualProcess:
             self.record = None
             new_name = None if isinstance(asked, DeleteRecord) else "aside"
             self.loop.handle_erase_result(asked, new_name)
-        elif not isinstance(asked, Exit):
+        elif isinstance(asked, Exit):
+            self._handle_exit_command()
+        else:
             self.submit(asked)
-        elif not self._job_is_done():
-            # The process exits before its job is done, so a supervisor starts it again.
-            self._exits_in_a_row += 1
-            if self._exits_in_a_row > MOST_AT_ONCE:
-                raise Broken(f"while {self.state}, every new process exits before it has settled")
-            self._transcript.then("its supervisor restarts the process")
-            raise _Killed(downtime=0.0)
         return None
+
+    def _handle_exit_command(self) -> None:
+        """Raise _Killed if the process exits before its job is done, so that it is restarted."""
+        if self._job_is_done():
+            return
+        self._exits_in_a_row += 1
+        if self._exits_in_a_row > MOST_AT_ONCE:
+            raise Broken(f"while {self.state}, every new process exits before it has settled")
+        self._transcript.then("its supervisor restarts the process")
+        raise _Killed(downtime=0.0)
 
     def _save_record(self, record: Any) -> StoreError | None:
         """Save `record`, subject to the next fault.  Return the store's error, or raise _Killed."""
@@ -490,19 +499,20 @@ class VirtualProcess:
         """Raise Broken if the step causes a busy loop, or a command contains the current time."""
         if problem := describe_busy_loop(event, before, step, self.now):
             raise Broken(problem)
-        if commands := _tracked_commands(step):
-            later_steps = (
-                self.controller.step(before, event, self.now + n * NEXT_STEP_DELAY) for n in (1, 2)
-            )
-            # Repeat the step at two later moments.  A command may change once, because a timeout
-            # has expired.  If it differs all three times, it contains the time.
-            for first, second, third in zip(
-                commands, *map(_tracked_commands, later_steps), strict=False
-            ):
-                same_class = type(first) is type(second) is type(third)
-                if same_class and first != second and second != third and third != first:
-                    problem = f"{first} becomes {second} a moment later, so both would be sent"
-                    raise Broken(f"{problem}: a command must not contain the current time")
+        commands = _tracked_commands(step)
+        if not commands:
+            return
+        # Repeat the step at two later moments.  A command may change once, because a timeout has
+        # expired.  If it differs all three times, it contains the time.
+        later = _tracked_commands(self.controller.step(before, event, self.now + NEXT_STEP_DELAY))
+        latest = _tracked_commands(
+            self.controller.step(before, event, self.now + 2 * NEXT_STEP_DELAY)
+        )
+        for first, second, third in zip(commands, later, latest, strict=False):
+            same_class = type(first) is type(second) is type(third)
+            if same_class and first != second and second != third and third != first:
+                problem = f"{first} becomes {second} a moment later, so both would be sent"
+                raise Broken(f"{problem}: a command must not contain the current time")
 
     def fail(self, _event: Event, error: Exception) -> None:
         """Raise the controller's error, such as a violated invariant, so that the test fails."""
