@@ -160,17 +160,7 @@ def healthy(world: World) -> bool:
 def settle(world: World, within: float = SETTLE_TIMEOUT_SECONDS) -> None:
     """Stop all faults, and require a valid final state `within` seconds.  Raises Violation."""
     world.heal()
-    until = world.clock.now + within
-    while world.clock.now < until:
-        model = world.scheduler.model
-        if model is not None and adoption_retry_blocker(model) is not None:
-            # The faults made the scheduler stop adopting an external cluster, so resume that.
-            world.operator.resume()
-        if _is_settled(world):
-            world.run(STABLE_SECONDS)
-            if _is_settled(world):
-                break
-        world.run(POLL_SECONDS)
+    _run_until_settled(world, until=world.clock.now + within)
     world.check()
     settled = world.observer.final_state()
     if world.trace.on and settled.model is not None:
@@ -181,6 +171,20 @@ def settle(world: World, within: float = SETTLE_TIMEOUT_SECONDS) -> None:
     if (log := world.observer.log.final_state()) is not None:
         world.see(log)
         _fetch_restore_points(world)
+
+
+def _run_until_settled(world: World, until: float) -> None:
+    """Run until the world is settled twice, STABLE_SECONDS apart, or the time is `until`."""
+    while world.clock.now < until:
+        model = world.scheduler.model
+        if model is not None and adoption_retry_blocker(model) is not None:
+            # The faults made the scheduler stop adopting an external cluster, so resume that.
+            world.operator.resume()
+        if _is_settled(world):
+            world.run(STABLE_SECONDS)
+            if _is_settled(world):
+                return
+        world.run(POLL_SECONDS)
 
 
 def _fetch_restore_points(world: World) -> None:
@@ -314,17 +318,15 @@ class Report:
 
 def _format_counts(title: str, counts: Mapping[str, int]) -> list[str]:
     """Return the nonzero counts as wrapped lines after `title`, highest first."""
-    entries = [
-        f"{name} {count:,}"
-        for name, count in sorted(counts.items(), key=lambda item: (-item[1], item[0]))
-        if count
-    ]
+    highest_first = sorted(counts.items(), key=lambda item: (-item[1], item[0]))
+    entries = [f"{name} {count:,}" for name, count in highest_first if count]
     lines = []
     line = ""
     for entry in entries:
         if line and len(line) + len(entry) > 84:
             lines.append(line)
             line = ""
-        line += f"{', ' if line else ''}{entry}"
+        line = f"{line}, {entry}" if line else entry
     lines.append(line or "none")
-    return [f"{title if number == 0 else '':<12}{text}" for number, text in enumerate(lines)]
+    first, *rest = lines
+    return [title.ljust(12) + first, *(" " * 12 + text for text in rest)]

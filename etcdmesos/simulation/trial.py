@@ -377,7 +377,8 @@ class _OutsideEvents:
         """Call one allowed `@happens` method from `candidates`, and deliver its events."""
         names = [name for name in self.allowed_names() if name in candidates]
         if names and self._program.running and not self._world.healed:
-            self._remaining_calls[name := self._random.choice(names)] -= 1
+            name = self._random.choice(names)
+            self._remaining_calls[name] -= 1
             self._world.say("environment", name.replace("_", " "))
             for event in as_events(getattr(self._program.environment, name)()):
                 self._program.post(event)
@@ -441,15 +442,20 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> IdleSeeds:
     if postponed:
         raise postponed
     if idle_seeds:
-        example = f"{trial.__name__}({idle_seeds[0]}, print).go()"
-        summary = f"{len(idle_seeds)} of {runs} runs did nothing, such as {example}"
-        why = (
-            "events were lost while the process was down" if lost_events else "no command was sent"
+        warnings.warn(
+            _describe_idle_runs(trial, idle_seeds, runs, lost_events), IdleRuns, stacklevel=2
         )
-        warnings.warn(f"{summary}: {why}; deliver events with `send`", IdleRuns, stacklevel=2)
     coverage.oracles = not_run(checks)
     coverage.faults = sorted(skipped - injected)
     coverage.log("simulate")
     result = IdleSeeds(idle_seeds)
     result.coverage = coverage
     return result
+
+
+def _describe_idle_runs(trial: type[Trial], seeds: list[int], runs: int, lost_events: int) -> str:
+    """Return the warning that the runs with these `seeds` did nothing, out of `runs` in all."""
+    example = f"{trial.__name__}({seeds[0]}, print).go()"
+    summary = f"{len(seeds)} of {runs} runs did nothing, such as {example}"
+    why = "events were lost while the process was down" if lost_events else "no command was sent"
+    return f"{summary}: {why}; deliver events with `send`"

@@ -346,15 +346,15 @@ class Operator:
         leader = next(
             (process for process in processes if process.raft.leadership is not None), None
         )
+        member_list = model.membership.member_list
+        if leader is None or member_list is None:
+            return
         known = {process.options.name for process in processes}
         known |= {member.name for member in model.record.members}
-        member_list = model.membership.member_list
-        listed = member_list.members if member_list is not None else ()
-        entry = next(
-            (member for member in listed if member.name and member.name not in known), None
-        )
-        if leader is not None and entry is not None:
-            self.remove(leader, int(entry.id, 16))
+        for entry in member_list.members:
+            if entry.name and entry.name not in known:
+                self.remove(leader, int(entry.id, 16))
+                return
 
     def back_up(self) -> None:
         """Send `POST /backup`."""
@@ -535,8 +535,12 @@ class Operator:
             (voter for voter in running if voter.raft.state.corruptions_from(voter.cluster_id)),
             None,
         )
-        if damaged is not None and len(running) == len(damaged.raft.state.voters) > 1:
-            self.remove(next(voter for voter in running if voter is not damaged), damaged.member_id)
+        if damaged is None:
+            return
+        all_voters_run = len(running) == len(damaged.raft.state.voters)
+        if all_voters_run and len(running) > 1:
+            other_voter = next(voter for voter in running if voter is not damaged)
+            self.remove(other_voter, damaged.member_id)
 
     def _release_leftover_data(self) -> None:
         """Send `POST /release` to delete former members' data, if the scheduler needs the room."""

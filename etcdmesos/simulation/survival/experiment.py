@@ -107,12 +107,13 @@ class _Experiment:
         members_back = self._await_recovery()
         acknowledged = {key for writer in clients for key in writer.acknowledged}
         surviving = self._surviving_keys()
-        if not self._accepts_writes():
+        if self._accepts_writes():
+            outage = round(client.longest_outage, 1)
+        else:
+            outage = math.inf
             self._actions["manual recovery"] = None
         return Effects(
-            seconds_without_writes=round(client.longest_outage, 1)
-            if self._accepts_writes()
-            else math.inf,
+            seconds_without_writes=outage,
             seconds_until_members_back=members_back,
             lost_writes=len(acknowledged.difference(surviving or ())),
             all_data_lost=surviving is None,
@@ -132,15 +133,16 @@ class _Experiment:
             has_all_voters = self._has_all_voters()
             if not has_all_voters:
                 members_back_after = second + 1.0
-            still_failing = second < self._failure.seconds or not self._accepts_writes()
-            if still_failing or not (has_all_voters and healthy(world)):
+            is_serving = second >= self._failure.seconds and self._accepts_writes()
+            has_recovered = is_serving and has_all_voters and healthy(world)
+            waits_for_agent = is_serving and not has_all_voters and _lacks_capacity(world)
+            if not has_recovered:
                 last_trouble = second
-            if still_failing or has_all_voters or not _lacks_capacity(world):
+            if not waits_for_agent:
                 last_progress = second
-            if (
-                second - last_trouble >= STABLE_SECONDS
-                or second - last_progress >= NO_CAPACITY_SECONDS
-            ):
+            is_stable = second - last_trouble >= STABLE_SECONDS
+            is_stuck = second - last_progress >= NO_CAPACITY_SECONDS
+            if is_stable or is_stuck:
                 break
             # Give up if no copy of the data is left for the operator to restore.
             if second == OPERATOR_DELAY and self._surviving_keys() is None:

@@ -328,15 +328,18 @@ class Storage:
                     age=self.unix_time - taken_at(name),
                     counted=committed,
                     abandoned=abandoned,
-                    # The remaining backups: intact ones, and those that a fault has damaged.
-                    left=tuple(
-                        manifest
-                        for manifest in self.manifests()
-                        if manifest.name in self._damaged or self._intact_upload(manifest)
-                    ),
+                    left=self._remaining_backups(),
                 )
             )
         self.maybe_lose_response()
+
+    def _remaining_backups(self) -> tuple[Manifest, ...]:
+        """Return the intact backups, and those that a fault has damaged."""
+        return tuple(
+            manifest
+            for manifest in self.manifests()
+            if manifest.name in self._damaged or self._intact_upload(manifest)
+        )
 
     def _intact_upload(self, manifest: Manifest) -> UploadedSnapshot | None:
         """Return the upload that `manifest` describes, or None if the stored snapshot differs."""

@@ -288,8 +288,10 @@ def _transfer(
         yield _STEP_SECONDS
         raise_if_cancelled()
         published = storage.downloads.get(command.url)
-        if published is None or (not started and storage.clock.now > published.expires_at):
+        if published is None:
             raise OfflineFailure(_CONNECTION_CUT if started else _NOT_PUBLISHED)
+        if not started and storage.clock.now > published.expires_at:
+            raise OfflineFailure(_NOT_PUBLISHED)
         if storage.clock.now >= deadline:
             raise OfflineFailure("fetching the backup: it took too long altogether")
         if _is_download_progressing(storage, published, endpoint):
@@ -299,8 +301,10 @@ def _transfer(
             if remaining <= 0.0:
                 storage.downloads.pop(command.url, None)  # a URL serves one full download
                 return published
-        elif (idle := idle + _STEP_SECONDS) >= command.idle_seconds:
-            raise OfflineFailure(f"fetching the backup: nothing came for {idle:g} s")
+        else:
+            idle += _STEP_SECONDS
+            if idle >= command.idle_seconds:
+                raise OfflineFailure(f"fetching the backup: nothing came for {idle:g} s")
 
 
 _NOT_PUBLISHED = "the scheduler answered 404: there is no such backup"

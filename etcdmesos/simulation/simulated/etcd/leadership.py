@@ -249,16 +249,19 @@ class Leadership:
                 continue  # the link is down
             peer = runtime.peer(peer_id)
             follows = peer is not None and peer.leader == raft.id and peer.term == raft.term
-            # A link's epoch changes when the peer reconnects.
-            if epoch != progress.epoch or not (follows or progress.awaiting_reply):
+            reconnected = epoch != progress.epoch
+            if reconnected or (not follows and not progress.awaiting_reply):
                 self._send_append(peer_id, progress)
+        self._update_quorum_timer()
+
+    def _update_quorum_timer(self) -> None:
+        """Run CheckQuorum's timer only while this leader lacks a quorum."""
         if self._has_quorum():
             self.stop_quorum_timer()
         elif self._quorum_timer is None:
-            # etcd checks once per election timeout whether a quorum was active since the last
-            # check.
-            wait = raft.timing.election * (1 + runtime.random.random())
-            self._quorum_timer = runtime.call_after(wait, self._check_quorum)
+            # etcd checks once per election timeout whether a quorum was active since it last did.
+            wait = self._raft.timing.election * (1 + self._runtime.random.random())
+            self._quorum_timer = self._runtime.call_after(wait, self._check_quorum)
 
     def stop_quorum_timer(self) -> None:
         """Cancel the pending CheckQuorum, if there is one."""

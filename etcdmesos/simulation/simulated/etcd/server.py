@@ -247,13 +247,17 @@ class Server:
             if waiter is not None:
                 waiter(result)
         if self._reads_awaiting_apply:
-            applied = self._process.raft.state.applied
-            waiting_reads, self._reads_awaiting_apply = self._reads_awaiting_apply, []
-            for index, callback in waiting_reads:
-                if index <= applied:
-                    callback(None)
-                else:
-                    self._reads_awaiting_apply.append((index, callback))
+            self._release_applied_reads()
+
+    def _release_applied_reads(self) -> None:
+        """Continue the reads whose read index has been applied.  The others keep waiting."""
+        applied = self._process.raft.state.applied
+        waiting_reads, self._reads_awaiting_apply = self._reads_awaiting_apply, []
+        for index, callback in waiting_reads:
+            if index <= applied:
+                callback(None)
+            else:
+                self._reads_awaiting_apply.append((index, callback))
 
     def linearizable_read(self, exchange: Exchange, get_response: Callable[[], Any]) -> None:
         """Answer with `get_response()` once this member has applied the current read index."""

@@ -170,30 +170,36 @@ class _EtcdPort:
             self._post(CommandFailed(command=command, reason=reason))
         elif own_data is None:
             self._post(EtcdPrepared(version=self._hosts.version))
-        elif source and self._in_use(source):
-            reason = f"somebody runs on {source}"
-            self._post(CommandFailed(command=command, reason=reason))
-        elif source == target:  # the data is already in place, on the persistent volume
-            self._post(EtcdPrepared(version=self._hosts.version))
         elif source:
+            self._take_over_data(command, source, target)
+        else:
+            self._post(DataMissing(reason=f"there is none in {own_data.sandbox}"))
+
+    def _take_over_data(self, command: Prepare, source: str, target: str) -> None:
+        """Move an earlier task's data to `target` unless it is in use, and post the result."""
+        if self._in_use(source):
+            self._post(CommandFailed(command=command, reason=f"somebody runs on {source}"))
+            return
+        if source != target:  # on a persistent volume, the data may already be in place
+            disk = self._host.disk
             disk.delete(target)
             disk.rename(source, target)
             disk.moved_paths.add(source)
             if self._hosts.watcher is not None:
                 self._hosts.watcher.on_data_moved(self._host, source, target)
-            self._post(EtcdPrepared(version=self._hosts.version))
-        else:
-            self._post(DataMissing(reason=f"there is none in {own_data.sandbox}"))
+        self._post(EtcdPrepared(version=self._hosts.version))
 
     def _in_use(self, path: str) -> bool:
         """Return whether `path` is in the sandbox or on the volume of another running executor."""
-        containers = [executor.container for executor in self._hosts.running]
-        return any(
-            other.host is self._host and folder and path.startswith(f"{folder}/")
-            for other in containers
-            if other is not self._container
-            for folder in (other.sandbox, other.volume)
-        )
+        for executor in self._hosts.running:
+            other = executor.container
+            if other is self._container or other.host is not self._host:
+                continue
+            if any(
+                path.startswith(f"{folder}/") for folder in (other.sandbox, other.volume) if folder
+            ):
+                return True
+        return False
 
     def _start(self, command: StartEtcd) -> None:
         if self._closed:
@@ -240,22 +246,12 @@ def find_data(disk: Disk, own: OwnData, data_directory: str) -> str:
     """Return the path of the data that a member's earlier task left, or "" if it is gone.
 
     A real task that takes data over leaves a note of the new location.  Searching the whole disk
-    stands in for following those notes, which never lead to an unrelated framework.  A regular data
-    directory is preferred, and then the one that a reseed last moved to `aside/`.
+    stands in for following those notes, which never lead to an unrelated framework.
     """
     frameworks = "", _framework_in(own.sandbox), _framework_in(own.new_sandbox)
-    name = data_directory.removeprefix("data/")
-    for path in sorted(
-        disk.paths, key=lambda candidate: ("/aside/" in candidate, -generation_of(candidate))
-    ):
+    for path in _possible_data_paths(disk, data_directory):
         directory = disk.read(path)
-        name_matches = path.endswith(f"/{data_directory}") or f"/aside/{name}-" in path
-        if (
-            not name_matches
-            or not isinstance(directory, DataDirectory)
-            or directory.empty
-            or directory.damaged
-        ):
+        if not isinstance(directory, DataDirectory) or directory.empty or directory.damaged:
             continue
         if hex_id(directory.member_id) == own.member_id:
             return path
@@ -263,6 +259,18 @@ def find_data(disk: Disk, own: OwnData, data_directory: str) -> str:
         if not own.member_id and _framework_in(path) in frameworks:
             return path
     return ""
+
+
+def _possible_data_paths(disk: Disk, data_directory: str) -> list[str]:
+    """Return the paths on `disk` that are named after `data_directory`, best first.
+
+    A regular data directory is preferred, and then the one that a reseed last moved to `aside/`.
+    """
+    name = data_directory.removeprefix("data/")
+    paths = sorted(disk.paths, key=lambda path: ("/aside/" in path, -generation_of(path)))
+    return [
+        path for path in paths if path.endswith(f"/{data_directory}") or f"/aside/{name}-" in path
+    ]
 
 
 def _framework_in(path: str) -> str:

@@ -137,6 +137,12 @@ class SimulatedMesos:
 
     def check(self) -> None:
         """Raise ImpossibleWorld if a real Mesos could not be in this state."""
+        self._check_agents()
+        self._check_unreachable_tasks()
+        self._check_executors()
+
+    def _check_agents(self) -> None:
+        """Raise ImpossibleWorld if an agent's resources or its registration are inconsistent."""
         records = self.master.records
         for agent in records.agents.values():
             allocated = agent.used() + records.offered(agent.id)
@@ -150,10 +156,17 @@ class SimulatedMesos:
                 )
             if agent.id in (*self.registry.gone, *self.registry.unreachable, *records.recovered):
                 raise ImpossibleWorld(f"{agent.id} is both registered and unregistered")
+
+    def _check_unreachable_tasks(self) -> None:
+        """Raise ImpossibleWorld if the master also lists an unreachable task as reachable."""
+        records = self.master.records
         for framework in records.frameworks.values():
             for task_id in framework.unreachable:
                 if records.find_task(framework.id, task_id) is not None:
                     raise ImpossibleWorld(f"{task_id} is both reachable and unreachable")
+
+    def _check_executors(self) -> None:
+        """Raise ImpossibleWorld if an executor runs without power, or after it was reaped."""
         for disk in self.disks.values():
             for executor in (*disk.executors.values(), *disk.completed_executors):
                 runs = executor.process is not None and executor.process.running
@@ -221,16 +234,15 @@ class SimulatedMesos:
             return False
         self.rescind_offers(agent)
         free = records.available(agent_record)
-        for resource_key in [
-            resource_key for resource_key in free.scalars if volume_id_of(resource_key) == volume
-        ]:
-            (volume_json,) = resources.render(Resources({resource_key: free.scalars[resource_key]}))
-            destroy = {"type": "DESTROY", "destroy": {"volumes": [volume_json]}}
-            self.master.accept_handler.apply_operation(
-                agent_record, destroy, free, resources.role_of(resource_key)
-            )
-            return True
-        return False
+        resource_key = next((key for key in free.scalars if volume_id_of(key) == volume), None)
+        if resource_key is None:
+            return False
+        (volume_json,) = resources.render(Resources({resource_key: free.scalars[resource_key]}))
+        destroy = {"type": "DESTROY", "destroy": {"volumes": [volume_json]}}
+        self.master.accept_handler.apply_operation(
+            agent_record, destroy, free, resources.role_of(resource_key)
+        )
+        return True
 
     # Agents
 

@@ -67,19 +67,27 @@ class Hashing:
     def _on_status(self, remaining: list[HashData], status: MemberHealth | GatewayError) -> None:
         """Handle the status of the first member in `remaining`, and continue with the others.
 
-        Each member is asked twice.  Its two revisions are recorded only if, by the second time, it
-        has applied the highest commit index that any member reported the first time.
+        Each member is listed twice.  One that fails, or is in another cluster, is not asked again.
         """
         member, *remaining = remaining
         if isinstance(status, GatewayError) or status.cluster_id != self._command.cluster_id:
             remaining = [other for other in remaining if other != member]
-        elif (before := self._first_statuses.get(member.member)) is None:
-            self._first_statuses[member.member] = status
-        elif status.applied_index >= max(
-            first.commit_index for first in self._first_statuses.values()
-        ):
-            self._positions[member.member] = Position(revision=(before.revision, status.revision))
+        else:
+            self._record_status(member.member, status)
         self._read_statuses(remaining)
+
+    def _record_status(self, member: str, status: MemberHealth) -> None:
+        """Keep a member's first status.  On its second, record both revisions if it has caught up.
+
+        It must have applied the highest commit index that any member reported the first time.
+        """
+        before = self._first_statuses.get(member)
+        if before is None:
+            self._first_statuses[member] = status
+            return
+        highest_commit = max(first.commit_index for first in self._first_statuses.values())
+        if status.applied_index >= highest_commit:
+            self._positions[member] = Position(revision=(before.revision, status.revision))
 
     def _request_hash(self, member: HashData, tries: int) -> None:
         """Request the member's hash at the same revision as the members before it.
