@@ -165,12 +165,7 @@ def build(name: str, executable: Executable, folder: Path) -> None:
     distributions = required_distributions(modules)
     if forbidden := sorted(executable.forbidden & distributions.keys()):
         raise BuildError(f"{name} must do without {', '.join(forbidden)}: see who imports it")
-    content: dict[str, bytes] = {}
-    for module, path in modules.items():
-        is_empty = module in executable.empty_modules
-        content[archive_path(module, path)] = b"" if is_empty else path.read_bytes()
-        if path.name == "__init__.py":
-            content |= package_data(module, path.parent, executable.charts)
+    content = _project_content(executable, modules)
     native: dict[str, Path] = {}
     for distribution in distributions.values():
         content |= content_of(distribution)
@@ -181,19 +176,37 @@ def build(name: str, executable: Executable, folder: Path) -> None:
     content["executable_start.py"] = (ROOT / "packaging" / "executable_start.py").read_bytes()
     content["__main__.py"] = main_module(executable.entry, native)
     archive = pack_executable(executable, content, native.values())
+    _write_executable(archive, folder, name, for_agents=executable.for_agents)
+    print_stderr(f"{name}: {len(archive) / 1e6:.1f} MB")
+
+
+def _write_executable(archive: bytes, folder: Path, name: str, *, for_agents: bool) -> None:
+    """Atomically replace `folder`/`name` with `archive`.
+
+    Raises BuildError instead if it is meant for Mesos agents, but does not start in a sandbox.
+    """
     folder.mkdir(parents=True, exist_ok=True)
-    target = folder / name
     with tempfile.NamedTemporaryFile(dir=folder, prefix=".partial-", delete=False) as partial:
         partial.write(archive)
     built = Path(partial.name)
     built.chmod(0o755)
-    if executable.for_agents and (failure := sandbox_start_error(built)):
+    if for_agents and (failure := sandbox_start_error(built)):
         built.unlink()
         raise BuildError(
             f"{name} does not run with this Python ({failure}): build with another one"
         )
-    built.replace(target)
-    print_stderr(f"{name}: {len(archive) / 1e6:.1f} MB")
+    built.replace(folder / name)
+
+
+def _project_content(executable: Executable, modules: Mapping[str, Path]) -> dict[str, bytes]:
+    """Return the sources of `modules` and their packages' data, by their paths in the archive."""
+    content: dict[str, bytes] = {}
+    for module, path in modules.items():
+        is_empty = module in executable.empty_modules
+        content[archive_path(module, path)] = b"" if is_empty else path.read_bytes()
+        if path.name == "__init__.py":
+            content |= package_data(module, path.parent, executable.charts)
+    return content
 
 
 def sandbox_start_error(program: Path) -> str:
@@ -271,16 +284,22 @@ def find_imports(module: str, path: Path) -> Iterator[str]:
             case ast.Import(names=names):
                 yield from (name.name for name in names)
             case ast.ImportFrom(module=source, names=names, level=level):
-                parts = package.split(".")
-                # Resolve a relative import.  `level` is its number of leading dots.
-                start = ".".join(parts[: len(parts) - level + 1]) + "." if level else ""
-                origin = (start + (source or "")).rstrip(".")
+                origin = _absolute_module(source or "", level, package)
                 if is_project_module(origin) and module_file(origin) is None:
                     raise BuildError(f"{module} imports {origin}, which does not exist")
                 yield origin
                 yield from (f"{origin}.{name.name}" for name in names)
             case ast.Constant(value=str(text)) if is_project_module(text) and module != OLD_NAMES:
                 yield text
+
+
+def _absolute_module(source: str, leading_dots: int, package: str) -> str:
+    """Return the full name of the module that `from ..source import x` means inside `package`."""
+    if not leading_dots:
+        return source
+    parts = package.split(".")
+    base = ".".join(parts[: len(parts) - leading_dots + 1])
+    return f"{base}.{source}" if source else base
 
 
 def runtime_nodes(tree: ast.AST) -> Iterator[ast.AST]:
@@ -326,11 +345,10 @@ def as_json(path: Path) -> bytes:
 # --- third-party distributions
 
 
-def required_distributions(modules: dict[str, Path]) -> dict[str, Distribution]:
-    """Return the distributions that `modules` import, and all their dependencies, by name."""
+def _imported_distributions(modules: dict[str, Path]) -> list[str]:
+    """Return the names of the distributions that `modules` import directly.  Raises BuildError."""
     providers = importlib.metadata.packages_distributions()
-    needed: dict[str, Distribution] = {}
-    pending: list[str] = []
+    imported: list[str] = []
     for module, path in modules.items():
         for name in cached_imports(module, path):
             top = name.partition(".")[0]
@@ -340,7 +358,14 @@ def required_distributions(modules: dict[str, Path]) -> dict[str, Distribution]:
                 raise BuildError(
                     f"{module} imports {top}, which is not in .venv: add it, `make lock`"
                 )
-            pending += providers[top]
+            imported += providers[top]
+    return imported
+
+
+def required_distributions(modules: dict[str, Path]) -> dict[str, Distribution]:
+    """Return the distributions that `modules` import, and all their dependencies, by name."""
+    needed: dict[str, Distribution] = {}
+    pending = _imported_distributions(modules)
     while pending:
         name = canonical_name(pending.pop())
         if name not in needed:
@@ -455,15 +480,20 @@ def pack_executable(
     for name, source in content.items():
         if name.endswith(".py") and name not in prepared.sources:
             members[name + "c"] = byte_code.pyc_content(name, source)
-    # The importer of the zip finds a package without __init__.py (google) only by its folder.
-    folders = {f"{parent}/" for name in members for parent in PurePosixPath(name).parents} - {"./"}
-    out = io.BytesIO()
     header = own_python.executable_header(
         library,
         compiled,
         for_agents=executable.for_agents,
         ignores_sighup=executable.entry in DAEMON_ENTRIES,
     )
+    return _with_zip_appended(header, members)
+
+
+def _with_zip_appended(header: bytes, members: Mapping[str, bytes]) -> bytes:
+    """Return `header` followed by a zip of `members`, which maps paths to their content."""
+    # The importer of the zip finds a package without __init__.py (google) only by its folder.
+    folders = {f"{parent}/" for name in members for parent in PurePosixPath(name).parents} - {"./"}
+    out = io.BytesIO()
     out.write(header)
     # Not "a", which looks for a zip near the end, and may find that of the standard library.
     with zipfile.ZipFile(out, "w", zipfile.ZIP_DEFLATED, compresslevel=9) as archive:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import ast
 import importlib.util
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from pathlib import Path
 
 RELEASES = ("4a3379c", "87afa97", "31c2569", "8a2d5d6", "a09f743")
@@ -22,6 +22,17 @@ def main() -> None:
     Run this in the project's folder, in a clone with the release commits.
     """
     current = {module_name(path): defined_names(path.read_text()) for path in sources()}
+    table = _moved_modules(current)
+    _add_packages(table, current)
+    _add_names_in_new_packages(table, current)
+    _write_table(table)
+
+
+def _moved_modules(current: Mapping[str, frozenset[str]]) -> dict[str, str]:
+    """Return the successor of each released module that no longer exists.
+
+    `current` maps each existing module to the names that it defines.
+    """
     old_table = _load_table()
     table = {}
     for release in RELEASES:
@@ -32,17 +43,31 @@ def main() -> None:
             names = defined_names(_git("show", f"{release}:{path}"))
             if successor := find_successor(module, names, current, old_table):
                 table[module] = successor
+    return table
+
+
+def _add_packages(table: dict[str, str], current_modules: Container[str]) -> None:
+    """Map each old package that has no successor in `table` to where its first module went."""
     for module, successor in sorted(table.items()):
-        # A package that defines no names follows its modules.
-        if (package := module.rpartition(".")[0]) not in current:
+        package = module.rpartition(".")[0]
+        if package not in current_modules:
             table.setdefault(package, successor.rpartition(".")[0])
+
+
+def _add_names_in_new_packages(table: dict[str, str], current_modules: Container[str]) -> None:
+    """List each moved module in `table` under its package's successor too.
+
+    `from old_package import name` looks in the new package, which the module may have left.
+    """
     for module, successor in sorted(table.items()):
-        # `from old_package import name` looks in the new package, which the module may have left.
         package, _, name = module.rpartition(".")
         new = table.get(package)
-        if new and Path(*new.split(".")).is_dir() and f"{new}.{name}" not in current:
+        if new and Path(*new.split(".")).is_dir() and f"{new}.{name}" not in current_modules:
             table.setdefault(f"{new}.{name}", successor)
-    # Replace the rows between the braces of MODULES, and keep the rest of the file.
+
+
+def _write_table(table: Mapping[str, str]) -> None:
+    """Replace the rows between the braces of MODULES, and keep the rest of the file."""
     text = TABLE.read_text()
     rows = "".join(f'    "{old}": "{new}",\n' for old, new in sorted(table.items()))
     begin = text.index("{\n", text.index("MODULES:")) + 2
@@ -93,9 +118,8 @@ def find_successor(
         return known
 
     def score(candidate: str) -> tuple[int, int]:
-        similarity = len(
-            [1 for a, b in zip(candidate.split("."), module.split("."), strict=False) if a == b]
-        )
+        part_pairs = zip(candidate.split("."), module.split("."), strict=False)
+        similarity = sum(new == old for new, old in part_pairs)
         return len(names & current[candidate]), similarity
 
     best = max(sorted(current), key=score)

@@ -116,19 +116,24 @@ def install(*packages: str) -> None:
     apt = [*become_root, "apt-get", "-qq"]
     install_command = [*apt, "install", "-y", "--no-install-recommends", *packages]
     with progress(lambda: f"apt-get: installing {', '.join(packages)}"):
-        # If the first attempt fails, update and retry: a fresh machine has no package lists yet.
-        for command in (install_command, [*apt, "update"], install_command):
-            result = subprocess.run(
-                command,
-                env=os.environ | {"DEBIAN_FRONTEND": "noninteractive"},
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-                text=True,
-            )
-            if command is install_command and result.returncode == 0:
-                return
-    errors = [line for line in result.stdout.splitlines() if line.startswith("E:")]
-    raise BuildError((errors or [f"`{' '.join(install_command)}` failed"])[0])
+        result = _run_unattended(install_command)
+        if result.returncode != 0:
+            _run_unattended([*apt, "update"])  # a fresh machine has no package lists yet
+            result = _run_unattended(install_command)
+    if result.returncode != 0:
+        errors = [line for line in result.stdout.splitlines() if line.startswith("E:")]
+        raise BuildError(errors[0] if errors else f"`{' '.join(install_command)}` failed")
+
+
+def _run_unattended(command: list[str]) -> subprocess.CompletedProcess[str]:
+    """Run an apt command without prompts, and capture its output and errors in `stdout`."""
+    return subprocess.run(
+        command,
+        env=os.environ | {"DEBIAN_FRONTEND": "noninteractive"},
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    )
 
 
 PROGRAMS = {

@@ -59,12 +59,12 @@ def ensure_fetched() -> Path:
     if platform.machine() != "x86_64" or platform.libc_ver()[0] != "glibc":
         raise UnsupportedMachine("it needs Linux on x86-64 with glibc")
     no_apt = apt_blocker()
-    if no_apt is not None and (
-        missing := [name for name in REQUIRED_LIBRARIES if not can_load(name)]
-    ):
-        raise UnsupportedMachine(
-            f"{missing[0]} is missing, and no package of Debian can be had ({no_apt})"
-        )
+    if no_apt is not None:
+        missing = [name for name in REQUIRED_LIBRARIES if not can_load(name)]
+        if missing:
+            raise UnsupportedMachine(
+                f"{missing[0]} is missing, and no package of Debian can be had ({no_apt})"
+            )
     # We hold the lock, so any partial folder was left by an interrupted run.
     for left_over in CACHE.glob(".mesos-*"):
         shutil.rmtree(left_over)
@@ -150,12 +150,7 @@ def make_loadable(library: Path) -> None:
         for old, new in RENAMED.items():
             offset = image.find(old + b"\0")
             image[offset : offset + len(new) + 1] = new + b"\0"
-        (first_section,) = struct.unpack_from("<Q", image, 0x28)  # e_shoff
-        size, count = struct.unpack_from("<HH", image, 0x3A)  # e_shentsize, e_shnum
-        sections = [
-            struct.unpack_from("<IIQQQQIIQQ", image, first_section + number * size)
-            for number in range(count)
-        ]
+        sections = _section_headers(image)
         verneed = next(section for section in sections if section[SH_TYPE] == SHT_GNU_VERNEED)
         versym = next(section for section in sections if section[SH_TYPE] == SHT_GNU_VERSYM)
         string_table = sections[verneed[SH_LINK]]
@@ -163,6 +158,13 @@ def make_loadable(library: Path) -> None:
         for offset in range(versym[SH_OFFSET], versym[SH_OFFSET] + versym[SH_SIZE], 2):
             if struct.unpack_from("<H", image, offset)[0] in weakened:
                 struct.pack_into("<H", image, offset, VER_NDX_GLOBAL)
+
+
+def _section_headers(image: mmap.mmap) -> list[tuple[int, ...]]:
+    """Return the fields of each section header (Elf64_Shdr) of an ELF file."""
+    (start,) = struct.unpack_from("<Q", image, 0x28)  # e_shoff
+    size, count = struct.unpack_from("<HH", image, 0x3A)  # e_shentsize, e_shnum
+    return [struct.unpack_from("<IIQQQQIIQQ", image, start + n * size) for n in range(count)]
 
 
 def weaken_version_requirements(image: mmap.mmap, verneed: int, strings: int) -> set[int]:

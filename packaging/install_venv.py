@@ -134,13 +134,14 @@ def runtime_entries(lock: str) -> list[str]:
         entry[1]: entry[0] for entry in re.finditer(r"^([a-z0-9-]+)==.*\n( .*\n)*", lock, re.M)
     }
     wanted = set(RUNTIME)
-    # Add the dependencies of the wanted packages, until there are no more.
-    while more := {
-        name
-        for name, entry in entries.items()
-        if name not in wanted and wanted.intersection(re.findall(r"# (?:via |  )(.+)", entry))
-    }:
-        wanted |= more
+    pending = list(wanted)
+    while pending:
+        package = pending.pop()
+        for name, text in entries.items():
+            needed_by = re.findall(r"# (?:via |  )(.+)", text)
+            if package in needed_by and name not in wanted:
+                wanted.add(name)
+                pending.append(name)
     return [entry for name, entry in entries.items() if name in wanted]
 
 

@@ -221,17 +221,16 @@ class Library:
             if module in seen or EXCLUDED_MODULES.match(module):
                 continue
             seen.add(module)
-            base = STANDARD_LIBRARY.joinpath(*module.split("."))
-            for path in (base / "__init__.py", base.with_suffix(".py")):
-                if module.partition(".")[0] in sys.stdlib_module_names and path.exists():
-                    source = path.read_bytes()
-                    sources[path.relative_to(STANDARD_LIBRARY).as_posix()] = source
-                    is_package = path.name == "__init__.py"
-                    package = module if is_package else module.rpartition(".")[0]
-                    pending |= {module.rpartition(".")[0], *named_in(source, package)} - {""}
-                    if module == "encodings":
-                        pending |= {f"encodings.{file.stem}" for file in base.glob("*.py")}
-                    break
+            path = _standard_module_file(module)
+            if path is None:
+                continue
+            source = path.read_bytes()
+            sources[path.relative_to(STANDARD_LIBRARY).as_posix()] = source
+            parent = module.rpartition(".")[0]
+            package = module if path.name == "__init__.py" else parent
+            pending |= {parent, *named_in(source, package)} - {""}
+            if module == "encodings":
+                pending |= {f"encodings.{file.stem}" for file in path.parent.glob("*.py")}
         compiled = (
             file for file in EXTENSIONS.glob("*.*.so") if file.name.partition(".")[0] in seen
         )
@@ -334,6 +333,15 @@ def strip_debug_data(image: bytes) -> bytes:
 
 
 # --- licences
+
+
+def _standard_module_file(module: str) -> Path | None:
+    """Return the source file of `module` in the standard library, or None if it has none."""
+    if module.partition(".")[0] not in sys.stdlib_module_names:
+        return None
+    base = STANDARD_LIBRARY.joinpath(*module.split("."))
+    candidates = (base / "__init__.py", base.with_suffix(".py"))
+    return next((path for path in candidates if path.exists()), None)
 
 
 def licences_of(files: Iterable[Path]) -> dict[str, Path]:
