@@ -257,6 +257,15 @@ class Library:
         return cached.read_bytes()
 
 
+def _standard_module_file(module: str) -> Path | None:
+    """Return the source file of `module` in the standard library, or None if it has none."""
+    if module.partition(".")[0] not in sys.stdlib_module_names:
+        return None
+    base = STANDARD_LIBRARY.joinpath(*module.split("."))
+    candidates = (base / "__init__.py", base.with_suffix(".py"))
+    return next((path for path in candidates if path.exists()), None)
+
+
 def named_in(source: bytes, package: str) -> Iterator[str]:
     """Yield every name that a module in `package` may import, and some harmless false matches.
 
@@ -333,15 +342,6 @@ def strip_debug_data(image: bytes) -> bytes:
 
 
 # --- licences
-
-
-def _standard_module_file(module: str) -> Path | None:
-    """Return the source file of `module` in the standard library, or None if it has none."""
-    if module.partition(".")[0] not in sys.stdlib_module_names:
-        return None
-    base = STANDARD_LIBRARY.joinpath(*module.split("."))
-    candidates = (base / "__init__.py", base.with_suffix(".py"))
-    return next((path for path in candidates if path.exists()), None)
 
 
 def licences_of(files: Iterable[Path]) -> dict[str, Path]:
