@@ -30,6 +30,21 @@ class Bucket(ThreadingHTTPServer):
 
     def listing(self, query: Mapping[str, str]) -> bytes:
         """Return one page of the response to S3's ListObjectsV2, as XML."""
+        keys = self._matching_keys(query)
+        parts = [
+            f"<CommonPrefixes><Prefix>{key}</Prefix></CommonPrefixes>"
+            if key.endswith("/")
+            else f"<Contents><Key>{key}</Key></Contents>"
+            for key in keys[:KEYS_PER_PAGE]
+        ]
+        if len(keys) > KEYS_PER_PAGE:
+            parts.append(
+                f"<NextContinuationToken>{keys[KEYS_PER_PAGE - 1]}</NextContinuationToken>"
+            )
+        return f"<ListBucketResult>{''.join(parts)}</ListBucketResult>".encode()
+
+    def _matching_keys(self, query: Mapping[str, str]) -> list[str]:
+        """Return the sorted keys for a ListObjectsV2 query.  Folders among them end in a slash."""
         prefix = query["prefix"]
         after = query.get("continuation-token", query.get("start-after", ""))
         folder = prefix.rpartition("/")[0]
@@ -42,18 +57,7 @@ class Bucket(ThreadingHTTPServer):
             elif after or len(keys) <= KEYS_PER_PAGE:
                 # For the first page, stop collecting keys once it is full.
                 keys += [f"{name}/{file}" for file in tuple(files)]
-        keys = sorted(key for key in keys if key.startswith(prefix) and key > after)
-        parts = [
-            f"<CommonPrefixes><Prefix>{key}</Prefix></CommonPrefixes>"
-            if key.endswith("/")
-            else f"<Contents><Key>{key}</Key></Contents>"
-            for key in keys[:KEYS_PER_PAGE]
-        ]
-        if keys[KEYS_PER_PAGE:]:
-            parts.append(
-                f"<NextContinuationToken>{keys[KEYS_PER_PAGE - 1]}</NextContinuationToken>"
-            )
-        return f"<ListBucketResult>{''.join(parts)}</ListBucketResult>".encode()
+        return sorted(key for key in keys if key.startswith(prefix) and key > after)
 
     def answer(self, method: str, path: str, body: bytes) -> tuple[int, bytes]:
         """Record and delay a request, carry it out, and return the response's status and body."""

@@ -12,8 +12,8 @@ import math
 import re
 import shlex
 import textwrap
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import groupby, pairwise
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
 from typing import Any, NoReturn, TypeVar
 
 from attrs import NOTHING, AttrsInstance, evolve, fields_dict, frozen
@@ -256,34 +256,50 @@ def parse(
     parser = _Parser(prog=program, usage=program, add_help=False, allow_abbrev=False)
     parser.help_text = lambda: help_text(program, description, flags, positionals, example)
     parser.add_argument("-help", "--help", action="help")
-    # -h is not registered as an option: since Python 3.12, -host would be parsed as -h plus "ost".
-    arguments = ["-help" if argument == "-h" else argument for argument in arguments]
     parser.add_argument("-version", "--version", action="version", version=f"{program} {VERSION}")
     for flag in flags:
         _add_argument(parser, flag)
     for positional in positionals:
-        name = positional_name(positional)
-        suffix = positional.removeprefix(name)
-        parser.add_argument(name, metavar=name.upper(), nargs={"?": "?", "...": "+"}.get(suffix))
-    arguments = _join_negative_values(flags, arguments)
-    # Flags that must not be abbreviated are registered only with two dashes, so add the second.
-    exact = {f"-{flag.name}" for flag in flags if flag.exact}
-    arguments = [f"-{arg}" if arg.partition("=")[0] in exact else arg for arg in arguments]
+        _add_positional(parser, positional)
+    arguments = _rewrite_for_argparse(flags, arguments)
     if positionals:
         arguments = _make_booleans_explicit(flags, arguments)
     parsed = vars(parser.parse_intermixed_args(list(arguments)))
     # The command line overrides the environment, which overrides the file of -config.
-    settings = from_environment(flags, environment)
-    for flag in flags:
-        if flag.key in parsed:
-            texts = parsed[flag.key] if flag.repeatable or flag.once else [parsed[flag.key]]
-            settings[flag.name] = Setting(f"-{flag.name}", tuple(texts))
+    settings = from_environment(flags, environment) | _from_command_line(flags, parsed)
     if read_file and (path := parse_settings([CONFIG], settings)[CONFIG.key]):
         settings = {**read_file(path, settings), **settings}
     values = parse_settings(flags, settings)
     for name in map(positional_name, positionals):
         values[name] = tuple(parsed[name]) if isinstance(parsed[name], list) else parsed[name] or ""
     return values
+
+
+def _add_positional(parser: _Parser, positional: str) -> None:
+    """Register a positional argument: `name`, the optional `name?`, or the repeated `name...`."""
+    name = positional_name(positional)
+    suffix = positional.removeprefix(name)
+    parser.add_argument(name, metavar=name.upper(), nargs={"?": "?", "...": "+"}.get(suffix))
+
+
+def _rewrite_for_argparse(flags: Sequence[Flag], arguments: Sequence[str]) -> list[str]:
+    """Return `arguments` with other spellings for those that argparse would misread."""
+    # -h is not registered as an option: since Python 3.12, -host would be parsed as -h plus "ost".
+    arguments = ["-help" if argument == "-h" else argument for argument in arguments]
+    arguments = _join_negative_values(flags, arguments)
+    # Flags that must not be abbreviated are registered only with two dashes, so add the second.
+    exact = {f"-{flag.name}" for flag in flags if flag.exact}
+    return [f"-{arg}" if arg.partition("=")[0] in exact else arg for arg in arguments]
+
+
+def _from_command_line(flags: Iterable[Flag], parsed: Mapping[str, Any]) -> dict[str, Setting]:
+    """Return the settings of the flags that argparse has found, by their names."""
+    settings = {}
+    for flag in flags:
+        if flag.key in parsed:
+            texts = parsed[flag.key] if flag.repeatable or flag.once else [parsed[flag.key]]
+            settings[flag.name] = Setting(f"-{flag.name}", tuple(texts))
+    return settings
 
 
 def parse_settings(flags: Sequence[Flag], settings: Mapping[str, Setting]) -> FlagValues:
@@ -411,8 +427,6 @@ def no_effect_warnings(
 
     The flags of the original etcd-mesos share one warning.  No warning contains a value.
     """
-    from .flag_names import ALL_FLAG_NAMES  # the executor is built without this table
-
     flags = tuple(flags)
     warnings = []
     ignored = [
@@ -420,23 +434,34 @@ def no_effect_warnings(
     ]
     if ignored:
         warnings.append(f"{', '.join(ignored)}: ignored; the log goes to stderr and to -log_dir")
-    non_default = {flag.name for flag in flags if values[flag.key] != flag.default}
+    warnings.extend(_missing_prerequisite_warnings(flags, values))
+    warnings.extend(_unknown_variable_warnings(flags, environment))
+    return warnings
+
+
+def _missing_prerequisite_warnings(
+    flags: Sequence[Flag], values: Mapping[str, Any]
+) -> Iterator[str]:
+    """Yield a warning for each flag that is set without another flag that it needs."""
+    set_names = {flag.name for flag in flags if values[flag.key] != flag.default}
     for flag in flags:
-        # `needs` may name alternatives, as in "a or -b".  One of them must be set.
-        if (
-            flag.needs
-            and flag.name in non_default
-            and non_default.isdisjoint(flag.needs.split(" or -"))
-        ):
-            warnings.append(f"-{flag.name} has no effect without -{flag.needs}")
+        if flag.needs and flag.name in set_names:
+            alternatives = flag.needs.split(" or -")  # as in "a or -b"
+            if set_names.isdisjoint(alternatives):
+                yield f"-{flag.name} has no effect without -{flag.needs}"
+
+
+def _unknown_variable_warnings(
+    flags: Sequence[Flag], environment: Mapping[str, str]
+) -> Iterator[str]:
+    """Yield a warning for each variable that has etcd-mesos's prefix, but belongs to no flag."""
+    from .flag_names import ALL_FLAG_NAMES  # the executor is built without this table
+
     known_variables = {variable(name) for name in ALL_FLAG_NAMES}
     known_variables |= {flag.variable for flag in flags}
     for name in sorted(environment.keys() - known_variables):
         if name.upper().startswith(ENVIRONMENT_PREFIX):
-            warnings.append(
-                f"{name} in the environment has no effect{_variable_suggestion(name, flags)}"
-            )
-    return warnings
+            yield f"{name} in the environment has no effect{_variable_suggestion(name, flags)}"
 
 
 def _variable_suggestion(name: str, flags: Iterable[Flag]) -> str:
@@ -495,12 +520,11 @@ def help_text(
     ]
     if any(flag.kind is duration for flag in visible):
         lines.append("A TIME is 30s, 5m, 1h30m or 7d.  A TIME without a unit is in seconds.")
-    group_order = list(dict.fromkeys(flag.group for flag in visible))
-    visible.sort(key=lambda flag: group_order.index(flag.group))
-    for group, group_flags in groupby(visible, key=lambda flag: flag.group):
+    for group in dict.fromkeys(flag.group for flag in visible):
         lines += ["", f"{group or 'Flags'}:"]
-        for flag in group_flags:
-            lines += _flag_help_lines(flag)
+        for flag in visible:
+            if flag.group == group:
+                lines += _flag_help_lines(flag)
     return "\n".join(lines) + "\n"
 
 

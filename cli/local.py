@@ -167,20 +167,21 @@ def _run_cluster(values: FlagValues, port_reservation: ExitStack) -> int:
             print_line(f"work directory: {work_dir}")
             if command is None:
                 return _wait_for_interrupt()
-            no_effect = flags.no_effect_warnings((*OWN_FLAGS, *FORWARDED_FLAGS), values, os.environ)
             master = values["zk"] or mesos.master
-            config = f.to_config(SchedulerConfig, {**values, "master": master})
-            for warning in (
-                *no_effect,
-                *scheduler_flags.warnings(config, values),
-                *warnings(config),
-            ):
-                print_line(f"warning: {warning}")
+            _print_warnings(values, master)
             port_reservation.close()
             return _run_scheduler([*command, f"-master={master}"], values, work_dir)
     finally:
         if not values["work_dir"]:
             shutil.rmtree(work_dir, ignore_errors=True)
+
+
+def _print_warnings(values: FlagValues, master: str) -> None:
+    """Print the warnings about the settings of a scheduler that will connect to `master`."""
+    no_effect = flags.no_effect_warnings((*OWN_FLAGS, *FORWARDED_FLAGS), values, os.environ)
+    config = f.to_config(SchedulerConfig, {**values, "master": master})
+    for warning in (*no_effect, *scheduler_flags.warnings(config, values), *warnings(config)):
+        print_line(f"warning: {warning}")
 
 
 def _wait_for_interrupt() -> int:
@@ -269,7 +270,10 @@ def _start_empty_backups(values: Mapping[str, Any]) -> tuple[str, ...]:
     The clusters of earlier runs stopped with their Mesos and were never uninstalled.  Each blocks a
     new cluster until -start-empty names its newest backup.  Raises BadUsage.
     """
-    if values["mesos_only"] or (access := target_access(f.to_config(TargetConfig, values))) is None:
+    if values["mesos_only"]:
+        return ()
+    access = target_access(f.to_config(TargetConfig, values))
+    if access is None:
         return ()
     cluster = values["cluster_name"]
     owner = framework_name(cluster, values["framework_name"])

@@ -72,16 +72,20 @@ class Reloader:
         if not any(_is_pipe(path) for key, path in values.items() if key.endswith("_file")):
             with values.errors_with_location():
                 self._read_files(values)
-        changed_keys = {key for key in values if values[key] != self._values[key]}
-        changed_keys |= {key for key, old in self._contents.items() if _content(values[key]) != old}
-        set_flags = {*values.settings, *self._values.settings}
-        if changed := sorted(name for name in set_flags if name.replace("-", "_") in changed_keys):
+        if changed := self._changed_flags(values):
             log.warning(
                 "reloaded: restart to apply the changed settings",
                 extra={"settings": ",".join(changed)},
             )
         else:
             log.info("reloaded: no restart is needed")
+
+    def _changed_flags(self, values: FlagValues) -> list[str]:
+        """Return the names of the flags whose value, or whose file's content, has changed."""
+        changed_keys = {key for key in values if values[key] != self._values[key]}
+        changed_keys |= {key for key, old in self._contents.items() if _content(values[key]) != old}
+        set_flags = {*values.settings, *self._values.settings}
+        return sorted(name for name in set_flags if name.replace("-", "_") in changed_keys)
 
 
 def _is_pipe(path: str) -> bool:

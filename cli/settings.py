@@ -72,15 +72,12 @@ class FlagValues(dict[str, Any]):
 
     def with_location(self, message: str) -> str:
         """Add the file, the line and the likely cause to a message that names a flag or a path."""
-        # Find the flags that the message is about, by name or by path.  The first is its subject.
-        names = _FLAG.findall(message)
-        names += [
-            name
-            for name, setting in self.from_file.items()
-            if any(text.startswith("/") and message.startswith(text) for text in setting.texts)
-        ]
-        if names and names[0] in self.settings:
-            message = self.settings[names[0]].with_syntax_hint(message)
+        names = self._flags_mentioned(message)
+        if not names:
+            return message
+        subject = names[0]
+        if subject in self.settings:
+            message = self.settings[subject].with_syntax_hint(message)
         name = next((name for name in names if name in self.from_file), None)
         if name is None:
             return message
@@ -88,9 +85,17 @@ class FlagValues(dict[str, Any]):
         # In a list, point to the line of the longest item that the message quotes.
         quoted = (text for text in setting.texts if text in message)
         location = setting.file_and_line(max(quoted, key=len, default=None))
-        if name == names[0]:
+        if name == subject:
             return f"{location}: {without_logins(message)}"
         return f"{without_logins(message)} ({location} sets {setting.name})"
+
+    def _flags_mentioned(self, message: str) -> list[str]:
+        """Return the flags that `message` names, then the file's flags whose path starts it."""
+        names: list[str] = _FLAG.findall(message)
+        for name, setting in self.from_file.items():
+            if any(text.startswith("/") and message.startswith(text) for text in setting.texts):
+                names.append(name)
+        return names
 
     @contextmanager
     def errors_with_location(self) -> Iterator[None]:

@@ -21,18 +21,23 @@ def table(
 
     Columns are truncated if that makes the lines fit into `width`.
     """
-    lines = [list(columns), *([_format_cell(row.get(f)) for f in columns.values()] for row in rows)]
+    lines = [list(columns)]
+    for row in rows:
+        lines.append([_format_cell(row.get(key)) for key in columns.values()])
     cells = list(zip(*lines, strict=True))
     widths = [max(map(len, column)) for column in cells]
     if width is not None:
         gaps_width = len(GAP) * (len(widths) - 1)
         widths = _shrink_widths(widths, map(_min_column_width, cells), width - gaps_width)
-    return "\n".join(
-        GAP.join(
-            truncate_text(cell, n).ljust(n) for cell, n in zip(line, widths, strict=True)
-        ).rstrip()
-        for line in lines
+    return "\n".join(_join_cells(line, widths) for line in lines)
+
+
+def _join_cells(cells: Iterable[str], widths: Iterable[int]) -> str:
+    """Return one line of a table, with each cell truncated or padded to its column's width."""
+    fitted = (
+        truncate_text(cell, width).ljust(width) for cell, width in zip(cells, widths, strict=True)
     )
+    return GAP.join(fitted).rstrip()
 
 
 def _shrink_widths(widths: list[int], min_widths: Iterable[int], max_total: int) -> list[int]:

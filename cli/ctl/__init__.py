@@ -21,7 +21,7 @@ from attrs import evolve
 
 from etcdmesos.cli import flags as f
 from etcdmesos.cli import tls_flags, value_warnings
-from etcdmesos.cli.settings import Setting
+from etcdmesos.cli.settings import FlagValues, Setting
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
@@ -350,20 +350,10 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     command_index = next(
         (i for i, argument in enumerate(arguments) if argument in _COMMANDS_BY_NAME), None
     )
-    # Without a command, -help and -version apply to the program.  `help TYPO` is an error.
-    if command_index is None and not (asks_for_help and len(arguments) > 1):
-        for flag_name in ("help", "version"):
-            if any(argument.lstrip("-") in (flag_name, flag_name[0]) for argument in arguments):
-                # This prints the help or the version, and exits.
-                f.parse(
-                    PROGRAM,
-                    _program_description(),
-                    FLAGS,
-                    [f"-{flag_name}"],
-                    environment,
-                    ("command",),
-                )
     if command_index is None:
+        is_help_for_unknown_command = asks_for_help and len(arguments) > 1
+        if not is_help_for_unknown_command:
+            _exit_on_help_or_version(arguments, environment)
         raise BadUsage(f"{_unknown_command_message(arguments)} (-help lists them)")
     command = _COMMANDS_BY_NAME[arguments[command_index]]
     command_arguments = [*arguments[:command_index], *arguments[command_index + 1 :]]
@@ -383,20 +373,34 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     from etcdmesos.cli.logs import print_stderr
 
     from .connection import admin_client
-    from .local_scheduler import local_defaults
     from .output import Output
 
-    # If neither -config nor -admin names a scheduler, use the one configured on this machine.
-    if not (command.offline or values["config"] or "admin" in values.settings):
-        for key, value in local_defaults(values["admin"]).items():
-            if key.replace("_", "-") not in values.settings:
-                values[key] = value
+    if not command.offline and not values["config"] and "admin" not in values.settings:
+        _use_local_scheduler(values)
     if command.module != _CHECK:  # `check` includes these warnings in its report
         for warning in value_warnings.about_values(flags, values, value_warnings.IF_EMPTY):
             print_stderr(f"warning: {warning}")
     output = Output(values["output"], environment)
     with values.errors_with_location(), admin_client(values, environment, output) as client:
         command.load_function()(client, values, output)
+
+
+def _exit_on_help_or_version(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
+    """Print the program's help or version and exit, if an argument asks for it."""
+    names = {argument.lstrip("-") for argument in arguments}
+    for name, short_name in (("help", "h"), ("version", "v")):
+        if name in names or short_name in names:
+            # The parser prints the text, and exits.
+            f.parse(PROGRAM, _program_description(), FLAGS, [f"-{name}"], environment, ("command",))
+
+
+def _use_local_scheduler(values: FlagValues) -> None:
+    """Fill the unset connection flags from the scheduler that is configured on this machine."""
+    from .local_scheduler import local_defaults
+
+    for key, value in local_defaults(values["admin"]).items():
+        if key.replace("_", "-") not in values.settings:
+            values[key] = value
 
 
 def _read_file(

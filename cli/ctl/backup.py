@@ -101,12 +101,16 @@ def _backup_table_lines(body: Mapping[str, Any], width: int | None) -> list[Line
     if any(row.get("recipients") for row in rows):
         rows = [{**row, "encrypted": "yes" if row.get("recipients") else "no"} for row in rows]
         columns = {**COLUMNS, "ENCRYPTED": "encrypted"}
-    if len({row.get("framework") or "" for row in rows} - {""}) > 1:
+    frameworks = {row["framework"] for row in rows if row.get("framework")}
+    if len(frameworks) > 1:
         columns = {**columns, "FRAMEWORK": "framework"}
     head, *others = table(rows, columns, width).split("\n")
-    drills = (entry["drill"] for entry in body["backups"] if entry.get("drill"))
-    failed = (f"{drill['backup']} {drill['failure']}" for drill in drills if not drill["passed"])
-    return [Line(head, BOLD), *map(Line, others), *(Line(text, RED) for text in failed)]
+    lines = [Line(head, BOLD), *map(Line, others)]
+    for entry in body["backups"]:
+        drill = entry.get("drill")
+        if drill and not drill["passed"]:
+            lines.append(Line(f"{drill['backup']} {drill['failure']}", RED))
+    return lines
 
 
 def _row(backup: Mapping[str, Any]) -> dict[str, Any]:

@@ -65,7 +65,11 @@ def _is_proxy(values: FlagValues) -> bool:
         misplaced = min(proxy_only, scheduler_only, key=len)
         owner = "proxy" if misplaced is proxy_only else "scheduler"
         raise BadUsage(f"{settings[min(misplaced)].origin()} is only for a {owner}: remove it")
-    return bool(proxy_only) or (not scheduler_only and "proxy" in Path(values["config"]).name)
+    if proxy_only:
+        return True
+    if scheduler_only:
+        return False
+    return "proxy" in Path(values["config"]).name
 
 
 def _scheduler_results(values: FlagValues) -> Iterator[Result]:

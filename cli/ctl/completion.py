@@ -87,28 +87,34 @@ complete -F {function} {program}
 
 def _bash_script(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
     """Return the bash completion script.  `flags` are those that all `commands` accept."""
-    # Flags whose values are completed by the same bash code share one `case` branch.  The script
-    # turns --flag into -flag, so the branches need only that spelling.
-    flags_by_action: dict[str, list[str]] = {}
     command_flags = [flag for command in commands for flag in command.own_flags()]
-    for flag in dict.fromkeys((*flags, *command_flags)):
-        if flag.kind is not f.boolean:
-            flags_by_action.setdefault(_bash_value(program, flag), []).extend(
-                name for name in flag.spellings if not name.startswith("--")
-            )
     return _BASH.format(
         program=program,
         names_of=_LIST_NAMES_FUNCTION.format(
             function=_shell_function_name(program), admin=CONNECTION_FLAGS_REGEX
         ),
         function=_shell_function_name(program),
-        values="\n".join(
-            f"        {'|'.join(names)})\n            {action}return ;;"
-            for action, names in flags_by_action.items()
-        ),
+        values=_bash_value_branches(program, (*flags, *command_flags)),
         commands="\n".join(_bash_command(program, flags, command) for command in commands),
         flags=_flag_names(flags),
         names=" ".join(command.name for command in commands),
+    )
+
+
+def _bash_value_branches(program: str, flags: Sequence[f.Flag]) -> str:
+    """Return the bash `case` branches that complete the values of `flags`.
+
+    Flags whose values are completed by the same code share a branch.
+    """
+    names_by_action: dict[str, list[str]] = {}
+    for flag in dict.fromkeys(flags):
+        if flag.kind is not f.boolean:
+            # The script turns --flag into -flag, so the branches need only that spelling.
+            names = [name for name in flag.spellings if not name.startswith("--")]
+            names_by_action.setdefault(_bash_value(program, flag), []).extend(names)
+    return "\n".join(
+        f"        {'|'.join(names)})\n            {action}return ;;"
+        for action, names in names_by_action.items()
     )
 
 

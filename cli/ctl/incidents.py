@@ -18,11 +18,7 @@ def incidents(client: Client, values: Mapping[str, Any], output: Output) -> None
     """Print all incidents in Markdown or, given an ID, that incident and its events."""
     all_incidents = client.get("incidents")["incidents"]
     if not values["id"]:
-        lines = [line for incident in all_incidents for line in (Line(), *_report_lines(incident))]
-        lines = lines[1:]  # no blank line before the first incident
-        output.show(
-            {"incidents": all_incidents}, lines or [Line("The event history has no incidents.")]
-        )
+        _show_all(all_incidents, output)
         return
     matches = [incident for incident in all_incidents if values["id"] in (incident["id"], LATEST)]
     if not matches:
@@ -35,6 +31,17 @@ def incidents(client: Client, values: Mapping[str, Any], output: Output) -> None
     )
     lines = [*_report_lines(newest), Line(), Line("### Events"), Line(), *event_lines]
     output.show({"incidents": [newest], "events": events}, lines)
+
+
+def _show_all(all_incidents: list[dict[str, Any]], output: Output) -> None:
+    """Print the report of each incident, with blank lines between them."""
+    lines: list[Line] = []
+    for incident in all_incidents:
+        lines += [Line(), *_report_lines(incident)]
+    lines = lines[1:]  # no blank line before the first incident
+    output.show(
+        {"incidents": all_incidents}, lines or [Line("The event history has no incidents.")]
+    )
 
 
 def _report_lines(incident: Mapping[str, Any]) -> Iterator[Line]:

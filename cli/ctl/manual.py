@@ -75,17 +75,21 @@ def _without_fences(lines: Iterable[str]) -> Iterator[str]:
 
 def _section_lines(lines: Iterable[str], anchor: str) -> Iterator[str]:
     """Yield the lines under the anchor's heading, or under the title if `anchor` is empty."""
-    level = 0  # the number of # signs in the wanted heading; 0 until it is found
+    section_level = 0  # until the heading is found
     for line in lines:
-        hashes, _, title = line.partition(" ")
-        if hashes and not hashes.strip("#"):
-            if level and len(hashes) <= level:
+        level, title = _parse_heading(line)
+        if section_level:
+            if 0 < level <= section_level:
                 return
-            if not level and (not anchor or anchor_of(title) == anchor):
-                level = len(hashes)
-                continue
-        if level:
             yield line
+        elif level and (not anchor or anchor_of(title) == anchor):
+            section_level = level
+
+
+def _parse_heading(line: str) -> tuple[int, str]:
+    """Return a Markdown heading's level and title, or (0, "") for any other line."""
+    hashes, _, title = line.partition(" ")
+    return (len(hashes), title) if set(hashes) == {"#"} else (0, "")
 
 
 def anchor_of(title: str) -> str:
@@ -104,12 +108,7 @@ def _paragraphs(lines: Iterator[str], page: str) -> Iterator[str]:
             yield strip_markup(paragraph, page)
             paragraph = ""
         if line.startswith("|"):
-            cells = list(filter(None, map(str.strip, re.split(r"(?<!\\)\|", line)[1:-1])))
-            # A table's header becomes a caption, and its rows a list.  The `---` row is dropped.
-            if not in_table and cells:
-                yield strip_markup(f"{', '.join(cells)}:", page)
-            elif "".join(cells).strip("-"):
-                yield strip_markup(f"- {': '.join(cells)}", page)
+            yield from _plain_table_row(line, page, is_header=not in_table)
         elif line.startswith(_INDENT):
             yield line
         elif line.startswith("#"):
@@ -117,3 +116,13 @@ def _paragraphs(lines: Iterator[str], page: str) -> Iterator[str]:
         elif line:
             paragraph = f"{paragraph} {line.strip()}".strip()
         in_table = line.startswith("|")
+
+
+def _plain_table_row(line: str, page: str, *, is_header: bool) -> Iterator[str]:
+    """Yield a Markdown table's header as a caption, or its row as a list item.  Skip `---` rows."""
+    parts = re.split(r"(?<!\\)\|", line)[1:-1]  # at each | that is not escaped
+    cells = [part.strip() for part in parts if part.strip()]
+    if is_header and cells:
+        yield strip_markup(f"{', '.join(cells)}:", page)
+    elif "".join(cells).strip("-"):
+        yield strip_markup(f"- {': '.join(cells)}", page)

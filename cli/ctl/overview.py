@@ -150,19 +150,24 @@ def _problem_lines(status: Status, now: datetime) -> Iterator[Line]:
     if status["role"] != LEADER:
         yield Line("This scheduler is not active, so it only shows the stored state.", YELLOW)
     yield from map(Line, (status.get("next") or {}).get("details", ()))
+    yield from _finding_lines(status)
+    for leftover in status.get("leftovers", ()):
+        if leftover["state"] in ("awaited", "measuring", "corrupt"):  # the others are findings
+            yield Line(leftover["text"])
+    restores = status["restores"]
+    if restores and _is_recent(restores[-1], now):
+        yield Line(restores[-1]["text"])
+    for standby in status.get("schedulers", ()):
+        if differences := "; ".join(item["text"] for item in standby["differences"]):
+            yield Line(f"the standby on {_scheduler_name(standby)} {differences}", YELLOW)
+
+
+def _finding_lines(status: Status) -> Iterator[Line]:
+    """Yield a line for each detected problem (finding), with the secondary ones last."""
     for finding in sorted(status["findings"], key=lambda item: item["name"] in _SECONDARY_FINDINGS):
         # Skip what the summary states.  It does not mention a read-only alarm that was left on.
         if finding["name"] not in _FINDINGS_IN_SUMMARY or finding["reason"] == "closing_alarm_left":
             yield Line(f"{finding['name']}: {finding['text']}", YELLOW)
-    for leftover in status.get("leftovers", ()):
-        if leftover["state"] in ("awaited", "measuring", "corrupt"):  # the others are findings
-            yield Line(leftover["text"])
-    yield from (
-        Line(restore["text"]) for restore in status["restores"][-1:] if _is_recent(restore, now)
-    )
-    for standby in status.get("schedulers", ()):
-        if differences := "; ".join(item["text"] for item in standby["differences"]):
-            yield Line(f"the standby on {_scheduler_name(standby)} {differences}", YELLOW)
 
 
 def _is_recent(restore: Mapping[str, Any], now: datetime) -> bool:
@@ -208,17 +213,24 @@ def _backup_facts(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
     if backups is None:
         yield "Backups", "off (set -backup-url)"
         return
-    if (newest := backups["newest"]) is not None:
+    newest = backups["newest"]
+    if newest is not None:
         backup_age = age(newest["taken_at"], now)
         yield "Backups", f"the newest is {backup_age} old, at revision {newest['revision']}"
     else:
         yield "Backups", "not listed yet" if backups["count"] is None else "none yet"
-    if (log := backups.get("change_log")) and log["windows"]:
-        *earlier, window = log["windows"]
-        more = f", and {len(earlier)} earlier" if earlier else ""
-        yield "Restorable", f"from {window['since']} to {window['until']}{more}"
-        if seconds := math.ceil(log["unstored_seconds"]):
-            yield "Change log", f"the last {duration(seconds)} of writes are not stored yet"
+    log = backups.get("change_log")
+    if log and log["windows"]:
+        yield from _change_log_facts(log)
+
+
+def _change_log_facts(log: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield (label, text) for the change log's last restorable period, and unstored writes."""
+    *earlier, window = log["windows"]
+    more = f", and {len(earlier)} earlier" if earlier else ""
+    yield "Restorable", f"from {window['since']} to {window['until']}{more}"
+    if seconds := math.ceil(log["unstored_seconds"]):
+        yield "Change log", f"the last {duration(seconds)} of writes are not stored yet"
 
 
 def _security_facts(status: Status) -> Iterator[tuple[str, str]]:
@@ -278,13 +290,12 @@ def _verbose_facts(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
     yield "Role", f"{status['role']}, epoch {status['epoch']}"
     master = status["master"] or "no Mesos master"
     yield "Framework", f"{status['framework_id'] or 'not registered'} at {master}"
-    yield from (("Reseed", reseed["text"]) for reseed in status["reseeds"][-1:])
+    if status["reseeds"]:
+        yield "Reseed", status["reseeds"][-1]["text"]
     # A recent restore is already listed among the problems.
-    yield from (
-        ("Restore", restore["text"])
-        for restore in status["restores"][-1:]
-        if not _is_recent(restore, now)
-    )
+    restores = status["restores"]
+    if restores and not _is_recent(restores[-1], now):
+        yield "Restore", restores[-1]["text"]
 
 
 def member_table(
@@ -314,11 +325,13 @@ def _member_state(status: Status, member: Mapping[str, Any]) -> str:
     if member["serving"]:
         return "serving"
     if status["phase"] == "uninstalling":
-        external = (status.get("outside") or {"members": ()})["members"]
-        return "outside" if member["name"] in external else "ending"
+        external = status.get("outside")
+        return "outside" if external and member["name"] in external["members"] else "ending"
     # Show the member's first problem, or else its pending restart, or else its lifecycle step.
-    finding_names = (f["name"] for f in status["findings"] if f["member"] == member["name"])
-    return str(next(finding_names, "restarting" if member["renewal"] else member["step"]))
+    for finding in status["findings"]:
+        if finding["member"] == member["name"]:
+            return str(finding["name"])
+    return "restarting" if member["renewal"] else str(member["step"])
 
 
 def format_bytes(count: float) -> str:

@@ -151,10 +151,10 @@ def _confirm(client: Client, request: RestoreRequest, values: Values) -> None:
     """
     client.connection.require_token()
     if not must_confirm(values):
-        if request.over_living and (
-            warning := cluster_restore.repeat_warning(client.connection, request)
-        ):
-            print_stderr(warning)
+        if request.over_living:
+            warning = cluster_restore.repeat_warning(client.connection, request)
+            if warning:
+                print_stderr(warning)
         return
     preview = client.dry_run.restore(**asdict(request, recurse=False))
     # If the dry run found no backup, only warn: the real restore lists the backups again and

@@ -86,11 +86,13 @@ def _print_status_changes(
         now = datetime.now(UTC)
         # Compare lines without their seconds, so that a running timer is no change.
         current = {without_seconds(line.text): line for line in stable_lines(message.body, now)}
-        new = (line for text, line in current.items() if text not in previous)
-        stamped = (Line(f"{now.isoformat(timespec='seconds')} {x.text}", x.colour) for x in new)
-        output.show_stream_item(
-            message.body, stamped if previous else [*lines(message.body), Line()]
-        )
+        if previous:
+            timestamp = now.isoformat(timespec="seconds")
+            new = (line for text, line in current.items() if text not in previous)
+            stamped = (Line(f"{timestamp} {line.text}", line.colour) for line in new)
+            output.show_stream_item(message.body, stamped)
+        else:
+            output.show_stream_item(message.body, [*lines(message.body), Line()])
         previous = set(current)
 
 
