@@ -36,9 +36,8 @@ def standard_form(text: str, *, local: bool) -> str:
 
     With `local`, this machine's zone abbreviations are accepted.  Unknown ones raise ValueError.
     """
-    text = " ".join(text.split())
-    matches = (re.fullmatch(form, text, re.ASCII | re.IGNORECASE) for form in _FORMATS)
-    if (match := next(filter(None, matches), None)) is None:
+    match = _match_format(" ".join(text.split()))
+    if match is None:
         return ""
     month, hour = match["month"].lower(), int(match["hour"])
     if month in _MONTHS:
@@ -50,6 +49,14 @@ def standard_form(text: str, *, local: bool) -> str:
     clock = f"{hour:02}:{match['minute']}:{match['second'] or '00'}"
     zone = _resolve_zone((match["zone"] or "").upper(), local=local)
     return f"{match['year']}-{month}-{int(match['day']):02} {clock} {zone}".strip()
+
+
+def _match_format(text: str) -> re.Match[str] | None:
+    """Return the match of the first date format that fits all of `text`, or None."""
+    for form in _FORMATS:
+        if match := re.fullmatch(form, text, re.ASCII | re.IGNORECASE):
+            return match
+    return None
 
 
 def _resolve_zone(name: str, *, local: bool) -> str:

@@ -108,17 +108,21 @@ class StoredEvents:
         # An entry's `position` is that of its first occurrence, so a repeat does not raise it.
         if counts or any(entry.position > self._position for entry in own_entries):
             for entry in sorted(own_entries, key=lambda entry: entry.last_position):
-                if sum(map(len, self._lines.values())) > PIECE_BYTES:
-                    self._write_open_piece()
-                    self._start_new_piece()
-                self._lines[entry.id] = _encode_entry(entry)
-                self._last_event_time = entry.last_time
-                self._position = entry.last_position
-                self._has_unwritten_lines = True
+                self._append(entry)
             self._position = position
         if self._has_unwritten_lines:
             self._write_open_piece()
             self._evict()
+
+    def _append(self, entry: Entry) -> None:
+        """Put `entry` into the history's open piece, or into a new piece if that is full."""
+        if sum(map(len, self._lines.values())) > PIECE_BYTES:
+            self._write_open_piece()
+            self._start_new_piece()
+        self._lines[entry.id] = _encode_entry(entry)
+        self._last_event_time = entry.last_time
+        self._position = entry.last_position
+        self._has_unwritten_lines = True
 
     def _load(self) -> None:
         """Load the stored history into the event log.
@@ -166,27 +170,31 @@ class StoredEvents:
             self._continued_piece = ""
 
     def _evict(self) -> None:
-        """Delete the oldest pieces of the stored history, to keep its age and size limits.
-
-        Operators' commands are spared until they take half of the space.
-        """
+        """Delete the oldest pieces of the stored history, to keep its age and size limits."""
         pieces = self._pieces
         assert pieces is not None
         for name, piece in list(pieces.items()):
             if name != self._open_piece and self._last_event_time - piece.last_event_time > MAX_AGE:
                 self._remove(name)
         while len(pieces) > 1 and sum(piece.size for piece in pieces.values()) > MAX_TOTAL_BYTES:
-            names = list(pieces)
-            spared = list(itertools.takewhile(lambda name: pieces[name].only_commands, names))
-            oldest = names[len(spared)]  # the open piece is the last, and is never spared
-            spared_bytes = sum(pieces[name].size for name in spared)
-            if oldest == self._open_piece or spared_bytes > MAX_TOTAL_BYTES // 2:
-                self._remove(names[0])
-            elif spared and pieces[spared[-1]].size < PIECE_BYTES:
-                # Add the oldest piece's commands to the last spared piece, which has room.
-                self._keep_commands(spared[-1], oldest)
-            else:
-                self._keep_commands(oldest)
+            self._shrink_oldest(pieces)
+
+    def _shrink_oldest(self, pieces: dict[str, _Piece]) -> None:
+        """Free space in the stored history: delete an old piece, or keep only its commands.
+
+        Operators' commands are spared until they take half of the space.
+        """
+        names = list(pieces)
+        spared = list(itertools.takewhile(lambda name: pieces[name].only_commands, names))
+        oldest = names[len(spared)]  # the open piece is the last, and is never spared
+        spared_bytes = sum(pieces[name].size for name in spared)
+        if oldest == self._open_piece or spared_bytes > MAX_TOTAL_BYTES // 2:
+            self._remove(names[0])
+        elif spared and pieces[spared[-1]].size < PIECE_BYTES:
+            # Add the oldest piece's commands to the last spared piece, which has room.
+            self._keep_commands(spared[-1], oldest)
+        else:
+            self._keep_commands(oldest)
 
     def _keep_commands(self, *names: str) -> None:
         """Merge these pieces of the stored history into one, keeping only operators' commands."""

@@ -121,6 +121,22 @@ class _Series:
     logged_at: float
     superseded: bool = False
 
+    def absorbs_repeats(self) -> bool:
+        """Return whether a repeat of the event is only counted, instead of getting a new entry.
+
+        It is, unless another event has superseded this one since.  An event that keeps alternating
+        with another is counted even then.
+        """
+        return not self.superseded or self.entry_count >= MAX_FLAPPING_ENTRIES
+
+    def note_repeat(self, now: float) -> bool:
+        """Record that the event has occurred again, and return whether to log it again."""
+        self.seen_at = now
+        log_again = now - self.logged_at >= LOG_AGAIN_SECONDS
+        if log_again:
+            self.logged_at = now
+        return log_again
+
 
 class EventLog:
     """A bounded, thread-safe log of events, which also tracks operators' unfinished requests."""
@@ -154,21 +170,13 @@ class EventLog:
             position = self._next_position()
             # An event with details (`about`) is never merged: the timeline needs its own time.
             series = None if event.about else self._series.pop(key, None)
-            # Count a repeat, unless another event has superseded this one since.  An event that
-            # keeps alternating with another is counted even then.
-            if series is not None and (
-                not series.superseded or series.entry_count >= MAX_FLAPPING_ENTRIES
-            ):
+            if series is not None and series.absorbs_repeats():
                 entry = self._entries[series.global_id]
                 self._entries[series.global_id] = evolve(
                     entry, count=entry.count + 1, last_time=at, last_position=position
                 )
-                series.seen_at = now
                 self._series[key] = series
-                log_again = now - series.logged_at >= LOG_AGAIN_SECONDS
-                if log_again:
-                    series.logged_at = now
-                return log_again
+                return series.note_repeat(now)
             entry = Entry(
                 id=next(self._numbers),
                 origin=self.origin,

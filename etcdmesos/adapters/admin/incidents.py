@@ -71,16 +71,11 @@ def _summarise_incident(
     """Return one incident as JSON.  `verdicts` are its changes of availability."""
     start = min(map(_state_began_at, verdicts))
     has_ended = _ends_incident(verdicts[-1])
-    first = bisect_left(events, min(start, _event_time(verdicts[0])), key=_event_time)
-    last = (
-        bisect_right(events, _event_time(verdicts[-1]), key=_event_time)
-        if has_ended
-        else len(events)
-    )
-    during = events[first:last]
+    during = _events_during(verdicts, events, start)
     worst = next((event for event in verdicts if _state(event) == _DOWN), verdicts[0])
     # A reseed's or restore's event has "data", a text on which writes may be missing.
-    losses = [str(event["about"]["data"]) for event in during if "data" in event["about"]]
+    recoveries = [event for event in during if "data" in event["about"]]
+    losses = [str(event["about"]["data"]) for event in recoveries]
     intact = "No data was lost." if has_ended else "No data has been discarded so far."
     seconds, exact = _seconds_without_writes(verdicts, now)
     return {
@@ -91,15 +86,31 @@ def _summarise_incident(
         "ended_at": iso(_state_began_at(verdicts[-1])) if has_ended else "",
         "seconds_without_writes": round(seconds, 1),
         "exact": exact,
-        "actions": [
-            {"time": iso(_event_time(event)), "text": event["about"].get("repair") or event["text"]}
-            for event in during
-            if event["about"].get("repair") or event["about"].get("accepted")
-        ],
+        "actions": list(_actions(during)),
         "data": "  ".join(losses) or intact,
-        "data_lost": any(event["warning"] for event in during if "data" in event["about"]),
+        "data_lost": any(event["warning"] for event in recoveries),
         "events": [event["id"] for event in during if event["id"]],
     }
+
+
+def _events_during(verdicts: list[Event], events: Sequence[Event], start: float) -> Sequence[Event]:
+    """Return the events from an incident's `start` to its end, if it has one.
+
+    `verdicts` are its changes of availability, and `events` are sorted by time.
+    """
+    first = bisect_left(events, min(start, _event_time(verdicts[0])), key=_event_time)
+    if not _ends_incident(verdicts[-1]):
+        return events[first:]
+    end = bisect_right(events, _event_time(verdicts[-1]), key=_event_time)
+    return events[first:end]
+
+
+def _actions(events: Sequence[Event]) -> Iterator[dict[str, str]]:
+    """Yield the time and text of each repair, and of each accepted request of an operator."""
+    for event in events:
+        repair = event["about"].get("repair")
+        if repair or event["about"].get("accepted"):
+            yield {"time": iso(_event_time(event)), "text": repair or event["text"]}
 
 
 def _seconds_without_writes(verdicts: list[Event], now: float) -> tuple[float, bool]:
@@ -131,15 +142,19 @@ def _add_lost_writes(summaries: list[dict[str, Any]], events: Sequence[Event]) -
     A former member may return days later, and show which writes were lost.
     """
     for event in events:
-        if event["reason"] == str(Code.WRITES_LOST):
-            earlier = (
-                incident
-                for incident in summaries
-                if incident["started_at"] <= iso(_event_time(event))
-            )
-            with_loss = [incident for incident in earlier if incident["data_lost"]]
-            if with_loss and event["text"] not in with_loss[-1]["data"]:
-                with_loss[-1]["data"] += f"  {event['text']}."
+        if event["reason"] != str(Code.WRITES_LOST):
+            continue
+        incident = _last_data_loss_before(event, summaries)
+        if incident is not None and event["text"] not in incident["data"]:
+            incident["data"] += f"  {event['text']}."
+
+
+def _last_data_loss_before(event: Event, summaries: list[dict[str, Any]]) -> dict[str, Any] | None:
+    """Return the last incident that lost data and had started by the time of `event`, or None."""
+    for incident in reversed(summaries):
+        if incident["started_at"] <= iso(_event_time(event)) and incident["data_lost"]:
+            return incident
+    return None
 
 
 def _markdown_report(incident: Mapping[str, Any], cluster: str) -> str:

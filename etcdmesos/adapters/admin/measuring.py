@@ -22,7 +22,7 @@ from etcdmesos.adapters.admin.posts import Snapshot
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, send_request
 from etcdmesos.adapters.stores.history import HistoryStore
-from etcdmesos.cluster.state.record import Step
+from etcdmesos.cluster.state.record import Member, Step
 from etcdmesos.errors import BadUsage, StoreUnavailable
 from etcdmesos.loggers import get_logger
 from etcdmesos.units import iso
@@ -295,27 +295,33 @@ class LoadMonitor:
             if self._closed.is_set():
                 return
             task_id = member.tasks[-1].id
-            try:
-                deadline = Deadline.from_now(_MEMBER_SECONDS)
-                response = send_request(
-                    member.client_url, "/metrics", deadline, tls_identity=self._tls_identity
-                )
-                text = response.body.decode(errors="replace")
-                _, read_at = self._snapshot()
-                reading = Reading.parse(text, read_at)
-            except (GatewayError, BadUsage, ValueError):
+            reading = self._read_metrics(member)
+            if reading is None:
                 continue  # the probes report why the member does not answer
             self._last_readings[task_id] = reading
-            if (
-                task_id in previous_readings
-                and (load := load_between(previous_readings[task_id], reading)) is not None
-            ):
-                loads.append(load)
-        if (measured := cluster_load(loads)) is not None:
+            if task_id in previous_readings:
+                load = load_between(previous_readings[task_id], reading)
+                if load is not None:
+                    loads.append(load)
+        measured = cluster_load(loads)
+        if measured is not None:
             model, now = self._snapshot()
             with self._lock:
                 for series in self._levels:
                     series.add(model.unix_time(now), measured)
+
+    def _read_metrics(self, member: Member) -> Reading | None:
+        """Fetch and parse the member's /metrics.  Return None if that fails."""
+        try:
+            deadline = Deadline.from_now(_MEMBER_SECONDS)
+            response = send_request(
+                member.client_url, "/metrics", deadline, tls_identity=self._tls_identity
+            )
+            text = response.body.decode(errors="replace")
+            _, read_at = self._snapshot()
+            return Reading.parse(text, read_at)
+        except (GatewayError, BadUsage, ValueError):
+            return None
 
     def load(self) -> None:
         """Load the previous scheduler's measurements.  Without them, the graphs start now."""

@@ -13,6 +13,7 @@ from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, authentica
 from etcdmesos.adapters.mesos.master_reading import Unreadable
 from etcdmesos.adapters.mesos.sandbox_reading import Sandboxes, SandboxFileMissing
 from etcdmesos.cluster.queries.members import external_members
+from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.member_logs import find_log_task
 from etcdmesos.mesos.master_state import virtual_sandbox_path
 
@@ -99,12 +100,7 @@ class MemberLogs:
         model, _now = snapshot()
         task = find_log_task(model, member, before=before)
         if task is None:
-            if member in [external.name for external in external_members(model.record)]:
-                raise Refused(404, f"{member} is an external member: read its logs on its machine")
-            if before:
-                raise Refused(404, f"this scheduler knows of no earlier task of {member[:80]!r}")
-            unknown = model.record.unknown_member_blocker(member[:80])
-            raise Refused(404, unknown or f"{member} has not been launched yet")
+            raise Refused(404, _why_no_task(model.record, member, before=before))
         path = (
             f"{virtual_sandbox_path(model.record.framework_id, task.executor_id)}/{FILES[process]}"
         )
@@ -124,6 +120,15 @@ class MemberLogs:
         finally:
             self._read_slots.release()
         return {"task": task.task, "text": piece.text, "end": piece.end}
+
+
+def _why_no_task(record: Record, member: str, *, before: bool) -> str:
+    """Explain why the member's current task, or with `before` its previous one, was not found."""
+    if member in [external.name for external in external_members(record)]:
+        return f"{member} is an external member: read its logs on its machine"
+    if before:
+        return f"this scheduler knows of no earlier task of {member[:80]!r}"
+    return record.unknown_member_blocker(member[:80]) or f"{member} has not been launched yet"
 
 
 def _is_offset(text: str) -> bool:

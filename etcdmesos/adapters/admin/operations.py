@@ -382,10 +382,12 @@ def _build_event(
             raise BadUsage(f"{name!r} is missing")
         if name in params and not _has_type(params[name], field.type):
             raise BadUsage(f"{name!r} must be {_TYPE_NAMES[str(field.type)]}")
-    values = {name: tuple(v) if type(v) is list else v for name, v in params.items()}
-    values |= {
-        name: parse_moment(params[name]) for name in params if event_fields[name].type == _MOMENT
-    }
+    values = dict(params)
+    for name, value in params.items():
+        if event_fields[name].type == _MOMENT:
+            values[name] = parse_moment(value)
+        elif type(value) is list:
+            values[name] = tuple(value)
     return kind(number=number, by=by, **values)
 
 

@@ -103,11 +103,8 @@ class CatalogueReader:
         # Treat an unreadable snapshot as missing, so that its backup counts as broken.
         snapshots -= _backups_with(SNAPSHOT_SUFFIX, unreadable) & manifests
         # The listing of an HTTP target may name deleted files.
-        manifests -= {
-            backup_name_of_file(file_name, MANIFEST_SUFFIX)
-            for file_name, read_error in unreadable.items()
-            if isinstance(read_error, NotThere)
-        }
+        deleted = [file for file, error in unreadable.items() if isinstance(error, NotThere)]
+        manifests -= _backups_with(MANIFEST_SUFFIX, deleted)
         decoded = [file.decoded for file in files.values()]
         readable = [document for document in decoded if isinstance(document, Manifest)]
         access_errors = [error for error in unreadable.values() if isinstance(error, Withheld)]
@@ -130,42 +127,41 @@ class CatalogueReader:
         It is stale if it lacks more than a few files, or has one that is unreadable now.
         """
         cache = self._cache
-        backups = _sorted_newest_first(_backups_with(MANIFEST_SUFFIX, self.listed_files))
-        newest = set(self._metadata_files(_newest_per_framework(backups)))
-        # Leave out the newest backups' files, and the results of drills that found a fault.
-        files = {
-            name: content
-            for name, (content, decoded) in cache.files.items()
-            if name not in newest
-            and (isinstance(decoded, Manifest) or decoded.passed_with_intact_log)
-        }
+        files = self._files_to_index()
         indexed = cache.indexed if index.INDEX in self.listed_files else frozenset()
         lacks_many_files = len(files.keys() - indexed) > MAX_UNINDEXED_FILES
-        if lacks_many_files or not indexed.isdisjoint(cache.unreadable):
+        has_unreadable_file = not indexed.isdisjoint(cache.unreadable)
+        if lacks_many_files or has_unreadable_file:
             try:
                 self._target.write(index.INDEX, index.encode(files))
                 cache.indexed = frozenset(files)
             except TargetFailed as error:
                 log.info("the index of backups was not written", extra={"reason": str(error)})
 
+    def _files_to_index(self) -> dict[str, bytes]:
+        """Return the cached manifests and faultless drill results of all but the newest backups."""
+        backups = _sorted_newest_first(_backups_with(MANIFEST_SUFFIX, self.listed_files))
+        newest = set(self._metadata_files(_newest_per_framework(backups)))
+        files = {}
+        for name, (content, decoded) in self._cache.files.items():
+            if name in newest:
+                continue
+            if isinstance(decoded, Manifest) or decoded.passed_with_intact_log:
+                files[name] = content
+        return files
+
     def _load(
         self, backups: Collection[str], recheck: Recheck | None
     ) -> tuple[dict[str, _File], dict[str, Unreadable]]:
         """Return these backups' manifests and drill results, and the errors of unreadable ones.
 
-        Each file comes from memory, else from the index, else from the backup target.  Some always
-        come from the target: the manifests that `recheck` names, or without `recheck`, the files of
-        each framework's newest backup.
+        Each file comes from memory, else from the index, else from the backup target.
         """
         in_order = _sorted_newest_first(backups)
         wanted = list(self._metadata_files(in_order))
         known: dict[str, _File | Unreadable] = {**self._cache.files, **self._cache.unreadable}
-        to_reread = self._files_to_retry(recheck)
-        if recheck is None:
-            to_reread.update(self._metadata_files(_newest_per_framework(in_order)))
-        else:
-            to_reread.update(name + MANIFEST_SUFFIX for name in recheck.manifests)
-        uncached = [file for file in wanted if not (file in known or file in to_reread)]
+        to_reread = self._files_to_reread(in_order, recheck)
+        uncached = [file for file in wanted if file not in known and file not in to_reread]
         known |= self._from_index(uncached)
         to_download = [file for file in wanted if file in to_reread or file not in known]
         known |= self._from_target(to_download)
@@ -174,6 +170,18 @@ class CatalogueReader:
             {file: result for file, result in results if isinstance(result, _File)},
             {file: result for file, result in results if not isinstance(result, _File)},
         )
+
+    def _files_to_reread(self, in_order: Sequence[str], recheck: Recheck | None) -> set[str]:
+        """Return the files that must come from the backup target, even if they are cached.
+
+        `in_order` has the names of all backups, newest first.
+        """
+        to_reread = self._files_to_retry(recheck)
+        if recheck is None:
+            to_reread.update(self._metadata_files(_newest_per_framework(in_order)))
+        else:
+            to_reread.update(name + MANIFEST_SUFFIX for name in recheck.manifests)
+        return to_reread
 
     def _files_to_retry(self, recheck: Recheck | None) -> set[str]:
         """Return the unreadable files to retry: all, or the newest few in a partial recheck."""

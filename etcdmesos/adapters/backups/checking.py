@@ -104,17 +104,20 @@ class Checker:
         recheck = Recheck(manifests=backups, snapshots=backups if self._lists_deleted else newest)
         catalogue = self._reader.read(self._wall_clock(), recheck)
         folders = backups if command.with_log else ()
-        # If listings may name deleted files, open some segments to see that they still exist.
         if self._lists_deleted:
             for folder in folders:
-                extents = listings.listed_extents(folder)
-                for extent in round_robin(extents, self._round, SEGMENTS_OPENED_PER_CHECK):
-                    self._read_segment_start(folder, extent)
+                self._open_sample_segments(folder, listings)
         fault = self._find_fault(command, catalogue, listings)
         self._round += 1
         return RestorableChecked(
             catalogue=catalogue, logs=listings.contiguous_ranges(folders), fault=fault
         )
+
+    def _open_sample_segments(self, folder: str, listings: _SegmentListings) -> None:
+        """Open some segments to see that they exist, because listings may name deleted files."""
+        extents = listings.listed_extents(folder)
+        for extent in round_robin(extents, self._round, SEGMENTS_OPENED_PER_CHECK):
+            self._read_segment_start(folder, extent)
 
     def _find_fault(
         self, command: CheckRestorable, catalogue: Catalogue, listings: _SegmentListings

@@ -115,7 +115,8 @@ def trial_restore(
             raise NotRestorable(str(error).removeprefix(f"{manifest.name} ")) from None
 
     with _restored_etcd(fetch, manifest.size, tools, cancelled) as (scratch, fetch_seconds):
-        if scratch.revision < (expected := max(manifest.revision, log_revision)):
+        expected = max(manifest.revision, log_revision)
+        if scratch.revision < expected:
             raise NotRestorable(f"has revision {scratch.revision} instead of {expected}")
         hash_compared = _verify_hash(scratch.hasher, manifest.data_hash)
         log_hash = repository.log.newest_hash(manifest.name, log_revision) if log_revision else None
@@ -216,13 +217,11 @@ def _verify_hash(hasher: Hasher, expected: DataHash | None) -> bool:
         if is_compacted(str(error)):
             return False
         raise
+    if actual == expected:
+        return True
     # A difference counts only if both hashes cover the same revisions and can be trusted.
-    if (
-        actual == expected
-        or actual.revision_range != expected.revision_range
-        or hasher.is_unreliable(actual)
-    ):
-        return actual == expected
+    if actual.revision_range != expected.revision_range or hasher.is_unreliable(actual):
+        return False
     raise NotRestorable(
         f"differs from the members' data: its hash at revision {expected.revision} is "
         f"{actual.value}, but a majority reported {expected.value}"

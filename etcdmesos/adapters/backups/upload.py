@@ -272,15 +272,20 @@ def _write_file(path: Path, source: _BlockReader, size: int, limits: Limits) -> 
             os.fsync(stream.fileno())
         partial.replace(path)
     except OSError as error:
-        reason = os.strerror(error.errno).lower() if error.errno else type(error).__name__
-        if isinstance(error, PermissionError):
-            reason += f" for user {_user_name()}, which this member runs as"
-        if isinstance(error, FileNotFoundError):
-            reason += ": do this agent and the scheduler share this folder?"
-        raise UploadFailed(f"writing to {path.parent}: {reason}") from error
+        raise UploadFailed(f"writing to {path.parent}: {_describe_write_error(error)}") from error
     finally:
         with contextlib.suppress(OSError):
             partial.unlink(missing_ok=True)
+
+
+def _describe_write_error(error: OSError) -> str:
+    """Return why a snapshot could not be written to the backup folder, with the likely cause."""
+    reason = os.strerror(error.errno).lower() if error.errno else type(error).__name__
+    if isinstance(error, PermissionError):
+        reason += f" for user {_user_name()}, which this member runs as"
+    if isinstance(error, FileNotFoundError):
+        reason += ": do this agent and the scheduler share this folder?"
+    return reason
 
 
 def _user_name() -> str:

@@ -140,13 +140,7 @@ class Authority:
             raise BadUsage(
                 f"-ca-cert-file={certificate_file}: a certificate in it is damaged"
             ) from None
-        try:
-            key_pem = read_private_key(key_file, f"-ca-key-file={key_file}")
-            key = serialization.load_pem_private_key(key_pem, None)
-        except (ValueError, UnsupportedAlgorithm):
-            raise BadUsage(f"-ca-key-file={key_file}: has no usable key") from None
-        if not isinstance(key, PrivateKey):
-            raise BadUsage(f"-ca-key-file={key_file}: must be an ECDSA or an RSA key")
+        key = _read_ca_key(key_file)
         matching = [ca for ca in trusted if ca.public_key() == key.public_key()]
         if not matching:
             raise BadUsage(f"-ca-key-file={key_file}: does not match {certificate_file}")
@@ -271,6 +265,18 @@ class Authority:
         except x509.ExtensionNotFound:
             return x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
         return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own.value)
+
+
+def _read_ca_key(key_file: str) -> PrivateKey:
+    """Load the CA's private key.  Raises BadUsage, which names the file but never the key."""
+    try:
+        key_pem = read_private_key(key_file, f"-ca-key-file={key_file}")
+        key = serialization.load_pem_private_key(key_pem, None)
+    except (ValueError, UnsupportedAlgorithm):
+        raise BadUsage(f"-ca-key-file={key_file}: has no usable key") from None
+    if not isinstance(key, PrivateKey):
+        raise BadUsage(f"-ca-key-file={key_file}: must be an ECDSA or an RSA key")
+    return key
 
 
 def _fingerprint(certificate: x509.Certificate) -> str:

@@ -77,13 +77,7 @@ def cluster_client(
 
     `timeout` is in seconds, for each request.  Raises NoAddress, and BadUsage for an invalid URL.
     """
-    addresses: list[tuple[str, int]] = []
-    for url in client_urls:
-        try:
-            resolved = socket.getaddrinfo(*host_and_port(url), socket.AF_INET, socket.SOCK_STREAM)
-        except OSError:
-            continue
-        addresses += [(str(address[0]), int(address[1])) for *_, address in resolved]
+    addresses = _ipv4_addresses(client_urls)
     if not addresses:
         raise NoAddress(f"no IPv4 address is known for any of {', '.join(client_urls)}")
     with client_arguments(client_urls[0], tls_identity, _CLUSTER_CHANNEL_OPTIONS) as arguments:
@@ -108,6 +102,18 @@ def cluster_client(
     stub = etcd3.etcdrpc.WatchStub(channel)
     client.watcher = Watcher(stub, timeout=timeout, metadata=REQUIRE_LEADER)
     return client
+
+
+def _ipv4_addresses(client_urls: Sequence[str]) -> list[tuple[str, int]]:
+    """Resolve the URLs to (IPv4 address, port) pairs.  Skip those that cannot be resolved."""
+    addresses: list[tuple[str, int]] = []
+    for url in client_urls:
+        try:
+            resolved = socket.getaddrinfo(*host_and_port(url), socket.AF_INET, socket.SOCK_STREAM)
+        except OSError:
+            continue
+        addresses += [(str(address[0]), int(address[1])) for *_, address in resolved]
+    return addresses
 
 
 def _grpc_target(addresses: Sequence[tuple[str, int]]) -> tuple[str, int]:
@@ -274,13 +280,7 @@ def list_members(client_url: str, timeout: float, tls_identity: IdentityProvider
     rpc = etcd3.etcdrpc
     with member_client(client_url, timeout, tls_identity) as client:
         try:
-            try:
-                # This linearizable read only proves that the member is in contact with a quorum.
-                client.kvstub.Range(rpc.RangeRequest(key=b"\0", count_only=True), timeout)
-            except grpc.RpcError as error:
-                # etcd checks permissions only after a quorum has confirmed the read.
-                if not is_access_denied(error.details() or ""):
-                    raise
+            _confirm_quorum(client, timeout)
             response = client.clusterstub.MemberList(
                 rpc.MemberListRequest(linearizable=True), timeout
             )
@@ -302,3 +302,13 @@ def list_members(client_url: str, timeout: float, tls_identity: IdentityProvider
         # This tells the caller that other requests may be denied, although the list was read.
         refusal="authentication is enabled",
     )
+
+
+def _confirm_quorum(client: etcd3.Etcd3Client, timeout: float) -> None:
+    """Prove with a linearizable read that the member reaches a quorum.  Raises grpc.RpcError."""
+    try:
+        client.kvstub.Range(etcd3.etcdrpc.RangeRequest(key=b"\0", count_only=True), timeout)
+    except grpc.RpcError as error:
+        # etcd checks permissions only after a quorum has confirmed the read.
+        if not is_access_denied(error.details() or ""):
+            raise

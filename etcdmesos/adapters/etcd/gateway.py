@@ -376,17 +376,21 @@ def _decode_response(status: int, body: bytes) -> dict[str, Any]:
         remedy = "etcd-mesos-ctl client-cert creates one without it"
         raise CommonNameRejected(Outcome.REFUSED, f"{COMMON_NAME_ERROR}: {remedy}")
     if not isinstance(response, dict):
-        # A proxy's 502 says nothing about what happened behind it.
-        outcome = Outcome.UNKNOWN if status >= 500 else Outcome.NOT_ETCD
-        raise GatewayError(outcome, f"HTTP status {status}, not an etcd response")
+        raise _not_etcd_error(status)
     if status == 200:
         return response
     code = response.get("code")
     message = str(response.get("message") or response.get("error") or "")
     if not isinstance(code, int) or not message:
-        outcome = Outcome.UNKNOWN if status >= 500 else Outcome.NOT_ETCD
-        raise GatewayError(outcome, f"HTTP status {status}, not an etcd response")
+        raise _not_etcd_error(status)
     raise error_of_etcd(code, message)
+
+
+def _not_etcd_error(status: int) -> GatewayError:
+    """Return the error for an HTTP response that does not have etcd's format."""
+    # A proxy's 502 says nothing about what happened behind it.
+    outcome = Outcome.UNKNOWN if status >= 500 else Outcome.NOT_ETCD
+    return GatewayError(outcome, f"HTTP status {status}, not an etcd response")
 
 
 def error_of_etcd(code: int, message: str) -> GatewayError:

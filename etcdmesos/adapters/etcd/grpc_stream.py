@@ -172,12 +172,18 @@ class _Reader:
             offset = end
         del frames[:offset]
         self._unsent += self._http2.data_to_send()
-        # h2 has not seen the DATA frames, so reopen the connection's and the stream's window here.
         if consumed_bytes:
-            increment = consumed_bytes.to_bytes(4)
-            for stream in (0, STREAM_ID):
-                header = _FRAME.pack(len(increment) << 8 | _WINDOW_UPDATE, 0, stream)
-                self._unsent += header + increment
+            self._reopen_windows(consumed_bytes)
+
+    def _reopen_windows(self, consumed_bytes: int) -> None:
+        """Queue HTTP/2 WINDOW_UPDATE frames for the connection (stream 0) and for the stream.
+
+        h2 does not send them, because it has not seen the DATA frames.
+        """
+        increment = consumed_bytes.to_bytes(4)
+        for stream in (0, STREAM_ID):
+            header = _FRAME.pack(len(increment) << 8 | _WINDOW_UPDATE, 0, stream)
+            self._unsent += header + increment
 
     def _handle_control_frame(self, frame: bytes) -> None:
         """Pass an HTTP/2 frame to the h2 library.  Raises StreamFailed if it ends the stream."""

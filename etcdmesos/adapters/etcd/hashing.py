@@ -206,12 +206,7 @@ def hash_members(
     revisions that it covers.  A member is skipped if hashing would block its writes for more than
     `max_stall_seconds`.
     """
-    skipped: dict[str, str] = {}
-    for name, member in members.items():
-        try:
-            member.warm_up(max_stall_seconds)
-        except GatewayError as error:
-            skipped[name] = str(error)
+    skipped = _warm_up_each(members, max_stall_seconds)
     ready = {name: member for name, member in members.items() if name not in skipped}
     # Try again if a compaction has removed the revision, or the hashes' scopes differ.
     for _ in range(ROUNDS):
@@ -231,6 +226,17 @@ def hash_members(
         return {}, {}, dict.fromkeys(members, "a compaction may be in progress")
     comparable = not failures and len(scopes) == 1
     return hashes, read_positions(ready, with_compacted=not comparable), {**skipped, **failures}
+
+
+def _warm_up_each(members: Mapping[str, Hasher], max_stall_seconds: float) -> dict[str, str]:
+    """Prepare each member for hashing, and return the errors of those to skip, by name."""
+    skipped: dict[str, str] = {}
+    for name, member in members.items():
+        try:
+            member.warm_up(max_stall_seconds)
+        except GatewayError as error:
+            skipped[name] = str(error)
+    return skipped
 
 
 def read_positions(members: Mapping[str, Hasher], *, with_compacted: bool) -> dict[str, Position]:

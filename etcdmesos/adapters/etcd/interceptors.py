@@ -182,12 +182,14 @@ class LoginInterceptor(
             try:
                 self._token = self._authenticate()
             except grpc.RpcError as error:
-                if not is_auth_disabled_error(error.details() or ""):
-                    if is_access_denied(error.details() or ""):
-                        self._login_error = error
-                        self._pause_until = time.monotonic() + LOGIN_PAUSE_SECONDS
-                    raise
-                self._token = ""  # Authentication is disabled, so no token is needed.
+                details = error.details() or ""
+                if is_auth_disabled_error(details):
+                    self._token = ""  # no token is needed
+                    return
+                if is_access_denied(details):
+                    self._login_error = error
+                    self._pause_until = time.monotonic() + LOGIN_PAUSE_SECONDS
+                raise
 
     def _drop_token(self, token: str) -> None:
         """Stop using `token` after a timeout, which the token may have caused.

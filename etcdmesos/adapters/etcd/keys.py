@@ -146,8 +146,9 @@ class KeyClient:
             try:
                 return self._members[0].call(f"/v3/kv/{method}", request)
             except GatewayError as error:
-                is_permanent = error.outcome in (Outcome.REFUSED, Outcome.NOT_ETCD)
-                if (is_permanent and _BUSY_ERROR not in str(error)) or time.monotonic() > deadline:
+                is_rejected = error.outcome in (Outcome.REFUSED, Outcome.NOT_ETCD)
+                is_permanent = is_rejected and _BUSY_ERROR not in str(error)
+                if is_permanent or time.monotonic() > deadline:
                     raise
             request = retry or request
             self._members.rotate(-1)
@@ -232,16 +233,13 @@ def write_differences(
     for batch in transaction_batches(differences):
         skipped = [] if dry_run else keys.put_back(batch)
         for difference in batch:
-            if difference in skipped:
-                category = (
-                    progress.too_large
-                    if difference.key in keys.too_large
-                    else progress.changed_meanwhile
-                )
-                category.add(difference.key)
-                continue
-            progress.written[difference.kind].add(difference.key)
-            if difference.loses_lease:
-                progress.unleased.add(difference.key)
+            if difference not in skipped:
+                progress.written[difference.kind].add(difference.key)
+                if difference.loses_lease:
+                    progress.unleased.add(difference.key)
+            elif difference.key in keys.too_large:
+                progress.too_large.add(difference.key)
+            else:
+                progress.changed_meanwhile.add(difference.key)
         on_progress(progress)
     return progress

@@ -100,10 +100,10 @@ class EtcdUser:
                 self._renew_token(authenticate, None, seconds)
             return call(self._token)
         except GatewayError as error:
-            if error.outcome is Outcome.UNKNOWN and not error.lacks_access:
-                # The member may be blocked on a token that it does not know.
-                self._token = ""
             if not error.lacks_access:
+                if error.outcome is Outcome.UNKNOWN:
+                    # The member may be blocked on a token that it does not know.
+                    self._token = ""
                 raise
             if time.monotonic() < self._pause_until:  # etcd has just rejected the credentials
                 raise self._login_error from error

@@ -173,14 +173,7 @@ class ChangeRecorder:
             ranges_by_backup[previous.name] = merge_extents(previous_extents)
             reached = last_reachable_revision(extents, base.revision)
             present = set(extents)
-            # Copy only the segments that are known to be encrypted for the current keys.  The
-            # revisions of the others are read from etcd again.
-            same_keys = encryption_fault(previous, command.public_keys, None) is None
-            own_writes = (
-                self._written_extents if self._public_keys == command.public_keys else set()
-            )
-            copyable = previous_extents if same_keys else sorted(own_writes & set(previous_extents))
-            for extent in copyable:
+            for extent in self._copyable(previous, previous_extents, command.public_keys):
                 if extent.last > reached and extent not in present:
                     with contextlib.suppress(NotThere):
                         log.copy(extent, previous.name, base.name)
@@ -196,6 +189,20 @@ class ChangeRecorder:
             logs=ranges_by_backup,
             segments=len(extents),
         )
+
+    def _copyable(
+        self, backup: Manifest, extents: Sequence[Extent], public_keys: tuple[str, ...]
+    ) -> Sequence[Extent]:
+        """Return those of the backup's segments that are known to be encrypted for `public_keys`.
+
+        The revisions of the others are read from etcd again.
+        """
+        if encryption_fault(backup, public_keys, None) is None:
+            return extents
+        if self._public_keys == public_keys:
+            # This recorder has used these keys for the segments that it wrote.
+            return sorted(self._written_extents & set(extents))
+        return ()
 
     def _store(self, command: StoreSegment, log: ChangeLog) -> Event:
         """Upload the oldest unstored revisions in memory as one segment of the change log."""

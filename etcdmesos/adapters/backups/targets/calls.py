@@ -117,19 +117,31 @@ def open_response(
                 return
             error_body = response.body(MAX_RESPONSE_BYTES)
     except RequestFailed as error:
-        # A silent server is worth a retry only if it has answered recently.
-        silent = isinstance(error, NotConnected) or isinstance(error.__cause__, TimeoutError)
-        dead = silent and _answered_at.get(server, -math.inf) < began - ALIVE_SECONDS
-        permanent = dead or isinstance(error, BadResponse)
-        raise (TargetFailed if permanent else TargetBusy)(f"{action}: {error}") from error
+        error_type = TargetBusy if _is_worth_retrying(error, server, began) else TargetFailed
+        raise error_type(f"{action}: {error}") from error
     if on_refusal:
         on_refusal(response, error_body)
-    reason = (
-        explain(error_body) or _describe_redirect(response) or advice_for_status(response.status)
-    )
+    raise _error_for_status(action, response, explain(error_body))
+
+
+def _is_worth_retrying(error: RequestFailed, server: str, began: float) -> bool:
+    """Return whether to repeat a request that was sent to `server` at `began`, and failed."""
+    if isinstance(error, BadResponse):
+        return False
+    if isinstance(error, NotConnected) or isinstance(error.__cause__, TimeoutError):
+        # A silent server is worth a retry only if it has answered recently.
+        return _answered_at.get(server, -math.inf) >= began - ALIVE_SECONDS
+    return True
+
+
+def _error_for_status(action: str, response: Response, explanation: str) -> TargetFailed:
+    """Return the exception for an error response.  `explanation` is from its body, or empty."""
+    reason = explanation or _describe_redirect(response) or advice_for_status(response.status)
     message = f"{action}: refused with {response.status}" + (f" ({reason})" if reason else "")
+    if is_retryable(response.status, reason):
+        return TargetBusy(message)
     error_type = {403: Withheld, 404: NotThere}.get(response.status, TargetFailed)
-    raise (TargetBusy if is_retryable(response.status, reason) else error_type)(message)
+    return error_type(message)
 
 
 def call(
@@ -240,12 +252,11 @@ class _Download:
             headers = {"Range": f"bytes={self._size - 1}-"} if ranged else {}
             try:
                 with get(headers, backoff.limits()) as response:
-                    resume = (
-                        self._resume_from_range
-                        if ranged and response.status == 206
-                        else self._resume_from_start
-                    )
-                    for block in filter(None, resume(response)):
+                    if ranged and response.status == 206:
+                        remaining = self._resume_from_range(response)
+                    else:
+                        remaining = self._resume_from_start(response)
+                    for block in filter(None, remaining):
                         self._size += len(block)
                         self._checksum = zlib.crc32(block, self._checksum)
                         backoff.note_progress()

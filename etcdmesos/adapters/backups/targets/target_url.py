@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, cast
-from urllib.parse import quote, unquote, urlsplit
+from urllib.parse import SplitResult, quote, unquote, urlsplit
 
 from attrs import evolve, field, frozen
 
@@ -75,22 +75,27 @@ class TargetUrl:
             if parts.netloc not in ("", "localhost") or not path:
                 raise BadUsage("must be file:///path, a folder that the scheduler and agents share")
             return cls(scheme="file", host="", path=path)
-        if not parts.hostname:
-            raise BadUsage("has no host" if parts.scheme != "s3" else "has no bucket name")
-        if "," in parts.hostname:
-            raise BadUsage("has several hosts, which only hdfs:// supports")
-        if parts.scheme == "s3" and port:
+        host = _host_of(parts, port, other_namenodes)
+        return cls(scheme=parts.scheme, host=host, path=path, user=unquote(parts.username or ""))
+
+
+def _host_of(parts: SplitResult, port: int | None, other_namenodes: Iterable[str]) -> str:
+    """Return a URL's S3 bucket, HDFS NameNodes or HTTP server.  Raises BadUsage."""
+    if not parts.hostname:
+        raise BadUsage("has no bucket name" if parts.scheme == "s3" else "has no host")
+    if "," in parts.hostname:
+        raise BadUsage("has several hosts, which only hdfs:// supports")
+    if parts.scheme == "s3":
+        if port:
             raise BadUsage(
                 "s3:// takes a bucket name: set the server with -backup-s3-endpoint or "
                 "-restore-s3-endpoint"
             )
-        name = bracket_ipv6(parts.hostname)
-        host = f"{name}:{port}" if port else name
-        if parts.scheme == "s3":
-            host = parts.netloc  # outside of AWS, buckets may have capital letters
-        if parts.scheme == "hdfs":
-            host = ",".join([f"{name}:{port or NAMENODE_PORT}", *other_namenodes])
-        return cls(scheme=parts.scheme, host=host, path=path, user=unquote(parts.username or ""))
+        return parts.netloc  # outside of AWS, buckets may have capital letters
+    name = bracket_ipv6(parts.hostname)
+    if parts.scheme == "hdfs":
+        return ",".join([f"{name}:{port or NAMENODE_PORT}", *other_namenodes])
+    return f"{name}:{port}" if port else name
 
 
 def _split_namenodes(text: str) -> tuple[str, list[str]]:
