@@ -142,6 +142,11 @@ def backup_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     drill = after.drills.last
     if drill is not None and drill is not before.drills.last:
         yield f"{drill.backup} {drill.result}", not drill.passed_with_intact_log
+    yield from _backup_command_results(before, after)
+
+
+def _backup_command_results(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
+    """Yield (text, is_warning) if a backup has been completed, has failed, or has been deleted."""
     old_view = before.backups
     view = after.backups
     if old_view is view:

@@ -37,7 +37,11 @@ def certificate_warnings(model: Model, now: float) -> Iterator[Reason]:
     if tls.until < unix_now + CA_WARNING_LIFETIMES * tls.lifetime:
         code = Code.AUTHORITY_EXPIRED if ca_expired else Code.AUTHORITY_EXPIRES
         yield Reason(code, until=iso(tls.until))
-    # Members with the same problem share one warning, which names the earliest expiry.
+    yield from _member_certificate_warnings(model, tls, now)
+
+
+def _member_certificate_warnings(model: Model, tls: TlsSettings, now: float) -> Iterator[Reason]:
+    """Yield one warning per certificate problem, with its members and their earliest expiry."""
     expiries_by_code: dict[Code, dict[str, float]] = {}
     for member in model.record.members:
         for code, until in _member_expiries(model, member, tls, now):

@@ -14,7 +14,7 @@ from etcdmesos.cluster.closing.stages import users_check_pending, writes_may_con
 from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm
 from etcdmesos.cluster.queries.health import assess, health_unknown
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.state.closure import ClosureStage
+from etcdmesos.cluster.state.closure import Closure, ClosureStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.units import iso
@@ -53,7 +53,6 @@ def closure_reason(model: Model, now: float) -> Reason | None:
 def _stage_failure(model: Model, now: float) -> str:
     """Return why `close` (stop all writes) or `reopen` is stuck, or "" if nothing has failed."""
     closure = model.record.closure
-    log = model.follower
     health = assess(model, now)
     assert closure is not None
     if closure.stage in (ClosureStage.STOPPING, ClosureStage.RESUMING):
@@ -66,8 +65,17 @@ def _stage_failure(model: Model, now: float) -> str:
         if writes_may_continue(model, now):
             return "raising the alarm again, because a member lacks it"
         return ""
-    # In the remaining stages, the change log must store the last writes or remove its "closed"
-    # mark.  The log needs a backup to continue from, its `base`.
+    return _change_log_failure(
+        model, writes_were_stopped=writes_were_stopped, serving=health.serving
+    )
+
+
+def _change_log_failure(model: Model, *, writes_were_stopped: bool, serving: bool) -> str:
+    """Return why the change log cannot store the last writes or remove its "closed" mark, or "".
+
+    The log needs a backup to continue from, its `base`.
+    """
+    log = model.follower
     if not model.settings.change_log_interval:
         return NO_CHANGE_LOG_MESSAGE
     if log.store_failure:
@@ -76,7 +84,7 @@ def _stage_failure(model: Model, now: float) -> str:
     if needs_backup and model.backups.failures:
         return f"the backup failed: {model.backups.failure}"
     no_member_to_watch = log.cluster.member is None
-    if no_member_to_watch or (needs_backup and not health.serving):
+    if no_member_to_watch or (needs_backup and not serving):
         return "too few members answer"
     return f"the changes cannot be read: {log.read_failure}" if log.read_failure else ""
 
@@ -111,22 +119,24 @@ def closure_history(before: Model, after: Model, now: float) -> Iterator[History
             f"not closed: {refusal}" if refusal else f"reopened; {TWO_CLUSTERS_WARNING}"
         )
         return
-    if (
-        old_closure is not None
-        and old_closure.closed_revision
-        and closure.stage is ClosureStage.STORING
-    ):
-        # Writes had been stopped, yet there is more to store.
-        if closure.revision > old_closure.revision:
-            change = "writes were accepted"
-        else:
-            change = new_backup_reason(after.follower) or "data has changed"
-        yield _closure_warning(
-            f"{change} after the cluster was closed at revision {old_closure.revision}; any "
-            "cluster already restored from it lacks these changes"
-        )
+    if old_closure is not None:
+        yield from _late_change_warnings(after, old_closure, closure)
     if (reason := closure_reason(after, now)) is not None:
         yield HistoryEntry(kind=HistoryKind.CLOSURE, text=str(reason), reason=str(reason.code))
+
+
+def _late_change_warnings(model: Model, old: Closure, new: Closure) -> Iterator[HistoryEntry]:
+    """Yield a warning if there are more changes to store although writes had been stopped."""
+    if not old.closed_revision or new.stage is not ClosureStage.STORING:
+        return
+    if new.revision > old.revision:
+        change = "writes were accepted"
+    else:
+        change = new_backup_reason(model.follower) or "data has changed"
+    yield _closure_warning(
+        f"{change} after the cluster was closed at revision {old.revision}; any "
+        "cluster already restored from it lacks these changes"
+    )
 
 
 def _closure_warning(text: str) -> HistoryEntry:

@@ -63,8 +63,8 @@ from etcdmesos.cluster.status.starts import (
 )
 from etcdmesos.cluster.status.timelines import earlier_cluster_warnings
 from etcdmesos.etcd.errors import is_certificate_error
-from etcdmesos.etcd.members import UNKNOWN_MEMBER_ID
-from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.etcd.members import UNKNOWN_MEMBER_ID, Alarm
+from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.units import iso
 
 MAX_APPLY_LAG_ENTRIES = 5000
@@ -210,8 +210,9 @@ def _non_serving_voter_findings(model: Model, health: Assessment, now: float) ->
             continue
         if leader_is_moving and is_up(model, member, now):
             continue  # it may not have learned of the new leader yet
-        if not (health.serving and is_absent_as_planned(model, member, now)):
-            yield diagnose_member(model, member, now)
+        if health.serving and is_absent_as_planned(model, member, now):
+            continue
+        yield diagnose_member(model, member, now)
 
 
 def _unreachable_agent_findings(model: Model, health: Assessment) -> Iterator[Finding]:
@@ -251,27 +252,10 @@ def diagnose_member(model: Model, member: Member, now: float) -> Finding:
     """Return the finding that explains why the member does not serve."""
     name = member.name
     view = model.member_view(member.name)
-    task_statuses = statuses(model, member)
-    # Use the newest task that is not dead, or else the newest task.
-    status = next(
-        (task for task in reversed(task_statuses) if not task.dead),
-        task_statuses[-1] if task_statuses else None,
-    )
+    status = _current_task_status(model, member)
     silent = view.failing_since is not None
     if status is None:
-        # Mesos has reported no task.  That does not mean that the member is starting if it runs
-        # outside Mesos, or if Mesos has yet to answer our question about its task.
-        is_external = member.outside is not None
-        awaits_reconciliation = any(
-            task.id in model.mesos.unreconciled_tasks for task in member.tasks
-        )
-        if silent and (is_external or awaits_reconciliation):
-            reason = Reason(Code.MEMBER_SILENT, member=name, said=view.failure)
-            return _finding(FindingKind.SILENT, reason, name)
-        if is_external:
-            return _diagnose_responding_member(model, member, view, now)
-        reason = not_started_reason(model, member, status=None, now=now)
-        return _finding(FindingKind.STARTING, reason, name)
+        return _diagnose_unreported_member(model, member, view, now)
     if status.dead:
         return _finding(FindingKind.DEAD, member_death_reason(name, status), name)
     if status.unreachable:
@@ -294,6 +278,36 @@ def diagnose_member(model: Model, member: Member, now: float) -> Finding:
             FindingKind.SILENT, Reason(Code.MEMBER_SILENT, member=name, said=details), name
         )
     return _diagnose_responding_member(model, member, view, now)
+
+
+def _current_task_status(model: Model, member: Member) -> TaskStatus | None:
+    """Return the status of the member's newest task that is not dead, or else of its newest."""
+    task_statuses = statuses(model, member)
+    for status in reversed(task_statuses):
+        if not status.dead:
+            return status
+    return task_statuses[-1] if task_statuses else None
+
+
+def _diagnose_unreported_member(
+    model: Model, member: Member, view: MemberView, now: float
+) -> Finding:
+    """Return why a member does not serve, when Mesos has reported no task for it.
+
+    The member need not be starting.  It may run outside Mesos, or Mesos may have yet to answer our
+    question about its task.
+    """
+    name = member.name
+    silent = view.failing_since is not None
+    is_external = member.outside is not None
+    awaits_reconciliation = any(task.id in model.mesos.unreconciled_tasks for task in member.tasks)
+    if silent and (is_external or awaits_reconciliation):
+        reason = Reason(Code.MEMBER_SILENT, member=name, said=view.failure)
+        return _finding(FindingKind.SILENT, reason, name)
+    if is_external:
+        return _diagnose_responding_member(model, member, view, now)
+    reason = not_started_reason(model, member, status=None, now=now)
+    return _finding(FindingKind.STARTING, reason, name)
 
 
 def _diagnose_responding_member(
@@ -362,17 +376,21 @@ def _alarm_findings(model: Model, health: Assessment, now: float) -> Iterator[Fi
         member_unknown = alarm.member_id == UNKNOWN_MEMBER_ID
         if member_unknown and alarm.kind in attributed_kinds:
             continue
-        kind, code = _ALARM_FINDINGS[alarm.kind]
-        is_nospace = code is Code.ALARM_NOSPACE
-        name = name_by_id.get(alarm.member_id, "")
-        if name:
-            display_name = name
-        elif member_unknown:
-            display_name = "a member" if is_nospace else ""
-        else:
-            display_name = f"former member {alarm.member_id}"
-        next_action = nospace_remedy(model, now) if is_nospace else corrupt_alarm_next_step(model)
-        yield _finding(kind, Reason(code, member=display_name, remedy=(next_action,)), name)
+        yield _alarm_finding(model, alarm, name_by_id.get(alarm.member_id, ""), now)
+
+
+def _alarm_finding(model: Model, alarm: Alarm, name: str, now: float) -> Finding:
+    """Return the finding for `alarm`.  `name` is the current member that raised it, or ""."""
+    kind, code = _ALARM_FINDINGS[alarm.kind]
+    is_nospace = code is Code.ALARM_NOSPACE
+    if name:
+        display_name = name
+    elif alarm.member_id == UNKNOWN_MEMBER_ID:
+        display_name = "a member" if is_nospace else ""
+    else:
+        display_name = f"former member {alarm.member_id}"
+    next_action = nospace_remedy(model, now) if is_nospace else corrupt_alarm_next_step(model)
+    return _finding(kind, Reason(code, member=display_name, remedy=(next_action,)), name)
 
 
 def _corruption_findings(model: Model) -> Iterator[Finding]:

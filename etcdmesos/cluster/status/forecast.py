@@ -107,10 +107,14 @@ def forecast(model: Model, now: float) -> Forecast | None:
             return _alarm_forecast(model, now) if current.commits else _reseed_forecast(model, now)
         if replacement := _replacement_forecast(model, now):
             return replacement
-    if (progress := progress_of(model, now)) is not None and progress.steps_done < len(
-        progress.steps
-    ):
+    progress = progress_of(model, now)
+    if progress is not None and progress.steps_done < len(progress.steps):
         return _operation_forecast(model, progress, now)
+    return _waiting_forecast(model, now)
+
+
+def _waiting_forecast(model: Model, now: float) -> Forecast | None:
+    """Return what the scheduler waits for while no operation is in progress, or None."""
     # The progress of `close` is also a finding, so `_wait_reasons` would leave it out.
     waits = reasons(model, now) if model.phase == "closed" else _wait_reasons(model, now)
     if waits:
@@ -158,25 +162,36 @@ def _replacement_forecast(model: Model, now: float) -> Forecast | None:
 
 def _operation_forecast(model: Model, progress: Progress, now: float) -> Forecast:
     """Describe the operation's current step, followed by its blocker or by the next step."""
-    is_rollout = progress.operation == ROLLOUT
-    rollout = model.record.rollout
-    if is_rollout and not restarting_members(model, now) and (at := next_step_at(model, now)) > now:
-        return Forecast(str(progress), at)  # the rollout waits between two members
-    blocker = None
-    if model.phase in _REPAIR_PHASES:
-        blocker = rollout_backup_blocker(model, now) or membership_change_blocker(model, now)
-    if (
-        blocker is not None
-        and blocker.code not in _COVERED_BY_FORECAST
-        and not _planned_restart_in_progress(model, now)
-    ):
+    if progress.operation == ROLLOUT and not restarting_members(model, now):
+        at = next_step_at(model, now)
+        if at > now:
+            return Forecast(str(progress), at)  # the rollout waits between two members
+    if blocker := _blocker_to_mention(model, now):
         return Forecast(f"{progress}; {join_reasons([blocker])}")
-    connective = "then"
-    if is_rollout and rollout is not None:
-        after_settling = f"{model.settings.rollout_settle:g}s after it is back,"
-        connective = "once resumed," if rollout.paused else after_settling
     later_steps = progress.steps[progress.steps_done + 1 :]
-    return Forecast(f"{progress}; {connective} {later_steps[0]}" if later_steps else str(progress))
+    if not later_steps:
+        return Forecast(str(progress))
+    return Forecast(f"{progress}; {_next_step_lead_in(model, progress)} {later_steps[0]}")
+
+
+def _blocker_to_mention(model: Model, now: float) -> Reason | None:
+    """Return what blocks a rollout or a membership change, if the forecast should mention it."""
+    if model.phase not in _REPAIR_PHASES:
+        return None
+    blocker = rollout_backup_blocker(model, now) or membership_change_blocker(model, now)
+    if blocker is None or blocker.code in _COVERED_BY_FORECAST:
+        return None
+    return None if _planned_restart_in_progress(model, now) else blocker
+
+
+def _next_step_lead_in(model: Model, progress: Progress) -> str:
+    """Return the words that say when the operation's next step follows the current one."""
+    rollout = model.record.rollout
+    if progress.operation != ROLLOUT or rollout is None:
+        return "then"
+    if rollout.paused:
+        return "once resumed,"
+    return f"{model.settings.rollout_settle:g}s after it is back,"
 
 
 def _planned_restart_in_progress(model: Model, now: float) -> bool:

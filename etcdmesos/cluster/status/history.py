@@ -69,7 +69,7 @@ from etcdmesos.cluster.status.timelines import timeline_history
 from etcdmesos.cluster.status.verdict import verdict_history
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.cluster.volumes import volumes_lost_with_agents
-from etcdmesos.mesos.tasks import ALIVE, PRESUMED_GONE
+from etcdmesos.mesos.tasks import ALIVE, PRESUMED_GONE, TaskStatus
 from etcdmesos.protocol.sandbox import lacks_data
 from etcdmesos.statemachine.step import Event, RecordLoaded
 from etcdmesos.statemachine.step import Step as StepResult
@@ -269,20 +269,28 @@ def _task_update_history(event: TaskUpdated, before: Model, now: float) -> Itera
     # Skip those replies, which have no UUID, unless the task is alive.
     if not (is_own_task or status.uuid or status.state in ALIVE):
         return
-    health = ""
-    if status.healthy is not None:
-        health = ", healthy" if status.healthy else ", unhealthy"
-    message = f": {_single_line(status.message)}" if status.message else ""
-    text = f"{status.task_id} is {status.state.value}{health}{message}"
-    is_failing = status.terminal or status.unreachable or status.healthy is False
-    owner = before.record.member_of_task(status.task_id)
-    starting = (
-        owner is not None
-        and status.state in ALIVE
-        and is_starting_after_restart(before, owner, now)
-    )
-    warning = is_failing and not starting and _is_expected_to_run(status.task_id, before.record)
+    text = _describe_task_status(status)
+    warning = _is_unplanned_failure(before, status, now)
     yield HistoryEntry(kind=HistoryKind.TASK, text=text, warning=warning)
+
+
+def _describe_task_status(status: TaskStatus) -> str:
+    """Describe a task's state, health and message in one line."""
+    text = f"{status.task_id} is {status.state.value}"
+    if status.healthy is not None:
+        text += ", healthy" if status.healthy else ", unhealthy"
+    if status.message:
+        text += f": {_single_line(status.message)}"
+    return text
+
+
+def _is_unplanned_failure(model: Model, status: TaskStatus, now: float) -> bool:
+    """Return whether a task that should run is failing, other than by starting after a restart."""
+    owner = model.record.member_of_task(status.task_id)
+    if owner is not None and status.state in ALIVE and is_starting_after_restart(model, owner, now):
+        return False
+    is_failing = status.terminal or status.unreachable or status.healthy is False
+    return is_failing and _is_expected_to_run(status.task_id, model.record)
 
 
 def _is_expected_to_run(task_id: str, record: Record) -> bool:
@@ -350,12 +358,7 @@ def _membership_change_history(before: Record, after: Record) -> Iterator[Histor
     """Yield entries for a membership change that has finished or stopped, and for a new one."""
     old = before.change
     new = after.change
-    # The same change is still in progress.
-    if (
-        old
-        and new
-        and (old.kind, _changed_member_name(old)) == (new.kind, _changed_member_name(new))
-    ):
+    if old and new and _is_same_change(old, new):
         return
     if old is not None:
         in_progress_text, done_text = (
@@ -370,6 +373,11 @@ def _membership_change_history(before: Record, after: Record) -> Iterator[Histor
         in_progress_template, _done_template = _CHANGE_TEXTS[new.kind]
         text = in_progress_template.format(_changed_member_name(new))
         yield HistoryEntry(kind=HistoryKind.CHANGE, text=text)
+
+
+def _is_same_change(old: MembershipChange, new: MembershipChange) -> bool:
+    """Return whether both changes do the same thing to the same member."""
+    return old.kind == new.kind and _changed_member_name(old) == _changed_member_name(new)
 
 
 def _changed_member_name(change: MembershipChange) -> str:
@@ -392,15 +400,7 @@ def _command_history(step: StepResult[Model, Record]) -> Iterator[HistoryEntry]:
     for command in step.commands:
         if isinstance(command, Launch):
             for task in command.tasks:
-                text = f"launching {task.id} on agent {task.agent_id}"
-                member = step.model.record.member_of_task(task.id)
-                is_restart = task_number(task.id) > 1
-                about = (
-                    {"repair": f"restarted {member.name} with its data"}
-                    if member and is_restart
-                    else {}
-                )
-                yield HistoryEntry(kind=HistoryKind.LAUNCH, text=text, about=about)
+                yield _launch_entry(step.model.record, task.id, task.agent_id)
         elif isinstance(command, Kill):
             text = f"stopping task {command.task_id}"
             warning = _is_expected_to_run(command.task_id, step.model.record)
@@ -408,3 +408,12 @@ def _command_history(step: StepResult[Model, Record]) -> Iterator[HistoryEntry]:
         elif isinstance(command, Shutdown):
             text = f"shutting down executor {command.executor_id}"
             yield HistoryEntry(kind=HistoryKind.END, text=text, warning=True)
+
+
+def _launch_entry(record: Record, task_id: str, agent_id: str) -> HistoryEntry:
+    """Return the entry for the launch of a task.  A member's restart counts as a repair."""
+    text = f"launching {task_id} on agent {agent_id}"
+    member = record.member_of_task(task_id)
+    is_restart = task_number(task_id) > 1
+    about = {"repair": f"restarted {member.name} with its data"} if member and is_restart else {}
+    return HistoryEntry(kind=HistoryKind.LAUNCH, text=text, about=about)

@@ -139,23 +139,28 @@ def leftover_history(before: Record, after: Model) -> Iterator[HistoryEntry]:
     current_by_name = {new.name: new for new in after.record.leftovers}
     for old in before.leftovers:
         new = current_by_name.get(old.name)
-        name = old.name
         if new is None:
-            yield _leftover_entry(f"{name} is no longer kept{_drop_explanation(after, old)}")
-            continue
-        # Reading the data yields either its revision or a failure.
-        read_result_changed = (new.revision, new.failure) != (old.revision, old.failure)
-        member_just_came_back = new.returned and not old.returned
-        if read_result_changed or (is_running(after, new) and member_just_came_back):
-            reason = _leftover_reason(after, new)
-            yield _leftover_entry(str(reason), str(reason.code), warning=_has_lost_writes(new))
-        if new.backup != old.backup:
-            yield _leftover_entry(f"the snapshot of {name} was saved as backup {new.backup}")
-        if new.released and not old.released:
-            yield _leftover_entry(
-                f"releasing {name} to make room for a new member; its snapshot stays at the backup "
-                "target"
-            )
+            yield _leftover_entry(f"{old.name} is no longer kept{_drop_explanation(after, old)}")
+        else:
+            yield from _kept_data_history(after, old, new)
+
+
+def _kept_data_history(after: Model, old: Leftover, new: Leftover) -> Iterator[HistoryEntry]:
+    """Yield entries if a former member's data has just been found, read, backed up or released."""
+    name = old.name
+    # Reading the data yields either its revision or a failure.
+    read_result_changed = (new.revision, new.failure) != (old.revision, old.failure)
+    member_just_came_back = new.returned and not old.returned
+    if read_result_changed or (is_running(after, new) and member_just_came_back):
+        reason = _leftover_reason(after, new)
+        yield _leftover_entry(str(reason), str(reason.code), warning=_has_lost_writes(new))
+    if new.backup != old.backup:
+        yield _leftover_entry(f"the snapshot of {name} was saved as backup {new.backup}")
+    if new.released and not old.released:
+        yield _leftover_entry(
+            f"releasing {name} to make room for a new member; its snapshot stays at the backup "
+            "target"
+        )
 
 
 def _drop_explanation(model: Model, leftover: Leftover) -> str:

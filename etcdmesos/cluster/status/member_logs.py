@@ -22,20 +22,7 @@ def find_log_task(model: Model, member: str, *, before: bool = False) -> TaskLoc
     This also finds members that have been replaced.  Return None if no such task is known.  A
     task's ID is the member's name, a hyphen, and a number that starts at 1.
     """
-    record = model.record
-    former_members = [leftover.member for leftover in record.leftovers]
-    saved_tasks = [
-        task
-        for candidate in (*record.members, *record.lost_members, *former_members)
-        if candidate.name == member and candidate.outside is None  # external members have no logs
-        for task in candidate.tasks
-    ]
-    agent_by_task = {
-        task: status.agent_id
-        for task, status in model.tasks.items()
-        if status.agent_id and task.rpartition("-")[0] == member
-    }
-    agent_by_task |= {task.id: task.agent_id for task in saved_tasks}
+    agent_by_task = _agents_of_tasks(model, member)
     if not agent_by_task:
         return None
     number = max(int(task.rpartition("-")[2]) for task in agent_by_task)
@@ -49,3 +36,18 @@ def find_log_task(model: Model, member: str, *, before: bool = False) -> TaskLoc
     task = f"{member}-{number}"
     # An executor has the name of its task.
     return TaskLocation(task=task, agent_id=agent, executor_id=task)
+
+
+def _agents_of_tasks(model: Model, member: str) -> dict[str, str]:
+    """Map the ID of each known task of a current or former member to the ID of its agent."""
+    agent_by_task = {
+        task_id: status.agent_id
+        for task_id, status in model.tasks.items()
+        if status.agent_id and task_id.rpartition("-")[0] == member
+    }
+    record = model.record
+    former_members = [leftover.member for leftover in record.leftovers]
+    for candidate in (*record.members, *record.lost_members, *former_members):
+        if candidate.name == member and candidate.outside is None:  # external members have no logs
+            agent_by_task |= {task.id: task.agent_id for task in candidate.tasks}
+    return agent_by_task

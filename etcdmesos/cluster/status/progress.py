@@ -116,21 +116,27 @@ def _running_cluster_progress(model: Model, now: float) -> Progress | None:
         return Progress("removing an unknown member", (f"remove {change.id}",), steps_done=0)
     if (planned := _planned_change_progress(model, now)) is not None:
         return planned
-    being_removed = next((m.name for m in record.members if m.step is Step.REMOVING), "")
     needs_member = len(record.members) < record.target_size and assess(model, now).serving
-    if being_removed or joining is not None or needs_member:
-        name = joining.name if joining is not None else "a new member"
-        if being_removed:
-            steps = (f"remove {being_removed}", *_add_member_steps(name))
-            return Progress("replacing a member", steps, steps_done=0)
-        done = 0 if joining is None else _add_steps_done(model, joining)
-        # Members are numbered from 1, so one has left if more numbers were used than members exist.
-        has_lost_member = record.next_member > len(record.members) + 1
-        if has_lost_member and availability(model, now).state is not State.HEALTHY:
-            steps = ("remove the failed member", *_add_member_steps(name))
-            return Progress("replacing a member", steps, 1 + done)
-        return Progress("adding a member", _add_member_steps(name), done)
+    if _name_being_removed(record) or joining is not None or needs_member:
+        return _new_member_progress(model, joining, now)
     return _defrag_progress(model) or _rollback_progress(model) or _rollout_progress(model, now)
+
+
+def _new_member_progress(model: Model, joining: Member | None, now: float) -> Progress:
+    """Return the progress of adding a member, to replace a failed one or to grow the cluster.
+
+    `joining` is the new member, or None if it is not in the record yet.
+    """
+    record = model.record
+    add_steps = _add_member_steps(joining.name if joining is not None else "a new member")
+    if being_removed := _name_being_removed(record):
+        return Progress("replacing a member", (f"remove {being_removed}", *add_steps), steps_done=0)
+    done = 0 if joining is None else _add_steps_done(model, joining)
+    # Members are numbered from 1, so one has left if more numbers were used than members exist.
+    has_lost_member = record.next_member > len(record.members) + 1
+    if has_lost_member and availability(model, now).state is not State.HEALTHY:
+        return Progress("replacing a member", ("remove the failed member", *add_steps), 1 + done)
+    return Progress("adding a member", add_steps, done)
 
 
 def _planned_change_progress(model: Model, now: float) -> Progress | None:
@@ -140,20 +146,10 @@ def _planned_change_progress(model: Model, now: float) -> Progress | None:
     """
     record = model.record
     joining = learner(model.record)
-    if (
-        record.is_moving_out
-        and not in_progress(model, Operation.MEMBERSHIP, now)
-        and not any(m.leaves_individually for m in record.members)
-    ):
-        return None  # the operator has to start the next external member
-    being_removed = next((m.name for m in record.members if m.step is Step.REMOVING), "")
-    leaving_order = in_leaving_order(record.members, assess(model, now))
-    to_replace = next(
-        (m.name for m in leaving_order if m.leaving and being_removed in ("", m.name)), ""
-    )
-    staying = [
-        member for member in record.members if member.name != member_in_planned_removal(record)
-    ]
+    if _awaits_external_member(model, now):
+        return None
+    to_replace = _name_to_replace(model, now)
+    staying = [m for m in record.members if m.name != member_in_planned_removal(record)]
     if any(model.has_exited(member) for member in staying):
         return None  # the caller describes the repair of that failure instead
     if not record.served:
@@ -161,26 +157,52 @@ def _planned_change_progress(model: Model, now: float) -> Progress | None:
     has_extra_voter = len(voters(record)) > record.target_size
     removing_as_planned = record.change is not None and record.change.planned
     if removing_as_planned or (has_extra_voter and joining is None):
-        # Only the removal is left.
-        if not to_replace:
-            return Progress(
-                "shrinking the cluster", (f"remove {being_removed or 'a member'}",), steps_done=0
-            )
-        # The replacement is the member that was added last.  In a move out, it is external.
-        external = external_members(record) if record.is_moving_out else ()
-        newcomer = (
-            external[-1] if external else max(record.members, key=lambda member: member.number)
-        )
-        add_steps = _add_member_steps(newcomer.name)
-        return Progress(
-            f"replacing {to_replace}", (*add_steps, f"remove {to_replace}"), len(add_steps)
-        )
+        return _last_removal_progress(record, to_replace)
     if not to_replace:
         return None
     name = joining.name if joining is not None else "a new member"
     steps = (*_add_member_steps(name), f"remove {to_replace}")
     done = 0 if joining is None else _add_steps_done(model, joining)
     return Progress(f"replacing {to_replace}", steps, done)
+
+
+def _awaits_external_member(model: Model, now: float) -> bool:
+    """Return whether a move out of Mesos waits for the operator to start the next member."""
+    return (
+        model.record.is_moving_out
+        and not in_progress(model, Operation.MEMBERSHIP, now)
+        and not any(m.leaves_individually for m in model.record.members)
+    )
+
+
+def _name_to_replace(model: Model, now: float) -> str:
+    """Return the name of the member whose turn it is to be replaced as planned, or ""."""
+    being_removed = _name_being_removed(model.record)
+    in_order = in_leaving_order(model.record.members, assess(model, now))
+    leaving = [member.name for member in in_order if member.leaving]
+    if being_removed:
+        return being_removed if being_removed in leaving else ""
+    return leaving[0] if leaving else ""
+
+
+def _last_removal_progress(record: Record, to_replace: str) -> Progress:
+    """Return the progress of a planned change in which only the removal is left.
+
+    `to_replace` is the name of the member being replaced, or "" if the cluster is shrinking.
+    """
+    if not to_replace:
+        name = _name_being_removed(record) or "a member"
+        return Progress("shrinking the cluster", (f"remove {name}",), steps_done=0)
+    # The replacement is the member that was added last.  In a move out, it is external.
+    external = external_members(record) if record.is_moving_out else ()
+    newcomer = external[-1] if external else max(record.members, key=lambda member: member.number)
+    add_steps = _add_member_steps(newcomer.name)
+    return Progress(f"replacing {to_replace}", (*add_steps, f"remove {to_replace}"), len(add_steps))
+
+
+def _name_being_removed(record: Record) -> str:
+    """Return the name of the member that is being removed, or "" if there is none."""
+    return next((m.name for m in record.members if m.step is Step.REMOVING), "")
 
 
 def _add_member_steps(name: str) -> tuple[str, ...]:
@@ -313,8 +335,6 @@ def _rollback_progress(model: Model) -> Progress | None:
     """
     request = model.pending_rollback()
     reseed = model.record.reseed
-    if request is None and not (reseed is not None and reseed.is_rollback):
-        return None
     steps = (
         "check the backup",
         "take an undo backup",
@@ -323,14 +343,16 @@ def _rollback_progress(model: Model) -> Progress | None:
         "start a new cluster from it",
         "add the other members",
     )
-    if reseed is None or not reseed.is_rollback:
-        backup_checked = request is not None and request.point is not None
-        return Progress("restoring a backup", steps, steps_done=1 if backup_checked else 0)
-    # These stages correspond to the steps that follow the first two.
-    stages = (ReseedStage.HOLDING, ReseedStage.COPYING, ReseedStage.SEEDING)
-    # While the undo backup still lacks the last writes, show the step "stop the members".
-    stage = ReseedStage.HOLDING if reseed.undo_pending else reseed.stage
-    return Progress("restoring a backup", steps, 2 + stages.index(stage))
+    if reseed is not None and reseed.is_rollback:
+        # These stages correspond to the steps that follow the first two.
+        stages = (ReseedStage.HOLDING, ReseedStage.COPYING, ReseedStage.SEEDING)
+        # While the undo backup still lacks the last writes, show the step "stop the members".
+        stage = ReseedStage.HOLDING if reseed.undo_pending else reseed.stage
+        return Progress("restoring a backup", steps, 2 + stages.index(stage))
+    if request is None:
+        return None
+    backup_checked = request.point is not None
+    return Progress("restoring a backup", steps, steps_done=1 if backup_checked else 0)
 
 
 def _uninstall_progress(model: Model, _now: float) -> Progress:

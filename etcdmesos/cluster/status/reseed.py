@@ -276,10 +276,12 @@ def _reseed_change_texts(before: Record, after: Record) -> Iterator[str]:
         yield "quorum is lost"
     elif before.quorum_lost_at and not after.quorum_lost_at and before.reseeds == after.reseeds:
         yield "quorum is back"  # without a reseed, which has its own entry
-    old = before.reseed
-    new = after.reseed
-    if new is None:
-        return
+    if after.reseed is not None:
+        yield from _reseed_progress_texts(before.reseed, after.reseed)
+
+
+def _reseed_progress_texts(old: Reseed | None, new: Reseed) -> Iterator[str]:
+    """Yield a text if the reseed has a new attempt or stage, and one per newly rejected source."""
     # Each attempt has a higher generation than the one before.
     if old is None or old.generation < new.generation:
         yield f"generation {new.generation}: {new.stage.value}, because {detailed_reason(new)}"

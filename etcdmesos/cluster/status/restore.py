@@ -39,6 +39,8 @@ from etcdmesos.cluster.state.restore import (
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.units import iso, iso_ms
 
+_OPERATOR_FIELDS = {"why": "the operator requested it", "by_operator": True}
+
 
 def restore_reasons(model: Model, now: float) -> tuple[Reason, ...]:
     """Return what the restore in progress is waiting for."""
@@ -291,42 +293,51 @@ def _rollback_json(model: Model) -> dict[str, Any] | None:
     A rollback restores a backup over the running cluster, after saving the current data in an undo
     backup.  It begins as a request, which may fail, and then continues as a reseed.
     """
-    request = model.rollback
     reseed = model.record.reseed
-    operator_fields = {"why": "the operator requested it", "by_operator": True}
     if reseed is not None and reseed.is_rollback:
-        point = reseed.point
-        assert point is not None
-        stage = "fetching" if reseed.stage is ReseedStage.COPYING else reseed.stage.value
-        if reseed.undo_pending:
-            # Nothing is fetched until the undo backup has the last writes.
-            stage = ReseedStage.HOLDING.value
-        point_fields = {
-            "backup": point.name,
-            "revision": point.revision,
-            "generation": reseed.generation,
-        }
-        point_fields |= _as_of_fields(point) | _lease_fields(point)
-        return {
-            "source": point.name,
-            "stage": stage,
-            "began": iso(reseed.began),
-            **operator_fields,
-            **point_fields,
-        }
+        return _running_rollback_json(reseed)
+    return _requested_rollback_json(model)
+
+
+def _running_rollback_json(reseed: Reseed) -> dict[str, Any]:
+    """Describe a reseed that restores a backup over the running cluster."""
+    point = reseed.point
+    assert point is not None
+    stage = "fetching" if reseed.stage is ReseedStage.COPYING else reseed.stage.value
+    if reseed.undo_pending:
+        # Nothing is fetched until the undo backup has the last writes.
+        stage = ReseedStage.HOLDING.value
+    point_fields = {
+        "backup": point.name,
+        "revision": point.revision,
+        "generation": reseed.generation,
+    }
+    point_fields |= _as_of_fields(point) | _lease_fields(point)
+    return {
+        "source": point.name,
+        "stage": stage,
+        "began": iso(reseed.began),
+        **_OPERATOR_FIELDS,
+        **point_fields,
+    }
+
+
+def _requested_rollback_json(model: Model) -> dict[str, Any] | None:
+    """Describe a pending or failed request to restore over the running cluster, or return None."""
+    request = model.rollback
     if request is None:
         return None
     point = request.point
     # Once the backup to restore is chosen, the current data is saved as an undo backup.
     stage = "choosing" if point is None else "saving"
-    point_fields = (
+    point_fields: dict[str, Any] = (
         {"backup": point.name, "revision": point.revision, **_as_of_fields(point)} if point else {}
     )
     return {
         "source": str(request.source),
         "stage": "failed" if request.failure else stage,
         "began": iso(model.unix_time(request.since)),
-        **operator_fields,
+        **_OPERATOR_FIELDS,
         **point_fields,
         **_lease_fields(request.source),
         "failure": request.failure,
@@ -372,8 +383,12 @@ def _restore_change_texts(before: Model, after: Model) -> Iterator[str]:
     no_restore_left = not new and not after.record.deferred_restore
     if deferred and no_restore_left and reachable_members(after):
         yield f"the cluster was not restored from {deferred.source}: a member's data is back"
-    if new is None:
-        return
+    if new is not None:
+        yield from _restore_progress_texts(old, new)
+
+
+def _restore_progress_texts(old: Restore | None, new: Restore) -> Iterator[str]:
+    """Yield a text if the restore has reached a new stage, and one per newly rejected backup."""
     if old is None or old.stage is not new.stage:
         attempt_failed = new.stage in (RestoreStage.ENDING, RestoreStage.FAILED)
         failure = f": {new.failure}" if attempt_failed else ""

@@ -50,13 +50,27 @@ def scheduler_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     """
     if not after.may_change_record:
         return
-    just_took_over = not before.may_change_record
-    if just_took_over or after.record.protections is not before.record.protections:
-        reason = weaker_protections_warning(after)
-        if reason is not None and (just_took_over or reason != weaker_protections_warning(before)):
-            text = str(reason)
-            code = str(reason.code)
-            yield HistoryEntry(kind=HistoryKind.RECORD, text=text, warning=True, reason=code)
+    yield from _weaker_protection_history(before, after)
+    yield from _stopped_standby_history(before, after)
+
+
+def _weaker_protection_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield the warning about weaker backup or reseed flags at a takeover, or when it changes."""
+    was_active = before.may_change_record
+    if was_active and after.record.protections is before.record.protections:
+        return
+    reason = weaker_protections_warning(after)
+    if reason is None:
+        return
+    if was_active and reason == weaker_protections_warning(before):
+        return  # already reported
+    yield HistoryEntry(
+        kind=HistoryKind.RECORD, text=str(reason), warning=True, reason=str(reason.code)
+    )
+
+
+def _stopped_standby_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield an entry for each standby that has stopped, as a warning if no standby is left."""
     if after.schedulers is before.schedulers or not after.schedulers:
         return
     no_standby_left = len(after.schedulers) == 1

@@ -49,23 +49,24 @@ def _delay_causes(
     """Yield the possible causes of a member's slow start, the most specific first."""
     if not member.tasks or member.tasks[-1].id in model.mesos.unreconciled_tasks:
         return  # launched by an earlier scheduler, so it may be running
-    # Look only at the member's most recent dead task.
-    for earlier in reversed(list(model.tasks.values())):
-        if member_name(earlier.task_id) == member.name and earlier.dead:
-            reported_by_agent = bool(earlier.uuid)  # the master's own updates have no UUID
-            if earlier.state is TaskState.FAILED and reported_by_agent and earlier.cause:
-                yield Reason(Code.PREVIOUS_TASK_FAILED, said=earlier.cause)
-            break
-    if (
-        model.add_attempts.last_failure
-        and model.add_attempts.failures
-        and member.role is Role.LEARNER
-    ):
-        yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=model.add_attempts.last_failure)
+    if cause := _previous_task_failure(model, member):
+        yield Reason(Code.PREVIOUS_TASK_FAILED, said=cause)
+    attempts = model.add_attempts
+    if attempts.last_failure and attempts.failures and member.role is Role.LEARNER:
+        yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=attempts.last_failure)
     launched_at = member.tasks[-1].launched_at
     if launched_at and model.unix_time(now) - launched_at >= SLOW_START_SECONDS:
         executor_started = status is not None and status.state is TaskState.STARTING
         yield Reason(Code.ETCD_SLOW if executor_started else Code.EXECUTOR_SLOW, member=member.name)
+
+
+def _previous_task_failure(model: Model, member: Member) -> str:
+    """Return why the member's most recent dead task failed, according to its agent, or ""."""
+    for status in reversed(list(model.tasks.values())):
+        if member_name(status.task_id) == member.name and status.dead:
+            reported_by_agent = bool(status.uuid)  # the master's own updates have no UUID
+            return status.cause if status.state is TaskState.FAILED and reported_by_agent else ""
+    return ""
 
 
 def raised_memory_warnings(model: Model) -> Iterator[tuple[str, Reason]]:

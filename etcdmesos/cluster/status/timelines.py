@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdmesos.backups.manifest import origin_in, origin_of
+from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
 from etcdmesos.cluster.queries.known_backups import ancestor_backup
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.origin import (
@@ -30,22 +30,25 @@ def earlier_cluster_warnings(model: Model) -> Iterator[Reason]:
         if (blocker := earlier_backups_blocker(model)) is not None:
             yield blocker
         return
-    own_framework = origin_of(record.framework_id)
     # The backup target is read before a bootstrap.  `origin_flag` is -restore-from or -adopt.
     started_empty = model.endings.reading_since is not None and not model.settings.origin_flag
     for backup in model.endings.unended:  # the newest backup of each cluster never uninstalled
-        # Frameworks are compared by the hash of their ID.  A backup is related if it is this
-        # cluster's own, or if one of the two clusters was restored from the other.
-        framework = origin_in(backup.name)
-        restored_from = origin_in(backup.restored_from)
-        is_own_or_descendant = own_framework in (framework, restored_from)
-        related = is_own_or_descendant or framework == origin_in(ancestor_backup(record))
+        related = _is_related(model, backup)
         # Earlier versions left `backup.framework` empty and never marked an uninstall.  To avoid
         # false alarms after an upgrade, such backups count only if this scheduler has itself
         # started an empty cluster.
         relevant = backup.framework or started_empty
         if relevant and not related and not is_abandoned(model, backup.name):
             yield Reason(Code.BESIDE_EARLIER_CLUSTER, backup=backup.name)
+
+
+def _is_related(model: Model, backup: Manifest) -> bool:
+    """Return whether `backup` is this cluster's, or either cluster was restored from the other."""
+    # Frameworks are compared by the hash of their ID.
+    own_framework = origin_of(model.record.framework_id)
+    framework = origin_in(backup.name)
+    is_own_or_descendant = own_framework in (framework, origin_in(backup.restored_from))
+    return is_own_or_descendant or framework == origin_in(ancestor_backup(model.record))
 
 
 def timeline_history(before: Model, after: Model) -> Iterator[HistoryEntry]:

@@ -80,25 +80,29 @@ def _security_json(model: Model) -> dict[str, Any]:
     This may differ from the scheduler's flags until a rollout.  `authentication` is None while it
     is unknown.
     """
+    return {"tls": _tls_enforcement(model), "authentication": _auth_enforcement(model)}
+
+
+def _tls_enforcement(model: Model) -> str:
+    """Return "on" if all members require TLS, "partial" if some accept it, or else "off"."""
     members = model.record.members
-    if members:
-        requires_tls = [member.scheme == "https" for member in members]
-    else:
-        requires_tls = [model.settings.tls is not None]  # the flags decide for the first members
-    if all(requires_tls):
-        tls = "on"
-    elif any(requires_tls) or any(member.certified for member in members):
-        tls = "partial"  # a member with a certificate may accept TLS without requiring it
-    else:
-        tls = "off"
+    if not members:  # the flags decide for the first members
+        return "off" if model.settings.tls is None else "on"
+    if all(member.scheme == "https" for member in members):
+        return "on"
+    # A member with a certificate may accept TLS without requiring it.
+    if any(member.scheme == "https" or member.certified for member in members):
+        return "partial"
+    return "off"
+
+
+def _auth_enforcement(model: Model) -> bool | None:
+    """Return whether etcd requires authentication, or None while that is unknown."""
+    if auth_enabled(model):
+        return True
     # Authentication is known to be off only once etcd has accepted a write and listed its members.
     probed = model.write_probe.committed_at is not None and model.membership.member_list is not None
-    authentication = None
-    if auth_enabled(model):
-        authentication = True
-    elif probed:
-        authentication = False
-    return {"tls": tls, "authentication": authentication}
+    return False if probed else None
 
 
 def _pause_json(model: Model, now: float) -> dict[str, Any] | None:

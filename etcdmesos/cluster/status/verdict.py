@@ -66,16 +66,21 @@ def _verdict_explanation(model: Model, now: float) -> str:
         return "only the seed member is up"
     if members_disagree(model):
         return "the members' data differs"
+    return _describe_members_up(model, current.state, now)
+
+
+def _describe_members_up(model: Model, state: State, now: float) -> str:
+    """Say how many members of a writable cluster are up.  If it is at risk, add what is slow."""
     all_voters = voters(model.record)
     up_count = sum(is_up(model, member, now) for member in all_voters)
-    if current.state is State.AT_RISK:
-        size = max(len(all_voters), model.record.target_size)
-        slowness = describe_slowness(model, now)
-        if not has_quorum(up_count, len(all_voters)):
-            # The probes contradict the test write, so a count of members would only confuse.
-            return f"a recent test write succeeded, but {slowness or 'too few members are up'}"
-        return f"{up_count} of {size} members up" + (f", but {slowness}" if slowness else "")
-    return f"{counted(up_count, 'member')} up"
+    if state is not State.AT_RISK:
+        return f"{counted(up_count, 'member')} up"
+    size = max(len(all_voters), model.record.target_size)
+    slowness = describe_slowness(model, now)
+    if not has_quorum(up_count, len(all_voters)):
+        # The probes contradict the test write, so a count of members would only confuse.
+        return f"a recent test write succeeded, but {slowness or 'too few members are up'}"
+    return f"{up_count} of {size} members up" + (f", but {slowness}" if slowness else "")
 
 
 def _why_down(model: Model, now: float) -> str:

@@ -121,7 +121,14 @@ def _bootstrapping_reasons(model: Model, now: float) -> Iterator[Reason]:
         yield restore_failure
     elif not members:
         yield from _bootstrap_wait_reasons(model, now)
-    elif any(m.step is Step.REMOVING for m in members):
+    else:
+        yield from _bootstrap_attempt_reasons(model, now)
+
+
+def _bootstrap_attempt_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield what the first members of a new cluster are waiting for, or why they are abandoned."""
+    members = model.record.members
+    if any(m.step is Step.REMOVING for m in members):
         yield Reason(Code.ATTEMPT_GIVEN_UP)
         still_running = tuple(m.name for m in members if not model.has_exited(m))
         yield Reason(Code.WAITING_FOR_END, members=still_running)
@@ -296,17 +303,22 @@ def _serving_count_reason(model: Model, health: Assessment, now: float) -> Reaso
         "voters": health.voters,
     }
     if not health.serving:
-        # Members that reject this scheduler, or that it cannot reach, may still serve clients.
-        refusing = sum(refuses_status(model, member) for member in voters(model.record))
-        if refusing and has_quorum(len(health.agreeing) + refusing, health.voters):
-            return Reason(Code.SERVING_UNKNOWN, refusing=refusing, voters=health.voters)
-        hidden = voters_hidden_from_scheduler(model, now)
-        if hidden and has_quorum(len(health.agreeing) + len(hidden), health.voters):
-            return Reason(Code.MEMBERS_UNSEEN, members=hidden)
-        return Reason(Code.NOT_SERVING, **counts)
+        return _serving_unknown_reason(model, health, now) or Reason(Code.NOT_SERVING, **counts)
     if wanted > health.voters:  # MEMBERS_TOO_MANY covers the opposite case
         counts["wanted"] = wanted
     return Reason(Code.MEMBERS_MISSING, **counts)
+
+
+def _serving_unknown_reason(model: Model, health: Assessment, now: float) -> Reason | None:
+    """Return why a quorum may be serving although this scheduler sees none, or None."""
+    # Members that reject this scheduler, or that it cannot reach, may still serve clients.
+    refusing = sum(refuses_status(model, member) for member in voters(model.record))
+    if refusing and has_quorum(len(health.agreeing) + refusing, health.voters):
+        return Reason(Code.SERVING_UNKNOWN, refusing=refusing, voters=health.voters)
+    hidden = voters_hidden_from_scheduler(model, now)
+    if hidden and has_quorum(len(health.agreeing) + len(hidden), health.voters):
+        return Reason(Code.MEMBERS_UNSEEN, members=hidden)
+    return None
 
 
 def _finding_reasons(model: Model, health: Assessment, now: float) -> Iterator[Reason]:
@@ -400,11 +412,9 @@ def _lost_reasons(model: Model, now: float) -> Iterator[Reason]:
     yield from data_left_behind_reasons(model.record)
     if gone := tuple(member.name for member in model.record.members if member.data_gone):
         yield Reason(Code.DATA_GONE, members=gone)
-    yield from (
-        reason
-        for reason in (abandoned_restore_reason(model), newest_backup_reason(model))
-        if reason is not None
-    )
+    for reason in (abandoned_restore_reason(model), newest_backup_reason(model)):
+        if reason is not None:
+            yield reason
 
 
 def _restoring_reasons(model: Model, now: float) -> tuple[Reason, ...]:
