@@ -51,16 +51,22 @@ def plan_uninstall(context: Context) -> Context:
         return _stop_tasks(context, remaining_tasks.values()).wake_by(task_deadline)
     context = _release_member_volumes(context)
     volumes = context.model.record.volumes_left
-    volume_deadline = task_deadline + model.settings.member_timeout
-    # `asked` is set once Mesos has been asked to destroy the volume.
-    if all(volume.agent_id in model.gone_agents and not volume.asked for volume in volumes):
-        # Their agents are gone for good, so wait only briefly.  If the machines had returned under
-        # new agent IDs, Mesos would offer the volumes within this time.
-        volume_deadline = model.phase_since + VOLUME_REOFFER_SECONDS
+    volume_deadline = _volume_deadline(context.model, task_deadline)
     if volumes and context.now < volume_deadline:
         # A task that has returned with its agent would keep its volume in use.
         return _stop_tasks(context, remaining_tasks.values()).wake_by(volume_deadline)
     return context if still_marking_backups else gate.tear_down(context)
+
+
+def _volume_deadline(model: Model, task_deadline: float) -> float:
+    """Return when the uninstall stops waiting for the remaining volumes to be destroyed."""
+    volumes = model.record.volumes_left
+    # `asked` is set once Mesos has been asked to destroy the volume.
+    if all(volume.agent_id in model.gone_agents and not volume.asked for volume in volumes):
+        # Their agents are gone for good, so wait only briefly.  If the machines had returned under
+        # new agent IDs, Mesos would offer the volumes within this time.
+        return model.phase_since + VOLUME_REOFFER_SECONDS
+    return task_deadline + model.settings.member_timeout
 
 
 def _stop_tasks(context: Context, tasks: Iterable[StopTask]) -> Context:

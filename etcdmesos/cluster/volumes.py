@@ -19,7 +19,7 @@ from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import UNKNOWN_AGENT_PREFIX, FormerMemberVolume, Member, Record
 from etcdmesos.cluster.unknown_data import member_from_volume, unread_leftover
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import Claim, claim_of, volume_id
+from etcdmesos.mesos.resources import Claim, Resource, claim_of, volume_id
 
 VOLUME_REOFFER_SECONDS = 5.0
 """Mesos offers an existing volume within this many seconds, also after a failed destruction."""
@@ -56,18 +56,22 @@ def retire_volumes(
             disposable=disposable or not member.sandbox,
         )
         for member in members
-        if member.volume
-        and member.tasks
-        and member.name not in already_recorded
-        # Skip members that a rebuild of the record found on no agent.  Their volumes are unread,
-        # and are kept for reading when an agent offers them.
-        and not member.agent_id.startswith(UNKNOWN_AGENT_PREFIX)
+        if member.name not in already_recorded and _has_volume_on_known_agent(member)
     ]
-    return (
-        context.update(record=_with_former_member_volumes(record, unneeded))
-        if unneeded
-        else context
-    )
+    if not unneeded:
+        return context
+    return context.update(record=_with_former_member_volumes(record, unneeded))
+
+
+def _has_volume_on_known_agent(member: Member) -> bool:
+    """Return whether `member` was launched with a volume, and its agent is known.
+
+    A rebuild of the record may find a member on no agent.  Its volume is unread, and is kept for
+    reading when an agent offers it.
+    """
+    if not member.volume or not member.tasks:
+        return False
+    return not member.agent_id.startswith(UNKNOWN_AGENT_PREFIX)
 
 
 def _volume_of(record: Record, member: Member, since: float) -> FormerMemberVolume:
@@ -125,31 +129,40 @@ def with_unknown_volumes(
     before it is destroyed.  If no cluster has served yet, the volume is only kept for `keep`
     seconds.
     """
-    known = _members_with_known_volumes(record)
     may_have_data = (record.served or record.leftovers) and not record.uninstalling
     discovered: dict[str, FormerMemberVolume] = {}
+    for offer, resource, claim in _reserved_for_forgotten_members(record, offers):
+        is_volume = bool(volume_id(resource))
+        if is_volume and may_have_data and record.leftover(claim.member) is None:
+            member = member_from_volume(offer, claim.member, resource.amount)
+            record = record.with_leftovers(unread_leftover(member, record, unix_now))
+        # Each member gets one entry, and its volume takes precedence over a mere reservation.
+        if is_volume or claim.member not in discovered:
+            discovered[claim.member] = FormerMemberVolume(
+                member=claim.member,
+                framework_id=claim.framework_id,
+                size=resource.amount if is_volume else 0.0,
+                agent_id=offer.agent_id,
+                hostname=offer.hostname,
+                since=unix_now,
+                until=unix_now + keep if is_volume else 0.0,
+                started=is_volume,
+            )
+    return _with_former_member_volumes(record, discovered.values())
+
+
+def _reserved_for_forgotten_members(
+    record: Record, offers: Iterable[Offer]
+) -> Iterator[tuple[Offer, Resource, Claim]]:
+    """Yield each offered resource that this cluster reserved for a member it has forgotten."""
+    known = _members_with_known_volumes(record)
     for offer in offers:
         for resource in offer.resources:
             claim = claim_of(resource)
-            is_volume = bool(volume_id(resource))
-            if claim is None or claim.member in known or claim != record.claim_of(claim.member):
-                continue  # It is not reserved for a forgotten member of this cluster.
-            if is_volume and may_have_data and record.leftover(claim.member) is None:
-                member = member_from_volume(offer, claim.member, resource.amount)
-                record = record.with_leftovers(unread_leftover(member, record, unix_now))
-            # Each member gets one entry, and its volume takes precedence over a mere reservation.
-            if is_volume or claim.member not in discovered:
-                discovered[claim.member] = FormerMemberVolume(
-                    member=claim.member,
-                    framework_id=claim.framework_id,
-                    size=resource.amount if is_volume else 0.0,
-                    agent_id=offer.agent_id,
-                    hostname=offer.hostname,
-                    since=unix_now,
-                    until=unix_now + keep if is_volume else 0.0,
-                    started=is_volume,
-                )
-    return _with_former_member_volumes(record, discovered.values())
+            if claim is None or claim.member in known:
+                continue
+            if claim == record.claim_of(claim.member):  # otherwise, it is another cluster's
+                yield offer, resource, claim
 
 
 def _with_former_member_volumes(record: Record, added: Iterable[FormerMemberVolume]) -> Record:

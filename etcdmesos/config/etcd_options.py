@@ -41,15 +41,7 @@ def parse_options(
     quota = None
     arguments: list[str] = []
     for option in options:
-        name, equals, value = option.lstrip("-").partition("=")
-        if not equals or not name:
-            raise BadUsage(f"-etcd-option={option}: must be NAME=VALUE")
-        if name == "listen-metrics-urls":
-            raise BadUsage(
-                f"-etcd-option={option}: use -plain-metrics instead, because Mesos assigns the port"
-            )
-        if RESERVED.fullmatch(name) and f"{name}={value}" != NO_USERS_BY_CERTIFICATE:
-            raise BadUsage(f"-etcd-option={option}: {name} is set by the framework")
+        name, value = _split_option(option)
         if name == "quota-backend-bytes":
             quota = value
         else:
@@ -59,6 +51,20 @@ def parse_options(
         quota=member_disk.quota(sandbox, volume, quota, arguments),
         auto_compaction=_auto_compaction(syntax.auto_compaction(retention), arguments),
     )
+
+
+def _split_option(option: str) -> tuple[str, str]:
+    """Return the name and value of an -etcd-option.  Raises BadUsage if malformed or reserved."""
+    name, equals, value = option.lstrip("-").partition("=")
+    if not equals or not name:
+        raise BadUsage(f"-etcd-option={option}: must be NAME=VALUE")
+    if name == "listen-metrics-urls":
+        raise BadUsage(
+            f"-etcd-option={option}: use -plain-metrics instead, because Mesos assigns the port"
+        )
+    if RESERVED.fullmatch(name) and f"{name}={value}" != NO_USERS_BY_CERTIFICATE:
+        raise BadUsage(f"-etcd-option={option}: {name} is set by the framework")
+    return name, value
 
 
 def _auto_compaction(retention: str, arguments: Sequence[str]) -> str:

@@ -32,8 +32,10 @@ def users_warning(model: Model, source: Source, backup: Manifest | None) -> str:
     if is_point_in_time and not stored_elsewhere:
         candidates = _backups_around_moment(model, source)
     restored = [_users_in(model, candidate) for candidate in candidates] or [_UNKNOWN_USERS]
-    warnings = (access_warning(users, current_users(model)) for users in restored)
-    return next(filter(None, warnings), "")
+    for users in restored:
+        if warning := access_warning(users, current_users(model)):
+            return warning
+    return ""
 
 
 def _backups_around_moment(model: Model, source: Source) -> list[Manifest]:

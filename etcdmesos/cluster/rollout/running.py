@@ -106,18 +106,15 @@ def plan_rollout(context: Context) -> Context:
     is_being_undone = rollout.undone
     if not is_being_undone:
         # The goal is the launch config that members get.  Compare it with the current flags.
-        previous_goal = rollout.goal
         goal = rollout_goal(model.record, model.settings)
-        rollout = evolve(rollout, goal=goal)
         manual = model.settings.rolling_update is not RollingUpdate.AUTO
-        if manual and goal != previous_goal:
+        if manual and goal != rollout.goal:
             # A scheduler with other flags has taken over, perhaps a standby that was forgotten.
-            stopped = evolve(rollout, goal=previous_goal, stopped=STOPPED_BY_OTHER_FLAGS)
-            return _clear_update_marks(context).update_record(rollout=stopped)
+            return _stop_rollout(context, rollout, STOPPED_BY_OTHER_FLAGS)
+        rollout = evolve(rollout, goal=goal)
         context = context.update_record(rollout=rollout)
     if stop_reason := _reason_to_stop(model):
-        stopped = evolve(rollout, stopped=stop_reason)
-        return _clear_update_marks(context).update_record(rollout=stopped)
+        return _stop_rollout(context, rollout, stop_reason)
     if _update_in_progress(model):
         return context if _update_still_needed(model) else _clear_update_marks(context)
     if model.phase != "healthy" or launch_blocker(model) is not None:
@@ -128,6 +125,19 @@ def plan_rollout(context: Context) -> Context:
         # settings from before the rollout.
         finished = evolve(rollout, stopped=UNDONE) if is_being_undone else None
         return context.update_record(rollout=finished)
+    return _mark_when_ready(context, model, member)
+
+
+def _stop_rollout(context: Context, rollout: Rollout, reason: str) -> Context:
+    """Save why `rollout` has stopped, and cancel the member updates that it requested."""
+    return _clear_update_marks(context).update_record(rollout=evolve(rollout, stopped=reason))
+
+
+def _mark_when_ready(context: Context, model: Model, member: Member) -> Context:
+    """Mark `member` for its update once the cluster has settled and is backed up.
+
+    The checks use `model`, which is from before the rollout's goal was refreshed in `context`.
+    """
     settled_at = next_step_at(model, context.now)
     if context.now < settled_at:
         return drain_in_advance(context, member).wake_by(settled_at)

@@ -53,8 +53,12 @@ def last_search(model: Model) -> LogSearch | None:
 def failed_search(model: Model) -> LogSearch | None:
     """Return the failed read of the change log in the last, abandoned reseed, or None."""
     search, record = model.log_search, model.record
-    abandoned = record.reseed is None or record.reseed.stage is ReseedStage.RELEASING
-    if search is None or not (search.failure and abandoned and record.reseed_failures):
+    if search is None or not search.failure:
+        return None
+    reseed_is_active = (
+        record.reseed is not None and record.reseed.stage is not ReseedStage.RELEASING
+    )
+    if reseed_is_active or not record.reseed_failures:
         return None
     # Abandoning a reseed increases the generation, so the log was read in the one before.
     return search if search.attempt == (record.epoch, record.attempted_generation - 1) else None
@@ -135,10 +139,9 @@ def describe_log_faults(model: Model, seed: Member) -> str:
     if reseed.point is not None:  # the seed restores a backup instead of its own data
         return "; ".join(filter(None, [*faults, reseed.point.caveat]))
     # These keys mean that the log could not be added to a member's snapshot, or to a backup.
-    failed = (
-        name for name in (SNAPSHOT_REPLAY_FAILED, BACKUP_REPLAY_FAILED) if name in reseed.failures
-    )
-    faults += (f"{name} {reseed.failures[name]}" for name in failed)
+    for name in (SNAPSHOT_REPLAY_FAILED, BACKUP_REPLAY_FAILED):
+        if name in reseed.failures:
+            faults.append(f"{name} {reseed.failures[name]}")
     if search is not None and not is_complete(model, search):
         cause = search.failure or "it did not answer in time"
         faults.append(f"the change log at the backup target could not be read: {cause}")

@@ -40,21 +40,29 @@ def may_stop_expired(model: Model, member: Member, now: float) -> Verdict:
     rejected_new_certificate = report is not None and report.rejected_epoch == model.record.epoch
     if not rejected_new_certificate:
         return Wait(Reason(Code.RENEWING_CERTIFICATE, member=member.name))
-    all_voters = voters(model.record)
-    for other in all_voters:
+    for other in voters(model.record):
         if _is_still_restarting(model, other, now):
             return Wait(Reason(Code.RESTARTING_EXPIRED, member=other.name))
-    # An expired member still votes over its existing connections.  Another member may be serving
-    # clients although this scheduler cannot reach it, and may need that vote.
-    unseen = tuple(m.name for m in all_voters if may_serve_unobserved(model, m, now))
-    if unseen and not has_quorum(
-        sum(answered_last_probe(model, m) for m in all_voters), len(all_voters)
-    ):
+    if unseen := _voters_that_may_need_expired_votes(model, now):
         return Wait(Reason(Code.EXPIRY_UNCONFIRMED, members=unseen))
     # Only a restart that the operator requested may interrupt clients that connect without TLS.
     if member.renewal != BY_OPERATOR and _interrupts_plain_clients(model, member, now):
         return Wait(Reason(Code.RESTART_INTERRUPTS_CLIENTS, member=member.name))
     return Granted()
+
+
+def _voters_that_may_need_expired_votes(model: Model, now: float) -> tuple[str, ...]:
+    """Return the voters that may serve unseen by this scheduler, or () if a quorum answers it.
+
+    They may depend on a member with expired certificates, which still votes over its existing
+    connections.
+    """
+    all_voters = voters(model.record)
+    unseen = tuple(m.name for m in all_voters if may_serve_unobserved(model, m, now))
+    if not unseen:
+        return ()
+    answering = sum(answered_last_probe(model, m) for m in all_voters)
+    return () if has_quorum(answering, len(all_voters)) else unseen
 
 
 def _interrupts_plain_clients(model: Model, member: Member, now: float) -> bool:

@@ -183,19 +183,9 @@ def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
         return _grant_if(stop_is_overdue(model, leftover) or act.task_id in model.pending_kills)
     if member is None:
         return _may_stop_stray(model, act.task_id, now)
-    reseed, restore = record.reseed, record.restore
-    ignores_reseed_stop = (
-        reseed is not None
-        and reseed.stage is not ReseedStage.RELEASING
-        and member.name in reseed.disobedient
-    )
-    # A member of an abandoned bootstrap or restore has no acknowledged writes.
-    start_was_abandoned = member.step is Step.REMOVING and (
-        not record.served or (restore is not None and restore.stage is RestoreStage.ENDING)
-    )
     if (
-        ignores_reseed_stop
-        or start_was_abandoned
+        _ignores_reseed_stop(model, member)
+        or _start_was_abandoned(model, member)  # it has no acknowledged writes
         or READS_ONLY_KEY in member.launch_config  # the task runs no etcd
         or act.task_id in model.pending_kills  # an earlier kill is repeated
     ):
@@ -204,8 +194,30 @@ def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
         return _may_stop_failing(model, member, failure, now)
     if member in expired_voters(model, now):
         return expiry.may_stop_expired(model, member, now)
-    # Any other member is stopped only for a planned restart, and if the rest are a quorum.
-    size = len(voters(record))
+    return _may_stop_for_restart(model, member, now)
+
+
+def _ignores_reseed_stop(model: Model, member: Member) -> bool:
+    """Return whether the executor of `member` did not confirm an active reseed's order to stop."""
+    reseed = model.record.reseed
+    return (
+        reseed is not None
+        and reseed.stage is not ReseedStage.RELEASING
+        and member.name in reseed.disobedient
+    )
+
+
+def _start_was_abandoned(model: Model, member: Member) -> bool:
+    """Return whether `member` belongs to a bootstrap or a restore attempt that was abandoned."""
+    restore = model.record.restore
+    is_bootstrap = not model.record.served
+    restore_is_ending = restore is not None and restore.stage is RestoreStage.ENDING
+    return member.step is Step.REMOVING and (is_bootstrap or restore_is_ending)
+
+
+def _may_stop_for_restart(model: Model, member: Member, now: float) -> Verdict:
+    """Grant killing a working member only for a planned restart, and if the rest are a quorum."""
+    size = len(voters(model.record))
     restart_planned = bool(member.renewal)
     if not restart_planned or not has_quorum(size - 1, size):
         return _deny()
@@ -228,9 +240,11 @@ def _may_stop_failing(model: Model, member: Member, failure: Down, now: float) -
         or is_closed_to_writes(model)
     ):
         return _deny()
-    if member.corrupt and failure is not Down.DATA_GONE:
+    if failure is Down.DATA_GONE:
+        return Granted()
+    if member.corrupt:
         return _deny()  # its executor keeps the corrupt data
-    if failure is Down.DATA_GONE or quorum_serves_without(model, member, now):
+    if quorum_serves_without(model, member, now):
         return Granted()
     # The others are not known to serve, so the cluster may need this member's data.
     if failure is Down.CRASHING and model.record.reseed_failures:
@@ -246,11 +260,17 @@ def _other_flags_may_help(model: Model, member: Member) -> bool:
     """
     restarts = model.restarts.get(member.name)
     wanted = current_launch_config(model.record, model.settings)
-    if not member.launch_config or (restarts is not None and restarts.tries >= MAX_RESTARTS):
+    out_of_restarts = restarts is not None and restarts.tries >= MAX_RESTARTS
+    if not member.launch_config or out_of_restarts or _any_member_between_tasks(model):
         return False
-    killed = (s.state is TaskState.KILLED for m in model.record.members for s in statuses(model, m))
-    between_tasks = any(killed) or any(map(model.is_being_killed, model.record.members))
-    return not between_tasks and bool(config_differences(model, member, wanted))
+    return bool(config_differences(model, member, wanted))
+
+
+def _any_member_between_tasks(model: Model) -> bool:
+    """Return whether the task of any member has been killed, or is being killed."""
+    members = model.record.members
+    states = (status.state for member in members for status in statuses(model, member))
+    return TaskState.KILLED in states or any(model.is_being_killed(member) for member in members)
 
 
 def _may_stop_stray(model: Model, task_id: str, now: float) -> Verdict:
@@ -282,10 +302,24 @@ def _may_remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdic
 
     A serving voter is removed only if the cluster is above its target size and all voters serve.
     """
-    entry, listing = act.entry, model.membership.member_list
+    entry = act.entry
     if entry.learner or not entry.name:
         return Granted()  # it never voted: etcd lists a member without a name until it has started
     serving = serving_ids(model, now)
+    if not _quorum_survives_removal(model, entry, serving, now):
+        return Wait(Reason(Code.REMOVAL_UNSAFE, members=(entry.name,)))
+    if entry.id not in serving:
+        return Granted()
+    if len(voters(model.record)) <= model.record.target_size:
+        return Wait(Reason(Code.WAITING_FOR_OTHERS, members=(entry.name,)))
+    return _grant_unless(disruption_blocker(model, now, entry.name))
+
+
+def _quorum_survives_removal(
+    model: Model, entry: ListedMember, serving: frozenset[str], now: float
+) -> bool:
+    """Return whether the voters other than `entry` keep a quorum.  `serving` has member IDs."""
+    listing = model.membership.member_list
     remaining = [e for e in listing.members if not e.learner and e != entry] if listing else []
     # A corrupt member still votes, so it counts towards the quorum.  But it is removed next, so at
     # least one intact voter must remain.
@@ -293,13 +327,7 @@ def _may_remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdic
     voting = serving | {m.id for m in model.record.members if m.corrupt and m.name in agreeing}
     any_intact = any(e.id in serving for e in remaining)
     keeps_quorum = has_quorum(sum(e.id in voting for e in remaining), len(remaining))
-    if not (any_intact and keeps_quorum):
-        return Wait(Reason(Code.REMOVAL_UNSAFE, members=(entry.name,)))
-    if entry.id not in serving:
-        return Granted()
-    if len(voters(model.record)) <= model.record.target_size:
-        return Wait(Reason(Code.WAITING_FOR_OTHERS, members=(entry.name,)))
-    return _grant_unless(disruption_blocker(model, now, entry.name))
+    return any_intact and keeps_quorum
 
 
 def _may_defragment(model: Model, _act: acts.DefragmentMember, now: float) -> Verdict:
@@ -661,16 +689,21 @@ def release_resources(context: Context, offer: Offer) -> Context | None:
         released += claimed
     if not released:
         return None
+    return context.update_record(volumes_left=tuple(volumes)).emit(
+        _release_command(offer, released)
+    )
+
+
+def _release_command(offer: Offer, resources: list[Resource]) -> c.DestroyVolumes:
+    """Build the command that destroys the volumes in `resources` and releases the reservations."""
     # A destroyed volume leaves reserved disk space behind, which is released too.
     reservations = (
-        without_volume(resource) if volume_id(resource) else resource for resource in released
+        without_volume(resource) if volume_id(resource) else resource for resource in resources
     )
-    return context.update_record(volumes_left=tuple(volumes)).emit(
-        c.DestroyVolumes(
-            offer_ids=(offer.id,),
-            volumes=tuple(resource for resource in released if volume_id(resource)),
-            reserved=tuple(resource for resource in reservations if claim_of(resource) is not None),
-        )
+    return c.DestroyVolumes(
+        offer_ids=(offer.id,),
+        volumes=tuple(resource for resource in resources if volume_id(resource)),
+        reserved=tuple(resource for resource in reservations if claim_of(resource) is not None),
     )
 
 

@@ -50,6 +50,12 @@ def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
     cluster_has_all_its_writes = 0 < leftover.revision <= leftover.base
     if act.by_operator or data_is_gone or cluster_has_all_its_writes:
         return Granted()
+    return _may_drop_after_expiry(model, leftover, now)
+
+
+def _may_drop_after_expiry(model: Model, leftover: Leftover, now: float) -> Verdict:
+    """Grant deleting a former member's expendable data once it expires, if the cluster serves."""
+    unix_now = model.unix_time(now)
     keep_reason = Reason(Code.LEFTOVER_KEPT, member=leftover.name)
     if not can_expire(leftover):
         return Wait(keep_reason)

@@ -27,15 +27,12 @@ def wait_for_data_search(model: Model, now: float, *, by_operator: bool = False)
         return Wait(Reason(Code.LOOKING_FOR_DATA, members=looking))
     offer_timeout = model.settings.elsewhere
     timeout = offer_timeout if by_operator else reseed_timeout(model)
-    deadlines = {
-        member.name: _search_deadline(
-            model, min(now, data_search_of(model, member).due_at), timeout
-        )
-        for member in members
-        if member.data_gone
-        and data_may_reappear(model, member)
-        and not just_found_no_data(model, member, now)
-    }
+    deadlines: dict[str, float] = {}
+    for member in members:
+        may_reappear = member.data_gone and data_may_reappear(model, member)
+        if may_reappear and not just_found_no_data(model, member, now):
+            due_at = min(now, data_search_of(model, member).due_at)
+            deadlines[member.name] = _search_deadline(model, due_at, timeout)
     names = tuple(name for name, deadline in deadlines.items() if now < deadline)
     if not names:
         return None

@@ -123,8 +123,7 @@ def unended_backups(model: Model) -> tuple[str, ...]:
     -restore-from or -adopt only if it has used the same flag.
     """
     record = model.record
-    not_started = is_new(record) and (record.restore is None or _restores_by_flag(record))
-    if record.origin is Origin.ESTABLISHED or not (not_started or origin_flag_pending(model)):
+    if not _is_about_to_start_cluster(model):
         return ()
     # Each backup's name contains the hash of its framework's ID.
     catalogue = model.backups.catalogue
@@ -139,6 +138,15 @@ def unended_backups(model: Model) -> tuple[str, ...]:
         if record.origin is Origin.EMPTY or _used_same_origin_flag(model, backup, listed_id_hashes)
     )
     return tuple(sorted(name for name in names if not is_abandoned(model, name)))
+
+
+def _is_about_to_start_cluster(model: Model) -> bool:
+    """Return whether a bootstrap, -restore-from or -adopt has yet to create the cluster."""
+    record = model.record
+    if record.origin is Origin.ESTABLISHED:
+        return False
+    not_started = is_new(record) and (record.restore is None or _restores_by_flag(record))
+    return not_started or origin_flag_pending(model)
 
 
 def _used_same_origin_flag(model: Model, backup: Manifest, listed_id_hashes: set[str]) -> bool:

@@ -100,12 +100,13 @@ def may_reseed(model: Model, now: float) -> Verdict:
     A reseed can lose writes, so it is the last resort.  It waits while the members could still
     recover with their own data.  It also waits while a newer copy may exist elsewhere.
     """
-    settings, quorum_loss = model.settings, model.quorum_watch
+    quorum_loss = model.quorum_watch
     if quorum_loss is not None and (awaited := members_expected_back(model, now)):
         # A restart with their own data loses no acknowledged write, but a reseed may.
         return Wait(*describe_restart_wait(model, awaited, now))
     # The conditions for an operator's reseed apply to an automatic one too.
-    if isinstance(precondition := may_reseed_for_operator(model, now), Wait):
+    precondition = may_reseed_for_operator(model, now)
+    if isinstance(precondition, Wait):
         return precondition
     if quorum_loss is None:
         return Wait(Reason(Code.QUORUM_NOT_LOST))
@@ -113,28 +114,40 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.EXPIRED_BEFORE_RESEED, members=tuple(m.name for m in expired)))
     if effective_protections(model).manual_reseed:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
-    blocker = _intact_data_blocker(model, now, "reseed") or _disk_or_crash_blocker(model, now)
+    blocker = (
+        _intact_data_blocker(model, now, "reseed")
+        or _disk_or_crash_blocker(model, now)
+        or _unreadable_copy_blocker(model)
+        or _unknown_policy_blocker(model)
+        or _unsuitable_survivors_blocker(model)
+    )
     if blocker is not None:
         return Wait(blocker)
-    if (copy_blocker := _unreadable_copy_blocker(model)) is not None:
-        return Wait(copy_blocker)
-    if (policy_blocker := _unknown_policy_blocker(model)) is not None:
-        return Wait(policy_blocker)
-    last_failure = model.record.reseed_setback
+    backoff = _wait_after_failed_reseeds(model, quorum_loss.since, now)
+    return backoff or _verdict_after_timeouts(model, quorum_loss, now)
+
+
+def _unsuitable_survivors_blocker(model: Model) -> Reason | None:
+    """Return a blocker if the surviving members are all learners or all corrupt, or None."""
     if learners := survivors_if_all_learners(model):
         names = tuple(m.name for m in learners)
-        return Wait(Reason(Code.LEARNERS_NEED_CONSENT, members=names, said=last_failure))
-    if all(member.corrupt for member in reachable_members(model)):
-        return Wait(
-            Reason(Code.ONLY_CORRUPT_LEFT, members=tuple(m.name for m in reachable_members(model)))
-        )
-    failures = model.record.reseed_failures
-    retry_at = quorum_loss.since + exponential_backoff(
-        settings.reseed_again, settings.reseed_again_most, failures
+        return Reason(Code.LEARNERS_NEED_CONSENT, members=names, said=model.record.reseed_setback)
+    reachable = reachable_members(model)
+    if all(member.corrupt for member in reachable):
+        return Reason(Code.ONLY_CORRUPT_LEFT, members=tuple(m.name for m in reachable))
+    return None
+
+
+def _wait_after_failed_reseeds(model: Model, since: float, now: float) -> Wait | None:
+    """Return a Wait during the backoff that began at `since`, or None once it is over."""
+    settings, record = model.settings, model.record
+    retry_at = since + exponential_backoff(
+        settings.reseed_again, settings.reseed_again_most, record.reseed_failures
     )
     if now < retry_at:
-        return Wait(Reason(Code.RESEED_BACKOFF, said=last_failure, left=retry_at - now), retry_at)
-    return _verdict_after_timeouts(model, quorum_loss, now)
+        reason = Reason(Code.RESEED_BACKOFF, said=record.reseed_setback, left=retry_at - now)
+        return Wait(reason, retry_at)
+    return None
 
 
 def _unreadable_copy_blocker(model: Model) -> Reason | None:
@@ -168,6 +181,11 @@ def _verdict_after_timeouts(model: Model, watch: QuorumWatch, now: float) -> Ver
         return wait
     if wait := wait_for_unread_backups(model, watch.waiting_since, now):
         return wait
+    return _wait_for_quorum_to_return(model, watch, now) or verdict
+
+
+def _wait_for_quorum_to_return(model: Model, watch: QuorumWatch, now: float) -> Wait | None:
+    """Return a Wait if a voter was just lost or a majority has just returned, or None."""
     # Each voter that was just lost gets -reseed-timeout to return with its data.  A majority that
     # has just returned gets time to elect a leader.
     deadlines = [
@@ -179,7 +197,7 @@ def _verdict_after_timeouts(model: Model, watch: QuorumWatch, now: float) -> Ver
             watch.majority_reachable_since + min(ELECTION_SECONDS, reseed_timeout(model))
         )
     until = max(deadlines, default=now)
-    return Wait(Reason(Code.RESEED_TIMEOUT, left=until - now), until) if now < until else verdict
+    return Wait(Reason(Code.RESEED_TIMEOUT, left=until - now), until) if now < until else None
 
 
 def _unknown_policy_blocker(model: Model) -> Reason | None:
@@ -202,7 +220,6 @@ def _reseed_timeout_verdict(model: Model, since: float, now: float) -> Verdict:
     Such voters could serve as a second cluster.  -reseed-policy says whether that must be ruled out
     by proof, or whether -reseed-timeout after `since` is enough.
     """
-    settings = model.settings
     allow_unproven = not effective_protections(model).proven_reseed
     voter_sets = possible_voter_sets(model.record)
     dead = dead_names(model)
@@ -223,18 +240,25 @@ def _reseed_timeout_verdict(model: Model, since: float, now: float) -> Verdict:
         return Wait(Reason(Code.SECOND_CLUSTER_POSSIBLE, members=rival_voters))
     if in_contact := _not_declared_unreachable(model, rival_voters):
         return Wait(Reason(Code.MESOS_STILL_VOUCHES, members=in_contact))
-    # Members that are loading their data get more time.  A reseed would stop them, only to load the
-    # same data again.
-    loading = [member for member in model.record.members if is_loading(model, member)]
-    timeout = reseed_timeout(model)
-    if _would_complete_quorum(model, loading, voter_sets):
-        # A member that was restarted to avoid this reseed has its own estimate of the load time.
-        load_seconds = model.restarted_intact
-        timeout += max(load_seconds.get(m.name, settings.load_limit) for m in loading)
-    if now < (until := since + timeout):
+    until = since + _timeout_with_load_time(model)
+    if now < until:
         return Wait(Reason(Code.RESEED_TIMEOUT, members=rival_voters, left=until - now), until)
     outage = float(round(now - writes_stopped_at(model, now)))
     return Granted(Reason(Code.RESEED_TIMEOUT_OVER, seconds=outage), allow_unproven)
+
+
+def _timeout_with_load_time(model: Model) -> float:
+    """Return -reseed-timeout, extended if members that are loading data would complete a quorum.
+
+    A reseed would stop those members, only to load the same data again.
+    """
+    loading = [member for member in model.record.members if is_loading(model, member)]
+    timeout = reseed_timeout(model)
+    if _would_complete_quorum(model, loading, possible_voter_sets(model.record)):
+        # A member that was restarted to avoid this reseed has its own estimate of the load time.
+        load_seconds = model.restarted_intact
+        timeout += max(load_seconds.get(m.name, model.settings.load_limit) for m in loading)
+    return timeout
 
 
 def _loss_unreported(model: Model) -> bool:
@@ -324,9 +348,7 @@ def _not_declared_unreachable(model: Model, names: Iterable[str]) -> tuple[str, 
 def may_stop_old_cluster(model: Model) -> Verdict:
     """Decide whether the old cluster counts as stopped, so that a reseed may start the new one.
 
-    The grant is marked `unproven` if unreachable members could still serve as a second cluster.  So
-    could a member on which this reseed tried and failed to start a cluster (a failed seed), until
-    it confirms that it has stopped.
+    The grant is marked `unproven` if unreachable members could still serve as a second cluster.
     """
     reseed = model.record.reseed
     assert reseed is not None
@@ -338,15 +360,26 @@ def may_stop_old_cluster(model: Model) -> Verdict:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if automatic and (intact := _majority_to_restart(model)):
         return Wait(Reason(Code.MAJORITY_INTACT, members=intact))
+    # `reseed.unproven` permits this reseed to go on although unreachable members could serve.
+    proof_required = not reseed.unproven or (automatic and policy.proven_reseed)
+    return _second_cluster_verdict(model, reseed.failed_seeds, proof_required=proof_required)
+
+
+def _second_cluster_verdict(
+    model: Model, failed_seeds: Iterable[str], *, proof_required: bool
+) -> Verdict:
+    """Decide whether a reseed may go on, given the members that could serve as a second cluster.
+
+    `failed_seeds` names the members on which this reseed tried and failed to start a cluster.  Each
+    of them could serve until it confirms that it has stopped.
+    """
     voter_sets = possible_voter_sets(model.record)
     dead = dead_names(model)
     stopped = stopped_names(model)
-    running_seeds = tuple(name for name in reseed.failed_seeds if not _etcd_is_stopped(model, name))
+    running_seeds = tuple(name for name in failed_seeds if not _etcd_is_stopped(model, name))
     may_serve = tuple(dict.fromkeys([*may_still_serve(voter_sets, dead, stopped), *running_seeds]))
     if quorum_impossible(voter_sets, dead, stopped) and not running_seeds:
         return Granted(Reason(Code.NO_SECOND_CLUSTER))
-    # `reseed.unproven` permits this reseed to go on although unreachable members could serve.
-    proof_required = not reseed.unproven or (automatic and policy.proven_reseed)
     if proof_required:
         return Wait(Reason(Code.MEMBERS_MAY_SERVE, members=may_serve))
     if in_contact := _not_declared_unreachable(model, may_serve):
@@ -360,20 +393,21 @@ def _majority_to_restart(model: Model) -> tuple[str, ...]:
     Restarting a quorum with usable data loses no writes, so that is tried first.  It is not tried
     again if all these voters were already restarted during this outage.
     """
-    intact = frozenset(
-        member.name
-        for member in voters(model.record)
-        if (report := recovery_report(model, member))
-        and report.commit_index  # its raft log could be read
-        and not down_reason(model, member)
-        and not has_new_address(model, member)
-    )
+    intact = frozenset(m.name for m in voters(model.record) if _can_restart_intact(model, m))
     are_a_quorum = any(
         has_quorum(len(config & intact), len(config))
         for config in possible_voter_sets(model.record)
     )
     not_yet_restarted = intact.difference(model.restarted_intact)
     return tuple(sorted(intact)) if are_a_quorum and not_yet_restarted else ()
+
+
+def _can_restart_intact(model: Model, member: Member) -> bool:
+    """Return whether a stopped member has a readable raft log, no failure and its old address."""
+    report = recovery_report(model, member)
+    if report is None or not report.commit_index:
+        return False  # its raft log has not been read
+    return not down_reason(model, member) and not has_new_address(model, member)
 
 
 def _etcd_is_stopped(model: Model, name: str) -> bool:
@@ -392,27 +426,38 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
     The seed serves clients as soon as it starts, before this scheduler has verified it.  Abandoning
     it would lose any writes that it has accepted.
     """
-    seed, record = act.seed, model.record
+    seed = act.seed
     if command_failure(recovery_report(model, seed), Seed):
         return Granted()  # the command to start it failed
     if model.has_exited(seed) and not exited_with_data(model, seed):
         return Granted()  # its data is lost anyway
+    if seed in reachable_members(model):
+        return _may_discard_reachable_seed(model, seed)
+    return _may_discard_absent_seed(model, act, now)
+
+
+def _may_discard_absent_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
+    """Decide whether to abandon a new cluster's first member that has exited or is unreachable."""
+    seed = act.seed
     restarts = model.restarts.get(seed.name)
-    if seed not in reachable_members(model):
-        may_have_writes = Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name)
-        if model.has_exited(seed) and restarts is not None and restarts.tries >= MAX_RESTARTS:
-            return Granted(may_have_writes)  # restarting it on its data keeps failing
-        if restart_shortage_kind(model, seed) in (ShortageKind.CAPACITY, ShortageKind.ADDRESS):
-            return Wait(may_have_writes)  # no timeout, as its data is on a reachable agent
-        # -reseed-policy decides how long to wait for the seed to return.
-        return verdict_by_policy(model, may_have_writes, act.since, now)
+    may_have_writes = Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name)
+    if model.has_exited(seed) and restarts is not None and restarts.tries >= MAX_RESTARTS:
+        return Granted(may_have_writes)  # restarting it on its data keeps failing
+    if restart_shortage_kind(model, seed) in (ShortageKind.CAPACITY, ShortageKind.ADDRESS):
+        return Wait(may_have_writes)  # no timeout, as its data is on a reachable agent
+    # -reseed-policy decides how long to wait for the seed to return.
+    return verdict_by_policy(model, may_have_writes, act.since, now)
+
+
+def _may_discard_reachable_seed(model: Model, seed: Member) -> Verdict:
+    """Grant abandoning a new cluster's first member unless clients may have written to it."""
     view = model.member_view(seed.name)
     report = copies.copy_report(model, seed)
     # The record still has the old cluster's ID, so any other ID is that of the seed's new cluster.
     new_cluster_reports = [
         reported
         for reported in (view.latest, report)
-        if reported and reported.cluster_id != record.cluster_id
+        if reported and reported.cluster_id != model.record.cluster_id
     ]
     if any(reported.revision > _first_revision(model) for reported in new_cluster_reports):
         return Wait(Reason(Code.SEED_HAS_WRITES, member=seed.name))
@@ -446,25 +491,41 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.RESTORE_NOT_AUTOMATIC))
     if record.restore is not None:
         return Wait(Reason(Code.RESTORE_FAILED_BEFORE))
-    if record.restores:
-        # Wait `not_again` seconds after the last restore.  A fast clock may have saved its time, so
-        # cap that time at the start of the current phase, when the cluster was lost again.
-        restored_at = min(record.restores[-1].at - settings.wall_clock, model.phase_since)
-        if now < (retry_at := restored_at + settings.restore.not_again):
-            return Wait(Reason(Code.LOST_AGAIN), retry_at)
-    reason = restore_blocker(model) or _intact_data_blocker(model, now, "restore")
-    if reason is None and (strays := model.stray_tasks()):
+    return (
+        _wait_after_last_restore(model, now)
+        or _wait_for_restore_conditions(model, now)
+        or wait_for_unread_backups(model, model.phase_since, now)
+        or wait_for_data_search(model, now)
+        or Granted()
+    )
+
+
+def _wait_after_last_restore(model: Model, now: float) -> Wait | None:
+    """Return a Wait if the last restore is too recent for another automatic one, or None."""
+    settings, restores = model.settings, model.record.restores
+    if not restores:
+        return None
+    # A fast clock may have saved the time of the last restore, so cap that time at the start of the
+    # current phase, when the cluster was lost again.
+    restored_at = min(restores[-1].at - settings.wall_clock, model.phase_since)
+    retry_at = restored_at + settings.restore.not_again
+    return Wait(Reason(Code.LOST_AGAIN), retry_at) if now < retry_at else None
+
+
+def _wait_for_restore_conditions(model: Model, now: float) -> Wait | None:
+    """Return a Wait if no restore can run, or if a restore could miss newer data, or None."""
+    blocker = restore_blocker(model) or _intact_data_blocker(model, now, "restore")
+    if blocker is not None:
+        return Wait(blocker)
+    if strays := model.stray_tasks():
         # Tasks that are no longer members are killed first, unless one has the newest copy.
-        reason = Reason(Code.WAITING_FOR_END, members=tuple(sorted(strays)))
-    if reason is None and (lost := recently_lost_voters(model, now)):
+        return Wait(Reason(Code.WAITING_FOR_END, members=tuple(sorted(strays))))
+    if lost := recently_lost_voters(model, now):
         until = max(model.member_lost_at[member.name] for member in lost) + reseed_timeout(model)
         return Wait(Reason(Code.COPY_JUST_LOST, members=tuple(m.name for m in lost)), until)
-    if reason is None and (missing := describe_missing_backup(model)):
-        reason = Reason(Code.BACKUPS_MISSING, said=missing)
-    if reason is not None:
-        return Wait(reason)
-    unread = wait_for_unread_backups(model, model.phase_since, now)
-    return unread or wait_for_data_search(model, now) or Granted()
+    if missing := describe_missing_backup(model):
+        return Wait(Reason(Code.BACKUPS_MISSING, said=missing))
+    return None
 
 
 def may_restore_over_running(model: Model, now: float) -> Verdict:
@@ -477,16 +538,17 @@ def may_restore_over_running(model: Model, now: float) -> Verdict:
         return Wait(other)
     if busy := unavailable_voters(model, now).defragmenting:
         return Wait(Reason(Code.DEFRAGMENTING, member=busy[0]))
-    rollback, view = model.pending_rollback(), model.backups
-    requested_at = rollback.undo_requested_at if rollback is not None else None
-    backed_up_since_request = (
-        requested_at is not None
-        and view.last_started_at is not None
-        and view.last_started_at >= requested_at
+    return Granted() if _has_undo_backup(model) else Wait(Reason(Code.BACKING_UP_FIRST))
+
+
+def _has_undo_backup(model: Model) -> bool:
+    """Return whether this cluster was backed up after the pending rollback asked for a backup."""
+    rollback, backups = model.pending_rollback(), model.backups
+    if rollback is None or rollback.undo_requested_at is None:
+        return False
+    if backups.last is None or backups.last_started_at is None:
+        return False
+    return (
+        backups.last_started_at >= rollback.undo_requested_at
+        and backups.last.cluster_id == model.record.cluster_id
     )
-    backup_is_of_this_cluster = (
-        view.last is not None and view.last.cluster_id == model.record.cluster_id
-    )
-    if backed_up_since_request and backup_is_of_this_cluster:
-        return Granted()
-    return Wait(Reason(Code.BACKING_UP_FIRST))

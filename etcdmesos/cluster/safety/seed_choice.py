@@ -51,41 +51,59 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     log_verdict = _grant_unless_log_is_newer(model, act, now)
     if isinstance(log_verdict, Wait) or named_by_operator:
         return log_verdict
+    verdict = _grant_unless_newer_data_may_exist(model, act, now)
+    if isinstance(verdict, Wait):
+        return verdict
+    return _wait_for_missing_data(model, now) or verdict
+
+
+def _grant_unless_newer_data_may_exist(model: Model, act: ChooseSeed, now: float) -> Verdict:
+    """Grant reseeding from `act.snapshot` unless a member or a backup may have newer data.
+
+    For data that is only possibly newer, -reseed-policy decides how long to wait.
+    """
     backup = newer_backup(model, act.member, act.snapshot)
     newer_backup_revision = (
         0 if backup is None else backup_revision_if_newer(model, backup, act.snapshot)
     )
-    if isinstance(verdict := _grant_unless_copy_is_newer(model, act, newer_backup_revision), Wait):
+    verdict = _grant_unless_copy_is_newer(model, act, newer_backup_revision)
+    if isinstance(verdict, Wait):
         return verdict
-    # A voter that was lost only recently may have newer writes.
+    if wait := _wait_for_copies_out_of_reach(model, act, now):
+        return wait
+    if backup is None:
+        blocker = _possibly_newer_copy_blocker(model, act)
+    else:
+        blocker = _newer_backup_reason(model, backup)
+    if blocker is None:
+        return Granted()
+    if newer_backup_revision:  # the backup is known to be newer, so no timeout applies
+        return Wait(unreadable_copy_reason(model, search=None) or blocker)
+    return verdict_by_policy(model, blocker, model.reseed_view.since, now)
+
+
+def _wait_for_copies_out_of_reach(model: Model, act: ChooseSeed, now: float) -> Wait | None:
+    """Delay an automatic reseed for recently lost voters or unread backups, or return None.
+
+    Either may have writes that `act.snapshot` lacks.
+    """
     lost_voters = tuple(
         m.name for m in recently_lost_voters(model, now) if not _known_not_newer(model, m, act)
     )
-    if lost_voters and not reseed.by_operator:
+    if _current_reseed(model).by_operator:
+        return None
+    if lost_voters:
         return Wait(Reason(Code.COPY_JUST_LOST, members=lost_voters))
     # This scheduler may lack the flags to read the backups.  If it began the reseed itself, it has
     # already waited for the backups.  This check covers a scheduler that took over since.
-    if not reseed.by_operator and (
-        wait := wait_for_unread_backups(model, model.mesos.subscribed_at, now)
-    ):
-        return wait
-    # For data that is only possibly newer, -reseed-policy decides how long to wait.
-    if backup is None:
-        newer_copy_reason = _possibly_newer_copy_blocker(model, act)
-    else:
-        revision_with_log = max(backup.revision, change_log.last_revision(model))
-        code = Code.BACKUP_NEWER if revision_with_log == backup.revision else Code.BACKUP_WITH_LOG
-        newer_copy_reason = Reason(code, backup=backup.name, revision=revision_with_log)
-        if newer_backup_revision:  # the backup is known to be newer, so no timeout applies
-            return Wait(unreadable_copy_reason(model, search=None) or newer_copy_reason)
-    verdict = (
-        Granted()
-        if newer_copy_reason is None
-        else verdict_by_policy(model, newer_copy_reason, model.reseed_view.since, now)
-    )
-    if isinstance(verdict, Wait):
-        return verdict
-    return _wait_for_missing_data(model, now) or verdict
+    return wait_for_unread_backups(model, model.mesos.subscribed_at, now)
+
+
+def _newer_backup_reason(model: Model, backup: Manifest) -> Reason:
+    """Return the reason to wait for `backup`, with the revision that it or the log reaches."""
+    revision_with_log = max(backup.revision, change_log.last_revision(model))
+    code = Code.BACKUP_NEWER if revision_with_log == backup.revision else Code.BACKUP_WITH_LOG
+    return Reason(code, backup=backup.name, revision=revision_with_log)
 
 
 def _wait_for_missing_data(model: Model, now: float) -> Wait | None:
@@ -125,21 +143,20 @@ def _grant_unless_log_is_newer(model: Model, act: ChooseSeed, now: float) -> Ver
     search = change_log.search_result_for(model, act.member)
     if search is None:
         return Wait(Reason(Code.LOG_NOT_READ, member=name))
-    # The log reaches past the snapshot, and adding its writes has not failed yet.
-    if (
-        search.continuation.last > snapshot_revision
-        and change_log.SNAPSHOT_REPLAY_FAILED not in reseed.failures
-    ):
+    log_revision = search.continuation.last
+    replay_failed = change_log.SNAPSHOT_REPLAY_FAILED in reseed.failures
+    if log_revision > snapshot_revision and not replay_failed:
         return Wait(
-            Reason(
-                Code.LOG_NEWER,
-                member=name,
-                has=snapshot_revision,
-                revision=search.continuation.last,
-            )
+            Reason(Code.LOG_NEWER, member=name, has=snapshot_revision, revision=log_revision)
         )
     if change_log.is_complete(model, search):
         return Granted()
+    return _verdict_on_unread_log(model, name, search, now)
+
+
+def _verdict_on_unread_log(model: Model, name: str, search: LogSearch, now: float) -> Verdict:
+    """Decide whether to reseed from the member `name` although the change log is not fully read."""
+    reseed = _current_reseed(model)
     log_not_read = Reason(Code.LOG_NOT_READ, member=name, said=search.failure)
     # Wait without a timeout for writes that are known to exist, unless the operator named the seed.
     log_known_newer = change_log.last_revision(model) > search.continuation.last

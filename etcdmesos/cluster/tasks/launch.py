@@ -195,19 +195,12 @@ def server_task(
         any_peer=_has_external_tls_peer(record),
     )
     resources = _task_resources(member, place, record, settings)
-    volume_flag = f" -volume={CONTAINER_PATH}" if member.volume else ""
-    # A `certified` member has a certificate although its URLs use http.
-    tls_flag = " -tls" if secure or member.certified else ""
     return Task(
         id=task.id,
         name=TASK_NAME,
         agent_id=task.agent_id,
         executor_id=task.executor_id,
-        # The executor is started by sh, which prints the reason if it cannot be run.
-        command=(
-            f"{ENTER_SANDBOX}; exec sh ./{EXECUTOR_FILE} -etcd-bin=./{ETCD_FILE}"
-            f"{volume_flag}{tls_flag}"
-        ),
+        command=_executor_command(member),
         user=settings.task_user,
         container=_container(member, spec, record, settings),
         uris=_program_uris(settings.artifacts),
@@ -221,22 +214,40 @@ def server_task(
         reserve=resources.reserve,
         create=resources.create,
         labels=labels_of(member, record),
-        # Mesos-DNS publishes every tcp port of this name as `_etcd-server._tcp`.  That record must
-        # list only peer ports, or `etcd --discovery-srv` forms a cluster of twice the size.  So the
-        # client port gets its own protocol, as in the original etcd-mesos: `_etcd-server._client`.
         # With TLS no external etcd could join, so the task's only name is the one for clients.
         discovery_name=TLS_DISCOVERY_NAME if secure else TASK_NAME,
-        ports=(
-            DiscoveryPort(
-                number=member.peer_port, name="peer", protocol="peer" if secure else "tcp"
-            ),
-            DiscoveryPort(
-                number=member.client_port, name="client", protocol="tcp" if secure else "client"
-            ),
-            *_metrics_discovery_ports(member),
-        ),
+        ports=_discovery_ports(member),
         data=spec.to_json(),
         grace_seconds=settings.grace,
+    )
+
+
+def _executor_command(member: Member) -> str:
+    """Return the shell command that starts the member's executor."""
+    volume_flag = f" -volume={CONTAINER_PATH}" if member.volume else ""
+    # A `certified` member has a certificate although its URLs use http.
+    tls_flag = " -tls" if member.scheme == "https" or member.certified else ""
+    # The executor is started by sh, which prints the reason if it cannot be run.
+    return (
+        f"{ENTER_SANDBOX}; exec sh ./{EXECUTOR_FILE} -etcd-bin=./{ETCD_FILE}{volume_flag}{tls_flag}"
+    )
+
+
+def _discovery_ports(member: Member) -> tuple[DiscoveryPort, ...]:
+    """Return the member's ports for Mesos-DNS, which publishes all tcp ports in one SRV record.
+
+    Without TLS, that record is `_etcd-server._tcp`.  It must list only peer ports, or
+    `etcd --discovery-srv` forms a cluster of twice the size.  So the client port gets its own
+    protocol, as in the original etcd-mesos: `_etcd-server._client`.  With TLS, the record is for
+    clients, so the peer port gets its own protocol instead.
+    """
+    secure = member.scheme == "https"
+    return (
+        DiscoveryPort(number=member.peer_port, name="peer", protocol="peer" if secure else "tcp"),
+        DiscoveryPort(
+            number=member.client_port, name="client", protocol="tcp" if secure else "client"
+        ),
+        *_metrics_discovery_ports(member),
     )
 
 
