@@ -298,12 +298,8 @@ def _note_save(ledger: Ledger, fact: f.Stored) -> None:
 
 def _note_reseed(ledger: Ledger, before: Record | None, after: Record) -> None:
     """Note in the ledger how far a reseed has come between two successively saved records."""
-    # A reseed has finished if the generation has changed, and has a reseed report.
-    if before is not None and before.reseed is not None and before.generation != after.generation:
-        report = after.reseeds[-1] if after.reseeds else None
-        if report is not None and report.generation == after.generation:
-            committed = CommittedReseed(after.generation, before.reseed, report)
-            ledger.committed_reseeds[ledger.original_generation(before.generation)] = committed
+    if before is not None and before.generation != after.generation:
+        _note_finished_reseed(ledger, before, after)
     reseed = after.reseed
     if reseed is None:
         return
@@ -315,6 +311,16 @@ def _note_reseed(ledger: Ledger, before: Record | None, after: Record) -> None:
     for member in after.members:
         if member.name in reseed.disobedient:  # it has not confirmed that its etcd is stopped
             ledger.unconfirmed_holds |= {task.executor_id for task in member.tasks}
+
+
+def _note_finished_reseed(ledger: Ledger, before: Record, after: Record) -> None:
+    """Note the reseed that has created the generation of `after`, if that record reports one."""
+    if before.reseed is None or not after.reseeds:
+        return
+    report = after.reseeds[-1]
+    if report.generation == after.generation:
+        committed = CommittedReseed(after.generation, before.reseed, report)
+        ledger.committed_reseeds[ledger.original_generation(before.generation)] = committed
 
 
 def _note_restore(ledger: Ledger, before: Record | None, after: Record) -> None:

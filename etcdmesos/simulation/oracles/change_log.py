@@ -57,22 +57,23 @@ def moments_are_exact(ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
     the time that the restore states.  The stated time may be earlier than requested only for writes
     that no watch had delivered.  It cannot account for a watched member that lags.
     """
-    if fact.committed and (wrong := sorted(fact.keys ^ fact.committed)):
-        keys = format_keys(wrong)
+    if fact.committed and fact.keys != fact.committed:
+        keys = format_keys(sorted(fact.keys ^ fact.committed))
         yield f"the snapshot of revision {fact.revision} differs from the cluster in {keys}"
     if fact.asked_revision not in (0, fact.revision):
         yield f"revision {fact.asked_revision} was requested, but {fact.revision} is restored"
-    requested = fact.asked_time
+    if fact.asked_time is not None:
+        yield from _check_restore_time(ledger, fact, fact.asked_time)
+
+
+def _check_restore_time(ledger: Ledger, fact: SnapshotBuilt, requested: float) -> Iterator[str]:
+    """Report a snapshot's writes from after the `requested` time, and earlier ones it lacks."""
     stated = fact.stated_time
-    if requested is None:
-        return
-    if later := sorted(
-        key for key, at in fact.begun_at.items() if at > requested + ROUNDING_SECONDS
-    ):
+    later = sorted(key for key, at in fact.begun_at.items() if at > requested + ROUNDING_SECONDS)
+    if later:
         yield f"the restore to {requested:.3f} has {format_keys(later)}, written after that time"
-    writes = ledger.acknowledged.values()
-    for write in (write for write in writes if write.cluster == fact.cluster):
-        if write.key in fact.keys:
+    for write in ledger.acknowledged.values():
+        if write.cluster != fact.cluster or write.key in fact.keys:
             continue
         lacks = f"lacks {write.key}, acknowledged at {write.at:.3f}"
         well_before_stated = stated is not None and write.at < stated - MAX_DELIVERY_SECONDS

@@ -37,11 +37,8 @@ def only_the_damaged_are_marked(ledger: Ledger, fact: Stored) -> Iterator[str]:
     if cluster in damage.majority_damaged:
         return
     for member in fact.record.members:
-        if (
-            not member.corrupt
-            or member.id in damage.marked_corrupt  # the mark is from an earlier save
-            or member.id in damage.ever_damaged  # the mark is right
-        ):
+        newly_marked = member.corrupt and member.id not in damage.marked_corrupt
+        if not newly_marked or member.id in damage.ever_damaged:
             continue
         if member.id not in ledger.knowledge_of(fact.process).ids_in_corrupt_alarms():
             yield f"{member.name} is marked as corrupt, but its data is intact"
@@ -108,13 +105,16 @@ def corruption_problem(fact: Settled, model: Model) -> str:
         return ""  # the scheduler no longer manages the cluster
     if fact.damaged:
         return f"{', '.join(fact.damaged)} still votes with a wrong value"
-    if not fact.corrupt_alarm or model.phase != "healthy":
-        return ""
-    alarms = (reason for reason in reasons(model, fact.now) if reason.code is Code.ALARM_CORRUPT)
-    asks_operator = any(
-        step.code in MANUAL_DISARM_CODES for reason in alarms for step in reason.about["remedy"]
-    )
-    return "" if asks_operator else "CORRUPT is still raised"
+    if fact.corrupt_alarm and model.phase == "healthy" and not _asks_to_disarm(model, fact.now):
+        return "CORRUPT is still raised"
+    return ""
+
+
+def _asks_to_disarm(model: Model, now: float) -> bool:
+    """Return whether the scheduler's status leaves the CORRUPT alarm for the operator to clear."""
+    alarms = (reason for reason in reasons(model, now) if reason.code is Code.ALARM_CORRUPT)
+    remedies = (step for reason in alarms for step in reason.about["remedy"])
+    return any(step.code in MANUAL_DISARM_CODES for step in remedies)
 
 
 @oracle(Invariant.CORRUPTION, BackupCompleted)

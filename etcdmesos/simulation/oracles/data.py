@@ -155,27 +155,41 @@ def lost_writes_stay_recoverable(ledger: Ledger, fact: CopyDestroyed) -> Iterato
 
 def _check_final_data(ledger: Ledger, fact: DataAtRest) -> Iterator[str]:
     """Report the acknowledged writes that are missing without an excuse at the end of a run."""
-    data = ledger.data
-    copies = fact.census.copies
-    required = _required_writes(ledger)
-    if fact.keys is None:
-        # No cluster has a leader.  Only check that the product destroyed no last copy of a write.
-        kept = {key for copy in copies if not copy.destroyed for key in copy.keys}
-        gone = [write for write in required if write.key not in kept]
-        yield from _report_avoidable_loss(
-            ledger, "no copy is left of", gone, copies, lambda c, _: c.destroyed
-        )
+    if fact.keys is None:  # no cluster has a leader
+        yield from _check_last_copies(ledger, fact.census.copies)
         return
     yield from _check_initial_data(ledger, fact.cluster)
-    position = data.position(fact.cluster)  # clusters are numbered in the order of their start
-    beginning = data.clusters.get(fact.cluster)
+    yield from _check_own_writes(ledger, fact.cluster, fact.keys)
+    yield from _check_discarded_clusters(ledger, fact, fact.keys)
+
+
+def _check_last_copies(ledger: Ledger, copies: Sequence[Copy]) -> Iterator[str]:
+    """Report the writes whose last disk or backup the product has destroyed."""
+    kept = {key for copy in copies if not copy.destroyed for key in copy.keys}
+    gone = [write for write in _required_writes(ledger) if write.key not in kept]
+    yield from _report_avoidable_loss(
+        ledger, "no copy is left of", gone, copies, lambda copy, _: copy.destroyed
+    )
+
+
+def _check_own_writes(ledger: Ledger, cluster: str, final_keys: frozenset[str]) -> Iterator[str]:
+    """Check that a cluster still has the writes that it acknowledged, or that it began with."""
+    beginning = ledger.data.clusters.get(cluster)
     inherited = beginning.fact.keys if beginning is not None else frozenset()
-    missing = [write for write in ledger.acknowledged.values() if write.key not in fact.keys]
-    # The final cluster must have the writes that it acknowledged, and those that it began with.
-    if lost := [w.key for w in missing if w.cluster == fact.cluster or w.key in inherited]:
-        yield f"cluster {fact.cluster} has lost {_describe_lost_writes(ledger, lost)}"
-    # Find writes that a reseed's new cluster took before it was discarded for an earlier one.
-    gone = [w for w in required if w.key not in fact.keys and data.position(w.cluster) > position]
+    missing = [write for write in ledger.acknowledged.values() if write.key not in final_keys]
+    lost = [write.key for write in missing if write.cluster == cluster or write.key in inherited]
+    if lost:
+        yield f"cluster {cluster} has lost {_describe_lost_writes(ledger, lost)}"
+
+
+def _check_discarded_clusters(
+    ledger: Ledger, fact: DataAtRest, final_keys: frozenset[str]
+) -> Iterator[str]:
+    """Report writes that a reseed's new cluster took before it was discarded for an earlier one."""
+    data = ledger.data
+    position = data.position(fact.cluster)  # clusters are numbered in the order of their start
+    missing = [write for write in _required_writes(ledger) if write.key not in final_keys]
+    gone = [write for write in missing if data.position(write.cluster) > position]
 
     def usable(copy: Copy, write: WriteAcknowledged) -> bool:
         """Return whether the scheduler should have recovered `write` from this disk or backup."""
@@ -184,6 +198,7 @@ def _check_final_data(ledger: Ledger, fact: DataAtRest) -> Iterator[str]:
         # It is to blame if it destroyed the copy, or if the copy was only briefly unreachable.
         return copy.destroyed or copy.longest_away < ledger.settings.reseed_timeout
 
+    copies = fact.census.copies
     yield from _report_avoidable_loss(ledger, "a seed was discarded with", gone, copies, usable)
 
 
@@ -209,8 +224,12 @@ def _report_avoidable_loss(
     keys, copy = max(keys_per_copy, key=lambda pair: len(pair[0]), default=([], None))
     if not keys or copy is None:
         return
-    state = "which was reachable" if copy.reachable else f"unreachable for only {copy.away:.0f} s"
-    state = "which the product destroyed" if copy.destroyed else state
+    if copy.destroyed:
+        state = "which the product destroyed"
+    elif copy.reachable:
+        state = "which was reachable"
+    else:
+        state = f"unreachable for only {copy.away:.0f} s"
     yield f"{prefix} {_describe_lost_writes(ledger, keys)}; they were in {copy.name}, {state}"
 
 
@@ -240,7 +259,8 @@ def revisions_never_go_back(ledger: Ledger, fact: WriteAcknowledged) -> Iterator
     data = ledger.data
     if restorer is None or not restorer.bumps:
         return
-    if (duplicate := data.write_by_revision.get(fact.revision)) is not None:
+    duplicate = data.write_by_revision.get(fact.revision)
+    if duplicate is not None:
         yield f"revision {fact.revision} was issued twice: for {duplicate.key} and for {fact.key}"
     # Only a cluster's first write is compared with those of earlier clusters.
     if fact.cluster in data.clusters_with_writes:

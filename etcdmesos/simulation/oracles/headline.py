@@ -24,8 +24,8 @@ def the_headline_is_true(ledger: Ledger, fact: HeadlineRead) -> Iterator[str]:
     if fact.lasted <= delay or headline.writable is fact.writable:
         return
     can_know = fact.can_probe and not (fact.record_outdated and ledger.record_replaced)
-    # A headline without an answer is wrong only if it says "unknown" although it could know.
-    if headline.writable is None and (headline.state is not State.UNKNOWN or not can_know):
+    needlessly_unknown = headline.state is State.UNKNOWN and can_know
+    if headline.writable is None and not needlessly_unknown:
         return
     truth = f"{'able' if fact.writable else 'unable'} to write for {fact.lasted:.0f} s"
     yield f"the headline says {headline.state.value}, and clients have been {truth}"

@@ -23,7 +23,7 @@ from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.etcd.members import MemberHealth, MemberList
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import MachineWindow
-from etcdmesos.mesos.tasks import ALIVE, PRESUMED_GONE, TaskState
+from etcdmesos.mesos.tasks import ALIVE, PRESUMED_GONE, TaskState, TaskStatus
 from etcdmesos.protocol.orders import ExecutorState, Report, decode
 from etcdmesos.simulation import facts as f
 from etcdmesos.statemachine.step import (
@@ -167,42 +167,55 @@ def learn_from_step(knowledge: SchedulerKnowledge, fact: f.Stepped, settings: Se
     event = fact.event
     before = fact.before
     knowledge.now = fact.now
-    saved = fact.step.save
-    rebuilding = before.store.rebuilding and not isinstance(event, RecordLoaded)
-    if rebuilding and saved is not None and saved.epoch > before.record.epoch:
-        # The scheduler has rebuilt its record, and learns from that as from a loaded one.
-        knowledge.rebuilt_epoch = saved.epoch
-        _learn_from_record(knowledge, saved)
+    if before.store.rebuilding and not isinstance(event, RecordLoaded):
+        _learn_from_rebuild(knowledge, fact)
     handler = _EVENT_HANDLERS.get(type(event))
     if handler is not None:
         handler(knowledge, event)
     elif isinstance(event, e.MemberProbed):
         _on_member_probed(knowledge, event, before, settings)
-    elif isinstance(event, e.ProgressMade):
-        # "Progress" means that the scheduler's test write was committed.
-        knowledge.progress_at = knowledge.quorum_possible_at = knowledge.now
-        knowledge.progress_member = event.member
-        knowledge.progress_failed_at = None
     elif isinstance(event, e.DeclareDeadAsked) and _request_accepted(fact):
         # The simulated operator declares members dead only after stopping them.
         ended = {status.task_id for status in declared_dead_statuses(before.record, event.members)}
         knowledge.reported_dead |= ended
         knowledge.proven_dead |= ended
     if isinstance(event, e.TaskUpdated) and event.status.dead:
-        owner = before.record.member_of_task(event.status.task_id)
-        if owner is not None:
-            # The probe says nothing about a later task.
-            knowledge.current_probes.pop(owner.name, None)
-        dead = _stopped_members(before.record, knowledge.proven_dead)
-        if lacks_quorum_without(before.record, dead):
-            knowledge.progress_at = None  # that commit is from before the quorum was lost
+        _on_task_dead(knowledge, before.record, event.status.task_id)
     elif isinstance(event, e.ExecutorSaid):
-        stopped = _stopped_members(
-            before.record, knowledge.proven_dead | _held_tasks(knowledge, before.record)
-        )
-        if knowledge.progress_member in stopped and lacks_quorum_without(before.record, stopped):
-            # The old cluster has stopped.  A later commit through this member is a seed's.
-            knowledge.progress_at = None
+        _forget_commit_of_stopped_cluster(knowledge, before.record)
+
+
+def _learn_from_rebuild(knowledge: SchedulerKnowledge, fact: f.Stepped) -> None:
+    """Learn from a rebuilt record as from a loaded one, if this step saves it."""
+    saved = fact.step.save
+    if saved is not None and saved.epoch > fact.before.record.epoch:
+        knowledge.rebuilt_epoch = saved.epoch
+        _learn_from_record(knowledge, saved)
+
+
+def _on_progress(knowledge: SchedulerKnowledge, event: e.ProgressMade) -> None:
+    """Note that the scheduler's test write was committed."""
+    knowledge.progress_at = knowledge.quorum_possible_at = knowledge.now
+    knowledge.progress_member = event.member
+    knowledge.progress_failed_at = None
+
+
+def _on_task_dead(knowledge: SchedulerKnowledge, record: Record, task_id: str) -> None:
+    """Forget a dead task's last probe, and also the last test write if no quorum is left."""
+    owner = record.member_of_task(task_id)
+    if owner is not None:
+        # The probe says nothing about a later task.
+        knowledge.current_probes.pop(owner.name, None)
+    dead = _stopped_members(record, knowledge.proven_dead)
+    if lacks_quorum_without(record, dead):
+        knowledge.progress_at = None
+
+
+def _forget_commit_of_stopped_cluster(knowledge: SchedulerKnowledge, record: Record) -> None:
+    """Forget the last test write if its member has stopped, and the rest cannot form a quorum."""
+    stopped = _stopped_members(record, knowledge.proven_dead | _held_tasks(knowledge, record))
+    if knowledge.progress_member in stopped and lacks_quorum_without(record, stopped):
+        knowledge.progress_at = None  # a later commit through this member is a seed's
 
 
 def _request_accepted(fact: f.Stepped) -> bool:
@@ -245,16 +258,21 @@ def _on_member_probed(
     if event.health.is_serving_voter and member and member.step.value != "removing":
         # The cluster with this token is now known to have served.
         knowledge.served_tokens.add(before.record.cluster_token)
-    same_cluster = event.health.cluster_id == before.record.cluster_id
-    # Members keep reporting a dead leader until the next election.
-    dead_names = _stopped_members(before.record, knowledge.proven_dead)
-    leader_is_dead = any(
-        m.id == event.health.leader and m.name in dead_names for m in before.record.members
-    )
-    if reports_leader(event.health) and same_cluster and not leader_is_dead:
+    if _reports_live_leader(knowledge, before.record, event.health):
         knowledge.quorum_possible_at = knowledge.now
     if event.health.is_serving_voter:
         _note_quorum_members(knowledge, event.health, before.record, settings)
+
+
+def _reports_live_leader(
+    knowledge: SchedulerKnowledge, record: Record, health: MemberHealth
+) -> bool:
+    """Return whether a voter of the recorded cluster reports a leader that is not proven dead."""
+    same_cluster = health.cluster_id == record.cluster_id
+    # Members keep reporting a dead leader until the next election.
+    dead_names = _stopped_members(record, knowledge.proven_dead)
+    dead_ids = {member.id for member in record.members if member.name in dead_names}
+    return reports_leader(health) and same_cluster and health.leader not in dead_ids
 
 
 def _track_stall(knowledge: SchedulerKnowledge, name: str, health: MemberHealth) -> None:
@@ -266,11 +284,12 @@ def _track_stall(knowledge: SchedulerKnowledge, name: str, health: MemberHealth)
         or knowledge.last_probes[name].health.applied_index != health.applied_index
     )
     behind = health.applied_index < committed
-    # A member that advanced but still lags meets both conditions, which restarts its timer.
-    if not health.database_blocked and (advanced or not behind):
-        knowledge.stalled_since.pop(name, None)
-    if health.database_blocked or behind:
+    if health.database_blocked or (behind and not advanced):
         knowledge.stalled_since.setdefault(name, knowledge.now)
+    elif behind:
+        knowledge.stalled_since[name] = knowledge.now  # it has advanced, so its timer restarts
+    else:
+        knowledge.stalled_since.pop(name, None)
 
 
 def reports_leader(health: MemberHealth) -> bool:
@@ -341,6 +360,17 @@ def _on_task_update(knowledge: SchedulerKnowledge, event: e.TaskUpdated) -> None
     knowledge.reconciled_tasks.add(status.task_id)
     if status.state is TaskState.ERROR and "duplicate ID" in status.message:
         return  # only a second launch failed; the first task may still run
+    _track_liveness(knowledge, status)
+    knowledge.healthy_tasks.discard(status.task_id)
+    if status.state is TaskState.RUNNING and status.healthy is not False:
+        knowledge.healthy_tasks.add(status.task_id)
+    if status.state in STARTED:
+        knowledge.started_tasks.add(status.task_id)
+    _track_reachability(knowledge, status)
+
+
+def _track_liveness(knowledge: SchedulerKnowledge, status: TaskStatus) -> None:
+    """Track whether a task is alive, lost, reported dead or proven dead."""
     knowledge.live_tasks.discard(status.task_id)
     # `terminal` is what Mesos says.  Only `dead` proves that the task has exited.
     if status.terminal:
@@ -353,11 +383,10 @@ def _on_task_update(knowledge: SchedulerKnowledge, event: e.TaskUpdated) -> None
         knowledge.lost_tasks.discard(status.task_id)
     if status.state is TaskState.LOST:
         knowledge.lost_tasks.add(status.task_id)
-    knowledge.healthy_tasks.discard(status.task_id)
-    if status.state is TaskState.RUNNING and status.healthy is not False:
-        knowledge.healthy_tasks.add(status.task_id)
-    if status.state in STARTED:
-        knowledge.started_tasks.add(status.task_id)
+
+
+def _track_reachability(knowledge: SchedulerKnowledge, status: TaskStatus) -> None:
+    """Track whether a task can receive commands, and since when it has been unreachable."""
     if status.state in (TaskState.STARTING, TaskState.RUNNING):
         if not knowledge.reachable_tasks:
             # With no task reachable until now, the scheduler could not rule out a quorum.
@@ -381,20 +410,25 @@ def _note_quorum_members(
     """
     since = knowledge.now - FRESH_INTERVALS * settings.probe_interval
     voters = [m.name for m in record.members if m.role is Role.VOTER]
-    agreeing = [
-        name
-        for name in voters
-        if (probe := knowledge.last_probes.get(name)) is not None
-        and probe.at >= since
-        and probe.health.is_serving_voter
-        and (probe.health.cluster_id, probe.health.leader, probe.health.term)
-        == (health.cluster_id, health.leader, health.term)
-    ]
+    recent = {
+        name: probe.health for name, probe in knowledge.last_probes.items() if probe.at >= since
+    }
+    agreeing = [name for name in voters if name in recent and _serves_with(recent[name], health)]
     if has_quorum(len(agreeing), len(voters)):
         for name in agreeing:
             seen_at = knowledge.last_probes[name].at
             if seen_at - knowledge.stalled_since.get(name, seen_at) < STUCK_SECONDS:
                 knowledge.in_quorum_at[name] = seen_at
+
+
+def _serves_with(health: MemberHealth, other: MemberHealth) -> bool:
+    """Return whether `health` shows a serving voter with `other`'s cluster, leader and term."""
+    return (
+        health.is_serving_voter
+        and health.cluster_id == other.cluster_id
+        and health.leader == other.leader
+        and health.term == other.term
+    )
 
 
 def _on_executor_message(knowledge: SchedulerKnowledge, event: e.ExecutorSaid) -> None:
@@ -508,6 +542,7 @@ _EVENT_HANDLERS: dict[type[Event], Callable[[SchedulerKnowledge, Any], None]] = 
     e.OfferRescinded: _on_offer_rescinded,
     e.TaskUpdated: _on_task_update,
     e.ExecutorSaid: _on_executor_message,
+    e.ProgressMade: _on_progress,
     e.MembersListed: _on_member_list,
     CommandDone: _on_command_finished,
     CommandUnknown: _on_command_finished,

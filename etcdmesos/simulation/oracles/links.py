@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from etcdmesos.cluster.state.commands import (
     DeleteRecord,
@@ -15,7 +15,7 @@ from etcdmesos.cluster.state.commands import (
     Teardown,
 )
 from etcdmesos.cluster.state.events import TaskUpdated
-from etcdmesos.cluster.state.record import Record, Step
+from etcdmesos.cluster.state.record import Member, Record, Step
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.cluster.tasks.launch import initial_cluster
@@ -33,7 +33,7 @@ from etcdmesos.simulation.facts import (
 )
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Ledger, oracle
-from etcdmesos.simulation.oracles.knowledge import MEMBERSHIP_COMMANDS
+from etcdmesos.simulation.oracles.knowledge import MEMBERSHIP_COMMANDS, SchedulerKnowledge
 from etcdmesos.statemachine.step import Command, Exit
 
 MUTATING_COMMANDS = (Launch, Kill, Shutdown, SendMessage, *MEMBERSHIP_COMMANDS)
@@ -71,18 +71,27 @@ def kills_are_on_record(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     record = ledger.record_of(fact.process)
     if not isinstance(command, Kill | Shutdown) or record is None or record.uninstalling:
         return
-    # `renewal` is the reason for a planned restart, and is empty otherwise.
+    target = _target(command)
+    if ledger.may_be_killed(target):
+        return
     for member in record.members:
         for task in member.tasks:
             recorded_id = task.id if isinstance(command, Kill) else task.executor_id
-            target = command.task_id if isinstance(command, Kill) else command.executor_id
-            if ledger.may_be_killed(target):
-                continue
-            if target == recorded_id and member.step is not Step.REMOVING and not member.renewal:
+            if target == recorded_id and not _is_meant_to_stop(member):
                 yield (
                     f"{target} is killed "
                     f"while the record lists {member.name} as {member.step.value}"
                 )
+
+
+def _target(command: Kill | Shutdown) -> str:
+    """Return the ID of the task or executor that `command` stops."""
+    return command.task_id if isinstance(command, Kill) else command.executor_id
+
+
+def _is_meant_to_stop(member: Member) -> bool:
+    """Return whether the record shows the member's removal, or a planned restart (`renewal`)."""
+    return member.step is Step.REMOVING or bool(member.renewal)
 
 
 @oracle(Invariant.INTENT, Stored)
@@ -138,20 +147,30 @@ def the_paused_change_nothing(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
     Messages to executors are allowed, because backups need them.
     """
     record = fact.before.record
-    now = fact.before.unix_time(fact.now)
-    pause = record.pause
-    if pause is None or fact.step.model.record.pause is None or 0 < pause.until <= now:
-        return  # not paused, resumed in this step, or the pause has expired
-    member_changing = any(m.step is not Step.VOTER or m.renewal for m in record.members)
-    if member_changing or record.change or record.reseed or record.restore or record.uninstalling:
-        return  # a change that is in progress may continue
+    if not _stays_paused(fact) or _change_in_progress(record):
+        return
     for command in fact.step.commands:
-        if isinstance(command, Kill) and record.member_of_task(command.task_id) is None:
+        if isinstance(command, Kill | Shutdown) and record.member_of_task(_target(command)) is None:
             continue  # a task that belongs to no member may still be killed
-        if isinstance(command, Shutdown) and record.member_of_task(command.executor_id) is None:
-            continue
         if isinstance(command, MUTATING_COMMANDS) and not isinstance(command, SendMessage):
             yield f"{type(command).__name__} is sent while the scheduler is paused"
+
+
+def _stays_paused(fact: Stepped) -> bool:
+    """Return whether the scheduler is paused both before and after this step."""
+    now = fact.before.unix_time(fact.now)
+    pause = fact.before.record.pause
+    if pause is None or fact.step.model.record.pause is None:
+        return False
+    expired = 0 < pause.until <= now
+    return not expired
+
+
+def _change_in_progress(record: Record) -> bool:
+    """Return whether a change to a member, or to the whole cluster, is unfinished."""
+    if any(member.step is not Step.VOTER or member.renewal for member in record.members):
+        return True
+    return bool(record.change or record.reseed or record.restore or record.uninstalling)
 
 
 @oracle(Invariant.LINKS, Stepped)
@@ -177,28 +196,39 @@ def nothing_changes_without_links(ledger: Ledger, fact: Stepped) -> Iterator[str
         yield f"{kind} is sent without the record"
     if not knowledge.subscribed:
         yield f"{kind} is sent without the Mesos master"
-    before = fact.before.record
-    # A task of an abandoned bootstrap is known to be a stray.
-    only_kills_strays = before.attempted_generation > 0 and all(
-        isinstance(command, Kill) for command in changes
-    )
-    cluster_exists = before.members or before.served
-    if knowledge.master_state is None and not (cluster_exists or only_kills_strays):
+    if knowledge.master_state is None and _needs_master_state(fact.before.record, changes):
         yield f"{kind} is sent before the master's state was read"
-    launched = {t.id for command in changes if isinstance(command, Launch) for t in command.tasks}
-    recorded = {task.id for member in model.record.members for task in member.tasks}
-    unreconciled = (
-        recorded
-        - knowledge.reconciled_tasks
-        - knowledge.reported_dead
-        - knowledge.launched_tasks
-        - launched
-    )
+    unreconciled = _unreconciled_tasks(knowledge, model.record) - _launched_tasks(changes)
     # Only launches on existing data are allowed before all tasks are reconciled.
     if unreconciled and not all(
         isinstance(command, Launch) and _reuses_data(command) for command in changes
     ):
         yield f"{kind} is sent before the reconciliation of {', '.join(sorted(unreconciled))}"
+
+
+def _needs_master_state(record: Record, changes: Iterable[Command]) -> bool:
+    """Return whether these changes must wait until the Mesos master's state has been read."""
+    if record.members or record.served:
+        return False  # the cluster exists, so this is not a bootstrap
+    # A task of an abandoned bootstrap is known to be a stray.
+    only_kills_strays = record.attempted_generation > 0 and all(
+        isinstance(command, Kill) for command in changes
+    )
+    return not only_kills_strays
+
+
+def _unreconciled_tasks(knowledge: SchedulerKnowledge, record: Record) -> set[str]:
+    """Return the members' tasks that the scheduler has not reconciled, seen die or launched."""
+    recorded = {task.id for member in record.members for task in member.tasks}
+    return (
+        recorded - knowledge.reconciled_tasks - knowledge.reported_dead - knowledge.launched_tasks
+    )
+
+
+def _launched_tasks(commands: Iterable[Command]) -> set[str]:
+    """Return the IDs of the tasks that these commands launch."""
+    launches = [command for command in commands if isinstance(command, Launch)]
+    return {task.id for launch in launches for task in launch.tasks}
 
 
 def _sends_certificate(command: Command) -> bool:
@@ -223,8 +253,7 @@ def nothing_is_asked_at_the_end(_ledger: Ledger, fact: Stepped) -> Iterator[str]
 def only_the_proven_dead_are_dead(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a task counts as dead only after a report that it has exited.
 
-    A cluster counts as lost only when all its members are dead.  The same step may launch tasks
-    that look for missing data.
+    A cluster counts as lost only when all its members are dead.
     """
     model = fact.step.model
     event = fact.event
@@ -236,13 +265,18 @@ def only_the_proven_dead_are_dead(ledger: Ledger, fact: Stepped) -> Iterator[str
     for task in (task for member in model.record.members for task in member.tasks):
         if fact.step.save is not None and task.ended and task.id not in dead:
             yield f"{task.id} is recorded as {task.ended}, but that was never reported"
-    if model.phase != "lost" or fact.before.phase == "lost":
-        return
-    # This step has declared the cluster lost, so every member must be dead.
-    launches = (command for command in fact.step.commands if isinstance(command, Launch))
-    launched = {task.id for launch in launches for task in launch.tasks}
-    for member in model.record.members:
-        excused = dead | launched if member.data_gone else dead
+    if model.phase == "lost" and fact.before.phase != "lost":
+        yield from _check_all_members_dead(fact, dead)
+
+
+def _check_all_members_dead(fact: Stepped, dead_tasks: set[str]) -> Iterator[str]:
+    """Report the members that may still run when this step declares the cluster lost.
+
+    The same step may launch tasks that look for missing data.
+    """
+    launched = _launched_tasks(fact.step.commands)
+    for member in fact.step.model.record.members:
+        excused = dead_tasks | launched if member.data_gone else dead_tasks
         alive = [task.id for task in member.tasks if task.id not in excused]
         if alive:
             yield f"{member.name} counts as lost, but {alive[0]} was never reported dead"
@@ -316,25 +350,32 @@ def the_deposed_are_not_obeyed(ledger: Ledger, fact: MasterCallExecuted) -> Iter
     if record is None or fact.framework_id != record.framework_id:
         return
     if isinstance(command, Launch):
-        for task in command.tasks:
-            kill_requested = any(
-                task.id in knowledge.last_kill_at
-                for knowledge in ledger.knowledge_by_process.values()
-            )
-            if record.member_or_leftover_of_task(task.id) is None and not kill_requested:
-                yield f"{task.id} is launched, but is not in the saved record"
+        yield from _check_executed_launch(ledger, record, command)
     elif isinstance(command, Kill | Shutdown) and not record.uninstalling:
-        target = command.task_id if isinstance(command, Kill) else command.executor_id
-        if ledger.may_be_killed(target):
-            return
-        for member in record.members:
-            ids = {i for task in member.tasks for i in (task.id, task.executor_id)}
-            # A saved removal or restart (`renewal`) justifies the kill.
-            if target in ids and member.step is not Step.REMOVING and not member.renewal:
-                yield (
-                    f"{target} is being stopped, "
-                    f"but the record lists {member.name} as {member.step.value}"
-                )
+        yield from _check_executed_kill(ledger, record, _target(command))
+
+
+def _check_executed_launch(ledger: Ledger, record: Record, command: Launch) -> Iterator[str]:
+    """Report the launched tasks that the record lacks, and that no scheduler has tried to kill."""
+    for task in command.tasks:
+        kill_requested = any(
+            task.id in knowledge.last_kill_at for knowledge in ledger.knowledge_by_process.values()
+        )
+        if record.member_or_leftover_of_task(task.id) is None and not kill_requested:
+            yield f"{task.id} is launched, but is not in the saved record"
+
+
+def _check_executed_kill(ledger: Ledger, record: Record, target: str) -> Iterator[str]:
+    """Report the kill of the task or executor `target` if its member should keep running."""
+    if ledger.may_be_killed(target):
+        return
+    for member in record.members:
+        ids = {i for task in member.tasks for i in (task.id, task.executor_id)}
+        if target in ids and not _is_meant_to_stop(member):
+            yield (
+                f"{target} is being stopped, "
+                f"but the record lists {member.name} as {member.step.value}"
+            )
 
 
 @oracle(Invariant.LIVENESS, Settled)
@@ -380,13 +421,17 @@ def orders_are_on_record(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     if not isinstance(command, orders.ReseedOrder):
         return
     # A former member may be stopped, and its data inspected, without a saved reseed.
-    if record.leftover_of_task(command.task_id) and isinstance(
-        command, orders.Hold | orders.MeasureCopy
-    ):
+    stops_or_inspects = isinstance(command, orders.Hold | orders.MeasureCopy)
+    if record.leftover_of_task(command.task_id) and stops_or_inspects:
         return
     if record.restore is not None:
         yield from _check_restore_command(record, record.restore, command)
-        return
+    else:
+        yield from _check_reseed_command(record, command)
+
+
+def _check_reseed_command(record: Record, command: orders.ReseedOrder) -> Iterator[str]:
+    """Report how a command to an executor contradicts the saved reseed."""
     reseed = record.reseed
     kind = type(command).__name__
     if reseed is None or (command.generation, command.epoch) != (reseed.generation, record.epoch):

@@ -12,11 +12,12 @@ from etcdmesos.cluster.state.commands import Launch, RemoveMember
 from etcdmesos.cluster.state.events import MemberProbed
 from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import BY_OPERATOR, Record, Role, Step, task_number
+from etcdmesos.cluster.state.record import BY_OPERATOR, Member, Record, Role, Step, task_number
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.why import why
+from etcdmesos.etcd.members import MemberList
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation.facts import NAMESAKE, CommandSent, EtcdStarted, Stepped, Stored
 from etcdmesos.simulation.invariants import Invariant
@@ -141,13 +142,17 @@ def members_leave_the_list_first(ledger: Ledger, fact: Stored) -> Iterator[str]:
             continue
         if knowledge.member_list is None or not knowledge.member_list_current:
             yield f"{member.name} leaves the record before etcd's member list was read"
-            continue
-        at_address = knowledge.member_list.by_peer_url(member.peer_url)
-        # An outdated record can have a removed member whose address a later member has taken.
-        address_reused = at_address is not None and at_address.name in ledger.forgotten_names
-        listed_by_address = at_address is not None and not address_reused
-        if knowledge.member_list.by_id(member.id) or listed_by_address:
+        elif _is_listed(ledger, knowledge.member_list, member):
             yield f"{member.name} leaves the record while etcd lists it"
+
+
+def _is_listed(ledger: Ledger, member_list: MemberList, member: Member) -> bool:
+    """Return whether etcd's member list has this member, by its ID or by its address."""
+    if member_list.by_id(member.id):
+        return True
+    at_address = member_list.by_peer_url(member.peer_url)
+    # An outdated record can have a removed member whose address a later member has taken.
+    return at_address is not None and at_address.name not in ledger.forgotten_names
 
 
 @oracle(Invariant.SIZE, Stored)
@@ -182,9 +187,8 @@ def launches_stay_within_the_size(ledger: Ledger, fact: CommandSent) -> Iterator
     dead = ledger.knowledge_of(fact.process).reported_dead
     recorded = {task.id for member in record.members for task in member.tasks}
     pending = {task.id for task in fact.command.tasks}
-    may_run = {
-        task_id for task_id in recorded if task_id in ledger.launched and task_id not in dead
-    } | pending
+    alive = {task_id for task_id in recorded - dead if task_id in ledger.launched}
+    may_run = alive | pending
     limit = member_limit(record, record)
     # A task's ID is its member's name, a hyphen and a number.
     member_names = {task_id.rpartition("-")[0] for task_id in may_run}
@@ -199,10 +203,10 @@ def launches_stay_within_the_size(ledger: Ledger, fact: CommandSent) -> Iterator
 @oracle(Invariant.SIZE, EtcdStarted)
 def etcds_are_apart(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that no two etcd processes of members really run on one host."""
-    members = (
-        {m.name for m in ledger.saved_record.members} if ledger.saved_record is not None else set()
-    )
-    if not ledger.settings.single_instance_per_agent or fact.member not in members:
+    if ledger.saved_record is None or not ledger.settings.single_instance_per_agent:
+        return
+    members = {m.name for m in ledger.saved_record.members}
+    if fact.member not in members:
         return
     # The directory has the form HOST:PATH.
     host = fact.directory.partition(":")[0]
@@ -265,16 +269,18 @@ def nothing_grows_beside_written_data(ledger: Ledger, fact: EtcdStarted) -> Iter
     or restore, and never through a bootstrap."""
     if fact.member == NAMESAKE:  # the member of another framework with the same name
         return  # it may restart once more after its teardown
-    known_cluster = any(
-        fact.generation in attempts
-        for attempts in (ledger.seeds, ledger.committed_reseeds, ledger.restores.attempts)
+    known_cluster = (
+        fact.generation in ledger.seeds
+        or fact.generation in ledger.committed_reseeds
+        or fact.generation in ledger.restores.attempts
+        or fact.token in ledger.generation_of_token
     )
-    known_cluster = known_cluster or fact.token in ledger.generation_of_token
+    if known_cluster and not fact.founds:  # `founds`: this etcd bootstraps without data
+        return
     for key, write in ledger.acknowledged.items():
         if ledger.record_replaced and write.token not in ledger.generation_of_token:
             continue  # an earlier framework's write: see `acknowledged_writes_are_kept`
-        # The token identifies a cluster.  `founds` means that this etcd bootstraps without data.
-        if write.token != fact.token and (fact.founds or not known_cluster):
+        if write.token != fact.token:  # the token identifies a cluster
             yield f"{fact.member} bootstraps {fact.token}, but {write.token} has acknowledged {key}"
             return
 
@@ -329,7 +335,8 @@ def no_bootstrap_beside_backups(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     This covers backups with the same framework name, unless their cluster was uninstalled, restored
     from, or abandoned by the operator.  An origin identifies the framework in a backup's name.
     """
-    if not (start := _describe_new_cluster(ledger, fact)):
+    start = _describe_new_cluster(ledger, fact)
+    if not start:
         return
     knowledge = ledger.knowledge_of(fact.process)
     framework_name = fact.before.settings.framework_name
@@ -359,7 +366,8 @@ def _describe_new_cluster(ledger: Ledger, fact: Stepped) -> str:
     record = fact.step.model.record
     if record.served or before.members:
         return ""
-    if (restore := record.restore) is None:
+    restore = record.restore
+    if restore is None:
         return "an empty cluster is bootstrapped" if _launches_without_data(fact) else ""
     continued = before.restore is not None and before.restore.began == restore.began
     if continued or restore.by_operator or not fact.before.store.loaded:
@@ -375,26 +383,33 @@ def only_the_hopeless_are_given_up(ledger: Ledger, fact: Stepped) -> Iterator[st
     old, new = fact.before.record, fact.step.model.record
     if old is new or not fact.before.store.loaded or not fact.step.model.store.loaded:
         return
-    staying = {m.name for m in new.members if m.step is not Step.REMOVING}
-    leaving = [m for m in old.members if m.step is not Step.REMOVING and m.name not in staying]
-    # If some members stay, this is a replacement, which the oracles on membership check.
-    if not leaving or any(m.name in staying for m in old.members):
-        return
-    if old.restore is not None or leaving[0].name in {m.name for m in new.lost_members}:
-        # A restore drops its own attempt's member, and moves the others to `lost_members`.
+    abandoned = _abandoned_members(old, new)
+    if not abandoned:
         return
     knowledge = ledger.knowledge_of(fact.process)
     if old.served or old.cluster_token in knowledge.served_tokens:
-        yield f"{leaving[0].name} is abandoned, although the cluster has served"
+        yield f"{abandoned[0].name} is abandoned, although the cluster has served"
     tasks = [{task.id for task in m.tasks} for m in old.members]
-    if not all(ids <= knowledge.reported_dead for ids in tasks):
-        started = _count_started_members(tasks, knowledge)
-        recorded = sum(m.step in (Step.JOINING, Step.VOTER) for m in old.members)
-        if max(started, recorded) >= quorum(len(old.members)):
-            yield (
-                f"the bootstrap is abandoned although {max(started, recorded)} of "
-                f"{len(tasks)} members had started"
-            )
+    if all(ids <= knowledge.reported_dead for ids in tasks):
+        return
+    seen_started = _count_started_members(tasks, knowledge)
+    recorded_started = sum(m.step in (Step.JOINING, Step.VOTER) for m in old.members)
+    started = max(seen_started, recorded_started)
+    if started >= quorum(len(old.members)):
+        yield f"the bootstrap is abandoned although {started} of {len(tasks)} members had started"
+
+
+def _abandoned_members(old: Record, new: Record) -> list[Member]:
+    """Return the members that `new` drops if it gives up the whole cluster, and otherwise none."""
+    staying = {m.name for m in new.members if m.step is not Step.REMOVING}
+    if any(m.name in staying for m in old.members):
+        return []  # at most a replacement, which the oracles on membership check
+    if old.restore is not None:
+        return []  # a restore drops its own attempt's member
+    leaving = [m for m in old.members if m.step is not Step.REMOVING]
+    if leaving and leaving[0].name in {m.name for m in new.lost_members}:
+        return []  # a restore begins, and keeps them in `lost_members`
+    return leaving
 
 
 def _count_started_members(

@@ -129,8 +129,7 @@ def the_dead_leave_first(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     if command.member in knowledge.requested_learners:
         return  # this is a retry, and a voter may have died since the first attempt
     for member in record.members:
-        ids = {task.id for task in member.tasks}
-        if member.role is Role.VOTER and ids and ids <= knowledge.proven_dead:
+        if member.role is Role.VOTER and _all_tasks_in(member, knowledge.proven_dead):
             entry = knowledge.member_list.by_peer_url(member.peer_url)
             if entry is not None and not entry.learner:
                 yield f"{_describe(command)} while the dead member {member.name} is still a voter"
@@ -231,17 +230,27 @@ def only_the_failed_are_removed(ledger: Ledger, fact: CommandSent) -> Iterator[s
     if record is None or member is None:
         yield f"{_describe(command)}, but does not manage that member"
         return
-    if member.name in readdressed_members(record):
+    if member.name in readdressed_members(record) or _may_be_removed_at_once(ledger, fact, member):
         return
-    task_ids = {task.id for task in member.tasks}
-    dead = bool(task_ids) and task_ids <= knowledge.proven_dead  # an external member has no tasks
-    if dead or _counts_as_corrupt(ledger, fact, member) or _removes_surplus_member(ledger, fact):
-        return
-    presumed_dead = bool(task_ids) and task_ids <= knowledge.reported_dead | knowledge.lost_tasks
+    presumed_dead = _all_tasks_in(member, knowledge.reported_dead | knowledge.lost_tasks)
     timeout = ledger.settings.probe_patience if presumed_dead else ledger.settings.member_timeout
     served_at = knowledge.in_quorum_at.get(member.name)
     if served_at is not None and knowledge.now - served_at < timeout - 0.001:
         yield f"{_describe(command)}, but the member served {knowledge.now - served_at:.1f} s ago"
+
+
+def _may_be_removed_at_once(ledger: Ledger, fact: CommandSent, member: Member) -> bool:
+    """Return whether the member that `fact` removes is certainly dead, corrupt or surplus."""
+    return (
+        _all_tasks_in(member, ledger.knowledge_of(fact.process).proven_dead)
+        or _counts_as_corrupt(ledger, fact, member)
+        or _removes_surplus_member(ledger, fact)
+    )
+
+
+def _all_tasks_in(member: Member, task_ids: set[str]) -> bool:
+    """Return whether the member has tasks, all in `task_ids`.  An external member has none."""
+    return bool(member.tasks) and all(task.id in task_ids for task in member.tasks)
 
 
 @oracle(Invariant.SERVING, CommandSent)
@@ -254,14 +263,9 @@ def the_serving_stay(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     if record is None or not isinstance(command, RemoveMember):
         return
     member = record.member(command.member)
-    if (
-        member is None
-        or member.name not in knowledge.current_probes
-        or _counts_as_corrupt(ledger, fact, member)
-    ):
+    if member is None or member.name not in knowledge.current_probes:
         return
-    task_ids = {task.id for task in member.tasks}
-    if (task_ids and task_ids <= knowledge.proven_dead) or _removes_surplus_member(ledger, fact):
+    if _may_be_removed_at_once(ledger, fact, member):
         return
     max_probe_age = FRESH_INTERVALS * ledger.settings.probe_interval
     if knowledge.now - knowledge.in_quorum_at.get(member.name, -max_probe_age) < max_probe_age:
@@ -325,11 +329,10 @@ def drains_are_heard(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
     # "e30=" is "{}" in base64.
     if member is None or DRAINING not in json.loads(b64decode(event.status.data or "e30=")):
         return
-    if (
-        not member.leaving
-        and task_id not in fact.before.pending_kills
-        and not model.known_dead(task_id)
-    ):
+    if member.leaving:
+        return
+    stopping = task_id in fact.before.pending_kills or model.known_dead(task_id)
+    if not stopping:
         yield f"{task_id} is drained, but {member.name} is not marked for replacement"
 
 

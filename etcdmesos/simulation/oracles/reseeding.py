@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.quorum import has_quorum
-from etcdmesos.cluster.state.record import Record, Role, Step
+from etcdmesos.cluster.state.record import Member, Record, Role, Step
 from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
 from etcdmesos.cluster.state.settings import ReseedPolicy
 from etcdmesos.mesos.tasks import TaskState
@@ -95,14 +95,16 @@ def _check_no_recent_commit(
     ledger: Ledger, knowledge: SchedulerKnowledge, reseed: Reseed
 ) -> Iterator[str]:
     """Report a reseed that advances although the old cluster has just committed a proposal."""
-    age = None if knowledge.progress_at is None else knowledge.now - knowledge.progress_at
+    if knowledge.progress_at is None:
+        return
+    age = knowledge.now - knowledge.progress_at
     # The reseed timeout is long enough even if it is shorter than the probe interval.
     min_age = min(ledger.settings.probe_interval, ledger.settings.reseed_timeout)
     # An operator need not wait for the timeout, only until later proposals have failed.
     failed_at = knowledge.progress_failed_at
     failing_for = 0.0 if failed_at is None else knowledge.now - failed_at
     operator_may_proceed = reseed.by_operator and failing_for > ledger.settings.probe_patience
-    if not operator_may_proceed and age is not None and age < min_age:
+    if age < min_age and not operator_may_proceed:
         yield f"a reseed is {reseed.stage.value}, but a proposal was committed {age:.1f} s ago"
 
 
@@ -150,17 +152,23 @@ def reseeds_wait_for_data(ledger: Ledger, fact: Stored) -> Iterator[str]:
     # Allow some slack, because survivors keep reporting a dead leader for a few seconds.
     waited = knowledge.now - knowledge.quorum_possible_at + ledger.settings.reseed_timeout / 2
     for member in fact.record.members:
-        directory = ledger.directory_of.get(member.name, "")
-        has_exited = (
-            member.sandbox
-            and member.step in (Step.JOINING, Step.VOTER)
-            and member.tasks[-1].ended not in ("", TaskState.GONE_BY_OPERATOR.value)
-        )
-        if not has_exited or not directory:
-            continue
-        data_exists = sandbox_of(directory) not in ledger.deleted_sandboxes and not member.data_gone
-        if data_exists and waited < ledger.settings.reseed_timeout - 0.001:
+        directory = _restartable_directory(ledger, member)
+        if directory and waited < ledger.settings.reseed_timeout - 0.001:
             yield f"a reseed starts without waiting for {member.name}, whose data is in {directory}"
+
+
+def _restartable_directory(ledger: Ledger, member: Member) -> str:
+    """Return the data directory with which an exited member could restart, or ""."""
+    directory = ledger.directory_of.get(member.name, "")
+    has_exited = (
+        member.sandbox
+        and member.step in (Step.JOINING, Step.VOTER)
+        and member.tasks[-1].ended not in ("", TaskState.GONE_BY_OPERATOR.value)
+    )
+    if not has_exited or not directory:
+        return ""
+    gone = sandbox_of(directory) in ledger.deleted_sandboxes or member.data_gone
+    return "" if gone else directory
 
 
 @oracle(Invariant.RESEED, Stored)
@@ -193,18 +201,22 @@ def others_are_dead_or_held(ledger: Ledger, fact: Stored) -> Iterator[str]:
     )
     if not policy_allows and not reseed.by_operator:
         yield f"{reseed.seed} is chosen as the seed member, but the old quorum may still serve"
-    for member in record.members:
-        task_ids = {task.id for task in member.tasks}
-        stopped = task_ids <= knowledge.reported_dead or member.name in held or not task_ids
-        if (
-            member.role is Role.VOTER
-            and not stopped
-            and not task_ids & knowledge.unreachable_since.keys()
-        ):
+    for name in _voters_in_contact(knowledge, record):
+        if name not in held:
             yield (
                 f"{reseed.seed} is chosen as the seed member, "
-                f"but Mesos has not declared {member.name} lost"
+                f"but Mesos has not declared {name} lost"
             )
+
+
+def _voters_in_contact(knowledge: SchedulerKnowledge, record: Record) -> Iterator[str]:
+    """Yield the voters with tasks that Mesos has reported as neither dead nor unreachable."""
+    for member in record.members:
+        task_ids = {task.id for task in member.tasks}
+        alive = task_ids - knowledge.reported_dead
+        unreachable = task_ids & knowledge.unreachable_since.keys()
+        if member.role is Role.VOTER and alive and not unreachable:
+            yield member.name
 
 
 @oracle(Invariant.RESEED, Committed)
@@ -272,16 +284,7 @@ def the_best_is_the_seed(ledger: Ledger, fact: Stored) -> Iterator[str]:
         return
     if reseed.point is not None:
         return  # the seed comes from a backup, so the member's own log does not matter
-    dead = dead_members(knowledge, record)
-    reports = {
-        member.name: report
-        for member in record.members
-        if member.name not in {*reseed.failures, *dead} and member.role is Role.VOTER
-        if not member.corrupt
-        for report in [knowledge.reports.get(member.tasks[-1].id if member.tasks else "")]
-        if report is not None and report.generation == reseed.generation
-        if report.standing in (orders.ExecutorState.HELD, orders.ExecutorState.MEASURING)
-    }
+    reports = _candidate_reports(knowledge, record, reseed)
     if reseed.seed not in reports:
         return
     best = max(reports, key=lambda name: _log_end(reports[name]))
@@ -289,6 +292,23 @@ def the_best_is_the_seed(ledger: Ledger, fact: Stored) -> Iterator[str]:
     seed_end = _log_end(reports[reseed.seed])
     if best_end > seed_end:
         yield f"the log of seed member {reseed.seed} ends at {seed_end}, but {best} has {best_end}"
+
+
+def _candidate_reports(
+    knowledge: SchedulerKnowledge, record: Record, reseed: Reseed
+) -> dict[str, orders.Report]:
+    """Return the executor's report for each stopped voter whose data the reseed could use."""
+    excluded = {*reseed.failures, *dead_members(knowledge, record)}
+    reports = {}
+    for member in record.members:
+        if member.name in excluded or member.role is not Role.VOTER or member.corrupt:
+            continue
+        report = knowledge.reports.get(member.tasks[-1].id if member.tasks else "")
+        if report is None or report.generation != reseed.generation:
+            continue
+        if report.standing in (orders.ExecutorState.HELD, orders.ExecutorState.MEASURING):
+            reports[member.name] = report
+    return reports
 
 
 @oracle(Invariant.SEED, EtcdStarted)
@@ -364,8 +384,7 @@ def only_copies_are_forced(_ledger: Ledger, fact: EtcdStarted | ClusterForced) -
 def announced_when_verified(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that a reseed or restore completes only after its new cluster's member was verified.
 
-    The scheduler must have seen it be the leader, list only itself, and commit.  The member is
-    "announced" by the save that changes the record's generation.
+    The member is "announced" by the save that changes the record's generation.
     """
     before = ledger.saved_record
     after = fact.record
@@ -376,10 +395,17 @@ def announced_when_verified(ledger: Ledger, fact: Stored) -> Iterator[str]:
         return
     restored_member = next((member.name for member in before.members), "nobody")
     seed_name = before.reseed.seed if before.reseed is not None else restored_member
-    probe = knowledge.current_probes.get(seed_name)
-    member_list = knowledge.member_list
     if [member.name for member in after.members] != [seed_name]:
         yield f"the new cluster is recorded with members other than {seed_name}"
+    yield from _check_seed_verified(knowledge, before, seed_name)
+
+
+def _check_seed_verified(
+    knowledge: SchedulerKnowledge, before: Record, seed_name: str
+) -> Iterator[str]:
+    """Check that the scheduler saw this member lead a new cluster, list only itself, and commit."""
+    probe = knowledge.current_probes.get(seed_name)
+    member_list = knowledge.member_list
     if probe is None or probe.health.cluster_id in ("", before.cluster_id):
         yield f"{seed_name} is announced, but has not reported a new cluster ID"
         return
@@ -389,11 +415,12 @@ def announced_when_verified(ledger: Ledger, fact: Stored) -> Iterator[str]:
         yield f"{seed_name} is announced before its member list was read"
     elif [entry.id for entry in member_list.members] != [probe.health.member_id]:
         yield f"{seed_name} is announced, but lists other members"
-    if (
-        knowledge.progress_member != seed_name
-        or knowledge.progress_at is None
-        or knowledge.progress_at < knowledge.seeding_at
-    ):
+    committed = (
+        knowledge.progress_member == seed_name
+        and knowledge.progress_at is not None
+        and knowledge.progress_at >= knowledge.seeding_at
+    )
+    if not committed:
         yield f"{seed_name} is announced, but was not seen to commit"
 
 
@@ -416,9 +443,11 @@ def attempts_have_their_own_generations(ledger: Ledger, fact: Stored) -> Iterato
     if reseed.generation in ledger.forgotten_generations:
         return
     earlier = ledger.seeds.get(reseed.generation)
-    if earlier is not None and reseed.seed not in ("", earlier.seed):
+    if earlier is None:
+        return
+    if reseed.seed not in ("", earlier.seed):
         yield f"{earlier.seed} and {reseed.seed} are both seeds of generation {reseed.generation}"
-    if earlier is not None and reseed.stage is not ReseedStage.SEEDING:
+    if reseed.stage is not ReseedStage.SEEDING:
         yield (
             f"a reseed is {reseed.stage.value} in generation {reseed.generation}, "
             "which already had a seed member"

@@ -98,9 +98,11 @@ class RestoreLedger:
         if restore is not None and restore.stage in (RestoreStage.FETCHING, RestoreStage.SEEDING):
             member = after.members[0].name if after.members else ""
             self.attempts.setdefault(restore.generation, RestoreAttempt(restore, member))
-        if before is None or before.generation == after.generation:
-            return
-        # A new cluster has replaced the old one.  Note which generation its data came from.
+        if before is not None and before.generation != after.generation:
+            self._note_ancestry(before, after)
+
+    def _note_ancestry(self, before: Record, after: Record) -> None:
+        """Note which generation's data is in the new cluster that has replaced the old one."""
         attempt = before.reseed or before.restore
         if attempt is not None and attempt.point is not None:
             point = attempt.point  # the backup that the new cluster was made from

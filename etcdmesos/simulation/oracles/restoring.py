@@ -11,7 +11,7 @@ from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.record import Member, Record
-from etcdmesos.cluster.state.restore import Restore, RestorePoint, RestoreStage
+from etcdmesos.cluster.state.restore import CompletedRestore, Restore, RestorePoint, RestoreStage
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation.facts import (
     CommandSent,
@@ -44,16 +44,17 @@ def only_the_lost_are_restored(ledger: Ledger, fact: Stepped | Stored) -> Iterat
         return
     # This runs twice: when the scheduler decides (Stepped), and when that is saved (Stored).
     knowledge = ledger.knowledge_of(fact.process)
-    before = ledger.saved_record
+    before = fact.before.record if isinstance(fact, Stepped) else ledger.saved_record
     record = _record_of(fact)
-    if isinstance(fact, Stepped):
-        before = fact.before.record
-        if _restore_begins(before, record) and not (knowledge.subscribed and knowledge.is_active):
-            yield "a restore starts while the scheduler is not connected"
     if not _restore_begins(before, record):
         return
+    connected = knowledge.subscribed and knowledge.is_active
+    if isinstance(fact, Stepped) and not connected:
+        yield "a restore starts while the scheduler is not connected"
+    if before is None:
+        return
     saved_as_lost = {m.name for m in record.lost_members if all(task.ended for task in m.tasks)}
-    for member in before.members if before is not None else ():
+    for member in before.members:
         if not {task.id for task in member.tasks} <= knowledge.reported_dead:
             yield f"a restore starts, but {member.name} was never reported dead"
         if any(task.executor_id in ledger.running_etcds for task in member.tasks):
@@ -73,7 +74,6 @@ def restores_are_wanted(ledger: Ledger, fact: Stored) -> Iterator[str]:
     restore = fact.record.restore
     if restore is None or not _restore_begins(before, fact.record):
         return
-    settings = ledger.settings.restore
     if restore.by_operator:
         deferred = before.deferred_restore if before is not None else None
         requested_earlier = deferred and deferred.by_operator
@@ -82,15 +82,23 @@ def restores_are_wanted(ledger: Ledger, fact: Stored) -> Iterator[str]:
         return
     if before is not None and before.restore is not None:
         yield f"an abandoned restore starts again: {before.restore.failure}"
-    if before is None or not before.served:
-        requested = (settings.source, *ledger.restores.later_restore_sources)
-        if restore.source not in requested or fact.record.restores:
-            yield f"a new cluster is restored from {restore.source}, which was not requested"
+    if before is not None and before.served:
+        yield from _check_automatic_restore(ledger, before, restore)
         return
+    requested = (ledger.settings.restore.source, *ledger.restores.later_restore_sources)
+    if restore.source not in requested or fact.record.restores:
+        yield f"a new cluster is restored from {restore.source}, which was not requested"
+
+
+def _check_automatic_restore(ledger: Ledger, before: Record, restore: Restore) -> Iterator[str]:
+    """Check that the policy allows a lost cluster's restore, and that the last was long ago."""
+    settings = ledger.settings.restore
     if not settings.automatic:
         yield "a lost cluster is restored without a request"
+    if not before.restores:
+        return
     # `not_again` is the least time from one restore to the next automatic one.
-    since = restore.began - before.restores[-1].at if before.restores else settings.not_again
+    since = restore.began - before.restores[-1].at
     if since < settings.not_again - ROUNDING_SECONDS:
         yield f"a lost cluster is restored automatically {since:.0f} s after the last restore"
 
@@ -103,6 +111,15 @@ def only_what_was_read_back_is_restored(ledger: Ledger, fact: Stored) -> Iterato
     restore = fact.record.restore
     if point is None or restore is None:
         return
+    yield from _check_restore_point(ledger, point)
+    if point.sha256 not in ledger.restores.checked_sha256s.get(fact.process, ()):
+        yield f"{point.name} is chosen for a restore, but was not read back"
+    if restore.source.name not in ("", point.name):
+        yield f"{point.name} is chosen for a restore, but {restore.source.name} was requested"
+
+
+def _check_restore_point(ledger: Ledger, point: RestorePoint) -> Iterator[str]:
+    """Check that `point` matches a verified backup, or a point-in-time snapshot that was built."""
     manifest = ledger.restores.verified_backups.get(point.name)
     if manifest is None:
         yield f"{point.name} is chosen for a restore, but is not a verified backup"
@@ -113,14 +130,12 @@ def only_what_was_read_back_is_restored(ledger: Ledger, fact: Stored) -> Iterato
                 f"{point.name} is chosen for a restore to {point.moment}, "
                 "but no such snapshot was made"
             )
-    elif (manifest.sha256, manifest.size) != (point.sha256, point.size) or not _revision_matches(
-        ledger, manifest, point
+    elif not (
+        manifest.sha256 == point.sha256
+        and manifest.size == point.size
+        and _revision_matches(ledger, manifest, point)
     ):
         yield f"{point.name} is chosen for a restore, but its saved details are wrong"
-    if point.sha256 not in ledger.restores.checked_sha256s.get(fact.process, ()):
-        yield f"{point.name} is chosen for a restore, but was not read back"
-    if restore.source.name not in ("", point.name):
-        yield f"{point.name} is chosen for a restore, but {restore.source.name} was requested"
 
 
 def _revision_matches(ledger: Ledger, manifest: Manifest, point: RestorePoint) -> bool:
@@ -144,12 +159,13 @@ def older_ones_are_allowed(ledger: Ledger, fact: Stored) -> Iterator[str]:
     own_origin = origin_of(record.framework_id) if record.served else ""
     if own_origin not in ("", origin_in(point.name)):
         yield f"{point.name} is chosen for a restore, but is another framework's backup"
-    newer = [
-        backup.name
-        for name, backup in ledger.restores.verified_backups.items()
-        if name > point.name and own_origin in ("", origin_in(name)) and name not in restore.refused
-        if not backup.survivor or backup.revision > point.revision
-    ]
+    newer = []
+    for name, backup in ledger.restores.verified_backups.items():
+        if name <= point.name or name in restore.refused:
+            continue
+        may_be_skipped = backup.survivor and backup.revision <= point.revision
+        if own_origin in ("", origin_in(name)) and not may_be_skipped:
+            newer.append(backup.name)
     if newer:
         yield f"{point.name} is chosen for a restore, but {max(newer)} is newer"
     # `refused` has the backups that were rejected, and `older` allows falling back from them.
@@ -246,29 +262,35 @@ def restores_are_on_record(ledger: Ledger, fact: DataRestored) -> Iterator[str]:
     attempt = ledger.restores.attempts.get(fact.generation)
     if attempt is None:
         # No restore has this generation, so it must be that of a reseed.
-        seed = ledger.seeds.get(fact.generation)
-        if seed is None:
-            yield (
-                f"a snapshot is restored in generation {fact.generation}, "
-                "which is not in the record"
-            )
-        elif seed.point is not None and seed.point.sha256 != fact.sha256:
-            yield f"the restored snapshot is not {seed.point.name}"
+        yield from _check_reseed_snapshot(ledger, fact)
         return
     restore = attempt.restore
     if restore.point is None or fact.sha256 != restore.point.sha256:
         yield "the restored snapshot is not the one in the record"
-    built = ledger.log.built_snapshots.get(fact.sha256)
-    verified = ledger.restores.verified_backups
-    built_from_verified = built is not None and built.backup in verified
-    if not built_from_verified and not any(
-        fact.sha256 == backup.sha256 for backup in verified.values()
-    ):
+    if not _is_from_verified_backup(ledger, fact.sha256):
         yield "the restored snapshot is not a verified backup"
     if fact.bump != restore.bump:
         yield f"revisions are raised by {fact.bump}, but the record says {restore.bump}"
     if ledger.generation_of_token.get(fact.token, fact.generation) != fact.generation:
         yield f"{fact.token} was the token of another cluster"
+
+
+def _check_reseed_snapshot(ledger: Ledger, fact: DataRestored) -> Iterator[str]:
+    """Check that a restored snapshot belongs to a saved reseed, and is the backup it names."""
+    seed = ledger.seeds.get(fact.generation)
+    if seed is None:
+        yield f"a snapshot is restored in generation {fact.generation}, which is not in the record"
+    elif seed.point is not None and seed.point.sha256 != fact.sha256:
+        yield f"the restored snapshot is not {seed.point.name}"
+
+
+def _is_from_verified_backup(ledger: Ledger, sha256: str) -> bool:
+    """Return whether the snapshot with this hash is a verified backup, or was built from one."""
+    built = ledger.log.built_snapshots.get(sha256)
+    verified = ledger.restores.verified_backups
+    if built is not None and built.backup in verified:
+        return True
+    return any(sha256 == backup.sha256 for backup in verified.values())
 
 
 @oracle(Invariant.RESTORE, EtcdStarted)
@@ -336,17 +358,21 @@ def restores_are_told(ledger: Ledger, fact: Stored) -> Iterator[str]:
             f"the highest revision is reported as {report.highest_revision}, "
             f"but was {before.highest_revision}"
         )
-    # `report.past` must say where each lost member's data is, unless that data is gone.
-    without_data = {member.name for member in before.lost_members if member.data_gone}
-    for member in ledger.restores.lost_members:
-        if member.data_gone or member.name in without_data:
-            continue
-        if member.tasks and not any(
-            location.startswith(member.name + " ") for location in report.past
-        ):
-            yield f"the location of the data of {member.name} is not reported"
+    yield from _check_data_locations(ledger, before, report)
     if after.restore is not None or after.lost_members:
         yield "the restore has finished, but the record shows it in progress"
+
+
+def _check_data_locations(
+    ledger: Ledger, before: Record, report: CompletedRestore
+) -> Iterator[str]:
+    """Check that `report.past` says where each lost member's data is, unless that data is gone."""
+    without_data = {member.name for member in before.lost_members if member.data_gone}
+    for member in ledger.restores.lost_members:
+        if member.data_gone or member.name in without_data or not member.tasks:
+            continue
+        if not any(location.startswith(member.name + " ") for location in report.past):
+            yield f"the location of the data of {member.name} is not reported"
 
 
 @oracle(Invariant.RESTORE, Stored)
@@ -409,20 +435,24 @@ def _is_unchanged(member: Member, lost: Member) -> bool:
 @oracle(Invariant.RESTORE, Settled)
 def the_restored_have_it_all(ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that, at the end of a run, a restored cluster still has every key of its backup."""
-    generation = (
-        ledger.original_generation(ledger.saved_record.generation) if ledger.saved_record else 0
-    )
-    # Follow the reseeds back to the last generation that was made from a backup.
-    while generation and not ledger.restores.is_from_backup(generation):
-        ancestry = ledger.restores.ancestry.get(generation)
-        generation = (
-            ledger.original_generation(ancestry.source_generation) if ancestry is not None else 0
-        )
-    restored = ledger.restores.restored.get(generation)
+    restored = ledger.restores.restored.get(_last_restored_generation(ledger))
     if restored is None or fact.keys is None or fact.lost_majority:
         return
     if missing := restored.keys - fact.keys:
         yield f"{len(missing)} keys of the backup are missing, such as {min(missing)}"
+
+
+def _last_restored_generation(ledger: Ledger) -> int:
+    """Follow the reseeds back to the last generation that was made from a backup, or return 0."""
+    if ledger.saved_record is None:
+        return 0
+    generation = ledger.original_generation(ledger.saved_record.generation)
+    while generation and not ledger.restores.is_from_backup(generation):
+        ancestry = ledger.restores.ancestry.get(generation)
+        if ancestry is None:
+            return 0
+        generation = ledger.original_generation(ancestry.source_generation)
+    return generation
 
 
 def _record_of(fact: Stepped | Stored) -> Record:

@@ -8,9 +8,10 @@ from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.state.commands import Acknowledge, DestroyVolumes, Kill, Launch, Shutdown
 from etcdmesos.cluster.state.constraints import Agent, first_violated
 from etcdmesos.cluster.state.events import TaskUpdated
-from etcdmesos.cluster.state.record import Member, Role
+from etcdmesos.cluster.state.record import Member, Record, Role
 from etcdmesos.cluster.status import report
 from etcdmesos.mesos.resources import volume_id
+from etcdmesos.mesos.tasks import TaskStatus
 from etcdmesos.simulation.facts import (
     CommandSent,
     EtcdStarted,
@@ -68,12 +69,17 @@ def members_are_spared(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     if knowledge.first_kill_at.get(target) != knowledge.last_kill_at.get(target):
         return  # a KILL cannot be withdrawn, so it is repeated until the task exits
     for member in record.members:
-        if any(target in (task.id, task.executor_id) for task in member.tasks):
-            others = knowledge.serving_ids(ledger.settings) - {member.id}
-            voters = sum(other.role is Role.VOTER for other in record.members)
-            # `renewal` is set while the member is being restarted with its data.
-            if not member.renewal or not has_quorum(len(others), voters):
-                yield f"{target} is being stopped, but {member.name} is a member"
+        if not any(target in (task.id, task.executor_id) for task in member.tasks):
+            continue
+        if not _restarts_safely(record, member, knowledge.serving_ids(ledger.settings)):
+            yield f"{target} is being stopped, but {member.name} is a member"
+
+
+def _restarts_safely(record: Record, member: Member, serving_ids: set[str]) -> bool:
+    """Return whether a member has a planned restart (`renewal`), and a quorum serves without it."""
+    others = serving_ids - {member.id}
+    voters = sum(other.role is Role.VOTER for other in record.members)
+    return bool(member.renewal) and has_quorum(len(others), voters)
 
 
 @oracle(Invariant.REPLACED, CommandSent)
@@ -132,29 +138,37 @@ def acknowledges_what_it_took_in(_ledger: Ledger, fact: Stepped) -> Iterator[str
         command.status.uuid for command in step.commands if isinstance(command, Acknowledge)
     ]
     if not isinstance(event, TaskUpdated):
-        deferred = (
-            fact.before.mesos.unacknowledged_updates if isinstance(event, RecordLoaded) else ()
-        )
-        if not set(acknowledged) <= set(deferred):
-            yield "an update is acknowledged that did not come with this event"
-        if deferred and step.model.may_change_record and len(acknowledged) != len(deferred):
-            yield "updates from before the record was loaded are not acknowledged"
+        yield from _check_deferred_updates(fact, acknowledged)
         return
     status = event.status
     expected = [status.uuid] if status.uuid and fact.before.may_change_record else []
     if acknowledged != expected:
         yield f"{status.state.value} of {status.task_id} is not acknowledged as received"
-    # Check that the model now has the update's state.  A stray is a task of no member.
-    stray = step.model.record.member_of_task(status.task_id) is None
-    if stray and status.terminal:
-        return  # a stray is forgotten when it exits
-    if stray or status.task_id in fact.before.tasks:
-        old_status = fact.before.tasks.get(status.task_id)
-        if old_status is None or old_status.dead:
-            return  # a new stray need not be stored, and no update replaces a proof of death
-    new_status = step.model.tasks.get(status.task_id)
-    if acknowledged and (new_status is None or new_status.state is not status.state):
+    if acknowledged and not _is_processed(fact, status):
         yield f"{status.state.value} of {status.task_id} is acknowledged, but not processed"
+
+
+def _check_deferred_updates(fact: Stepped, acknowledged: list[str]) -> Iterator[str]:
+    """Check that a step without an update acknowledges just those that waited for the record."""
+    loads_record = isinstance(fact.event, RecordLoaded)
+    deferred = fact.before.mesos.unacknowledged_updates if loads_record else ()
+    if not set(acknowledged) <= set(deferred):
+        yield "an update is acknowledged that did not come with this event"
+    if deferred and fact.step.model.may_change_record and len(acknowledged) != len(deferred):
+        yield "updates from before the record was loaded are not acknowledged"
+
+
+def _is_processed(fact: Stepped, status: TaskStatus) -> bool:
+    """Return whether the model has the update's state after this step, or need not have it."""
+    model = fact.step.model
+    old_status = fact.before.tasks.get(status.task_id)
+    if old_status is not None and old_status.dead:
+        return True  # no update replaces a proof of death
+    stray = model.record.member_of_task(status.task_id) is None
+    if stray and (status.terminal or old_status is None):
+        return True  # a stray is forgotten when it exits, and a new one need not be stored
+    new_status = model.tasks.get(status.task_id)
+    return new_status is not None and new_status.state is status.state
 
 
 @oracle(Invariant.UPDATES, Settled)
@@ -212,11 +226,8 @@ def members_are_where_they_may_be(ledger: Ledger, fact: Stored) -> Iterator[str]
 
     Its saved region and zone must be those that its agent offered.
     """
-    before = (
-        (*ledger.saved_record.members, *ledger.saved_record.lost_members)
-        if ledger.saved_record
-        else ()
-    )
+    saved = ledger.saved_record
+    before = (*saved.members, *saved.lost_members) if saved else ()
     existing = {member.name for member in before}
     members = [member for member in fact.record.members if member.outside is None]
     for index, member in enumerate(members):

@@ -79,22 +79,13 @@ def liveness_problem(fact: Settled, model: Model) -> str:
     """Describe why a run must not end in this state, or return ""."""
     record = model.record
     if model.phase == "healthy":
-        listed = (fact.voters, fact.listed)
-        expected = record.target_size + _allowed_extra_members(record)
-        if None not in listed and listed != (expected, expected):
-            return f"reported healthy while etcd lists {fact.voters} voters, {fact.listed} members"
-        return "" if _blocked_by_data_mismatch(fact, model) else _adoption_problem(record)
+        return _healthy_cluster_problem(fact, model)
     if Code.REBUILDING_RECORD in _reason_codes(fact, model):
         # A lost record can be rebuilt if etcd has a leader, or if a member's data still exists.
         possible = fact.commits or fact.rebuildable
         return "the record is not rebuilt, although a member's data is intact" if possible else ""
-    other_framework_has_same_name = fact.namesake
-    if other_framework_has_same_name and Code.CLUSTER_EXISTED in _reason_codes(fact, model):
-        return ""  # only the operator knows whose data the other framework had
-    if _blocked_by_volumes(fact, model) or _blocked_by_data_mismatch(fact, model):
+    if _has_reason_to_wait(fact, model):
         return ""
-    if Code.EARLIER_CLUSTER_HAS_BACKUPS in _reason_codes(fact, model) and _backup_is_too_new(model):
-        return ""  # only a newer etcd can restore that backup
     if record.is_moving_out and record.uninstalling:
         serves = fact.keys is not None or fact.lost_majority
         return "" if serves else "the cluster has moved out, but is not serving"
@@ -108,6 +99,27 @@ def liveness_problem(fact: Settled, model: Model) -> str:
         if not record.members:
             return ""  # a new cluster has failed to restore its backup, and reports why
     return _lost_members_problem(fact, model)
+
+
+def _healthy_cluster_problem(fact: Settled, model: Model) -> str:
+    """Describe what is wrong with a run that ends in the phase "healthy", or return ""."""
+    record = model.record
+    listed = (fact.voters, fact.listed)
+    expected = record.target_size + _allowed_extra_members(record)
+    if None not in listed and listed != (expected, expected):
+        return f"reported healthy while etcd lists {fact.voters} voters, {fact.listed} members"
+    return "" if _blocked_by_data_mismatch(fact, model) else _adoption_problem(record)
+
+
+def _has_reason_to_wait(fact: Settled, model: Model) -> bool:
+    """Return whether an unhealthy cluster is blocked by something that the scheduler cannot fix."""
+    other_framework_has_same_name = fact.namesake
+    if other_framework_has_same_name and Code.CLUSTER_EXISTED in _reason_codes(fact, model):
+        return True  # only the operator knows whose data the other framework had
+    if _blocked_by_volumes(fact, model) or _blocked_by_data_mismatch(fact, model):
+        return True
+    needs_restore = Code.EARLIER_CLUSTER_HAS_BACKUPS in _reason_codes(fact, model)
+    return needs_restore and _backup_is_too_new(model)
 
 
 def _lost_members_problem(fact: Settled, model: Model) -> str:
@@ -135,6 +147,13 @@ def _lost_members_problem(fact: Settled, model: Model) -> str:
         return f"still {model.phase}, although a survivor's data allows a reseed"
     if model.phase not in _waiting_phases(fact, model):
         return f"{model.phase} with {len(lost)} of {len(members)} members lost"
+    return _unreported_loss_problem(fact, model, lost, readdressed)
+
+
+def _unreported_loss_problem(
+    fact: Settled, model: Model, lost: list[Member], readdressed: set[str]
+) -> str:
+    """Name the lost or readdressed members that the scheduler's status omits, or return ""."""
     sentence = why(model, fact.now)
     unnamed = [m.name for m in lost if not _mentions_lost_member(model, m, sentence)]
     unnamed += sorted(name for name in readdressed if name not in sentence)
