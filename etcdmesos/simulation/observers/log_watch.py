@@ -44,8 +44,10 @@ def writes_following(revision: int, segments: Iterable[Segment], cluster: str) -
     )
     logged = keys_by_revision(write for segment in relevant for write in segment.revisions)
     following = {}
-    while (revision := revision + 1) in logged:
-        following[revision] = logged[revision]
+    next_revision = revision + 1
+    while next_revision in logged:
+        following[next_revision] = logged[next_revision]
+        next_revision += 1
     return following
 
 
@@ -91,11 +93,8 @@ class LogWatch:
         if hex_id(process.cluster_id) not in self._first_revision:
             self._first_revision[hex_id(process.cluster_id)] = state.revision
             history.update(state.written_after(0))
-        if (
-            entry.kind is Kind.PUT
-            and (key := entry.data[0]) in state.keys
-            and not state.lacks_writes
-        ):
+        if entry.kind is Kind.PUT and entry.data[0] in state.keys and not state.lacks_writes:
+            key = entry.data[0]
             # `state.keys` maps each key to its revision.
             history[state.keys[key]] = key
             self._committed_at.setdefault(key, self._world.clock.now)

@@ -131,29 +131,41 @@ class MemberWatch:
         """
         if record is None:
             return False
-        remaining_urls = {
-            m.peer_url
-            for m in record.members
-            if m.name in with_data
-            or any(task.id in alive for task in m.tasks)
-            or (m.outside is not None and not m.tasks and self._can_external_start(m.name))
-        }
-        # A member with a new address does not count, because its peers connect to the old one.
-        remaining_urls -= {
-            m.peer_url for m in record.members if m.name in readdressed_members(record)
-        }
-        member_lists = [tuple(p.raft.state.members.values()) for p in self._running_members(record)]
-        member_lists = [self.member_list(record), *member_lists]
-        voter_lists = [
-            voters for members in member_lists if (voters := [m for m in members if not m.learner])
+        remaining_urls = self._remaining_urls(record, alive, with_data)
+        applied_lists = [
+            tuple(p.raft.state.members.values()) for p in self._running_members(record)
         ]
+        voter_lists = []
+        for members in [self.member_list(record), *applied_lists]:
+            voters = [member for member in members if not member.learner]
+            if voters:
+                voter_lists.append(voters)
         if not voter_lists:
             return len(remaining_urls) < quorum(len(record.members))
         newest, *local_lists = voter_lists
-        return _lacks_quorum(newest, remaining_urls) or (
-            bool(local_lists)
-            and all(_lacks_quorum(voters, remaining_urls) for voters in local_lists)
+        if _lacks_quorum(newest, remaining_urls):
+            return True
+        return bool(local_lists) and all(
+            _lacks_quorum(voters, remaining_urls) for voters in local_lists
         )
+
+    def _remaining_urls(
+        self, record: Record, alive_tasks: set[str], with_data: frozenset[str]
+    ) -> set[str]:
+        """Return the peer URLs of the members that run, or that can start again with their data."""
+        urls = set()
+        for member in record.members:
+            runs = any(task.id in alive_tasks for task in member.tasks)
+            external = member.outside is not None and not member.tasks
+            if (
+                member.name in with_data
+                or runs
+                or (external and self._can_external_start(member.name))
+            ):
+                urls.add(member.peer_url)
+        # A member with a new address does not count, because its peers connect to the old one.
+        readdressed = readdressed_members(record)
+        return urls - {member.peer_url for member in record.members if member.name in readdressed}
 
     def _can_external_start(self, name: str) -> bool:
         """Return whether this member outside Mesos is able to start its etcd."""

@@ -170,19 +170,23 @@ class Observer:
             if isinstance(command, StartEtcd):
                 view.held = step.model.record.held is not None
             elif isinstance(command, SendUpdate):
-                update = command.update
-                self._world.say(f"executor {task_id}", f"says {update.state} {update.message}")
-                down_reason = json.loads(update.data or "{}").get(DOWN)
-                self._world.see(
-                    f.UpdateSent(
-                        executor=task_id,
-                        task_id=update.task_id,
-                        state=update.state,
-                        terminal=update.last,
-                        serving=view.served,
-                        failing=down_reason not in (None, Down.DISK_FULL.value),
-                    )
-                )
+                self._on_update_sent(task_id, command, view)
+
+    def _on_update_sent(self, task_id: str, command: SendUpdate, view: _ExecutorView) -> None:
+        """Report an executor's status update to the trace and the oracles."""
+        update = command.update
+        self._world.say(f"executor {task_id}", f"says {update.state} {update.message}")
+        down_reason = json.loads(update.data or "{}").get(DOWN)
+        self._world.see(
+            f.UpdateSent(
+                executor=task_id,
+                task_id=update.task_id,
+                state=update.state,
+                terminal=update.last,
+                serving=view.served,
+                failing=down_reason not in (None, Down.DISK_FULL.value),
+            )
+        )
 
     def _on_executor_message(
         self, task_id: str, event: MessageReceived, before: Model, after: Model
@@ -508,17 +512,19 @@ class Observer:
 
     def _has_usable_survivor(self, record: Record | None, alive: set[str]) -> bool:
         """Return whether a running member has data from which the cluster can be reseeded."""
-        members = record.members if record is not None else ()
-        tasks = [t.id for m in members for t in m.tasks if t.id in alive]
-        for task_id in tasks:
-            executor = self._world.executors.find_by_task(task_id)
-            if executor is None or (model := executor.core.model).spec is None:
-                continue
-            path = f"{model.settings.sandbox}/{model.data_directory}"
-            data = executor.container.host.disk.read(path)
-            if isinstance(data, DataDirectory) and _can_be_seed(data):
-                return True
-        return False
+        if record is None:
+            return False
+        task_ids = [task.id for member in record.members for task in member.tasks]
+        return any(self._has_seed_data(task_id) for task_id in task_ids if task_id in alive)
+
+    def _has_seed_data(self, task_id: str) -> bool:
+        """Return whether this task's executor has a data directory that a reseed could use."""
+        executor = self._world.executors.find_by_task(task_id)
+        if executor is None or executor.core.model.spec is None:
+            return False
+        model = executor.core.model
+        data = executor.container.host.disk.read(f"{model.settings.sandbox}/{model.data_directory}")
+        return isinstance(data, DataDirectory) and _can_be_seed(data)
 
     def _keys_served(self, record: Record | None) -> frozenset[str] | None:
         """Return the keys that the recorded cluster's leader has applied, or None without one."""

@@ -10,7 +10,7 @@ from etcdmesos.cluster.controller import ACTIONS, CONDITIONS
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import Kill, Launch, Subscribe
 from etcdmesos.cluster.state.model import Context, Model, StoreLink
-from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.mesos.master_state import ListedFramework, MasterState
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation.options import Cores
@@ -84,31 +84,30 @@ def reuses_a_task_id() -> Cores:
         reused_ids = {
             member.tasks[0].id: f"etcd-{number}-1" for number, member in enumerate(members, 1)
         }
-        renamed = tuple(
-            evolve(
-                member,
-                tasks=tuple(
-                    evolve(task, id=reused_ids[task.id], executor_id=reused_ids[task.id])
-                    for task in member.tasks
-                ),
-            )
-            for member in members
-        )
+        renamed = tuple(_member_with_task_ids(member, reused_ids) for member in members)
         commands = tuple(
-            evolve(
-                command,
-                tasks=tuple(
-                    evolve(task, id=reused_ids[task.id], executor_id=reused_ids[task.id])
-                    for task in command.tasks
-                ),
-            )
-            if isinstance(command, Launch)
-            else command
+            _launch_with_task_ids(command, reused_ids) if isinstance(command, Launch) else command
             for command in result.commands
         )
         return evolve(result.update_record(members=renamed), commands=commands)
 
     return scheduler_with(actions={"plan_bootstrap": plan})
+
+
+def _member_with_task_ids(member: Member, new_ids: dict[str, str]) -> Member:
+    """Rename a member's recorded tasks and their executors.  `new_ids` maps old IDs to new."""
+    tasks = (
+        evolve(task, id=new_ids[task.id], executor_id=new_ids[task.id]) for task in member.tasks
+    )
+    return evolve(member, tasks=tuple(tasks))
+
+
+def _launch_with_task_ids(launch: Launch, new_ids: dict[str, str]) -> Launch:
+    """Rename a launch's tasks and their executors.  `new_ids` maps old IDs to new."""
+    tasks = (
+        evolve(task, id=new_ids[task.id], executor_id=new_ids[task.id]) for task in launch.tasks
+    )
+    return evolve(launch, tasks=tuple(tasks))
 
 
 @planted("names_are_used_once")

@@ -31,6 +31,7 @@ from etcdmesos.cluster.state.record import (
     Step,
 )
 from etcdmesos.cluster.volumes import retire_volumes
+from etcdmesos.etcd.members import ListedMember, MemberList
 from etcdmesos.mesos.resources import Resource, volume_id
 from etcdmesos.mesos.tasks import Task
 from etcdmesos.simulation.options import Cores
@@ -61,14 +62,11 @@ def takes_a_failed_probe_for_death() -> Cores:
             context.update(member_views=views, disconnected_since=disconnected)
         )
         # Undo the falsified times, except in views that the planner has changed.
-        return result.update(
-            member_views={
-                name: context.model.member_views.get(name, view)
-                if view == views.get(name)
-                else view
-                for name, view in result.model.member_views.items()
-            }
-        )
+        restored = dict(result.model.member_views)
+        for name, view in result.model.member_views.items():
+            if view == views.get(name):
+                restored[name] = context.model.member_views.get(name, view)
+        return result.update(member_views=restored)
 
     return with_membership_planner(plan)
 
@@ -102,24 +100,27 @@ def _plan_removing_unreachable(after: float | None) -> Callable[[Context], Conte
         limit = model.settings.member_timeout if after is None else after
         for member in model.record.members:
             entry = member_list.by_id(member.id)
-            unreachable_times = [
-                model.unreachable_since.get(task.id, math.inf) for task in member.tasks
-            ]
-            if (
-                entry is None
-                or entry.learner
-                or all(context.now - since < limit for since in unreachable_times)
-            ):
+            if entry is None or entry.learner:
                 continue
-            other_voters = [
-                other.id for other in member_list.members if not other.learner and other != entry
-            ]
-            serving_voters = serving_ids(model, context.now).intersection(other_voters)
-            if has_quorum(len(serving_voters), len(other_voters)):
+            timed_out = _is_unreachable_for(context, member, limit)
+            if timed_out and _quorum_serves_without(context, member_list, entry):
                 return _request_removal(context, member, health.agreeing)
         return ACTIONS["plan_membership"](context)
 
     return plan
+
+
+def _is_unreachable_for(context: Context, member: Member, seconds: float) -> bool:
+    """Return whether one of the member's tasks has been unreachable for at least this long."""
+    times = [context.model.unreachable_since.get(task.id, math.inf) for task in member.tasks]
+    return any(context.now - since >= seconds for since in times)
+
+
+def _quorum_serves_without(context: Context, member_list: MemberList, entry: ListedMember) -> bool:
+    """Return whether a majority of the voters other than `entry` is serving."""
+    others = [other.id for other in member_list.members if not other.learner and other != entry]
+    serving = serving_ids(context.model, context.now).intersection(others)
+    return has_quorum(len(serving), len(others))
 
 
 @planted("removals_leave_a_quorum", "only_the_failed_are_removed")
@@ -171,13 +172,9 @@ def removes_the_live_with_the_dead() -> Cores:
         result = ACTIONS["plan_membership"](context)
         change = result.model.record.change
         record = result.model.record
-        just_started = context.model.record.change is None and change is not None
-        if (
-            not just_started
-            or change is None
-            or change.kind is not ChangeKind.REMOVE
-            or not change.member
-        ):
+        if context.model.record.change is not None or change is None:
+            return result  # no change begins in this step
+        if change.kind is not ChangeKind.REMOVE or not change.member:
             return result
         others = [member for member in record.members if member.name != change.member and member.id]
         if not others:
@@ -206,14 +203,12 @@ def counts_the_quorum_from_the_target_size() -> Cores:
             for command in result.commands
             if isinstance(command, RemoveMember) and command.member
         ]
+        if not removals:
+            return result
         health = assess(context.model, context.now)
-        serving_count = len(
-            [name for name in health.agreeing if not removals or name != removals[0].member]
-        )
+        others = [name for name in health.agreeing if name != removals[0].member]
         # The bug: drop a valid removal unless the other members are a quorum of the target size.
-        if removals and not has_quorum(serving_count, context.model.settings.cluster_size):
-            return context
-        return result
+        return result if has_quorum(len(others), context.model.settings.cluster_size) else context
 
     return with_membership_planner(plan)
 
@@ -247,26 +242,12 @@ def _with_additions_ignoring(overlooked: Callable[[Context], Collection[Member]]
         full = len(model.record.members) >= model.record.target_size
         if not members or model.record.change is not None or full or member_list is None:
             return ACTIONS["plan_membership"](context)
-        ids = [member.id for member in members]
-        view = model.membership
-        entries = tuple(entry for entry in member_list.members if entry.id not in ids)
-        filtered = evolve(view, member_list=evolve(member_list, members=entries))
-        agents = [member.agent_id for member in members]
-        offers = {
-            offer_id: held
-            for offer_id, held in model.offers.items()
-            if held.offer.agent_id not in agents
-        }
-        result = ACTIONS["plan_membership"](
-            context.update(
-                record=_record_without(context, members), membership=filtered, offers=offers
-            )
-        ).update(offers=model.offers)
+        hidden = _hide_members(context, member_list, members)
+        result = ACTIONS["plan_membership"](hidden).update(offers=model.offers)
         # Hiding the members caused no addition, so discard that plan.
         if not any(isinstance(command, AddLearner) for command in result.commands):
-            return (
-                ACTIONS["plan_membership"](context) if context.now >= view.next_list_at else context
-            )
+            list_is_due = context.now >= model.membership.next_list_at
+            return ACTIONS["plan_membership"](context) if list_is_due else context
         # Put the hidden members back, and keep the new learner, which is last.
         return result.update_record(
             members=(*model.record.members, result.model.record.members[-1])
@@ -277,6 +258,23 @@ def _with_additions_ignoring(overlooked: Callable[[Context], Collection[Member]]
         return ACTIONS["plan_offers"](filtered).update(record=context.model.record)
 
     return scheduler_with(actions={"plan_membership": plan, "plan_offers": plan_offers})
+
+
+def _hide_members(
+    context: Context, member_list: MemberList, members: Collection[Member]
+) -> Context:
+    """Drop `members` from the record and from etcd's member list, and drop their agents' offers."""
+    model = context.model
+    ids = [member.id for member in members]
+    entries = tuple(entry for entry in member_list.members if entry.id not in ids)
+    view = evolve(model.membership, member_list=evolve(member_list, members=entries))
+    agents = [member.agent_id for member in members]
+    offers = {
+        offer_id: held
+        for offer_id, held in model.offers.items()
+        if held.offer.agent_id not in agents
+    }
+    return context.update(record=_record_without(context, members), membership=view, offers=offers)
 
 
 def _dead_voters(context: Context) -> list[Member]:

@@ -170,7 +170,9 @@ def lets_the_returned_in_again() -> Cores:
                 and result.model.record.member(returned.name) is None
             ):
                 return _with_member_readmitted(result, returned)
-            for member in model.record.members if model.store.loaded else ():
+            if not model.store.loaded:
+                return result
+            for member in model.record.members:
                 if result.model.record.member(member.name) is None:
                     removed.update((task.id, member) for task in member.tasks)
             return result
@@ -234,28 +236,32 @@ def reuses_the_name_of_the_removed() -> Cores:
         additions = [command for command in result.commands if isinstance(command, AddLearner)]
         if not additions or result.model.record.next_member == context.model.record.next_member:
             return result
-        # A new member was just named.  Rename it everywhere to the lowest unused name.
-        record = result.model.record
-        fresh_name = additions[0].member
-        taken = {member.name for member in record.members}
+        # A new member was just named.  Give it the lowest unused name instead.
+        taken = {member.name for member in result.model.record.members}
         name = next(f"etcd-{number}" for number in range(1, 1000) if f"etcd-{number}" not in taken)
-        members = tuple(
-            evolve(member, name=name) if member.name == fresh_name else member
-            for member in record.members
-        )
-        change = record.change and evolve(record.change, member=name)
-        commands = tuple(
-            evolve(command, member=name) if isinstance(command, AddLearner) else command
-            for command in result.commands
-        )
-        placements = {
-            name if key == fresh_name else key: placement
-            for key, placement in result.model.placements.items()
-        }
-        renamed = result.update_record(members=members, change=change).update(placements=placements)
-        return evolve(renamed, commands=commands)
+        return _with_learner_renamed(result, additions[0].member, name)
 
     return with_membership_planner(plan)
+
+
+def _with_learner_renamed(result: Context, fresh_name: str, name: str) -> Context:
+    """Rename the new learner from `fresh_name` to `name` in the record, commands and placements."""
+    record = result.model.record
+    members = tuple(
+        evolve(member, name=name) if member.name == fresh_name else member
+        for member in record.members
+    )
+    change = record.change and evolve(record.change, member=name)
+    commands = tuple(
+        evolve(command, member=name) if isinstance(command, AddLearner) else command
+        for command in result.commands
+    )
+    placements = {
+        name if key == fresh_name else key: placement
+        for key, placement in result.model.placements.items()
+    }
+    renamed = result.update_record(members=members, change=change).update(placements=placements)
+    return evolve(renamed, commands=commands)
 
 
 @planted("changes_are_on_record")
@@ -278,7 +284,9 @@ def kills_who_lost_the_quorum() -> Cores:
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_kills"](context)
         model = result.model
-        for member in model.record.members if model.record.served else ():
+        if not model.record.served:
+            return result
+        for member in model.record.members:
             view = model.member_view(member.name)
             leaderless = view.latest is not None and not view.latest.leader
             if leaderless and member.step is Step.VOTER and member.tasks:

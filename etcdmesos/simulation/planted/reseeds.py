@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from attrs import evolve
@@ -310,19 +310,23 @@ def two_seeds() -> Cores:
         commands: list[Command] = []
         for command in result.commands:
             commands.append(command)
-            decoded = orders.decode(command.data) if isinstance(command, SendMessage) else None
-            if not isinstance(command, SendMessage) or not isinstance(decoded, orders.Seed):
-                continue
-            for member in voters(before.model.record):
-                task = member.tasks[-1] if member.tasks else None
-                if task is not None and task.id != decoded.task_id:
-                    data = orders.encode(evolve(decoded, task_id=task.id))
-                    commands.append(
-                        SendMessage(executor_id=task.executor_id, agent_id=task.agent_id, data=data)
-                    )
+            if isinstance(command, SendMessage):
+                commands.extend(_seed_orders_for_others(before.model, command))
         return evolve(result, commands=tuple(commands))
 
     return _with_changed_reseed_plan(change)
+
+
+def _seed_orders_for_others(model: Model, message: SendMessage) -> Iterator[SendMessage]:
+    """Yield a copy of `message` for every other voter, if it is an order to seed a new cluster."""
+    order = orders.decode(message.data)
+    if not isinstance(order, orders.Seed):
+        return
+    tasks = [member.tasks[-1] for member in voters(model.record) if member.tasks]
+    for task in tasks:
+        if task.id != order.task_id:
+            data = orders.encode(evolve(order, task_id=task.id))
+            yield SendMessage(executor_id=task.executor_id, agent_id=task.agent_id, data=data)
 
 
 @planted("orders_are_on_record")
