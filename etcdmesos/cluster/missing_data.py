@@ -41,16 +41,26 @@ def record_data_not_found(context: Context, member: Member) -> Context:
     searches = {
         other.name: data_search_of(model, other) for other in _members_with_missing_data(model)
     }
-    if still_member and (restart := model.restarts.get(member.name)) is not None:
-        # A "not found" result is valid only for a limited time.  Renew other members' results if
-        # they were still valid when this search began.  Otherwise, on slow agents, the first result
-        # would always expire before the last one arrives, and the data would never count as lost.
-        for name, search in searches.items():
-            valid_until = search.missed_at + SEARCH_VALID_SECONDS
-            if model.record.member(name) and valid_until > restart.restarted_at:
-                searches[name] = evolve(search, missed_at=now)
+    restart = model.restarts.get(member.name)
+    if still_member and restart is not None:
+        searches |= _renewed_searches(context, searches, valid_at=restart.restarted_at)
     searches[member.name] = DataSearch(since=missing_since, missed_at=now, due_at=now + pause)
     return context.update(data_searches=searches)
+
+
+def _renewed_searches(
+    context: Context, searches: dict[str, DataSearch], valid_at: float
+) -> dict[str, DataSearch]:
+    """Renew the members' "not found" results that were valid when a search began, at `valid_at`.
+
+    A result is valid only for a limited time.  On slow agents, the first result would otherwise
+    always expire before the last one arrives, and the data would never count as lost.
+    """
+    return {
+        name: evolve(search, missed_at=context.now)
+        for name, search in searches.items()
+        if context.model.record.member(name) and search.missed_at + SEARCH_VALID_SECONDS > valid_at
+    }
 
 
 def record_data_reappeared(context: Context) -> Context:

@@ -129,7 +129,6 @@ def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[s
     staying = _staying_members(context) if placing and context.model.offers else []
     context = _record_unusable_agents(context, placing, staying)
     model = context.model
-    settings = context.model.settings
     if not model.offers and not model.offers_to_decline:
         return context
     due_retries = [
@@ -137,12 +136,12 @@ def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[s
     ]
     later_retries = without(model.offers_to_decline, *due_retries)
     unassigned = without(model.offers, *model.reserved_offers())
-    unusable = [
-        offer_id
-        for offer_id, held in unassigned.items()
-        if held.offer.address not in restart_hosts
-        and not (placing and _may_host_new_member(model, offer_id, staying))
-    ]
+    unusable = []
+    for offer_id, held in unassigned.items():
+        suits_restart = held.offer.address in restart_hosts
+        usable = suits_restart or (placing and _may_host_new_member(model, offer_id, staying))
+        if not usable:
+            unusable.append(offer_id)
     overdue = [
         offer_id for offer_id in model.offers if context.now >= _hold_deadline(model, offer_id)
     ]
@@ -153,14 +152,18 @@ def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[s
     to_decline = tuple(dict.fromkeys([*due_retries, *unusable, *overdue]))
     if not to_decline:
         return context
+    return context.update(offers=kept, offers_to_decline=later_retries).emit(
+        Decline(offer_ids=to_decline, refuse_seconds=_refusal_seconds(model))
+    )
+
+
+def _refusal_seconds(model: Model) -> float:
+    """Return how long Mesos should wait before it offers declined resources again."""
     # Once this scheduler is ready, it may need these agents for the data of former members.
     needed_soon = model.record.uninstalling or model.record.volumes_left or model.record.leftovers
-    refuse_seconds = (
-        SHORT_REFUSAL_SECONDS if needed_soon and model.phase == "recovering" else settings.refuse
-    )
-    return context.update(offers=kept, offers_to_decline=later_retries).emit(
-        Decline(offer_ids=to_decline, refuse_seconds=refuse_seconds)
-    )
+    if needed_soon and model.phase == "recovering":
+        return SHORT_REFUSAL_SECONDS
+    return model.settings.refuse
 
 
 def _revive_for_restarts(context: Context, restart_hosts: frozenset[str]) -> Context:
@@ -245,21 +248,26 @@ def _ruled_out_agents(
     ruled_out = dict(model.offer_search.ruled_out)
     for offer in offers:
         violated = first_violated(settings.constraints, offer, staying, more_to_come=more_to_come)
-        # Each reason below overrides the one before it.
-        reason = shortages.get(offer.agent_id) or str(violated or "")
-        if offer.agent_id in crowded:
-            reason = "the data of former members"
-        elif offer.agent_id in shortages and (
-            framework_id := _other_reserving_framework(offer, model.record)
-        ):
-            reason = f"what framework {framework_id} has reserved"
         if maintenance_is_near(model, offer.unavailability, unix_now):
             reason = MAINTENANCE
+        elif offer.agent_id in crowded:
+            reason = "the data of former members"
+        else:
+            reason = _shortage_reason(offer, shortages, model.record) or str(violated or "")
         if reason:
             ruled_out[offer.agent_id] = reason
         else:
             ruled_out.pop(offer.agent_id, None)
     return ruled_out
+
+
+def _shortage_reason(offer: Offer, shortages: Mapping[str, str], record: Record) -> str:
+    """Return why the offer's agent lacks room, or "".  `shortages` has what each agent lacks."""
+    if offer.agent_id not in shortages:
+        return ""
+    if framework_id := _other_reserving_framework(offer, record):
+        return f"what framework {framework_id} has reserved"
+    return shortages[offer.agent_id]
 
 
 def _other_reserving_framework(offer: Offer, record: Record) -> str:

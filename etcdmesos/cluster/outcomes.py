@@ -141,13 +141,23 @@ def _handle_launch_result(context: Context, command: c.Command) -> Context:
         return context
     context = _decline_later(context, command.offer_ids)
     if isinstance(context.event, e.CommandUnknown):
-        recorded = (
-            task
-            for task in command.tasks
-            if context.model.record.member_of_task(task.id) is not None
-        )
-        task_ids = [task.id for task in recorded if not context.model.known_dead(task.id)]
-        return context.update(mesos=context.model.mesos.with_reconcile_due(task_ids, context.now))
+        return _reconcile_launched_tasks(context, command)
+    return _mark_tasks_dropped(context, command)
+
+
+def _reconcile_launched_tasks(context: Context, command: c.Launch) -> Context:
+    """Ask Mesos about the tasks of `command` that still belong to a member and may be alive."""
+    model = context.model
+    task_ids = [
+        task.id
+        for task in command.tasks
+        if model.record.member_of_task(task.id) is not None and not model.known_dead(task.id)
+    ]
+    return context.update(mesos=model.mesos.with_reconcile_due(task_ids, context.now))
+
+
+def _mark_tasks_dropped(context: Context, command: c.Launch) -> Context:
+    """Give each task of a failed launch the state TASK_DROPPED, in the model and in the record."""
     dropped = {
         task.id: TaskStatus(
             task_id=task.id,

@@ -125,24 +125,30 @@ def _learner_repair(model: Model, state: Assessment, now: float) -> Repair | Non
     member = learner(model.record)
     if member is None or member.step is Step.ADDING:
         return None
-    failure = reason_to_replace(model, member, now)
-    since = model.joining_since.get(member.name, now)
-    timeout = learner_timeout(model)
-    awaits_start_by_operator = member.outside is not None and member.step is Step.LAUNCHING
-    if awaits_start_by_operator:
-        timeout = EXTERNAL_START_TIMEOUT_SECONDS
-    if failure is None and now - since >= timeout:
-        failure = Reason(Code.LEARNER_TIMEOUT, member=member.name, seconds=timeout)
-    if failure is None and _learner_is_unneeded(model, member, now):
+    failure = _learner_failure(model, member, now)
+    if failure is not None:
+        return Repair(kind=ChangeKind.REMOVE, member=member, id=member.id, why=failure)
+    if _learner_is_unneeded(model, member, now):
         unneeded = Reason(Code.LEARNER_NOT_NEEDED, member=member.name)
         return Repair(
             kind=ChangeKind.REMOVE, member=member, id=member.id, why=unneeded, planned=True
         )
-    if failure is not None:
-        return Repair(kind=ChangeKind.REMOVE, member=member, id=member.id, why=failure)
     if _has_caught_up(model, member, state):
         caught_up = Reason(Code.LEARNER_CAUGHT_UP, member=member.name)
         return Repair(kind=ChangeKind.PROMOTE, member=member, id=member.id, why=caught_up)
+    return None
+
+
+def _learner_failure(model: Model, member: Member, now: float) -> Reason | None:
+    """Return how the learner `member` has failed, which includes joining too slowly, or None."""
+    failure = reason_to_replace(model, member, now)
+    if failure is not None:
+        return failure
+    awaits_start_by_operator = member.outside is not None and member.step is Step.LAUNCHING
+    timeout = EXTERNAL_START_TIMEOUT_SECONDS if awaits_start_by_operator else learner_timeout(model)
+    joining_for = now - model.joining_since.get(member.name, now)
+    if joining_for >= timeout:
+        return Reason(Code.LEARNER_TIMEOUT, member=member.name, seconds=timeout)
     return None
 
 
@@ -167,12 +173,11 @@ def _learner_is_unneeded(model: Model, member: Member, now: float) -> bool:
 def _has_caught_up(model: Model, member: Member, state: Assessment) -> bool:
     """Return whether the learner `member` has applied enough of the log to be promoted."""
     health = model.member_view(member.name).latest
-    commit_indexes = [
-        latest.commit_index
-        for m in model.record.members
-        if m.name in state.agreeing and (latest := model.member_view(m.name).latest) is not None
-    ]
-    if health is None or not health.learner or health.member_id != member.id or not commit_indexes:
+    if health is None or not health.learner or health.member_id != member.id:
+        return False
+    agreeing = [model.member_view(m.name) for m in model.record.members if m.name in state.agreeing]
+    commit_indexes = [view.latest.commit_index for view in agreeing if view.latest is not None]
+    if not commit_indexes:
         return False
     # A reseeded or restored cluster starts at a huge index.  Counted from 0, as etcd does, any lag
     # would be within the threshold.

@@ -44,30 +44,28 @@ def members_to_restart(model: Model, now: float) -> tuple[Member, ...]:
     days.  It also includes members whose data was not found or that were declared dead, because a
     disk may be mounted late.
     """
-    if (seed := seed_of(model.record)) is not None:
+    seed = seed_of(model.record)
+    if seed is not None:
         # A reseed or restore has started its new cluster, whose only member is the seed.
-        still_in_progress = model.phase in ("reseeding", "restoring")
-        data_left = exited_with_data(model, seed) or _agent_may_have_new_id(model, seed, now)
-        can_restart = still_in_progress and data_left and artifacts_without_quorum(model, seed)
-        return (seed,) if can_restart else ()
+        return (seed,) if _seed_can_restart(model, seed, now) else ()
+    members = model.record.members
     if is_choosing_seed(model):
         # A reseed is choosing whose data to use.  Retry missing data, which could be the newest.
-        data_not_found = (
-            m for m in model.record.members if m.data_gone and data_may_reappear(model, m)
-        )
-        return tuple(
-            member
-            for member in data_not_found
-            if _restart_artifacts(model, member, now) is not None
-        )
-    if not _may_restart(model, now):
+        wanted = (m for m in members if m.data_gone and data_may_reappear(model, m))
+    elif not _may_restart(model, now):
         return ()
-    should_restart = _may_have_data if lacks_usable_quorum(model, now) else restarts_in_place
-    return tuple(
-        member
-        for member in model.record.members
-        if should_restart(model, member, now) and _restart_artifacts(model, member, now) is not None
-    )
+    elif lacks_usable_quorum(model, now):
+        wanted = (m for m in members if _may_have_data(model, m, now))
+    else:
+        wanted = (m for m in members if restarts_in_place(model, m, now))
+    return tuple(member for member in wanted if _restart_artifacts(model, member, now) is not None)
+
+
+def _seed_can_restart(model: Model, seed: Member, now: float) -> bool:
+    """Return whether the only member of a reseeded or restored cluster can restart on its data."""
+    still_in_progress = model.phase in ("reseeding", "restoring")
+    data_left = exited_with_data(model, seed) or _agent_may_have_new_id(model, seed, now)
+    return bool(still_in_progress and data_left and artifacts_without_quorum(model, seed))
 
 
 def _may_have_data(model: Model, member: Member, now: float) -> bool:
@@ -89,12 +87,7 @@ def is_choosing_seed(model: Model) -> bool:
 
 
 def _may_restart(model: Model, now: float) -> bool:
-    """Return whether members may be restarted in the current phase.
-
-    That includes the phase "recovering", in which the scheduler waits for the states of its tasks.
-    A new master reports nothing for ten minutes about agents that have not registered again, and
-    the other members must not stay down for that long.
-    """
+    """Return whether members may be restarted in the current phase."""
     if awaiting_launch_config(model) and model.under_way(ReadMasterState):
         # A restart reuses the member's launch config, which the master is about to report.
         return False
@@ -103,8 +96,17 @@ def _may_restart(model: Model, now: float) -> bool:
         return all_members_exited(model)
     if model.phase == "restoring":
         return active_restore(model) is None  # true if the restore has just been reverted
-    if model.phase != "recovering":
-        return model.phase in ("healthy", "degraded", "reconfiguring", "closed", "lost")
+    if model.phase == "recovering":
+        return _may_restart_while_recovering(model, now)
+    return model.phase in ("healthy", "degraded", "reconfiguring", "closed", "lost")
+
+
+def _may_restart_while_recovering(model: Model, now: float) -> bool:
+    """Return whether members may be restarted while the scheduler waits for its tasks' states.
+
+    A new master reports nothing for ten minutes about agents that have not registered again, and
+    the other members must not stay down for that long.
+    """
     record = model.record
     other_operation = (
         record.uninstalling or record.reseed or active_restore(model) or model.active_pause(now)
@@ -182,19 +184,29 @@ def next_restart(model: Model, now: float) -> RestartPlan | None:
     for member in members_due_for_restart(model, now):
         if sandbox_check_deadline(model, member, now) is not None:
             continue  # wait for the agent to say whether the member's data still exists
-        claim = model.record.claim_of(member.name)
-        candidates = offers_of_members_machine(
-            _allowed_offers(offers, model, member, no_quorum), member, model.record
-        )
-        candidates = [
-            offer for offer in candidates if seed_address_problem(model, member, offer) is None
-        ]
-        programs = _restart_artifacts(model, member, now)
-        if programs is None:
-            continue  # no available etcd version suits its data
-        for settings in resource_choices(model, member):
-            if (place := restart_placement(candidates, member, settings, claim)) is not None:
-                return RestartPlan(member, place, programs, settings)
+        plan = _restart_plan(model, member, _allowed_offers(offers, model, member, no_quorum), now)
+        if plan is not None:
+            return plan
+    return None
+
+
+def _restart_plan(
+    model: Model, member: Member, offers: list[Offer], now: float
+) -> RestartPlan | None:
+    """Return how to restart `member` on its machine, or None if `offers` do not allow it."""
+    claim = model.record.claim_of(member.name)
+    candidates = [
+        offer
+        for offer in offers_of_members_machine(offers, member, model.record)
+        if seed_address_problem(model, member, offer) is None
+    ]
+    programs = _restart_artifacts(model, member, now)
+    if programs is None:
+        return None  # no available etcd version suits its data
+    for settings in resource_choices(model, member):
+        place = restart_placement(candidates, member, settings, claim)
+        if place is not None:
+            return RestartPlan(member, place, programs, settings)
     return None
 
 

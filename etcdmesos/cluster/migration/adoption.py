@@ -112,14 +112,18 @@ def adoption_blockers(model: Model, cluster: FoundCluster, now: float) -> Iterat
         yield Reason(
             Code.OUTSIDERS_TOO_MANY, count=size, size=min(settings.cluster_size, MAX_CLUSTER_SIZE)
         )
-    blockers_by_member = [
-        _member_blockers(name, member, settings)
-        for name, member in by_unique_name(cluster.members).items()
-    ]
-    member_blockers = [blocker for reasons in blockers_by_member for blocker in reasons]
+    member_blockers: list[Reason] = []
+    for name, member in by_unique_name(cluster.members).items():
+        member_blockers.extend(_member_blockers(name, member, settings))
     yield from member_blockers
     if member_blockers:
         return
+    yield from _compatibility_blockers(model, cluster, now)
+
+
+def _compatibility_blockers(model: Model, cluster: FoundCluster, now: float) -> Iterator[Reason]:
+    """Yield each reason why new members could not join or replace those of external `cluster`."""
+    settings = model.settings
     yield from _option_blockers(model, cluster)
     yield from loss_blockers(cluster, settings)
     peer_urls = (url for member in cluster.members for url in member.peer_urls)
@@ -193,21 +197,25 @@ def _options_of_new_members(model: Model) -> dict[str, str]:
 def _option_blockers(model: Model, cluster: FoundCluster) -> Iterator[Reason]:
     """Yield a blocker for each etcd option in which new members would differ from `cluster`."""
     own_options = _options_of_new_members(model)
-    compacts_by_revision = cluster.option("auto-compaction-mode") == "revision"
-    compaction_options = (
-        ("auto-compaction-mode", "auto-compaction-retention") if compacts_by_revision else ()
-    )
-    for name in (*OPTIONS_THAT_MUST_MATCH, *compaction_options):
+    names = list(OPTIONS_THAT_MUST_MATCH)
+    if cluster.option("auto-compaction-mode") == "revision":
+        names += ["auto-compaction-mode", "auto-compaction-retention"]
+    for name in names:
         default = OPTIONS_THAT_MUST_MATCH.get(name, "")
         own_value = own_options.get(name) or default
         # If the external members' options cannot be read, assume that they match.
         external_value = cluster.option(name) or (default if cluster.reports_options else own_value)
-        if (name, external_value) == ("max-txn-ops", str(MAX_MEASURED_TXN_OPS)):
-            # The scheduler tests the external cluster's limit only up to here, so it may be higher.
-            if not own_value.isdecimal() or int(own_value) < MAX_MEASURED_TXN_OPS:
-                yield Reason(Code.OUTSIDERS_TXN_OPS, least=MAX_MEASURED_TXN_OPS, given=own_value)
-        elif external_value != own_value:
-            yield Reason(Code.OUTSIDERS_OPTION, option=name, theirs=external_value, given=own_value)
+        yield from _option_mismatch(name, own_value, external_value)
+
+
+def _option_mismatch(name: str, own_value: str, external_value: str) -> Iterator[Reason]:
+    """Yield a blocker if new members and external ones would differ in the etcd option `name`."""
+    if (name, external_value) == ("max-txn-ops", str(MAX_MEASURED_TXN_OPS)):
+        # The scheduler tests the external cluster's limit only up to here, so it may be higher.
+        if not own_value.isdecimal() or int(own_value) < MAX_MEASURED_TXN_OPS:
+            yield Reason(Code.OUTSIDERS_TXN_OPS, least=MAX_MEASURED_TXN_OPS, given=own_value)
+    elif external_value != own_value:
+        yield Reason(Code.OUTSIDERS_OPTION, option=name, theirs=external_value, given=own_value)
 
 
 def adoption_notes(cluster: FoundCluster, settings: Settings) -> Iterator[str]:

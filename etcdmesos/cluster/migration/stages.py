@@ -19,7 +19,7 @@ from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.state.commands import FindOutsiders
 from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Context
-from etcdmesos.cluster.state.record import BY_MOVE, Member, Step
+from etcdmesos.cluster.state.record import BY_MOVE, Member, Record, Step
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 STEPS_BEFORE_START = (Step.ADDING, Step.LAUNCHING)
@@ -36,14 +36,9 @@ def plan_move(context: Context) -> Context:
     external = external_members(record)
     if move is None or record.uninstalling:
         return context
-    all_external = len(external) == len(record.members)
-    enough_external = len(external) >= record.target_size
-    if move.stage is MoveStage.OUT and enough_external and all_external and record.change is None:
-        return (
-            decide(MOVE, context, AllMembersExternal())
-            .wake_by(context.now + NEXT_STEP_DELAY)
-            .check_again()
-        )
+    if move.stage is MoveStage.OUT and _has_left_mesos(record):
+        context = decide(MOVE, context, AllMembersExternal())
+        return context.wake_by(context.now + NEXT_STEP_DELAY).check_again()
     if move.stage is not MoveStage.OUT and not external:
         return _clear_leaving_marks(decide(MOVE, context, AllMembersOnMesos()))
     for member in record.members:
@@ -56,6 +51,13 @@ def plan_move(context: Context) -> Context:
         urls = tuple(member.client_url for member in external if member.client_url)
         return context.ask(FindOutsiders(client_urls=urls), every=DIAGNOSE_INTERVAL_SECONDS)
     return context
+
+
+def _has_left_mesos(record: Record) -> bool:
+    """Return whether the cluster has its full size, only external members and no pending change."""
+    external = external_members(record)
+    all_external = len(external) == len(record.members)
+    return all_external and len(external) >= record.target_size and record.change is None
 
 
 def _must_leave(stage: MoveStage, member: Member, external_count: int) -> bool:

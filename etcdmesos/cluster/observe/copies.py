@@ -56,32 +56,36 @@ def request_copy_reports(context: Context) -> Context:
 
 
 def _tasks_to_describe(model: Model, now: float) -> Iterator[TaskStatus]:
-    """Yield the status of each running task whose executor should describe its copy of the data.
+    """Yield the status of each running task whose executor should describe its data."""
+    outage = model.record.served and not assess(model, now).serving
+    for task_id, status in model.tasks.items():
+        if status.state not in EXECUTOR_RUNNING_STATES or task_id in model.pending_kills:
+            continue
+        if model.record.leftover_of_task(task_id) is not None:
+            continue  # This task only keeps the data of a former member.
+        if _needs_copy_report(model, status, now, outage=outage):
+            yield status
+
+
+def _needs_copy_report(model: Model, status: TaskStatus, now: float, *, outage: bool) -> bool:
+    """Return whether to ask a running task's executor to describe its copy of the data.
 
     A member is asked if its executor has not reported to this scheduler yet, or unexpectedly
     reports being a reseed's seed (the new cluster's first member).  During an outage, members that
     fail probes are asked too, and so are tasks that belong to no member.
     """
-    outage = model.record.served and not assess(model, now).serving
-    for task_id, status in model.tasks.items():
-        if status.state not in EXECUTOR_RUNNING_STATES or task_id in model.pending_kills:
-            continue
-        member = model.record.member_of_task(task_id)
-        if model.record.leftover_of_task(task_id) is not None:
-            continue  # This task only keeps the data of a former member.
-        if member is None:
-            should_ask = outage and model.awaits_copy_report(task_id, now)
-        elif model.member_view(member.name).failing_since is not None and outage:
-            record = model.record
-            # Unlike the other cases, keep asking after an answer, until the cluster has recovered.
-            should_ask = bool(record.quorum_lost_at or record.reseed or record.restore)
-        else:
-            # A status without a UUID or data is the master's: the executor has not reported to us.
-            executor_has_reported = bool(status.uuid or status.data)
-            data_is_unknown = not executor_has_reported or _is_unexpected_seed(model, member)
-            should_ask = data_is_unknown and model.awaits_copy_report(task_id, now)
-        if should_ask:
-            yield status
+    record = model.record
+    member = record.member_of_task(status.task_id)
+    if member is None:
+        return outage and model.awaits_copy_report(status.task_id, now)
+    fails_probes = model.member_view(member.name).failing_since is not None
+    if fails_probes and outage:
+        # Unlike the other cases, keep asking after an answer, until the cluster has recovered.
+        return bool(record.quorum_lost_at or record.reseed or record.restore)
+    # A status without a UUID or data is the master's: the executor has not reported to us.
+    executor_has_reported = bool(status.uuid or status.data)
+    data_is_unknown = not executor_has_reported or _is_unexpected_seed(model, member)
+    return data_is_unknown and model.awaits_copy_report(status.task_id, now)
 
 
 def _is_unexpected_seed(model: Model, member: Member) -> bool:

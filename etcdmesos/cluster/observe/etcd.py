@@ -94,12 +94,7 @@ def _save_probe_facts(context: Context, member: Member, health: MemberHealth) ->
     if model.record.restore is not None:
         return context  # A restored cluster is recorded only after it has been verified.
     if health.is_serving_voter and member.step is not Step.REMOVING:
-        recorded = (member.id, member.role, member.step, member.etcd_version)
-        if recorded != (health.member_id, Role.VOTER, Step.VOTER, health.version):
-            voter = advance_member(member, "seen_voting")
-            context = context.update_member(
-                evolve(voter, id=health.member_id, etcd_version=health.version)
-            )
+        context = _save_as_voter(context, member, health)
         if not model.record.served:
             context = context.update_record(served=True)
     # Accept the cluster ID even from a member without a leader.  It may be the last member of a
@@ -111,6 +106,15 @@ def _save_probe_facts(context: Context, member: Member, health: MemberHealth) ->
         context = context.update_record(highest_revision=health.revision)
         context = context.update(revision_saved_at=context.now)
     return context
+
+
+def _save_as_voter(context: Context, member: Member, health: MemberHealth) -> Context:
+    """Record `member` as a voter, with the ID and version that it reported in `health`."""
+    recorded = (member.id, member.role, member.step, member.etcd_version)
+    if recorded == (health.member_id, Role.VOTER, Step.VOTER, health.version):
+        return context
+    voter = advance_member(member, "seen_voting")
+    return context.update_member(evolve(voter, id=health.member_id, etcd_version=health.version))
 
 
 def handle_progress_made(context: Context) -> Context:
@@ -161,11 +165,7 @@ def handle_members_listed(context: Context) -> Context:
     context = _save_foreign_voters(context, listing)
     context = _update_external_members(context, listing)
     view = context.model.membership
-    settings = context.model.settings
-    joining = learner(context.model.record)
-    # Only this list shows when an external learner has started, so read it more often until then.
-    awaits_external = joining is not None and joining.outside is not None and not joining.client_url
-    interval = settings.probe_interval if awaits_external else settings.membership_interval
+    interval = _member_list_interval(context)
     cluster_version = view.cluster_version
     if listing.cluster_id == context.model.record.cluster_id and listing.cluster_version:
         cluster_version = listing.cluster_version
@@ -180,3 +180,12 @@ def handle_members_listed(context: Context) -> Context:
         failure=view.failure if change_has_failed else "",
     )
     return context.update(membership=new_view)
+
+
+def _member_list_interval(context: Context) -> float:
+    """Return the seconds between two reads of etcd's member list."""
+    settings = context.model.settings
+    joining = learner(context.model.record)
+    # Only this list shows when an external learner has started, so read it more often until then.
+    awaits_external = joining is not None and joining.outside is not None and not joining.client_url
+    return settings.probe_interval if awaits_external else settings.membership_interval

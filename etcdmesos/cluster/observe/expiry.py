@@ -30,17 +30,21 @@ def poll_certificate_expiry(context: Context) -> Context:
         due_at = view.asked_at + _poll_interval(model, view, now)
         if now < due_at:
             context = context.wake_by(due_at)
-            continue
-        renew = view.report is not None and _renewal_may_help(model, view.report, now)
-        task_id = member.tasks[-1].id
-        epoch = model.record.epoch
-        command = DescribeCertificates(task_id=task_id, epoch=epoch, renew=renew)
-        view = evolve(view, asked_at=now, times_asked=view.times_asked + 1)
-        context = _set_certificate_view(context, member, view).emit(
-            executor_message(member, command)
-        )
-        context = context.wake_by(now + _poll_interval(model, view, now))
+        else:
+            context = _ask_for_expiry(context, member, view)
     return context
+
+
+def _ask_for_expiry(context: Context, member: Member, view: CertificateView) -> Context:
+    """Ask the member's executor about its certificates, and to renew them if that may help."""
+    model = context.model
+    now = context.now
+    renew = view.report is not None and _renewal_may_help(model, view.report, now)
+    task_id = member.tasks[-1].id
+    command = DescribeCertificates(task_id=task_id, epoch=model.record.epoch, renew=renew)
+    view = evolve(view, asked_at=now, times_asked=view.times_asked + 1)
+    context = _set_certificate_view(context, member, view).emit(executor_message(member, command))
+    return context.wake_by(now + _poll_interval(model, view, now))
 
 
 def _poll_interval(model: Model, view: CertificateView, now: float) -> float:

@@ -15,7 +15,7 @@ from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt, is_new
 from etcdmesos.cluster.queries.stale_record import is_newer_than_record
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, without
+from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, Model, without
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.volumes import save_unknown_volumes
@@ -45,12 +45,6 @@ def handle_subscribed(context: Context) -> Context:
             f"{settings.cluster_name}: use -uninstall={settings.cluster_name}"
         )
         return context.emit(c.Exit(status=1, reason=reason))
-    tasks_to_reconcile = frozenset(
-        task.id
-        for member in context.model.record.members
-        for task in member.tasks
-        if not context.model.known_dead(task.id)
-    )
     context = context.update(
         maintenance=evolve(
             context.model.maintenance,
@@ -59,25 +53,7 @@ def handle_subscribed(context: Context) -> Context:
             inverse_offers_voided_at=context.now,
         ),
         store=evolve(context.model.store, loaded=False),
-        mesos=MesosLink(
-            subscription_number=context.model.mesos.subscription_number + 1,
-            subscribed=True,
-            subscribed_at=context.now,
-            master=event.master,
-            secure=event.secure,
-            principal_refused=event.principal_refused,
-            unreconciled_tasks=tasks_to_reconcile,
-            reconcile_at=context.now,
-            reconcile_wait=context.model.settings.reconcile_first,
-            reconcile_all_at=context.now,
-            # Unreachable tasks can wait, because the first reconciliation includes them.
-            reconcile_unreachable_at=context.now + context.model.settings.reconcile_first,
-            reconcile_unreachable_wait=context.model.settings.reconcile_first * 2,
-            read_state_at=context.now,
-            # An uninstall needs offers to destroy volumes, but Mesos may still withhold those that
-            # the previous scheduler declined.  None ("unknown") forces a REVIVE.
-            suppressed=None if context.model.record.uninstalling else False,
-        ),
+        mesos=_new_subscription(context.model, event, context.now),
         offers={},
         offers_to_decline={},
         bootstrap=evolve(context.model.bootstrap, holding_since=None),
@@ -86,6 +62,31 @@ def handle_subscribed(context: Context) -> Context:
     if context.model.record.framework_id != event.framework_id:
         context = context.update_record(framework_id=event.framework_id)
     return context
+
+
+def _new_subscription(model: Model, event: e.Subscribed, now: float) -> MesosLink:
+    """Return the state of a new subscription, in which every live task must be reconciled."""
+    task_ids = (task.id for member in model.record.members for task in member.tasks)
+    tasks_to_reconcile = frozenset(task_id for task_id in task_ids if not model.known_dead(task_id))
+    return MesosLink(
+        subscription_number=model.mesos.subscription_number + 1,
+        subscribed=True,
+        subscribed_at=now,
+        master=event.master,
+        secure=event.secure,
+        principal_refused=event.principal_refused,
+        unreconciled_tasks=tasks_to_reconcile,
+        reconcile_at=now,
+        reconcile_wait=model.settings.reconcile_first,
+        reconcile_all_at=now,
+        # Unreachable tasks can wait, because the first reconciliation includes them.
+        reconcile_unreachable_at=now + model.settings.reconcile_first,
+        reconcile_unreachable_wait=model.settings.reconcile_first * 2,
+        read_state_at=now,
+        # An uninstall needs offers to destroy volumes, but Mesos may still withhold those that
+        # the previous scheduler declined.  None ("unknown") forces a REVIVE.
+        suppressed=None if model.record.uninstalling else False,
+    )
 
 
 def handle_disconnected(context: Context) -> Context:
@@ -251,15 +252,20 @@ def handle_agent_lost(context: Context) -> Context:
     other_offers = {
         offer_id: held for offer_id, held in model.offers.items() if held.offer.agent_id != agent_id
     }
-    unreported_tasks = {
-        task.id
-        for member in model.record.members
-        for task in member.tasks
-        if task.agent_id == agent_id
-        and not (model.known_dead(task.id) or task.id in model.unreachable_since)
-    }
+    unreported_tasks = _tasks_presumed_alive(model, agent_id)
     mesos = model.mesos
     if unreported_tasks:
         mesos = mesos.with_reconcile_due(unreported_tasks, context.now)
     context = search_again_after_agent_change(context, lambda member: member.agent_id == agent_id)
     return context.update(offers=other_offers, check_gone_agents_at=context.now, mesos=mesos)
+
+
+def _tasks_presumed_alive(model: Model, agent_id: str) -> set[str]:
+    """Return the IDs of the members' tasks on an agent, except dead and unreachable ones."""
+    tasks = (task for member in model.record.members for task in member.tasks)
+    on_agent = (task.id for task in tasks if task.agent_id == agent_id)
+    return {
+        task_id
+        for task_id in on_agent
+        if not model.known_dead(task_id) and task_id not in model.unreachable_since
+    }

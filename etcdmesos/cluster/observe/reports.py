@@ -49,7 +49,11 @@ def handle_executor_report(context: Context) -> Context:
         # `obstacle` says why a newer etcd could not start on this member's data, or is empty.
         problems = _only_member_tasks(context, context.model.raft_log_problems)
         return context.update(raft_log_problems={**problems, report.task_id: report.obstacle})
-    # What remains is a `Report`: the executor's answer to a reseed or restore command.
+    return _handle_recovery_report(context, member, report)
+
+
+def _handle_recovery_report(context: Context, member: Member, report: Report) -> Context:
+    """Keep and apply an executor's answer to a reseed or restore command."""
     reports = _only_member_tasks(context, context.model.reports)
     lost_at = without(context.model.member_lost_at, member.name)
     context = context.update(reports={**reports, report.task_id: report}, member_lost_at=lost_at)

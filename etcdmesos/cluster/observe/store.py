@@ -68,18 +68,32 @@ def handle_record_loaded(context: Context) -> Context:
         return context.emit(c.Exit(status=2, reason=reason))
 
     if own_epoch and record.epoch > own_epoch:
-        return context.emit(
-            c.Exit(status=1, reason="another scheduler has taken over this cluster")
-        )
-    if not own_epoch or record.epoch < own_epoch or store.epoch_claim_failed:
+        reason = "another scheduler has taken over this cluster"
+        return context.emit(c.Exit(status=1, reason=reason))
+    record = _with_flags_applied(_claimed_record(context, record), context.model)
+    context = _activate_record(_acknowledge_deferred_updates(context), record)
+    return save_unknown_volumes(context, [held.offer for held in context.model.offers.values()])
+
+
+def _claimed_record(context: Context, record: Record) -> Record:
+    """Return the loaded `record` with this scheduler's epoch and its unsaved observations."""
+    model = context.model
+    own_epoch = model.leadership.epoch  # This is 0 until this scheduler has claimed the record.
+    if not own_epoch or record.epoch < own_epoch or model.store.epoch_claim_failed:
         # Claim an epoch above the stored one.  This is also needed if the first claim was not
         # confirmed, because another scheduler may have claimed the same epoch since.
         record = evolve(record, epoch=max(own_epoch, record.epoch + 1), sequence=0)
     if own_epoch:
-        record = _merge_observed_facts(record, context.model.record)
+        record = _merge_observed_facts(record, model.record)
     if record.pause is not None:
-        pause = _correct_for_clock_skew(record.pause, context.model.unix_time(context.now))
+        pause = _correct_for_clock_skew(record.pause, model.unix_time(context.now))
         record = evolve(record, pause=pause)
+    return record
+
+
+def _with_flags_applied(record: Record, model: Model) -> Record:
+    """Return the loaded `record` with the changes that this scheduler's flags ask for."""
+    settings = model.settings
     if settings.run_mode is RunMode.UNINSTALL:
         record = evolve(record, uninstalling=True)
     elif settings.run_mode is not RunMode.FORGET:
@@ -87,42 +101,47 @@ def handle_record_loaded(context: Context) -> Context:
         record = with_origin(record, settings)  # where a new cluster gets its data from
     if settings.auto_compaction:
         record = evolve(record, auto_compaction=settings.auto_compaction)
-    record = with_protections(with_usable_tls(record, settings), context.model)
+    return with_protections(with_usable_tls(record, settings), model)
 
+
+def _acknowledge_deferred_updates(context: Context) -> Context:
+    """Acknowledge the status updates that arrived while the record could not be changed."""
+    mesos = context.model.mesos
+    commands = [c.Acknowledge(status=status) for status in mesos.unacknowledged_updates.values()]
+    return context.emit(*commands).update(mesos=evolve(mesos, unacknowledged_updates={}))
+
+
+def _activate_record(context: Context, record: Record) -> Context:
+    """Put the loaded `record` into the model, and drop the tasks and kills that contradict it."""
+    model = context.model
     # Forget dead tasks that the stored record does not have.  If a save failed, their launch was
     # never sent, and their IDs may now be used for real tasks.
-    tasks = without_obsolete_tasks(context.model.tasks, record)
-    mesos = context.model.mesos
-    # Acknowledge the status updates that arrived while the record could not be changed.
-    context = context.emit(
-        *[c.Acknowledge(status=status) for status in mesos.unacknowledged_updates.values()]
-    )
+    tasks = without_obsolete_tasks(model.tasks, record)
     rebuilding = is_half_rebuilt(record) or (
-        settings.run_mode is RunMode.REBUILD and awaits_origin(record, Origin.ESTABLISHED)
+        model.settings.run_mode is RunMode.REBUILD and awaits_origin(record, Origin.ESTABLISHED)
     )
-    context = context.update(
-        mesos=evolve(mesos, unacknowledged_updates={}),
+    is_first_load = not model.leadership.epoch
+    return context.update(
         record=record,
         tasks={**saved_final_statuses(record), **tasks},
         # Stop killing tasks that still belong to a member: the save that removed the member may
         # have failed.  The planners repeat any kill that is still needed.
         pending_kills={
             task_id: kill
-            for task_id, kill in context.model.pending_kills.items()
+            for task_id, kill in model.pending_kills.items()
             if record.member_of_task(task_id) is None
         },
-        leadership=evolve(leadership, epoch=record.epoch),
+        leadership=evolve(model.leadership, epoch=record.epoch),
         store=StoreLink(
             loaded=True,
             rebuilding=rebuilding,
-            next_load_at=store.next_load_at,
-            saves_failed=store.saves_failed,
+            next_load_at=model.store.next_load_at,
+            saves_failed=model.store.saves_failed,
         ),
         start_attempt_since=context.now,
-        start_attempt_inherited=context.model.start_attempt_inherited or not own_epoch,
+        start_attempt_inherited=model.start_attempt_inherited or is_first_load,
         joining_since={},
     )
-    return save_unknown_volumes(context, [held.offer for held in context.model.offers.values()])
 
 
 def _correct_for_clock_skew(pause: Pause, unix_now: float) -> Pause:

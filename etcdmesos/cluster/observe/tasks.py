@@ -58,21 +58,20 @@ def handle_task_updated(context: Context) -> Context:
         return _handle_update_after_death(context.update(mesos=updated_link), status)
     if _rejects_duplicate_launch(context, status):
         return context.update(mesos=updated_link.with_reconcile_due([status.task_id], context.now))
+    return _apply_status(context.update(mesos=updated_link), status)
+
+
+def _apply_status(context: Context, status: TaskStatus) -> Context:
+    """Store a task's new `status`, and update what is known about the task and its member."""
     known_tasks = context.model.tasks
     previous = known_tasks.get(status.task_id)
-    if previous is not None and status.terminal and status.task_id in context.model.etcd_down:
-        # The task's etcd was already down, so report that problem as the cause of the exit.
-        status = evolve(status, last_words=previous.health_problem)
-    if previous is not None and previous.network:
-        status = evolve(status, network=previous.network)  # Only some updates name the network.
     if previous is None:
         known_tasks = without_obsolete_tasks(known_tasks, context.model.record, MAX_FORMER_TASKS)
-    latest = status
-    if previous is not None and previous.state is status.state and not status.uuid:
-        # The master repeats the state without the executor's message and data, so keep those.
-        still_unhealthy = previous.health_problem and status.healthy is False
-        latest = previous if still_unhealthy else evolve(status, data=previous.data)
-    context = context.update(tasks={**known_tasks, status.task_id: latest}, mesos=updated_link)
+        latest = status
+    else:
+        status = _with_earlier_details(context.model, previous, status)
+        latest = _status_to_keep(previous, status)
+    context = context.update(tasks={**known_tasks, status.task_id: latest})
     context = _match_unrecorded_task(context, status)
     context = _track_reachability(context, status)
     context = _track_etcd_down(context, status)
@@ -90,6 +89,26 @@ def handle_task_updated(context: Context) -> Context:
     if status.failure_reported_by_agent and executor_never_reported:
         context = _read_executor_stderr(context, member, status)
     return _handle_member_update(context, member, status)
+
+
+def _with_earlier_details(model: Model, previous: TaskStatus, status: TaskStatus) -> TaskStatus:
+    """Return a task's new `status`, with the network and cause of exit from its `previous` one."""
+    if status.terminal and status.task_id in model.etcd_down:
+        # The task's etcd was already down, so report that problem as the cause of the exit.
+        status = evolve(status, last_words=previous.health_problem)
+    if previous.network:
+        status = evolve(status, network=previous.network)  # Only some updates name the network.
+    return status
+
+
+def _status_to_keep(previous: TaskStatus, status: TaskStatus) -> TaskStatus:
+    """Return the status to store for a task, given its `previous` one and the update `status`."""
+    repeated_by_master = previous.state is status.state and not status.uuid
+    if not repeated_by_master:
+        return status
+    # The master omits the executor's message and data, so keep those.
+    still_unhealthy = previous.health_problem and status.healthy is False
+    return previous if still_unhealthy else evolve(status, data=previous.data)
 
 
 def _track_member_loss(
@@ -131,25 +150,30 @@ def _match_unrecorded_task(context: Context, status: TaskStatus) -> Context:
         and member.agent_id.startswith(UNKNOWN_AGENT_PREFIX)
         and status.state in ALIVE
     ):
-        placeholder = member.tasks[-1]
-        task = evolve(
-            placeholder,
-            id=status.task_id,
-            agent_id=status.agent_id,
-            executor_id=status.executor_id or status.task_id,
-        )
-        matched = evolve(member, agent_id=task.agent_id, tasks=(task,))
-        mesos = context.model.mesos
-        context = context.update(
-            unreachable_since=without(context.model.unreachable_since, placeholder.id),
-            mesos=evolve(mesos, unreconciled_tasks=mesos.unreconciled_tasks - {placeholder.id}),
-        )
-        return context.update_member(evolve(matched, sandbox=task.sandbox(record.framework_id)))
-    if record.member_of_task(status.task_id) is None and is_newer_than_record(
-        record, status.task_id
-    ):
+        return _replace_placeholder_task(context, member, status)
+    unrecorded = record.member_of_task(status.task_id) is None
+    if unrecorded and is_newer_than_record(record, status.task_id):
         return context.update(newer_than_record=context.model.newer_than_record | {status.task_id})
     return context
+
+
+def _replace_placeholder_task(context: Context, member: Member, status: TaskStatus) -> Context:
+    """Replace the member's placeholder in a rebuilt record with the task that `status` reports."""
+    record = context.model.record
+    placeholder = member.tasks[-1]
+    task = evolve(
+        placeholder,
+        id=status.task_id,
+        agent_id=status.agent_id,
+        executor_id=status.executor_id or status.task_id,
+    )
+    matched = evolve(member, agent_id=task.agent_id, tasks=(task,))
+    mesos = context.model.mesos
+    context = context.update(
+        unreachable_since=without(context.model.unreachable_since, placeholder.id),
+        mesos=evolve(mesos, unreconciled_tasks=mesos.unreconciled_tasks - {placeholder.id}),
+    )
+    return context.update_member(evolve(matched, sandbox=task.sandbox(record.framework_id)))
 
 
 def _track_etcd_down(context: Context, status: TaskStatus) -> Context:
@@ -265,8 +289,13 @@ def _handle_member_update(context: Context, member: Member, status: TaskStatus) 
         member = record.member_of_task(status.task_id) or member
     if status.state is TaskState.RUNNING:
         context = _probe_now(_mark_cluster_served(context, member), member)
-    if status.state not in (TaskState.STARTING, TaskState.RUNNING):
-        return context
+    if status.state in (TaskState.STARTING, TaskState.RUNNING):
+        return _record_member_started(context, member, status)
+    return context
+
+
+def _record_member_started(context: Context, member: Member, status: TaskStatus) -> Context:
+    """Mark `member` as started, and save the details in its TASK_STARTING or TASK_RUNNING."""
     context, member = _forget_earlier_tasks(context, member, status)
     if member.data_gone and status.task_id not in context.model.etcd_down:
         # The data is back, because an executor reports nothing before it has taken over the data.

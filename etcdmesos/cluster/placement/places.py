@@ -103,14 +103,23 @@ def restart_placement(
         with_wanted_memory = evolve(settings, memory=wanted_memory)
         if _member_capacity(pool.resources, with_wanted_memory):
             settings = with_wanted_memory
-        offered_ports = port_ranges(pool.resources)
-        has_ports = all(any(r.begin <= port <= r.end for r in offered_ports) for port in ports)
+        has_ports = not _unavailable_ports(member, pool.resources)
         volume_missing = member.volume and not volumes
         if has_ports and _member_capacity(pool.resources, settings) and not volume_missing:
             metrics_ports = _restart_metrics_ports(pool, member) if plain_metrics else ()
             place = _take_placement(pool, settings, (*ports, *metrics_ports))
             return evolve(place, volume=volumes[0]) if member.volume else place
     return None
+
+
+def _unavailable_ports(member: Member, resources: Iterable[Resource]) -> list[int]:
+    """Return which of the member's peer and client ports are not among `resources`."""
+    offered = port_ranges(resources)
+    return [
+        port
+        for port in (member.peer_port, member.client_port)
+        if not any(span.begin <= port <= span.end for span in offered)
+    ]
 
 
 def restart_shortage(
@@ -120,13 +129,10 @@ def restart_shortage(
     resources = tuple(resource for offer in offers for resource in offer.resources)
     settings = _limit_to_reservation(settings, claimed_resources(resources, claim))
     offer = evolve(offers[0], resources=with_claim_usable(resources, claim))
-    offered_ports = port_ranges(offer.resources)
     port_problems = [
-        f"port {port} is unavailable"
-        for port in (member.peer_port, member.client_port)
-        if not any(r.begin <= port <= r.end for r in offered_ports)
+        f"port {port} is unavailable" for port in _unavailable_ports(member, offer.resources)
     ]
-    if member.volume and all(volume_id(resource) != claim.volume_id for resource in resources):
+    if member.volume and claim.volume_id not in map(volume_id, resources):
         return Shortage(
             ShortageKind.VOLUME, " and ".join([*port_problems, "its volume is missing"])
         )
@@ -248,27 +254,31 @@ def describe_shortages(offers: Iterable[Offer], settings: Settings) -> str:
 
 def shortages_by_agent(offers: Iterable[Offer], settings: Settings) -> dict[str, str]:
     """Map the ID of each agent without room for a member to what it lacks, such as "cpus < 1"."""
-    missing = {}
-    for agent, pool in _pools_by_agent(offers).items():
-        if _member_capacity(pool.resources, settings):
-            continue
-        offered = resource_totals(pool.resources)
-        needs = (
-            ("cpus", offered.cpus, settings.cpus),
-            ("mem", offered.mem, settings.memory),
-            ("disk", offered.disk, settings.disk),
-        )
-        too_little = [
-            f"{name} < {needed:g}"
-            for name, available, needed in needs
-            if available < _thousandths(needed)
-        ]
-        if not too_little and settings.volumes and not volume_capacity(pool.resources, settings):
-            too_little.append(f"{settings.volumes.type.value} disk < {settings.volumes.size:g}")
-        if offered.ports < ports_per_member(settings):
-            too_little.append(f"ports < {ports_per_member(settings)}")
-        missing[agent] = " and ".join(too_little)
-    return missing
+    return {
+        agent: _describe_shortage(pool.resources, settings)
+        for agent, pool in _pools_by_agent(offers).items()
+        if not _member_capacity(pool.resources, settings)
+    }
+
+
+def _describe_shortage(resources: Sequence[Resource], settings: Settings) -> str:
+    """Describe what an agent's `resources` lack for a member, such as "cpus < 1 and mem < 256"."""
+    offered = resource_totals(resources)
+    needs = (
+        ("cpus", offered.cpus, settings.cpus),
+        ("mem", offered.mem, settings.memory),
+        ("disk", offered.disk, settings.disk),
+    )
+    too_little = [
+        f"{name} < {needed:g}"
+        for name, available, needed in needs
+        if available < _thousandths(needed)
+    ]
+    if not too_little and settings.volumes and not volume_capacity(resources, settings):
+        too_little.append(f"{settings.volumes.type.value} disk < {settings.volumes.size:g}")
+    if offered.ports < ports_per_member(settings):
+        too_little.append(f"ports < {ports_per_member(settings)}")
+    return " and ".join(too_little)
 
 
 def _select_agents(

@@ -69,18 +69,10 @@ def select(
     recent failures, with the most room to spare, with the lowest ID.
     """
     used_values = [[constraint.value_of(member) for member in placed] for constraint in constraints]
-    # Drop the agents that can never be admitted.  GROUP_BY may admit an agent after other members
-    # have been placed, so here it is checked as if there were no members yet.
     eligible = [
         candidate
         for candidate in candidates
-        if candidate.room > 0
-        and all(
-            constraint.admits(value, values if constraint.rejection_is_final else ())
-            for constraint, value, values in zip(
-                constraints, candidate.values, used_values, strict=True
-            )
-        )
+        if candidate.room > 0 and _may_be_admitted(candidate, constraints, used_values)
     ]
     search = _Search(
         constraints=constraints,
@@ -92,6 +84,22 @@ def select(
     )
     search.extend_to(min(count, _max_placeable(eligible, constraints, used_values)))
     return search.best
+
+
+def _may_be_admitted(
+    candidate: Candidate,
+    constraints: Sequence[Constraint],
+    used_values: Sequence[Sequence[str | None]],
+) -> bool:
+    """Return whether the constraints admit an agent now, or may once more members are placed.
+
+    `used_values` has, for each constraint, the existing members' values, such as their racks.
+    """
+    for constraint, value, used in zip(constraints, candidate.values, used_values, strict=True):
+        # GROUP_BY may admit the agent later, so it is checked as if there were no members yet.
+        if not constraint.admits(value, used if constraint.rejection_is_final else ()):
+            return False
+    return True
 
 
 @define(kw_only=True)

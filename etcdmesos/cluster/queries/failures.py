@@ -30,18 +30,22 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
         return address_changed_reason(member)
     if member.step in (Step.VOTER, Step.REMOVING):
         return _absence_reason(model, member, now)
-    # The member has not served as a voter yet.  Both Mesos and the probes must have lost it.
-    unreachable_for = [
-        now - at for t in member.tasks if (at := model.unreachable_since.get(t.id)) is not None
-    ]
-    if (
-        unreachable_for
-        and min(seconds_silent(model, member, now), *unreachable_for) >= settings.member_timeout
-    ):
+    # The member has not served as a voter yet.
+    if _lost_by_mesos_and_probes(model, member, now):
         return Reason(Code.MEMBER_TIMEOUT, member=name, seconds=settings.member_timeout)
     if member.role is Role.VOTER and _start_timed_out(model, member, now):
         return Reason(Code.MEMBER_START_TIMEOUT, member=name, seconds=settings.bootstrap_limit)
     return None
+
+
+def _lost_by_mesos_and_probes(model: Model, member: Member, now: float) -> bool:
+    """Return whether `member` has been both unreachable and silent for the member timeout."""
+    since = model.unreachable_since
+    unreachable_for = [now - since[task.id] for task in member.tasks if task.id in since]
+    if not unreachable_for:
+        return False
+    lost_for = min(seconds_silent(model, member, now), *unreachable_for)
+    return lost_for >= model.settings.member_timeout
 
 
 def _absence_reason(model: Model, member: Member, now: float) -> Reason | None:

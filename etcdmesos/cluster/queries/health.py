@@ -6,6 +6,8 @@ Mesos), the member's own status (which needs no quorum), and a write that a quor
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from attrs import field, frozen
 
 from etcdmesos.cluster.queries.expiry import expired_voters
@@ -61,37 +63,19 @@ def assess(model: Model, now: float) -> Assessment:
     """Return the cluster's health at `now`, from the probes that are still valid."""
     record = model.record
     all_voters = voters(record)
-    expired = expired_voters(model, now)
-    fresh = {
-        m.name: view
-        for m in all_voters
-        if (view := fresh_view(model, m, now)) is not None
-        and not _stopped_for_reseed(model, m)
-        and m not in expired
-    }
+    fresh = _valid_views(model, all_voters, now)
     performance = compare_members(fresh, len(all_voters), model.settings.stuck_after)
     answers = {
-        name: latest
+        name: view.latest
         for name, view in fresh.items()
-        if (latest := view.latest) is not None
-        and serves(record, latest)
-        and name not in performance.stuck
+        if view.latest is not None and serves(record, view.latest) and name not in performance.stuck
     }
-    # Find the largest group of voters that agree on the cluster, the leader and the term.
-    opinions = {
-        name: (answer.cluster_id, answer.leader, answer.term) for name, answer in answers.items()
-    }
-    votes = list(opinions.values())
-    # Sorted, so that a tie cannot depend on the order in which probes came back.
-    most_common = max(sorted(set(votes)), key=votes.count, default=None)
-    agreeing = tuple(name for name, answer in opinions.items() if answer == most_common)
+    agreeing = _largest_agreeing_group(answers)
     quorum_agrees = bool(all_voters) and has_quorum(len(agreeing), len(all_voters))
     serving = quorum_agrees and progressing(model, now)
     if record.reseed is not None and record.reseed.is_rollback:
         serving = False  # its members are being stopped, so their earlier answers are void
-    leader = ""
-    if serving and most_common is not None:
-        _cluster_id, leader, _term = most_common
+    leader = answers[agreeing[0]].leader if serving and agreeing else ""
     none_corrupt = not any(member.corrupt for member in all_voters)
     all_voters_ok = none_corrupt and len(agreeing) == len(all_voters) >= record.target_size
     return Assessment(
@@ -105,6 +89,32 @@ def assess(model: Model, now: float) -> Assessment:
         alarms=tuple(sorted({alarm for answer in answers.values() for alarm in answer.alarms})),
         performance=performance,
     )
+
+
+def _valid_views(model: Model, members: Iterable[Member], now: float) -> dict[str, MemberView]:
+    """Return the probe results of `members` that are still valid, by member name.
+
+    A result is void once a reseed has stopped the member, or its certificate has expired.
+    """
+    expired = expired_voters(model, now)
+    views = {}
+    for member in members:
+        view = fresh_view(model, member, now)
+        if view is None or _stopped_for_reseed(model, member) or member in expired:
+            continue
+        views[member.name] = view
+    return views
+
+
+def _largest_agreeing_group(answers: dict[str, MemberHealth]) -> tuple[str, ...]:
+    """Return the names of the most voters that agree on the cluster, the leader and the term."""
+    opinions = {
+        name: (answer.cluster_id, answer.leader, answer.term) for name, answer in answers.items()
+    }
+    votes = list(opinions.values())
+    # Sorted, so that a tie cannot depend on the order in which probes came back.
+    most_common = max(sorted(set(votes)), key=votes.count, default=None)
+    return tuple(name for name, answer in opinions.items() if answer == most_common)
 
 
 def _stopped_for_reseed(model: Model, member: Member) -> bool:

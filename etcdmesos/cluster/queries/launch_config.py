@@ -79,25 +79,30 @@ def known_launch_config(model: Model, member: Member) -> Mapping[str, str]:
     """
     task = member.tasks[-1]
     master_state = model.mesos.master_state
-    settings = model.settings
     if task.given or master_state is None:
         return task.given
     for framework in master_state.frameworks:
         for listed in (*framework.tasks, *framework.completed):
             if (framework.id, listed.id) == (model.record.framework_id, task.id):
-                # To match the flags, add the executor's share and subtract the persistent volume.
-                corrections = {
-                    "cpus": settings.executor_cpus,
-                    "mem": settings.executor_memory,
-                    "disk": -member.volume,
-                }
-                amounts = {
-                    name: f"{amount + corrections[name]:g}"
-                    for name, amount in listed.amounts.items()
-                }
+                amounts = _amounts_as_flags(listed.amounts, member, model.settings)
                 user = listed.user or framework.user
                 return {**amounts, "user": user} if user else amounts
     return {}
+
+
+def _amounts_as_flags(
+    amounts: Mapping[str, float], member: Member, settings: Settings
+) -> dict[str, str]:
+    """Convert the resource `amounts` of the member's task to the values of the matching flags.
+
+    Unlike the task, the flags include the executor's share, and exclude the persistent volume.
+    """
+    corrections = {
+        "cpus": settings.executor_cpus,
+        "mem": settings.executor_memory,
+        "disk": -member.volume,
+    }
+    return {name: f"{amount + corrections[name]:g}" for name, amount in amounts.items()}
 
 
 def awaiting_launch_config(model: Model) -> list[Member]:

@@ -77,13 +77,16 @@ def dead_names(model: Model) -> frozenset[str]:
 
 def all_members_exited(model: Model, ignored: Collection[str] = ()) -> bool:
     """Return whether every member that was started has exited, except those named `ignored`."""
-    # Skip members without data: those being added, and external members that have not started.
-    members = [
-        m
-        for m in model.record.members
-        if m.step is not Step.ADDING and (m.outside is None or m.client_url or m.tasks)
-    ]
+    members = [member for member in model.record.members if _was_started(member)]
     return all(model.has_exited(member) or member.name in ignored for member in members)
+
+
+def _was_started(member: Member) -> bool:
+    """Return whether `member` counts as started, and so may have data."""
+    if member.step is Step.ADDING:
+        return False
+    runs_on_mesos = member.outside is None
+    return runs_on_mesos or bool(member.client_url or member.tasks)
 
 
 def reachable_members(model: Model) -> tuple[Member, ...]:
@@ -96,20 +99,20 @@ def reachable_members(model: Model) -> tuple[Member, ...]:
 
 
 def is_unreachable(model: Model, member: Member) -> bool:
-    """Return whether Mesos has lost contact with each task of `member` that may still run.
-
-    TASK_UNKNOWN and TASK_LOST count only if the agent is not registered.
-    """
-    master_state = model.mesos.master_state
+    """Return whether Mesos has lost contact with each task of `member` that may still run."""
     not_dead = [status for status in statuses(model, member) if not status.dead]
+    return bool(not_dead) and all(_task_is_unreachable(model, status) for status in not_dead)
 
-    def agent_unregistered(status: TaskStatus) -> bool:
-        return master_state is not None and status.agent_id not in master_state.registered_agents
 
-    return bool(not_dead) and all(
-        status.state is TaskState.UNREACHABLE or (status.unreachable and agent_unregistered(status))
-        for status in not_dead
-    )
+def _task_is_unreachable(model: Model, status: TaskStatus) -> bool:
+    """Return whether Mesos has lost contact with the task of `status`."""
+    if status.state is TaskState.UNREACHABLE:
+        return True
+    # TASK_UNKNOWN and TASK_LOST count only if the agent is known not to be registered.
+    master_state = model.mesos.master_state
+    if master_state is None:
+        return False
+    return status.unreachable and status.agent_id not in master_state.registered_agents
 
 
 def is_learner(model: Model, member: Member) -> bool:

@@ -90,12 +90,17 @@ def restarts_in_place(model: Model, member: Member, now: float) -> bool:
     restarts_exhausted = restart is not None and restart.tries >= MAX_RESTARTS
     if member.id in corrupt_ids(model, now) or restarts_exhausted:
         return False
-    task_statuses = statuses(model, member)
-    draining = any(
-        status.reason == DRAINED or MACHINE_DOWN_TEXT in status.message for status in task_statuses
-    )
+    draining = _was_drained(model, member)
     absent_for = now - model.disconnected_since.get(member.name, now)
     return not draining and absent_for < model.settings.member_timeout
+
+
+def _was_drained(model: Model, member: Member) -> bool:
+    """Return whether a task of `member` ended because its machine was drained or taken down."""
+    return any(
+        status.reason == DRAINED or MACHINE_DOWN_TEXT in status.message
+        for status in statuses(model, member)
+    )
 
 
 def return_deadline(model: Model, member: Member, now: float) -> float:

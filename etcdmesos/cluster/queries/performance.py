@@ -60,24 +60,27 @@ def compare_members(
         return _ALL_KEEP_UP  # a shortcut, because this runs many times in each step
     stalling = tuple(name for name, view in views.items() if _disk_stalls(view))
     stuck = tuple(name for name, view in views.items() if view.stalled_for >= stuck_after)
+    slow = tuple(
+        name
+        for name, view in views.items()
+        if view.responses.slow or _disk_is_much_slower(view.disk, views.values())
+    )
+    lagging = tuple(
+        name
+        for name, view in views.items()
+        if name in stalling or view.stalled_for >= LAGGING_AFTER_SECONDS
+    )
     not_stalling = len(views) - len(stalling)
     writes_wait_for_disks = has_quorum(len(views), voters) and not has_quorum(not_stalling, voters)
+    if not writes_wait_for_disks:
+        return Performance(stuck=stuck, slow=slow, lagging=lagging)
     return Performance(
         # While the whole cluster waits for its disks, the members take turns to be behind.
-        stuck=() if writes_wait_for_disks else stuck,
-        slow=tuple(
-            name
-            for name, view in views.items()
-            if view.responses.slow or _disk_is_much_slower(view.disk, views.values())
-        ),
-        lagging=tuple(
-            name
-            for name, view in views.items()
-            if name in stalling or view.stalled_for >= LAGGING_AFTER_SECONDS
-        ),
-        stalling_disks=stalling if writes_wait_for_disks else (),
-        stall_is_prolonged=writes_wait_for_disks
-        and any(views[name].disk.slow or name in stuck for name in stalling),
+        stuck=(),
+        slow=slow,
+        lagging=lagging,
+        stalling_disks=stalling,
+        stall_is_prolonged=any(views[name].disk.slow or name in stuck for name in stalling),
     )
 
 

@@ -68,10 +68,14 @@ def artifacts_without_quorum(model: Model, member: Member) -> Artifacts | None:
             return artifacts
     if current_fits_data and rollout is not None and not rollout.stopped:
         return current  # the rollout will give every member this etcd anyway
+    return None if _changes_minor_version(member, current) else current
+
+
+def _changes_minor_version(member: Member, artifacts: Artifacts) -> bool:
+    """Return whether `artifacts` is known to have another minor etcd version than `member` ran."""
     old = parse_version(last_etcd_version(member))
-    new = parse_version(current.etcd_version)
-    minor_version_differs = old is not None and new is not None and old[:2] != new[:2]
-    return None if minor_version_differs else current
+    new = parse_version(artifacts.etcd_version)
+    return old is not None and new is not None and old[:2] != new[:2]
 
 
 def restart_image(model: Model, member: Member, attempts: int) -> str:

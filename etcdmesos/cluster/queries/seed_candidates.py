@@ -58,17 +58,20 @@ def ranked_candidates(model: Model) -> list[Candidate]:
     """
     reseed = model.record.reseed
     assert reseed is not None
-    named_by_operator = reseed.member  # "" if the scheduler chooses
-    restores_backup = reseed.point is not None
-    eligible = [
-        candidate
-        for member in model.record.members
-        if member.name not in reseed.failures
-        and named_by_operator in ("", member.name)
-        and (not member.corrupt or named_by_operator or restores_backup)
-        and (candidate := candidate_of(model, member)) is not None
-    ]
+    candidates = (candidate_of(model, m) for m in model.record.members if _may_be_seed(m, reseed))
+    eligible = [candidate for candidate in candidates if candidate is not None]
     return sorted(eligible, key=lambda candidate: candidate.rank(eligible))
+
+
+def _may_be_seed(member: Member, reseed: Reseed) -> bool:
+    """Return whether `reseed` may choose `member` to start the new cluster."""
+    if member.name in reseed.failures:
+        return False
+    named_by_operator = reseed.member  # "" if the scheduler chooses
+    if named_by_operator:
+        return member.name == named_by_operator  # even if it is corrupt
+    backup_replaces_data = reseed.point is not None
+    return backup_replaces_data or not member.corrupt
 
 
 def candidate_of(model: Model, member: Member) -> Candidate | None:
@@ -98,14 +101,7 @@ def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) ->
         # Copying the data failed, so the snapshot lacks the raft log's uncommitted entries.  The
         # operator has named this member, so do without them.
         position = LogPosition(commit_index=position.commit_index, last_index=position.commit_index)
-    complete = snapshot is not None and snapshot.covers_index(position.last_index)
-    # A rollback first saves the member's own data, so that it can be undone.
-    if (
-        reseed.undo_pending
-        and snapshot is not None
-        and snapshot.applied_index < position.last_index
-    ):
-        complete = False  # a backup that the member fetched in an earlier attempt has no index
+    complete = snapshot is not None and _snapshot_is_complete(snapshot, position, reseed)
     return Candidate(
         member=member,
         log_position=position,
@@ -114,3 +110,11 @@ def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) ->
         own_revision=snapshot.committed_revision if snapshot is not None else 0,
         learner=learner,
     )
+
+
+def _snapshot_is_complete(snapshot: SavedSnapshot, position: LogPosition, reseed: Reseed) -> bool:
+    """Return whether `snapshot` has all of a member's raft log, which ends at `position`."""
+    # A rollback first saves the member's own data, so that it can be undone.
+    if reseed.undo_pending and snapshot.applied_index < position.last_index:
+        return False  # a backup that the member fetched in an earlier attempt has no index
+    return snapshot.covers_index(position.last_index)

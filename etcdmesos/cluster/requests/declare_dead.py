@@ -146,13 +146,7 @@ def _describe_consequence(model: Model, now: float, names: Sequence[str]) -> str
 
     This marks them as dead in a copy of the model, and applies the safety rules (`gate`) to it.
     """
-    dead_tasks = {status.task_id: status for status in declared_dead_statuses(model.record, names)}
-    members = tuple(
-        with_placeholder_task(m) if m.name in names else m for m in model.record.members
-    )
-    record = evolve(model.record, members=members)
-    after = evolve(model, record=record, tasks={**model.tasks, **dead_tasks})
-    after = stop_waiting_for_data(Context(model=after, event=TimerFired(), now=now), names).model
+    after = _with_members_dead(model, names, now)
     paused = "nothing else would happen until the pause ends" if model.active_pause(now) else ""
     if all(after.has_exited(member) for member in after.record.members):
         blocker = paused or gate.blocker(after, RestoreLost(), now)
@@ -163,3 +157,14 @@ def _describe_consequence(model: Model, now: float, names: Sequence[str]) -> str
         blocker = paused or gate.blocker(after, BeginReseed(), now)
         return f"quorum would be lost: {blocker or 'the cluster would be reseeded at once'}"
     return f"{', '.join(names)} would be replaced one by one{' after the pause' if paused else ''}"
+
+
+def _with_members_dead(model: Model, names: Sequence[str], now: float) -> Model:
+    """Return `model` as it would be if the members `names` were declared dead."""
+    dead_tasks = {status.task_id: status for status in declared_dead_statuses(model.record, names)}
+    members = tuple(
+        with_placeholder_task(m) if m.name in names else m for m in model.record.members
+    )
+    record = evolve(model.record, members=members)
+    after = evolve(model, record=record, tasks={**model.tasks, **dead_tasks})
+    return stop_waiting_for_data(Context(model=after, event=TimerFired(), now=now), names).model

@@ -162,8 +162,10 @@ def _describe_cluster(model: Model, now: float, may_serve: list[str]) -> list[st
         lines.append("no second cluster can serve once the reachable members are stopped")
     if is_quorum_lost(model, now):
         quorum = "is lost"
+    elif assess(model, now).serving:
+        quorum = "is not lost"
     else:
-        quorum = "is not lost" if assess(model, now).serving else "loss is not confirmed yet"
+        quorum = "loss is not confirmed yet"
     lines.append(f"quorum {quorum}; the highest revision seen is {highest_revision(model)}")
     return lines
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.backups.history import describe_windows
+from etcdmesos.backups.history import Window, describe_windows
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import (
@@ -196,11 +196,16 @@ def restore_result(order: PendingRequest, before: Model, after: Model, now: floa
     preparing = after.pending_rollback() is not None or record.deferred_restore is not None
     if preparing or in_progress(after, Operation.RESTORE, now):
         return None
+    return _failed_restore_result(order, before, after)
+
+
+def _failed_restore_result(order: PendingRequest, before: Model, after: Model) -> Result:
+    """Return the result of a `restore` that has ended without restoring anything."""
     # A rollback is a restore over the running cluster, as opposed to that of a lost one.
     is_rollback = "over_living" in order.arguments
     if is_rollback and after.rollback is None and order.predates_failover(after):
         return LOST_IN_FAILOVER
-    attempt = after.rollback if is_rollback and after.rollback else record.restore
+    attempt = after.rollback if is_rollback and after.rollback else after.record.restore
     if attempt is not None and attempt.failure:
         return failed(f"the restore failed: {attempt.failure}")
     # A rollback that has stopped the members continues as a reseed, which stores why it gave up.
@@ -237,10 +242,7 @@ def dry_run_of_restore(
         steps.append(_LEASES_KEPT_NOTE)
     try:
         source = evolve(parse_backup_source(model, text), at=at)
-        backup = None
-        # Finding the right backup for a point in time would require reading the backup target.
-        if source.name or at in (None, END):
-            backup = known_backup(model, source, is_rollback=is_rollback and at is None)
+        backup = _expected_backup(model, source, is_rollback=is_rollback)
     except (BadUsage, NoSuchBackup, DamagedBackup) as error:
         return {**refused_dry_run(blocker or refusal(str(error))), "backup": None}
     blocker = blocker or source_blocker(model, source) or moment_blocker(model, source, now)
@@ -254,6 +256,14 @@ def dry_run_of_restore(
     if repeat := repeat_warning(model.record.restores, source, backup):
         result.update(lines=[*result["lines"], repeat], already_restored=repeat)
     return result
+
+
+def _expected_backup(model: Model, source: Source, *, is_rollback: bool) -> Manifest | None:
+    """Return the backup that a restore from `source` would start from, or None if it is unknown."""
+    is_point_in_time = source.at not in (None, END)
+    if is_point_in_time and not source.name:
+        return None  # finding the right backup would require reading the backup target
+    return known_backup(model, source, is_rollback=is_rollback and source.at is None)
 
 
 def _describe_source(
@@ -271,13 +281,14 @@ def _describe_source(
         return [f"{source} is checked when it is restored"]
     if is_point_in_time or backup is None:
         return [f"the moment is {source.at}; {describe_windows(restorable_windows(model))}"]
-    # Find the part of the change log that continues this backup.
-    periods = (
-        period for period in restorable_windows(model) if period.cluster_id == backup.cluster_id
-    )
-    period = next(
-        (period for period in periods if period.first <= backup.revision < period.last), None
-    )
+    return _describe_backup_and_log(model, source, backup, is_rollback=is_rollback)
+
+
+def _describe_backup_and_log(
+    model: Model, source: Source, backup: Manifest, *, is_rollback: bool
+) -> list[str]:
+    """Describe `backup`, and whether a restore from `source` would add the change log to it."""
+    period = _window_continuing(model, backup)
     if period is None:
         return _describe_backup(model, backup, backup.revision)
     # Without -at=end, the log is used only to restore `latest` into a cluster that is not running.
@@ -291,6 +302,14 @@ def _describe_source(
         else f"-at=end would extend it to revision {period.last}"
     )
     return _describe_backup(model, backup, backup.revision, log_hint)
+
+
+def _window_continuing(model: Model, backup: Manifest) -> Window | None:
+    """Return the part of the change log that continues `backup`, or None."""
+    for window in restorable_windows(model):
+        if window.cluster_id == backup.cluster_id and window.first <= backup.revision < window.last:
+            return window
+    return None
 
 
 def _describe_backup(

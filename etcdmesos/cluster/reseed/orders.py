@@ -29,21 +29,26 @@ from etcdmesos.protocol.orders import Order
 
 def send_executor_commands(context: Context) -> Context:
     """Send each reachable member its reseed command, if that is new or due to be repeated."""
+    context = _forget_commands_to_unreachable(context)
+    for member in reachable_members(context.model):
+        command = _command_for(context.model, member, context.now)
+        if command is not None:
+            context = _send_if_due(context, member, command)
+    return context
+
+
+def _forget_commands_to_unreachable(context: Context) -> Context:
+    """Forget the commands to unreachable members, so that their timeouts restart on return."""
     view = context.model.reseed_view
     reachable_tasks = {m.tasks[-1].id for m in reachable_members(context.model)}
     unreachable_recipients = view.sent_commands.keys() - reachable_tasks
     if unreachable_recipients:
-        # Forget the commands to unreachable members, so that their timeouts restart on return.
         sent = {
             task_id: entry
             for task_id, entry in view.sent_commands.items()
             if task_id in reachable_tasks
         }
         context = context.update(reseed_view=evolve(view, sent_commands=sent))
-    for member in reachable_members(context.model):
-        command = _command_for(context.model, member, context.now)
-        if command is not None:
-            context = _send_if_due(context, member, command)
     return context
 
 
@@ -84,23 +89,22 @@ def _command_for(model: Model, member: Member, now: float) -> Order | None:
         released = is_released(model, member)
         return None if released else orders.Release(**fields, in_force=model.record.generation)
     # The chosen member (`seed`) gets a snapshot, adds the change log, and starts the new cluster.
-    if member.name == reseed.seed and reseed.stage is ReseedStage.COPYING:
-        if reseed.backup_to_fetch is None:
-            return orders.MeasureCopy(**fields)
-        return fetch_backup_command(model, member, reseed.backup_to_fetch, copy_timeout(model))
-    if member.name == reseed.seed and reseed.stage is ReseedStage.EXTENDING:
-        # Until the download URL exists, repeat the command to stop etcd, which triggers a report.
-        return _extend_snapshot_command(model, member) or gate.hold_command(model, member, now)
-    if member.name == reseed.seed and reseed.stage is ReseedStage.SEEDING:
-        if reseed.chosen is None or seed_started(model, member):
-            return None
-        return gate.seed_command(model, member, reseed.chosen.sha256, reseed.chosen.bump, now)
+    if member.name == reseed.seed:
+        if reseed.stage is ReseedStage.COPYING:
+            if reseed.backup_to_fetch is None:
+                return orders.MeasureCopy(**fields)
+            return fetch_backup_command(model, member, reseed.backup_to_fetch, copy_timeout(model))
+        if reseed.stage is ReseedStage.EXTENDING:
+            # Until the download URL exists, repeat the command to stop etcd.  It triggers a report.
+            return _extend_snapshot_command(model, member) or gate.hold_command(model, member, now)
+        if reseed.stage is ReseedStage.SEEDING:
+            if reseed.chosen is None or seed_started(model, member):
+                return None
+            return gate.seed_command(model, member, reseed.chosen.sha256, reseed.chosen.bump, now)
     # Every other member must stop its etcd and keep its data.
-    return (
-        None
-        if reports_state(model, member, *ETCD_STOPPED_STATES)
-        else gate.hold_command(model, member, now)
-    )
+    if reports_state(model, member, *ETCD_STOPPED_STATES):
+        return None
+    return gate.hold_command(model, member, now)
 
 
 def fetch_backup_command(

@@ -7,7 +7,7 @@ from attrs import evolve
 from etcdmesos.cluster.queries.health import writes_stopped_at
 from etcdmesos.cluster.queries.members import reachable_members
 from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost, majority_reachable
-from etcdmesos.cluster.state.model import Context, QuorumWatch
+from etcdmesos.cluster.state.model import Context, Model, QuorumWatch
 
 
 def track_quorum_loss(context: Context) -> Context:
@@ -29,7 +29,13 @@ def track_quorum_loss(context: Context) -> Context:
         context = context.update_record(
             quorum_lost_at=lost_at, quorum_losses=record.quorum_losses + 1
         )
-    # Also track since when any member, and since when a majority, has been reachable.
+    context = context.update(quorum_watch=_updated_watch(model, watch, now))
+    # Check again soon enough that the interval does not count as a gap in observation.
+    return context.wake_by(now + min(model.settings.probe_interval, model.settings.watch_gap / 2))
+
+
+def _updated_watch(model: Model, watch: QuorumWatch, now: float) -> QuorumWatch:
+    """Return `watch` as of `now`, noting when any member, and a majority, became reachable."""
     reachable_since = None
     if reachable_members(model):
         reachable_since = now if watch.reachable_since is None else watch.reachable_since
@@ -37,12 +43,9 @@ def track_quorum_loss(context: Context) -> Context:
     if majority_reachable(model):
         previous = watch.majority_reachable_since
         majority_since = now if previous is None else previous
-    watch = evolve(
+    return evolve(
         watch, seen_at=now, reachable_since=reachable_since, majority_reachable_since=majority_since
     )
-    context = context.update(quorum_watch=watch)
-    # Check again soon enough that the interval does not count as a gap in observation.
-    return context.wake_by(now + min(model.settings.probe_interval, model.settings.watch_gap / 2))
 
 
 def clear_quorum_loss(context: Context) -> Context:

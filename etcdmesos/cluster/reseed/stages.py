@@ -83,8 +83,17 @@ def plan_reseed(context: Context) -> Context:
     outcome = _next_decision(context, reseed)
     if isinstance(outcome, Decision):
         return decide(RESEED, context, outcome).wake_by(context.now + NEXT_STEP_DELAY).check_again()
-    # Nothing can be decided yet, so do the work of the current stage.
     context = context if outcome.until is None else context.wake_by(outcome.until)
+    context = _prepare_seed_data(context, reseed, outcome.blocker)
+    context = _verify_started_seed(context)
+    return send_executor_commands(context)
+
+
+def _prepare_seed_data(context: Context, reseed: Reseed, blocker: Reason | None) -> Context:
+    """Upload, publish or search for the data that the reseed's current stage needs.
+
+    `blocker` is what the stage is waiting for, if that is known.
+    """
     if reseed.stage is ReseedStage.COPYING and reseed.undo_pending:
         # A restore over a running cluster first backs up the data that it will replace.
         context = undo.plan_upload(context, reseed)
@@ -95,14 +104,13 @@ def plan_reseed(context: Context) -> Context:
         )
     if reseed.stage is ReseedStage.HOLDING:
         # While etcd is kept stopped, look for data that is newer than the survivors'.
-        context = search_for_data_if_awaited(context, outcome.blocker)
+        context = search_for_data_if_awaited(context, blocker)
         context = search_change_log(context)
         context = check_newer_backup(context)
     if reseed.stage is ReseedStage.EXTENDING:
         # The chosen member downloads the change log's later writes, to add them to its snapshot.
         context = publish_changes(context)
-    context = _verify_started_seed(context)
-    return send_executor_commands(context)
+    return context
 
 
 def _update_stage_timer(context: Context) -> Context:
@@ -179,19 +187,28 @@ def _next_decision(context: Context, reseed: Reseed) -> Decision | NotYet:
         return d.AllMembersExited()
     still_preparing = reseed.stage not in (ReseedStage.SEEDING, ReseedStage.RELEASING)
     if still_preparing:
-        # A rollback (`cluster_was_serving`) starts with a quorum, so a quorum does not end it.
-        if not reseed.cluster_was_serving and not is_quorum_lost(model, context.now):
-            return d.QuorumReturned(why="the cluster has regained quorum")
-        # A returning majority ends an automatic reseed.  A reseed that the operator requested ends
-        # only if lost data has also turned up, because the operator could not know of that data.
-        data_returned = model.member_returned_at >= model.reseed_view.since
-        if (data_returned or not reseed.by_operator) and _majority_returned(model):
-            return d.QuorumReturned(why="enough members have returned to form a quorum")
-        if model.settings.artifacts.restorer is None:
-            return d.Abandoned(why="this scheduler cannot restore snapshots")
-        if reseed.cluster_was_serving and not can_bump_revisions(model):
-            return d.Abandoned(why="this scheduler's restore tool cannot bump revisions")
+        early_end = _decide_to_end_early(context, reseed)
+        if early_end is not None:
+            return early_end
     return _DECIDE_BY_STAGE[reseed.stage](context, reseed)
+
+
+def _decide_to_end_early(context: Context, reseed: Reseed) -> Decision | None:
+    """Return the decision to end a reseed that has become needless or impossible, or None."""
+    model = context.model
+    # A rollback (`cluster_was_serving`) starts with a quorum, so a quorum does not end it.
+    if not reseed.cluster_was_serving and not is_quorum_lost(model, context.now):
+        return d.QuorumReturned(why="the cluster has regained quorum")
+    # A returning majority ends an automatic reseed.  A reseed that the operator requested ends
+    # only if lost data has also turned up, because the operator could not know of that data.
+    data_returned = model.member_returned_at >= model.reseed_view.since
+    if (data_returned or not reseed.by_operator) and _majority_returned(model):
+        return d.QuorumReturned(why="enough members have returned to form a quorum")
+    if model.settings.artifacts.restorer is None:
+        return d.Abandoned(why="this scheduler cannot restore snapshots")
+    if reseed.cluster_was_serving and not can_bump_revisions(model):
+        return d.Abandoned(why="this scheduler's restore tool cannot bump revisions")
+    return None
 
 
 def _majority_returned(model: Model) -> bool:
@@ -241,24 +258,30 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     outcome = decide_after_stop(model, reseed, context.now)
     if isinstance(outcome, Decision):
         return outcome
-    # `outcome` is a reason to wait.  Its `until` is None if it brings no deadline of its own.
-    if outcome.until is None and is_reading_newer_copy(model):
-        return NotYet()  # a download has its own timeout
-    if outcome.until is None and any(
-        is_searching_for_data(model, member) for member in model.record.members
-    ):
-        # A task was launched to search for missing data.  This needs no timeout, because the agent
-        # stops a task that does not start.
-        return NotYet()
+    return _wait_or_abandon(context, reseed, outcome)
+
+
+def _wait_or_abandon(context: Context, reseed: Reseed, wait: Wait) -> Decision | NotYet:
+    """Wait until a stopped member may start the new cluster, or abandon the reseed.
+
+    `wait` says why none may start it yet, and may bring its own deadline.
+    """
+    model = context.model
+    if wait.until is None:
+        if is_reading_newer_copy(model):
+            return NotYet()  # a download has its own timeout
+        if any(is_searching_for_data(model, member) for member in model.record.members):
+            # The search needs no timeout, because the agent stops a task that does not start.
+            return NotYet()
     # A rollback has taken a working cluster out of service, so it does not wait any longer.
     extra_wait = 0.0 if reseed.cluster_was_serving else reseed_timeout(model)
-    deadline = outcome.until or _stage_deadline(model, timeout + extra_wait)
+    deadline = wait.until or _stage_deadline(model, _confirmation_timeout(model) + extra_wait)
     # Waiting does not remove these blockers.  If a newer copy of the data could not be used, the
     # next reseed tries it again.
     abandon_at_once = (Code.COPY_NEWER, Code.COPY_JUST_LOST, Code.AUTO_RESEED_DISABLED)
-    if context.now < deadline and outcome.reason.code not in abandon_at_once:
-        return NotYet(deadline, outcome.reason)
-    return d.Abandoned(why=f"no seed member could start: {outcome.reason}")
+    if context.now < deadline and wait.reason.code not in abandon_at_once:
+        return NotYet(deadline, wait.reason)
+    return d.Abandoned(why=f"no seed member could start: {wait.reason}")
 
 
 def decide_after_stop(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
@@ -277,6 +300,16 @@ def decide_after_stop(model: Model, reseed: Reseed, now: float) -> Decision | Wa
     if reseed.undo_pending:
         # A restore over a running cluster first backs up the data that it will replace.
         return undo.choose_undo_source(model, reseed, proven=proven)
+    return _choose_best_survivor(model, reseed, now, proven=proven)
+
+
+def _choose_best_survivor(
+    model: Model, reseed: Reseed, now: float, *, proven: bool
+) -> Decision | Wait:
+    """Choose the member that starts the new cluster, or first have its snapshot made or extended.
+
+    `proven` says whether it is certain that the old cluster cannot serve.
+    """
     best = next(iter(ranked_candidates(model)), None)
     if best is None:
         corrupt = tuple(member.name for member in reachable_members(model) if member.corrupt)
@@ -285,14 +318,14 @@ def decide_after_stop(model: Model, reseed: Reseed, now: float) -> Decision | Wa
         return d.Abandoned(why=_no_candidate_reason(reseed))
     if all(candidate.learner for candidate in ranked_candidates(model)) and not reseed.by_operator:
         return d.Abandoned(why=str(only_learners_reason([best.member])))
-    if best.snapshot is not None:
-        verdict = gate.permit(model, ChooseSeed(best.member, best.snapshot, best.log_position), now)
-        if isinstance(verdict, Wait) and verdict.reason.code is Code.LOG_NEWER:
-            return d.ExtensionNeeded(member=best.member.name)
-        if isinstance(verdict, Wait):
-            return verdict
+    if best.snapshot is None:
+        return d.CopyNeeded(member=best.member.name, proven=proven)
+    verdict = gate.permit(model, ChooseSeed(best.member, best.snapshot, best.log_position), now)
+    if not isinstance(verdict, Wait):
         return d.SeedChosen(candidate=best, proven=proven)
-    return d.CopyNeeded(member=best.member.name, proven=proven)
+    if verdict.reason.code is Code.LOG_NEWER:
+        return d.ExtensionNeeded(member=best.member.name)
+    return verdict
 
 
 def _no_candidate_reason(reseed: Reseed) -> str:
@@ -315,9 +348,7 @@ def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
     deadline = _stage_deadline(model, timeout)
     if member is None or model.has_exited(member):
         why = "exited while its data was being copied"
-    elif not reports_state(model, member, *ETCD_STOPPED_STATES) and member not in reachable_members(
-        model
-    ):
+    elif not _is_stopped_or_reachable(model, member):
         why = "became unreachable while its data was being copied"
     elif reports_state(model, member, ExecutorState.HELD) and _has_snapshot(model, member):
         return d.Copied()
@@ -331,6 +362,11 @@ def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
         # Give up the backup instead of the only member that is left to reseed from.
         return d.BackupDropped(why=f"did not reach {member.name}, which {why}")
     return d.CandidateFailed(member=reseed.seed, why=why)
+
+
+def _is_stopped_or_reachable(model: Model, member: Member) -> bool:
+    """Return whether `member` has reported that its etcd is stopped, or can be reached."""
+    return reports_state(model, member, *ETCD_STOPPED_STATES) or member in reachable_members(model)
 
 
 def _was_last_chance_for_change_log(model: Model, reseed: Reseed, member: Member) -> bool:
@@ -371,12 +407,14 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
     extended_snapshot = report.extended if report is not None else None
     if extended_snapshot and extended_snapshot.committed_revision >= search.continuation.last:
         return d.Extended()
-    why = command_failure(report, orders.ExtendSnapshot)
-    if not why and idle and command_timed_out(context, member, _confirmation_timeout(model)):
+    if error := command_failure(report, orders.ExtendSnapshot):
+        why = error
+    elif idle and command_timed_out(context, member, _confirmation_timeout(model)):
         why = "its executor does not answer, and may be an older version"
-    if not why and context.now < deadline:
+    elif context.now < deadline:
         return NotYet(deadline)
-    why = why or f"it took longer than {copy_timeout(model):g} s"
+    else:
+        why = f"it took longer than {copy_timeout(model):g} s"
     why = f"could not be added to the snapshot of {member.name}: {why}"
     # Rule out the replay of the change log, and not the member.
     return d.CandidateFailed(member=change_log.SNAPSHOT_REPLAY_FAILED, why=why)

@@ -25,6 +25,7 @@ from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of, r
 from etcdmesos.cluster.reseed import decisions as d
 from etcdmesos.cluster.reseed.timeouts import copy_timeout
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.protocol.orders import MeasureCopy, SavedSnapshot
 
@@ -44,14 +45,16 @@ def choose_undo_source(model: Model, reseed: Reseed, *, proven: bool) -> Decisio
         cause = failures or "too few members are left"
         return d.Abandoned(why=f"the undo backup could not be completed ({cause})")
     for candidate in stopped_members:
-        if (
-            not candidate.member.corrupt
-            and _copy_failure_key(candidate.member.name) not in reseed.failures
-        ):
+        if _has_usable_data(candidate.member, reseed):
             return d.CopyNeeded(member=candidate.member.name, proven=proven)
     # Every member's data is corrupt or cannot be copied.  Continue with the earlier undo backup:
     # another attempt would fail too, and the damaged data may be the reason for this rollback.
     return d.UndoSaved(backup=reseed.before, warning=_missing_writes_warning(model, reseed.before))
+
+
+def _has_usable_data(member: Member, reseed: Reseed) -> bool:
+    """Return whether the member's data is not corrupt, and no attempt to copy it has failed."""
+    return not member.corrupt and _copy_failure_key(member.name) not in reseed.failures
 
 
 def decide_during_undo_backup(context: Context, reseed: Reseed) -> Decision | NotYet:
@@ -64,9 +67,7 @@ def decide_during_undo_backup(context: Context, reseed: Reseed) -> Decision | No
     timeout = copy_timeout(model)
     if source is not None and source.snapshot is not None:
         if backup := _backup_containing(model, reseed, source.snapshot):
-            if _has_every_write(model, reseed, source):
-                return d.UndoSaved(backup=backup)
-            return d.UndoSaved(backup=backup, warning=_missing_writes_warning(model, backup))
+            return _undo_saved(model, reseed, source, backup)
         if model.settings.backups is not None:
             transfer_timeout = model.settings.backups.timeout_for_size(source.snapshot.size)
             timeout += 2 * transfer_timeout  # upload and verify
@@ -77,9 +78,17 @@ def decide_during_undo_backup(context: Context, reseed: Reseed) -> Decision | No
         )
     if failure := model.reseed_view.upload_failure:
         return d.CandidateFailed(member=member.name, why=f"could not upload its data: {failure}")
-    if context.now < (deadline := model.reseed_view.since + timeout):
+    deadline = model.reseed_view.since + timeout
+    if context.now < deadline:
         return NotYet(deadline)
     return d.CandidateFailed(member=member.name, why=f"did not save its data within {timeout:g} s")
+
+
+def _undo_saved(model: Model, reseed: Reseed, source: Candidate, backup: str) -> Decision:
+    """Accept `backup` of the member `source` as the undo backup, and warn if it may lack writes."""
+    if _has_every_write(model, reseed, source):
+        return d.UndoSaved(backup=backup)
+    return d.UndoSaved(backup=backup, warning=_missing_writes_warning(model, backup))
 
 
 def plan_upload(context: Context, reseed: Reseed) -> Context:
@@ -119,12 +128,10 @@ def _has_every_write(model: Model, reseed: Reseed, source: Candidate) -> bool:
     """Return whether the stopped member `source` is known to have every acknowledged write."""
     members = model.record.members
     stopped_members = ranked_candidates(model)
-    some_member_was_skipped = any(
-        member.corrupt or _copy_failure_key(member.name) in reseed.failures for member in members
-    )
+    all_data_usable = all(_has_usable_data(member, reseed) for member in members)
     # Without a commit index, it is unknown how far the member's log reaches.
     readable = [candidate for candidate in stopped_members if candidate.log_position.commit_index]
-    if not some_member_was_skipped and readable == stopped_members:
+    if all_data_usable and readable == stopped_members:
         return True  # `source` was the best when it was chosen, even if others have been lost since
     # A quorum stored each acknowledged write.  So `source` has them all if every quorum includes a
     # member whose log is no newer than the log of `source`.

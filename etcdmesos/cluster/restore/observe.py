@@ -108,25 +108,31 @@ def _point_to_fetch(context: Context) -> RestorePoint | None:
 def handle_restore_command_failure(context: Context, command: c.Command) -> Context:
     """Handle the failure to verify a backup, or to offer it to a member for download."""
     reason = getattr(context.event, "reason", "")
-    error_type = getattr(context.event, "error_type", Exception)
-    restore = _restore_in_stage(context, RestoreStage.CHOOSING)
-    if isinstance(command, c.CheckBackup) and _rollback_awaits_check(context, command.source):
-        return rollback.abandon_rollback(context, f"the backup could not be checked: {reason}")
-    if isinstance(command, c.CheckBackup) and restore and restore.source == command.source:
-        # An operator waits for an answer, so report a missing decryption key or backup at once,
-        # without retries.  The backup is not marked as damaged, so no older one is tried.
-        if restore.by_operator and issubclass(error_type, NoKey):
-            return decide(RESTORE, context, d.BackupMissing(why=reason))
-        if restore.by_operator and issubclass(error_type, MissingBackup):
-            why = str(Reason(Code.BACKUPS_MISSING, said=reason))
-            return decide(RESTORE, context, d.BackupMissing(why=why))
-        return handle_check_failure(context, restore, reason)
     if isinstance(command, c.CheckBackup):
-        # A reseed also checks a backup, if that is newer than the surviving members' data.
-        return newer.handle_newer_backup_unreadable(context, command.source, reason)
+        return _handle_unchecked_backup(context, command.source, reason)
     if isinstance(command, c.PublishSnapshot) and _point_to_fetch(context) is not None:
         retry_delay = context.model.settings.restore.again_first
         retry_at = context.now + retry_delay
         view = evolve(context.model.restore_view, retry_at=retry_at, failure=reason)
         return newer.drop_unpublishable_backup(context.update(restore_view=view))
     return context
+
+
+def _handle_unchecked_backup(context: Context, source: Source, reason: str) -> Context:
+    """Tell the rollback, restore or reseed that waits for `source` why it could not be checked."""
+    if _rollback_awaits_check(context, source):
+        return rollback.abandon_rollback(context, f"the backup could not be checked: {reason}")
+    restore = _restore_in_stage(context, RestoreStage.CHOOSING)
+    if restore is None or restore.source != source:
+        # A reseed also checks a backup, if that is newer than the surviving members' data.
+        return newer.handle_newer_backup_unreadable(context, source, reason)
+    if restore.by_operator:
+        # An operator waits for an answer, so report a missing decryption key or backup at once,
+        # without retries.  The backup is not marked as damaged, so no older one is tried.
+        error_type = getattr(context.event, "error_type", Exception)
+        if issubclass(error_type, NoKey):
+            return decide(RESTORE, context, d.BackupMissing(why=reason))
+        if issubclass(error_type, MissingBackup):
+            why = str(Reason(Code.BACKUPS_MISSING, said=reason))
+            return decide(RESTORE, context, d.BackupMissing(why=why))
+    return handle_check_failure(context, restore, reason)

@@ -11,7 +11,7 @@ from shlex import join
 
 from attrs import evolve
 
-from etcdmesos.backups.history import describe_windows
+from etcdmesos.backups.history import Window, describe_windows
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
@@ -136,46 +136,66 @@ def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
     The result is None if it can be restored, or if that is unknown until the backups are read.
     """
     moment = source.at
-    log_reader = model.follower
     windows = restorable_windows(model)
     # The windows (restorable time ranges) settle this only for the cluster's own `latest`, and only
     # once all of its change logs have been listed.
     if moment is None or not source.is_own_latest or not windows or unlisted_logs(model):
         return None
-    catalogue = model.backups.catalogue
-    origin = origin_of(model.record.framework_id)
-    if catalogue and any(
-        line.origin != origin for line in RepositoryView(catalogue).lineage(origin)
-    ):
+    if _continues_earlier_framework(model):
         return None  # earlier frameworks have logs too, which the log reader does not list
-    # A cluster that responds may have newer revisions than the log reader has seen.
-    cluster_responds = log_reader.cluster.member is not None
-    in_memory = log_reader.tail
-    runs = [run for runs in log_reader.logs.values() for run in runs]
     if moment.revision:
-        known_revisions = [
-            highest_revision(model),
-            in_memory.last if in_memory else 0,
-            *(run.last for run in runs),
-        ]
-        possible = cluster_responds or moment.revision <= max(
-            [*known_revisions, *(backup.revision for backup in backups(model))]
-        )
+        possible = _revision_may_exist(model, moment.revision)
+    elif moment.time:
+        earliest = min(window.since for window in windows)
+        possible = earliest <= moment.time <= _latest_restorable_time(model, windows[-1], now)
     else:
-        # A run is an unbroken series of log segments.  The restore adapter reports gaps later.
-        ends = [
-            windows[-1].until,
-            in_memory.until if in_memory else 0.0,
-            *(run.until for run in runs),
-        ]
-        end = max(ends)
-        if cluster_responds:
-            end = max(end, model.unix_time(now)) + _CLOCK_SKEW_SECONDS
-        wants_end_of_log = not moment.time
-        possible = wants_end_of_log or min(w.since for w in windows) <= moment.time <= end
+        possible = True  # the moment is the end of the change log
     if possible:
         return None
     return refusal(f"{moment} cannot be restored: {describe_windows(windows)}")
+
+
+def _continues_earlier_framework(model: Model) -> bool:
+    """Return whether the listed backups show that the data descends from another framework's."""
+    catalogue = model.backups.catalogue
+    origin = origin_of(model.record.framework_id)
+    if not catalogue:
+        return False
+    return any(line.origin != origin for line in RepositoryView(catalogue).lineage(origin))
+
+
+def _revision_may_exist(model: Model, revision: int) -> bool:
+    """Return whether the cluster, its change log or a backup may have reached `revision`."""
+    log_reader = model.follower
+    cluster_responds = log_reader.cluster.member is not None
+    if cluster_responds:
+        return True  # it may have newer revisions than the log reader has seen
+    in_memory = log_reader.tail
+    known_revisions = [
+        highest_revision(model),
+        in_memory.last if in_memory else 0,
+        *(run.last for runs in log_reader.logs.values() for run in runs),
+        *(backup.revision for backup in backups(model)),
+    ]
+    return revision <= max(known_revisions)
+
+
+def _latest_restorable_time(model: Model, last_window: Window, now: float) -> float:
+    """Return the latest Unix time that the backups and the change log may cover."""
+    log_reader = model.follower
+    in_memory = log_reader.tail
+    # A run is an unbroken series of log segments.  The restore adapter reports gaps later.
+    ends = [
+        last_window.until,
+        in_memory.until if in_memory else 0.0,
+        *(run.until for runs in log_reader.logs.values() for run in runs),
+    ]
+    end = max(ends)
+    cluster_responds = log_reader.cluster.member is not None
+    if cluster_responds:
+        # It may have newer revisions than the log reader has seen.
+        return max(end, model.unix_time(now)) + _CLOCK_SKEW_SECONDS
+    return end
 
 
 _CLOCK_SKEW_SECONDS = 5.0

@@ -87,11 +87,16 @@ def plan_rollback(context: Context) -> Context:
         # This blocker may last long, and clients keep writing.  So take a new undo backup once the
         # blocker is gone.
         return context.update(rollback=evolve(request, undo_requested_at=None))
-    # Only the undo backup is missing.  Request it once, and wait for its result.
+    return _await_undo_backup(context, request)
+
+
+def _await_undo_backup(context: Context, request: Rollback) -> Context:
+    """Request a backup of the current data once, and abandon the rollback if that backup fails."""
     if request.undo_requested_at is None:
         return _request_undo_backup(context, request)
-    if model.backups.failed_count > request.failed_backups_before:
-        return abandon_rollback(context, f"the undo backup failed: {model.backups.failure}")
+    backups = context.model.backups
+    if backups.failed_count > request.failed_backups_before:
+        return abandon_rollback(context, f"the undo backup failed: {backups.failure}")
     return context
 
 

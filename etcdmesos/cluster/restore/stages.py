@@ -50,7 +50,7 @@ from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 
 def plan_restore(context: Context) -> Context:
-    """Apply the next decision about the restore, or else send the commands of its current stage."""
+    """Advance the current restore, unless it has failed, is blocked, or would lose newer writes."""
     reseed = context.model.record.reseed
     if reseed is not None and reseed.is_rollback:
         return plan_reseed(context)  # a restore over a running cluster is carried out as a reseed
@@ -65,6 +65,11 @@ def plan_restore(context: Context) -> Context:
         # this -restore-from, and has newer backups.  Restoring again would lose its writes.
         context = decide(RESTORE, context, d.DataReturned())
         return context.update_record(starts_from=Origin.BACKUP).check_again()
+    return _advance_restore(context, restore)
+
+
+def _advance_restore(context: Context, restore: Restore) -> Context:
+    """Apply the next decision about the restore, or else send the commands of its current stage."""
     decision: Decision | NotYet
     if _data_returned(context):
         decision = d.DataReturned()
