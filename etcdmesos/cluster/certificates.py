@@ -70,17 +70,18 @@ def certificate_request_blocker(event: Event, model: Model) -> Reason | None:
 
     The result is also None if `event` requests no certificate.
     """
-    request = _decode_request(event) if isinstance(event, e.ExecutorSaid) else None
+    if not isinstance(event, e.ExecutorSaid):
+        return None
+    request = _decode_request(event)
     if request is None:
         return None
     if not model.may_change_record:
         return None  # The request is ignored rather than refused, and the executor asks again.
-    assert isinstance(event, e.ExecutorSaid)
     member = model.record.member_or_leftover_of_task(request.task_id)
-    task = member.tasks[-1] if member is not None else None
     requested = f"{event.executor_id} requested a certificate for {request.task_id}"
-    if task is None:
+    if member is None:
         return refusal(f"{requested}, which is not a member's task")
+    task = member.tasks[-1]
     if (task.id, task.executor_id) != (request.task_id, event.executor_id):
         return refusal(f"{requested}, which it does not run")
     return None

@@ -53,23 +53,28 @@ def plan_connections(context: Context) -> Context:
         context = _reconcile_unreported_tasks(context)
         context = _reconcile_unreachable_tasks(context)
         return _reconcile_all_tasks(context)
-    if context.model.under_way(Subscribe):
+    return _plan_subscription(context)
+
+
+def _plan_subscription(context: Context) -> Context:
+    """Subscribe to Mesos when due.  A new framework first waits until it may start a cluster."""
+    model = context.model
+    if model.under_way(Subscribe):
         return context
-    if context.now < mesos.subscribe_at:
-        return context.wake_by(mesos.subscribe_at)
-    blocker = None if context.model.record.framework_id else new_cluster_blocker(context.model)
-    if blocker is not None:
-        # Do not register a new framework before it may start a cluster.
-        if blocker.code in (
-            Code.FRAMEWORK_NAME_TAKEN,
-            Code.CLUSTER_EXISTED,
-            Code.EARLIER_CLUSTER_HAS_VOLUMES,
-        ):
-            # Another scheduler may have become active and created that cluster.  If so, the stored
-            # record shows that it has taken over.
-            context = context.ask(LoadRecord(), every=context.model.settings.reconcile_most)
-        return poll_master_state(context)
-    return context.ask(Subscribe(framework_id=context.model.record.framework_id))
+    if context.now < model.mesos.subscribe_at:
+        return context.wake_by(model.mesos.subscribe_at)
+    blocker = None if model.record.framework_id else new_cluster_blocker(model)
+    if blocker is None:
+        return context.ask(Subscribe(framework_id=model.record.framework_id))
+    if blocker.code in (
+        Code.FRAMEWORK_NAME_TAKEN,
+        Code.CLUSTER_EXISTED,
+        Code.EARLIER_CLUSTER_HAS_VOLUMES,
+    ):
+        # Another scheduler may have become active and created that cluster.  If so, the stored
+        # record shows that it has taken over.
+        context = context.ask(LoadRecord(), every=model.settings.reconcile_most)
+    return poll_master_state(context)
 
 
 def poll_master_state(context: Context, *, needed: bool = False) -> Context:
@@ -92,11 +97,21 @@ def poll_master_state(context: Context, *, needed: bool = False) -> Context:
     command = ReadMasterState(subscription=mesos.subscription_number)
     if context.model.under_way(ReadMasterState) == command:
         return context
-    if not urgent and not members_without_config:
-        if mesos.read_state_wait:
-            context = context.update(mesos=evolve(mesos, read_state_wait=0.0))  # Reset the backoff.
-        return context
-    max_wait = settings.reconcile_most if urgent else settings.reconcile_all
+    if urgent:
+        return _read_state_with_backoff(context, command, max_wait=settings.reconcile_most)
+    if members_without_config:
+        return _read_state_with_backoff(context, command, max_wait=settings.reconcile_all)
+    if mesos.read_state_wait:
+        context = context.update(mesos=evolve(mesos, read_state_wait=0.0))  # Reset the backoff.
+    return context
+
+
+def _read_state_with_backoff(
+    context: Context, command: ReadMasterState, max_wait: float
+) -> Context:
+    """Send `command` if it is due, and double the wait for the next read, up to `max_wait`."""
+    mesos = context.model.mesos
+    settings = context.model.settings
     # If the read has become urgent, shorten a wait that is already running.
     excess_wait = max(0.0, mesos.read_state_wait - max_wait)
     due_at = mesos.read_state_at - excess_wait

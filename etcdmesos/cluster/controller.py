@@ -146,14 +146,7 @@ def all_members_lost(context: Context) -> bool:
     """
     model = context.model
     now = context.now
-    # A lost cluster stays lost while a task only looks for a member's missing data.
-    searching = []
-    if model.phase == "lost":
-        searching = [
-            m.name
-            for m in model.record.members
-            if is_searching_for_data(model, m) and len(m.tasks) == 1
-        ]
+    searching = _members_that_only_search(model)
     if not model.record.served or not all_members_exited(model, searching):
         return False
     if seed_of(model.record) is not None:
@@ -164,6 +157,20 @@ def all_members_lost(context: Context) -> bool:
         return False
     can_restart_with_data = restart is not None and not restart.member.data_gone
     return not can_restart_with_data
+
+
+def _members_that_only_search(model: Model) -> list[str]:
+    """Return the names of a lost cluster's members whose only task looks for their missing data.
+
+    The cluster stays lost while such tasks run.
+    """
+    if model.phase != "lost":
+        return []
+    return [
+        member.name
+        for member in model.record.members
+        if is_searching_for_data(model, member) and len(member.tasks) == 1
+    ]
 
 
 def any_member_survives(context: Context) -> bool:

@@ -148,12 +148,7 @@ def _update_follower_logs(
 
 def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
     """Use a freshly read list of the stored backups, and report if the newest backup is missing."""
-    # The list should have the backup that is already reported as lost, or else the newest so far.
-    previous_newest = next(backups_with_quorum(context.model), None)
-    expected_name = context.model.checks.lost or (previous_newest.name if previous_newest else "")
-    newest_in_record = backup_notes_of(context.model.record).newest_backup
-    if catalogue.is_missing(newest_in_record):
-        expected_name = newest_in_record
+    expected_name = _expected_newest_backup(context.model, catalogue)
     context = with_catalogue(context, catalogue)
     # The backups' manifests may have safer backup and reseed settings than the record.
     context = context.update(record=with_protections(context.model.record, context.model))
@@ -168,6 +163,17 @@ def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
     return _report_fault(
         _update_checks(context, lost=expected_name), Fault(f"{expected_name} {problem}")
     )
+
+
+def _expected_newest_backup(model: Model, catalogue: Catalogue) -> str:
+    """Return the name of the backup that the freshly read `catalogue` should have, or ""."""
+    previous_newest = next(backups_with_quorum(model), None)
+    newest_in_record = backup_notes_of(model.record).newest_backup
+    if catalogue.is_missing(newest_in_record):
+        return newest_in_record
+    if model.checks.lost:
+        return model.checks.lost  # this backup is already reported as lost
+    return previous_newest.name if previous_newest else ""
 
 
 def reread_catalogue_soon(context: Context) -> Context:

@@ -93,17 +93,22 @@ def handle_backup_drilled(context: Context) -> Context:
     context = with_catalogue(context.update(drills=DrillView(last=drill)), model.backups.catalogue)
     if drill.log_matches is False and model.may_change_record:
         context = distrust_log_after(context, drill.backup)
-    if drill.passed:
-        # The snapshot is intact, but its change log may not be.
-        first_log_failure = drill.log_failure and (
-            previous is None or previous.passed_with_intact_log
-        )
-        return ask_for_backup(context, AFTER_FAILED_DRILL) if first_log_failure else context
-    view = context.model.backups
-    avoided = {**view.avoided_until, backup.member: context.now + AVOID_MEMBER_SECONDS}
-    context = context.update(backups=evolve(view, avoided_until=avoided))
-    first_failure = previous is None or previous.passed
-    return ask_for_backup(context, AFTER_FAILED_DRILL) if first_failure else context
+    if not drill.passed:
+        view = context.model.backups
+        avoided = {**view.avoided_until, backup.member: context.now + AVOID_MEMBER_SECONDS}
+        context = context.update(backups=evolve(view, avoided_until=avoided))
+    if _is_first_failure(drill, previous):
+        return ask_for_backup(context, AFTER_FAILED_DRILL)
+    return context
+
+
+def _is_first_failure(drill: Drill, previous: Drill | None) -> bool:
+    """Return whether this test restore found a bad snapshot or change log, unlike the last one."""
+    if not drill.passed:
+        return previous is None or previous.passed
+    if drill.log_failure:  # the snapshot is intact, but its change log is not
+        return previous is None or previous.passed_with_intact_log
+    return False
 
 
 def handle_drill_outcome(context: Context, command: Command) -> Context:

@@ -69,13 +69,19 @@ def _backup_purpose(model: Model, run: BackupRun) -> str:
     if run.survivor or run.before_restore:
         # The manifest has its own fields for "taken without quorum" and "before restoring keys".
         return ""
-    restore = model.pending_rollback()
-    if restore and restore.point is not None and restore.undo_requested_at is not None:
-        began_at = model.backups.upload_prepared_at
-        # A backup that began after a pending restore asked for one serves to undo that restore.
-        if began_at is not None and began_at >= restore.undo_requested_at:
-            return _undo_purpose(model, restore.point)
+    point = _pending_restore_to_undo(model)
+    if point is not None:
+        return _undo_purpose(model, point)
     return run.reason or purpose.SCHEDULED
+
+
+def _pending_restore_to_undo(model: Model) -> RestorePoint | None:
+    """Return a pending restore's target, if the current backup began after it asked for one."""
+    restore = model.pending_rollback()
+    began_at = model.backups.upload_prepared_at
+    if restore is None or restore.undo_requested_at is None or began_at is None:
+        return None
+    return restore.point if began_at >= restore.undo_requested_at else None
 
 
 def _undo_purpose(model: Model, restore_point: RestorePoint) -> str:

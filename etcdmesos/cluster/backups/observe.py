@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import Catalogue, origin_of
+from etcdmesos.backups.manifest import Catalogue, Manifest, origin_of
 from etcdmesos.cluster.backups.checks import (
     apply_catalogue,
     recheck_after_new_backup,
@@ -18,7 +18,7 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.known_backups import describe_missing_backup
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.backups import BackupRun, BackupStage
+from etcdmesos.cluster.state.backups import BackupRun, BackupStage, BackupView
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.settings import BackupSettings
 from etcdmesos.cluster.state.target_notes import backup_notes_of
@@ -126,24 +126,7 @@ def handle_backup_verified(context: Context) -> Context:
     if of_former_member:  # it is no backup of this cluster, so the schedule stays as it is
         view = evolve(view, run=None if is_current_run else view.run, next_list_at=context.now)
         return save_leftover_upload(context.update(backups=view), manifest.member, manifest.name)
-    fulfilled_requests = view.run.requests if view.run and is_current_run else frozenset()
-    # `before_restore` means that a restore of some keys waits for a backup.  It keeps waiting if
-    # this backup had another purpose, or if a further backup has been requested.
-    restore_needs_backup = view.before_restore and (view.requested or not manifest.before_restore)
-    completed = evolve(
-        view,
-        run=None if is_current_run else view.run,
-        last_started_at=view.upload_prepared_at if is_current_run else None,
-        last_completed_at=context.now,
-        failures=0,
-        failure="",
-        last=manifest,
-        requests=view.requests - fulfilled_requests,
-        before_restore=restore_needs_backup,
-        reason=view.reason if view.requested else "",
-        completed_count=view.completed_count + 1,
-        next_list_at=context.now,
-    )
+    completed = _with_completed_backup(view, manifest, context.now)
     settings = context.model.settings.backups
     due_at = context.now + settings.interval if settings else view.due_at
     taken_without_quorum = manifest.survivor
@@ -152,6 +135,29 @@ def handle_backup_verified(context: Context) -> Context:
     else:
         context = recheck_after_new_backup(context)
     return context.update(backups=evolve(completed, due_at=due_at))
+
+
+def _with_completed_backup(view: BackupView, manifest: Manifest, now: float) -> BackupView:
+    """Return `view` with the backup `manifest` as its latest, and without the requests it met."""
+    is_current_run = _run_has_name(view.run, manifest.name)
+    fulfilled_requests = view.run.requests if view.run and is_current_run else frozenset()
+    # `before_restore` means that a restore of some keys waits for a backup.  It keeps waiting if
+    # this backup had another purpose, or if a further backup has been requested.
+    restore_needs_backup = view.before_restore and (view.requested or not manifest.before_restore)
+    return evolve(
+        view,
+        run=None if is_current_run else view.run,
+        last_started_at=view.upload_prepared_at if is_current_run else None,
+        last_completed_at=now,
+        failures=0,
+        failure="",
+        last=manifest,
+        requests=view.requests - fulfilled_requests,
+        before_restore=restore_needs_backup,
+        reason=view.reason if view.requested else "",
+        completed_count=view.completed_count + 1,
+        next_list_at=now,
+    )
 
 
 def handle_backup_outcome(context: Context, command: c.Command) -> Context:

@@ -125,8 +125,7 @@ def _plan_cancel_message(context: Context) -> Context:
 def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
     """Start a backup once it is due or requested, and a member is fit to send it.
 
-    A snapshot that was saved without quorum (`survivor`) is uploaded first.  Any other backup waits
-    for a comparison of the members' hashes, and for etcd's users to be read.
+    A snapshot that was saved without quorum (`survivor`) is uploaded first.
     """
     model, view = context.model, context.model.backups
     if view.catalogue is None:
@@ -142,6 +141,12 @@ def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
             return context.wake_by(earliest_start)
     if view.survivor is not None:
         return start_snapshot_upload(context, view.survivor, settings)
+    return _plan_backup_of_serving_member(context, settings)
+
+
+def _plan_backup_of_serving_member(context: Context, settings: BackupSettings) -> Context:
+    """Start the backup that is due, once the members are compared and etcd's users are read."""
+    model, view = context.model, context.model.backups
     last_test_write_at = model.write_probe.committed_at or 0.0
     if view.token_refused_at is not None and last_test_write_at <= view.token_refused_at:
         return context  # etcd rejected the auth token; the next test write brings a valid one
@@ -149,13 +154,12 @@ def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
     if member is None:
         return _set_waiting_since(context, None)  # a probe will show when there is one
     since = context.now if view.waiting_since is None else view.waiting_since
-    context, must_wait = wait_for_comparison(context, since)
+    context, awaits_comparison = wait_for_comparison(context, since)
     users_deadline = since + USERS_TIMEOUT_SECONDS
     awaits_users = model.settings.change_log_interval and _known_users(model) is None
     if awaits_users and context.now < users_deadline:
-        context = context.wake_by(users_deadline)
-        must_wait = True
-    if must_wait:
+        return _set_waiting_since(context.wake_by(users_deadline), since)
+    if awaits_comparison:
         return _set_waiting_since(context, since)
     size = estimated_snapshot_size(model, member)
     run = BackupRun(
@@ -241,6 +245,11 @@ def _continue_backup(context: Context, settings: BackupSettings) -> Context:
         return _compare_then_verify(context, run, settings)
     if run.stage is not BackupStage.SENDING:
         return context  # wait for the target's reply, which has its own timeout
+    return _continue_sending(context, run, settings)
+
+
+def _continue_sending(context: Context, run: BackupRun, settings: BackupSettings) -> Context:
+    """Act on the last report of the executor that uploads the backup, or on its silence."""
     member = context.model.record.member_or_leftover_of_task(run.task_id)
     if member is None or context.model.known_dead(run.task_id):
         return fail_backup(context, f"{run.member} has exited")

@@ -51,7 +51,10 @@ def plan_log_listing(context: Context) -> Context:
     corrupt member are marked as suspect, and the cluster serves.
     """
     model, follower = context.model, context.model.follower
-    if not model.settings.change_log_interval or not (unlisted := unlisted_logs(model)):
+    if not model.settings.change_log_interval:
+        return context
+    unlisted = unlisted_logs(model)
+    if not unlisted:
         return context
     newest_folder_is_open = follower.base == follower.cluster.newest_backup
     if not newest_folder_is_open or model.record.suspect_logs:

@@ -7,7 +7,6 @@ is only in the undo backup of the first restore, so the operator must be told it
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import groupby
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.source import Source
@@ -33,11 +32,13 @@ def earlier_restore(
         )
         return has_undo_backup and same_backup and same_moment
 
-    # `groupby` splits the list into runs that match and runs that do not.
-    series_starts = [
-        next(series) for matches, series in groupby(restores, restored_same_data) if matches
-    ]
-    return series_starts[-1] if series_starts else None
+    first_of_series = None
+    for restore in reversed(restores):
+        if restored_same_data(restore):
+            first_of_series = restore
+        elif first_of_series is not None:
+            break  # this restore came before the latest series
+    return first_of_series
 
 
 def repeat_warning(

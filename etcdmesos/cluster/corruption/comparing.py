@@ -100,12 +100,19 @@ def handle_members_hashed(context: Context) -> Context:
         return _finish_without_result(
             context, failures or "the history was compacted in the meantime"
         )
+    return _apply_comparison(context, event, result, voter_names)
+
+
+def _apply_comparison(
+    context: Context, event: MembersHashed, result: Comparison, voter_names: set[str]
+) -> Context:
+    """Store a conclusive `result`.  A member that differs twice in a row is marked corrupt."""
+    model = context.model
     previous = model.comparison
     if previous.cluster_id != event.cluster_id:  # results from before a reseed no longer count
         previous = evolve(previous, last_result=Comparison(), last_agreed={})
-    for name in sorted(
-        previous.last_result.suspect_members - previous.confirmed_corrupt - voter_names
-    ):
+    unconfirmed_suspects = previous.last_result.suspect_members - previous.confirmed_corrupt
+    for name in sorted(unconfirmed_suspects - voter_names):
         # This member differed, but left the cluster before a second comparison could confirm it.
         # It may have been corrupt, so the change log that was read from it cannot be trusted.
         context = distrust_log_read_from(context, name)

@@ -26,23 +26,28 @@ from etcdmesos.cluster.state.model import Context, Model
 def distrust_log_read_from(context: Context, member: str) -> Context:
     """Save which part of the change log may be wrong, because `member` may be corrupt.
 
-    It starts where the member last had the majority's hash.  If that is unknown, it starts at the
-    newest backup with an agreed hash, or else at the oldest backup.  Nothing is saved if that whole
-    part was read from other members.
+    Nothing is saved if that whole part was read from other members.
     """
-    model = context.model
+    suspect = _log_since_last_agreement(context.model, member)
+    if context.model.follower.may_have_read(member, suspect.after):
+        return _save_suspect_log(context, evolve(suspect, member=member))
+    return context
+
+
+def _log_since_last_agreement(model: Model, member: str) -> SuspectLog:
+    """Return the part of the change log since `member` last had the majority's hash.
+
+    If that is unknown, start at the newest backup with an agreed hash, or else at the oldest one.
+    """
     cluster_id = model.record.cluster_id
-    suspect = SuspectLog(cluster_id=cluster_id, after=0, since=0.0)  # the whole log
     if model.comparison.cluster_id == cluster_id and member in model.comparison.last_agreed:
         revision, agreed_at = model.comparison.last_agreed[member]
-        suspect = evolve(suspect, after=revision, since=model.unix_time(agreed_at))
-    elif backups := current_backups(model):
-        oldest = backups[-1]
-        suspect = _log_after(next((backup for backup in backups if backup.data_hash), oldest))
-    read_from_member = model.follower.may_have_read(member, suspect.after)
-    return (
-        _save_suspect_log(context, evolve(suspect, member=member)) if read_from_member else context
-    )
+        return SuspectLog(cluster_id=cluster_id, after=revision, since=model.unix_time(agreed_at))
+    backups = current_backups(model)
+    if not backups:
+        return SuspectLog(cluster_id=cluster_id, after=0, since=0.0)  # the whole log
+    oldest = backups[-1]
+    return _log_after(next((backup for backup in backups if backup.data_hash), oldest))
 
 
 def distrust_log_after(context: Context, backup: str) -> Context:

@@ -28,6 +28,7 @@ from etcdmesos.cluster.state.commands import Command, Defragment, DisarmAlarm
 from etcdmesos.cluster.state.defrag import DefragRun
 from etcdmesos.cluster.state.events import CommandDone, MemberDefragmented
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import Member
 from etcdmesos.statemachine.context import event_of
 
 AUTO_RUN_INTERVAL_SECONDS = 600.0
@@ -153,12 +154,7 @@ def _defragment_next_member(context: Context, run: DefragRun, state: Assessment)
     if not remaining:
         return None
     followers = [m for m in remaining if m.id != state.leader]
-    # Skip a member that is sending a backup.  Its defragmentation would wait for the whole snapshot
-    # to be sent, and the member would answer no client in the meantime.
-    backup = context.model.backups.run
-    backup_source = backup.member if backup and backup.stage is not BackupStage.VERIFYING else ""
-    candidates = followers or remaining
-    member = next((m for m in candidates if m.name != backup_source), None)
+    member = _first_not_sending_backup(context.model, followers or remaining)
     if member is None:
         return context
     repair_is_due = isinstance(next_change(context.model, state, context.now), Repair)
@@ -171,6 +167,17 @@ def _defragment_next_member(context: Context, run: DefragRun, state: Assessment)
     return gate.defragment(context, member, run.revision)
 
 
+def _first_not_sending_backup(model: Model, candidates: list[Member]) -> Member | None:
+    """Return the first of `candidates` that is not sending a backup, or None.
+
+    The sender's defragmentation would wait for the whole snapshot to be sent, and the member would
+    answer no client in the meantime.
+    """
+    backup = model.backups.run
+    sender = backup.member if backup and backup.stage is not BackupStage.VERIFYING else ""
+    return next((member for member in candidates if member.name != sender), None)
+
+
 def _disarm_nospace(context: Context, run: DefragRun, state: Assessment) -> Context:
     """Disarm the next NOSPACE alarm, or finish the run if none is left.
 
@@ -179,13 +186,11 @@ def _disarm_nospace(context: Context, run: DefragRun, state: Assessment) -> Cont
     raised = [a for a in state.alarms if a.kind == NOSPACE and a not in run.disarmed]
     if not raised:
         return _finish_successfully(context, run)
-    still_full = next(
-        (result for result in run.done if result.quota and result.after >= result.quota), None
-    )
-    if still_full is not None:
-        sizes = {"size": mebibytes(still_full.after), "quota": mebibytes(still_full.quota)}
-        quota_reached = Reason(Code.QUOTA_STILL_REACHED, member=still_full.member, **sizes)
-        return _finish_run(context, run, quota_reached, failed=True)
+    for result in run.done:
+        if result.quota and result.after >= result.quota:
+            sizes = {"size": mebibytes(result.after), "quota": mebibytes(result.quota)}
+            quota_reached = Reason(Code.QUOTA_STILL_REACHED, member=result.member, **sizes)
+            return _finish_run(context, run, quota_reached, failed=True)
     members = voters(context.model.record)
     # Prefer the leader.  The record lacks it if the scheduler did not add that member.
     via_member = next((m for m in members if m.id == state.leader), members[0])

@@ -192,13 +192,20 @@ def _without_writes(model: Model, now: float) -> State:
         return State.UNKNOWN
     not_judged = {m.name for m in members if _too_early_to_judge(model, m, now)}
     may_have_quorum = has_quorum(len(with_leader | inaccessible | not_judged), len(members))
-    failing_for = 0.0 if write_probe.failing_since is None else now - write_probe.failing_since
-    # One failed test write may only mean that the member it went through hangs.
-    writes_keep_failing = write_probe.tries > 1 and failing_for > model.settings.probe_patience
     was_already_down = model.availability.state is State.DOWN
-    if not may_have_quorum or writes_keep_failing or was_already_down:
+    if not may_have_quorum or _test_writes_keep_failing(model, now) or was_already_down:
         return State.DOWN
     return State.UNKNOWN
+
+
+def _test_writes_keep_failing(model: Model, now: float) -> bool:
+    """Return whether several test writes have failed, for longer than the probe timeout.
+
+    One failed test write may only mean that the member it went through hangs.
+    """
+    write_probe = model.write_probe
+    failing_for = 0.0 if write_probe.failing_since is None else now - write_probe.failing_since
+    return write_probe.tries > 1 and failing_for > model.settings.probe_patience
 
 
 def _state_began_at(model: Model, state: State, now: float) -> float:
@@ -209,16 +216,19 @@ def _state_began_at(model: Model, state: State, now: float) -> float:
     if state is State.DOWN:
         return writes_stopped_at(model, now)
     if state is State.AT_RISK and model.availability.state is State.HEALTHY:
-        # The risk began when the first failed member last answered.  Ignore an answer from before
-        # the healthy period, or from longer ago than it takes to detect a failure.
-        silent = (m for m in failed_voters(model, now) if seconds_silent(model, m, now))
-        last_answer_times = (model.member_view(member.name).latest_at for member in silent)
-        earliest = max(model.availability.since, now - detection_seconds(model))
-        return min(
-            (answered_at for answered_at in last_answer_times if answered_at >= earliest),
-            default=now,
-        )
+        return _first_failure_at(model, now)
     return now
+
+
+def _first_failure_at(model: Model, now: float) -> float:
+    """Return when the first voter to fail in a healthy cluster last answered, or else `now`.
+
+    Ignore an answer from before the healthy period, or older than it takes to detect a failure.
+    """
+    silent = (m for m in failed_voters(model, now) if seconds_silent(model, m, now))
+    last_answer_times = (model.member_view(member.name).latest_at for member in silent)
+    earliest = max(model.availability.since, now - detection_seconds(model))
+    return min((at for at in last_answer_times if at >= earliest), default=now)
 
 
 # The availability of single members

@@ -28,11 +28,7 @@ def measure_performance(
     defragmenting or sending a snapshot.
     """
     view = model.member_view(member.name)
-    peers = [
-        peer
-        for other in voters(model.record)
-        if other.name != member.name and (peer := fresh_view(model, other, now)) is not None
-    ]
+    peers = _fresh_peer_views(model, member, now)
     defragments = probe.health.defragmenting or is_being_defragmented(model, member)
     busy = defragments or _sends_snapshot(model, member, probe.health)
 
@@ -51,6 +47,13 @@ def measure_performance(
 
     stalled_since = None if defragments else _stalled_since(view, probe.health, peers, now)
     return MemberView(stalled_since=stalled_since, disk=disk, responses=responses)
+
+
+def _fresh_peer_views(model: Model, member: Member, now: float) -> list[MemberView]:
+    """Return the probe results of the voters other than `member` that have answered recently."""
+    others = (voter for voter in voters(model.record) if voter.name != member.name)
+    views = (fresh_view(model, voter, now) for voter in others)
+    return [view for view in views if view is not None]
 
 
 def _sends_snapshot(model: Model, member: Member, health: MemberHealth) -> bool:

@@ -104,7 +104,7 @@ def _quorum_has_exited(model: Model) -> bool:
 
 
 def _plan_test_write(context: Context) -> Context:
-    """Send a test write if one is due.  Each retry goes through the next eligible voter."""
+    """Send a test write if one is due, and a voter may accept it."""
     model = context.model
     write_probe = model.write_probe
     if model.under_way(ProbeProgress):
@@ -114,17 +114,20 @@ def _plan_test_write(context: Context) -> Context:
         return context
     if context.now < write_probe.next_probe_at:
         return context.wake_by(write_probe.next_probe_at)
-    performance = assess(model, context.now).performance
+    return context.ask(_next_test_write(model, eligible, context.now))
+
+
+def _next_test_write(model: Model, eligible: list[Member], now: float) -> ProbeProgress:
+    """Choose a test write's member and timeout.  Each retry goes through the next member."""
+    performance = assess(model, now).performance
     fast_members = [m for m in eligible if performance.keeps_up(m.name)]
     # If all are slow, begin with the leader, where a write waits for the fewest fsyncs.
     candidates = fast_members or sorted(eligible, key=lambda m: not _is_leader(model, m))
-    member = candidates[write_probe.tries % len(candidates)]
+    member = candidates[model.write_probe.tries % len(candidates)]
     # With the usual timeout, a cluster that commits every write slowly would seem to be down.
     leader_is_slow = any(_is_leader(model, m) for m in eligible if m not in fast_members)
     use_long_timeout = leader_is_slow or bool(performance.stalling_disks)
-    return context.ask(
-        ProbeProgress(member=member.name, patient=use_long_timeout, **member.connection_args)
-    )
+    return ProbeProgress(member=member.name, patient=use_long_timeout, **member.connection_args)
 
 
 def _is_leader(model: Model, member: Member) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.backups.manifest import origin_in, origin_of
+from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
 from etcdmesos.backups.retention import GENERATIONS_KEPT
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.state.commands import DeleteBackup, SendMessage
@@ -48,22 +48,24 @@ def _check_deletion(model: Model, name: str) -> None:
     to_delete = next((backup for backup in own_backups if backup.name == name), None)
     if to_delete is None:
         return  # the backup was never finished
-    # Each reseed or restore starts a generation.  The recent ones must keep their newest backup.
-    later_generations = {
-        backup.generation for backup in own_backups if backup.generation > to_delete.generation
-    }
-    # Backups of the cluster and snapshots of former members are compared separately.
-    others_of_kind = (
-        backup
-        for backup in own_backups
-        if backup != to_delete and backup.leftover == to_delete.leftover
-    )
-    same_generation = (
-        backup for backup in others_of_kind if backup.generation == to_delete.generation
-    )
-    is_recent = len(later_generations) < GENERATIONS_KEPT
-    if is_recent and all(backup.revision < to_delete.revision for backup in same_generation):
+    if _is_last_of_recent_generation(to_delete, own_backups):
         raise InvariantBroken("the last backup before a reseed or restore would be deleted")
+
+
+def _is_last_of_recent_generation(backup: Manifest, backups: list[Manifest]) -> bool:
+    """Return whether `backup` is the newest of its generation, and that generation is recent.
+
+    Each reseed or restore starts a generation.  Backups of the cluster and snapshots of former
+    members (`leftover`) are compared separately.
+    """
+    later_generations = {
+        other.generation for other in backups if other.generation > backup.generation
+    }
+    if len(later_generations) >= GENERATIONS_KEPT:
+        return False
+    same_kind = (other for other in backups if other.leftover == backup.leftover)
+    same_generation = (other for other in same_kind if other.generation == backup.generation)
+    return all(other.revision < backup.revision for other in same_generation if other != backup)
 
 
 def _check_backup_command(model: Model, command: Backup | CancelBackup) -> None:

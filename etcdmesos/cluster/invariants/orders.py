@@ -156,30 +156,43 @@ def _check_rollback(before: Model, after: Model) -> None:
 def _check_seed(before: Model, after: Model) -> None:
     """Raise InvariantBroken if a reseed starts its new cluster while the old one could serve.
 
-    This checks the step that saves the seed, the new cluster's first member.  If the reseed is
-    marked `proven`, the voters that may still serve must be fewer than a quorum.  Otherwise each
-    such voter must be unreachable, and the reseed must be allowed without proof (`unproven`).
+    This checks the step that saves the seed, the new cluster's first member.
     """
     reseed = after.record.reseed
     previous = before.record.reseed
     if reseed is None or reseed.stage is not ReseedStage.SEEDING:
         return
-    if previous is not None and previous.generation == reseed.generation:
-        if previous.stage is ReseedStage.SEEDING and previous.seed != reseed.seed:
+    if (
+        previous is not None
+        and previous.generation == reseed.generation
+        and previous.stage is ReseedStage.SEEDING
+    ):
+        if previous.seed != reseed.seed:
             raise InvariantBroken("one generation would have two seed members")
-        if previous.stage is ReseedStage.SEEDING:
-            return  # an earlier step saved this seed
+        return  # an earlier step saved this seed
     if not before.store.loaded:
         return  # the record was just loaded, so another scheduler chose this seed
     _check_seed_is_newest(after, reseed)
-    may_serve = [name for name in _possible_voters(after.record) if not _cannot_serve(after, name)]
-    if reseed.proven and _are_a_majority(set(may_serve), after.record):
-        raise InvariantBroken("the reseed is marked as proven, but the old quorum may still serve")
-    # `proven` is a result, and `unproven` a permission, so they are not opposites.
+    _check_old_cluster_stopped(after, reseed)
+
+
+def _check_old_cluster_stopped(model: Model, reseed: Reseed) -> None:
+    """Raise InvariantBroken if voters of the old cluster may serve beside the reseeded one.
+
+    If the reseed is marked `proven`, such voters must be fewer than a quorum.  Otherwise each must
+    be unreachable, and the reseed must be allowed without proof.
+    """
+    may_serve = [name for name in _possible_voters(model.record) if not _cannot_serve(model, name)]
+    if reseed.proven:
+        if _are_a_majority(set(may_serve), model.record):
+            raise InvariantBroken(
+                "the reseed is marked as proven, but the old quorum may still serve"
+            )
+        return
+    allowed_without_proof = reseed.unproven
     for name in may_serve:
-        if reseed.proven or (reseed.unproven and _is_unreachable(after, name)):
-            continue
-        raise InvariantBroken(f"an unproven reseed would start while {name} may still serve")
+        if not (allowed_without_proof and _is_unreachable(model, name)):
+            raise InvariantBroken(f"an unproven reseed would start while {name} may still serve")
 
 
 def _check_seed_is_newest(model: Model, reseed: Reseed) -> None:
@@ -192,17 +205,21 @@ def _check_seed_is_newest(model: Model, reseed: Reseed) -> None:
     if named_by_operator or from_backup or reseed.chosen is None:
         return
     for member in model.record.members:
-        report = model.reports.get(member.tasks[-1].id) if member.tasks else None
-        if report is None or report.snapshot is None or model.has_exited(member):
-            continue
-        is_of_this_reseed = report.generation == reseed.generation
-        is_current = is_of_this_reseed and report.cluster_id == model.record.cluster_id
-        if (
-            is_current
-            and report.snapshot.committed_revision > reseed.chosen.revision
-            and _task_is_running(model, member)
-        ):
+        if _has_newer_snapshot(model, member, reseed) and _task_is_running(model, member):
             raise InvariantBroken(f"the seed member would have older data than {member.name}")
+
+
+def _has_newer_snapshot(model: Model, member: Member, reseed: Reseed) -> bool:
+    """Return whether a live `member` has reported a newer snapshot than `reseed` has chosen."""
+    assert reseed.chosen is not None
+    report = model.reports.get(member.tasks[-1].id) if member.tasks else None
+    if report is None or report.snapshot is None or model.has_exited(member):
+        return False
+    return (
+        report.generation == reseed.generation
+        and report.cluster_id == model.record.cluster_id
+        and report.snapshot.committed_revision > reseed.chosen.revision
+    )
 
 
 def _task_is_running(model: Model, member: Member) -> bool:
@@ -245,9 +262,8 @@ def _cannot_serve(model: Model, name: str) -> bool:
     reseed = model.record.reseed
     if member is None or reseed is None or not member.tasks:
         return False
-    if all(
-        (status := model.tasks.get(task.id)) is not None and status.dead for task in member.tasks
-    ):
+    task_statuses = (model.tasks.get(task.id) for task in member.tasks)
+    if all(status is not None and status.dead for status in task_statuses):
         return True
     report = model.reports.get(member.tasks[-1].id)
     return (

@@ -28,8 +28,7 @@ def check_restore(before: Model, step: Step[Model, Record]) -> None:
 def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
     """Raise InvariantBroken if `member` would start from the wrong data.
 
-    A cluster must never start empty if it has served before, or is to be restored from a backup.  A
-    member may restart with its own data, but not while a restore prepares the new cluster.
+    A member may restart with its own data, but not while a restore prepares the new cluster.
     """
     restore = record.restore
     restarts_with_data = bool(spec.data_from)
@@ -38,15 +37,8 @@ def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
             raise InvariantBroken("a member would restart with its data during a restore")
         return
     if restore is None:
-        bootstraps = member.initial_state == "new"
-        if bootstraps and record.served:
-            raise InvariantBroken(
-                "a cluster that has served would be bootstrapped again without data"
-            )
-        # The data is to be restored or adopted, or an earlier cluster with this name has left some.
-        expects_data = record.starts_from is not Origin.EMPTY or record.unended_backups
-        if bootstraps and expects_data:
-            raise InvariantBroken("an empty cluster would replace the expected cluster")
+        if member.initial_state == "new":
+            _check_empty_bootstrap(record)
         return
     if restore.stage is not RestoreStage.FETCHING or len(record.members) != 1:
         raise InvariantBroken("a restore must be saved first, and must launch only one member")
@@ -55,30 +47,39 @@ def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
         raise InvariantBroken("a member would be launched empty instead of from the backup")
 
 
-def _check_restore_start(before: Record, model: Model) -> None:
-    """Raise InvariantBroken if a restore begins too early, or reuses a generation number.
+def _check_empty_bootstrap(record: Record) -> None:
+    """Raise InvariantBroken if the cluster must not start empty: it has served, or expects data."""
+    if record.served:
+        raise InvariantBroken("a cluster that has served would be bootstrapped again without data")
+    # The data is to be restored or adopted, or an earlier cluster with this name has left some.
+    if record.starts_from is not Origin.EMPTY or record.unended_backups:
+        raise InvariantBroken("an empty cluster would replace the expected cluster")
 
-    All members of the lost cluster must have exited when the restore is first saved, because a live
-    one could have newer data.
-    """
+
+def _check_restore_start(before: Record, model: Model) -> None:
+    """Raise InvariantBroken if a restore begins too early, or reuses a generation number."""
     record = model.record
     if record.restore is None:
         return
-    if before.restore is None or before.restore.stage is RestoreStage.FAILED:
-        alive = [
-            member.name
-            for member in record.lost_members
-            if member.tasks and not model.has_exited(member)
-        ]
-        # Each scheduler that takes over has a new epoch.  It cannot know yet who is alive.
-        just_took_over = before.epoch != record.epoch
-        if record.restore.stage is not RestoreStage.FAILED and (alive or just_took_over):
-            raise InvariantBroken(
-                f"a restore would start while {', '.join(alive) or 'others'} may be alive"
-            )
+    was_active = before.restore is not None and before.restore.stage is not RestoreStage.FAILED
+    is_active = record.restore.stage is not RestoreStage.FAILED
+    if is_active and not was_active:
+        _check_lost_members_exited(before, model)
     generation = record.restore.generation  # 0 before the first attempt
     if generation and generation <= record.generation:
         raise InvariantBroken("a restore attempt would not use a new generation")
+
+
+def _check_lost_members_exited(before: Record, model: Model) -> None:
+    """Raise InvariantBroken if a member of the lost cluster may be alive, and have newer data."""
+    record = model.record
+    alive = [m.name for m in record.lost_members if m.tasks and not model.has_exited(m)]
+    # Each scheduler that takes over has a new epoch.  It cannot know yet who is alive.
+    just_took_over = before.epoch != record.epoch
+    if alive or just_took_over:
+        raise InvariantBroken(
+            f"a restore would start while {', '.join(alive) or 'others'} may be alive"
+        )
 
 
 def check_restore_command(model: Model, restore: Restore, command: ReseedOrder) -> None:

@@ -31,8 +31,8 @@ from etcdmesos.cluster.state.commands import (
     StopWrites,
     Teardown,
 )
-from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Record, Role
+from etcdmesos.cluster.state.model import MemberView, Model
+from etcdmesos.cluster.state.record import Member, Record, Role
 from etcdmesos.errors import InvariantBroken
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.mesos.tasks import Task
@@ -63,6 +63,22 @@ def check_invariants(before: Model, step: Step[Model, Record]) -> None:
     """Raise InvariantBroken if `step`, taken from the model `before`, would break an invariant."""
     if not step.commands and step.model.record is before.record:
         return  # the step sends nothing and saves nothing
+    _check_commands_allowed(before, step)
+    _check_kills(before, step)
+    _check_reconfiguration(step)
+    _check_defragmentation(step)
+    _check_launches(before, step)
+    _check_member_limits(before, step)
+    _check_volumes(step)
+    check_executor_commands(before, step)
+    check_backups(step)
+    check_restore(before, step)
+    if before.store.loaded:  # otherwise the previous record may never have been saved
+        _check_counters(before.record, step.model.record)
+
+
+def _check_commands_allowed(before: Model, step: Step[Model, Record]) -> None:
+    """Raise InvariantBroken if `step` sends a command that the scheduler's state forbids."""
     changes = [command for command in step.commands if isinstance(command, CHANGING_COMMANDS)]
     model = step.model
     if changes and not (model.may_change_record and model.mesos.subscribed):
@@ -76,17 +92,6 @@ def check_invariants(before: Model, step: Step[Model, Record]) -> None:
     uninstalls = any(isinstance(command, Teardown | DeleteRecord) for command in step.commands)
     if uninstalls and not (model.store.loaded and model.record.uninstalling):
         raise InvariantBroken("the cluster would be uninstalled before that step is saved")
-    _check_kills(before, step)
-    _check_reconfiguration(step)
-    _check_defragmentation(step)
-    _check_launches(before, step)
-    _check_member_limits(before, step)
-    _check_volumes(step)
-    check_executor_commands(before, step)
-    check_backups(step)
-    check_restore(before, step)
-    if before.store.loaded:  # otherwise the previous record may never have been saved
-        _check_counters(before.record, step.model.record)
 
 
 def changes_the_cluster(change: Command, record: Record) -> bool:
@@ -103,11 +108,7 @@ def changes_the_cluster(change: Command, record: Record) -> bool:
 
 
 def _check_kills(before: Model, step: Step[Model, Record]) -> None:
-    """Raise InvariantBroken if `step` kills a member that the cluster needs.
-
-    A voter that serves may be killed only for its restart, one at a time, and while all others
-    serve.
-    """
+    """Raise InvariantBroken if `step` kills a member that the cluster needs."""
     model = step.model
     record = step.model.record
     killed_ids = {command.task_id for command in step.commands if isinstance(command, Kill)}
@@ -119,45 +120,54 @@ def _check_kills(before: Model, step: Step[Model, Record]) -> None:
     if record.uninstalling or not record.served or record.reseed or record.restore:
         return  # the cluster is being removed, bootstrapped or replaced
     serving_ids = _serving_voter_ids(model)
-    newly_killed = (
-        task_id
-        for task_id in killed_ids - before.pending_kills.keys()
-        if task_id not in model.etcd_down  # its etcd does not run anyway
-    )
-    for member in filter(None, map(record.member_of_task, newly_killed)):
-        if READS_ONLY_KEY in member.launch_config:
-            continue  # its task runs no etcd
-        report = certificate_report(model, member)
-        restart_planned = bool(member.renewal)
-        if restart_planned and report is not None and report.expiry.usable_until < report.clock:
-            continue  # its certificate has expired by its own clock, so it cannot serve
-        others = [voter for voter in voters(record) if voter != member]
-        others_serve = all(
-            voter.id in serving_ids and not model.is_being_killed(voter) for voter in others
-        )
-        others_are_a_quorum = has_quorum(len(others), len(others) + 1)
-        if not (restart_planned and others_serve and others_are_a_quorum):
+    for task_id in killed_ids - before.pending_kills.keys():
+        if task_id in model.etcd_down:
+            continue  # its etcd does not run anyway
+        member = record.member_of_task(task_id)
+        if member is not None and not _may_be_killed(model, member, serving_ids):
             raise InvariantBroken(f"{member.name} would be killed, but the cluster needs it")
+
+
+def _may_be_killed(model: Model, member: Member, serving_ids: set[str]) -> bool:
+    """Return whether the cluster can spare the task of `member`.
+
+    A voter that serves may be killed only for its restart, one at a time, and while all others
+    serve.
+    """
+    if READS_ONLY_KEY in member.launch_config:
+        return True  # its task runs no etcd
+    report = certificate_report(model, member)
+    restart_planned = bool(member.renewal)
+    if not restart_planned:
+        return False
+    if report is not None and report.expiry.usable_until < report.clock:
+        return True  # its certificate has expired by its own clock, so it cannot serve
+    others = [voter for voter in voters(model.record) if voter != member]
+    others_serve = all(
+        voter.id in serving_ids and not model.is_being_killed(voter) for voter in others
+    )
+    return others_serve and has_quorum(len(others), len(others) + 1)
 
 
 def _check_volumes(step: Step[Model, Record]) -> None:
     """Raise InvariantBroken if `step` destroys a volume that is in use or may hold unique data."""
     record = step.model.record
+    if record.uninstalling:
+        return
     protected = {member.name for member in (*record.members, *record.lost_members) if member.volume}
     # Leftovers are former members whose data is kept until it is released.
     protected |= {leftover.name for leftover in record.leftovers if not leftover.released}
     for command in step.commands:
-        if isinstance(command, DestroyVolumes):
-            # A volume's ID begins with the name of its member.
-            owners = {volume_id(volume).partition(".")[0] for volume in command.volumes}
-            if owners & protected and not record.uninstalling:
-                raise InvariantBroken("the volume of a member in the record would be destroyed")
-            maybe_needed = {
-                volume.member for volume in record.volumes_left if not volume.disposable
-            }
-            all_members_dead = record.served and all(map(step.model.has_exited, record.members))
-            if owners & maybe_needed and all_members_dead and not record.uninstalling:
-                raise InvariantBroken("a volume that may have the only copy would be destroyed")
+        if not isinstance(command, DestroyVolumes):
+            continue
+        # A volume's ID begins with the name of its member.
+        owners = {volume_id(volume).partition(".")[0] for volume in command.volumes}
+        if owners & protected:
+            raise InvariantBroken("the volume of a member in the record would be destroyed")
+        maybe_needed = {volume.member for volume in record.volumes_left if not volume.disposable}
+        all_members_dead = record.served and all(map(step.model.has_exited, record.members))
+        if all_members_dead and owners & maybe_needed:
+            raise InvariantBroken("a volume that may have the only copy would be destroyed")
 
 
 def _check_reconfiguration(step: Step[Model, Record]) -> None:
@@ -205,28 +215,40 @@ def _check_defragmentation(step: Step[Model, Record]) -> None:
 def _serving_voter_ids(model: Model) -> set[str]:
     """Return the IDs of the voters that answered their last probe and agree on the leader.
 
-    The result is empty unless they are a quorum.  Members that the record or any alarm calls
-    corrupt are left out, and so are members that have stopped applying writes.
+    The result is empty unless they are a quorum.  Corrupt and stuck members are then left out.
     """
     alive = [member for member in voters(model.record) if not model.has_exited(member)]
-    views = [
-        view for member in alive if (view := model.member_view(member.name)).latest is not None
-    ]
-    newest_at = max((view.latest_at for view in views), default=0.0)
+    views = [model.member_view(member.name) for member in alive]
+    answered = [view for view in views if view.latest is not None]
+    agreeing_ids = _largest_group_with_one_leader(model, answered)
+    if not has_quorum(len(agreeing_ids), len(voters(model.record))):
+        return set()
+    return agreeing_ids - _corrupt_or_stuck_ids(model, answered)
+
+
+def _largest_group_with_one_leader(model: Model, answered: list[MemberView]) -> set[str]:
+    """Return the IDs of the largest group of serving members that name the same leader and term."""
+    newest_at = max((view.latest_at for view in answered), default=0.0)
     ids_by_leader: dict[tuple[str, int], set[str]] = {}
-    corrupt_ids = {member.id for member in model.record.members if member.corrupt}
-    for view in views:
+    for view in answered:
         health = view.latest
         assert health is not None
-        corrupt_ids |= {alarm.member_id for alarm in health.alarms if alarm.kind == CORRUPT}
-        is_stale = newest_at - view.latest_at > FRESH_INTERVALS * model.settings.probe_interval
-        if view.failing_since is None and not is_stale and serves(model.record, health):
+        is_fresh = newest_at - view.latest_at <= FRESH_INTERVALS * model.settings.probe_interval
+        if view.failing_since is None and is_fresh and serves(model.record, health):
             ids_by_leader.setdefault((health.leader, health.term), set()).add(health.member_id)
-    largest_group = max(ids_by_leader.values(), key=len, default=set())
-    if not has_quorum(len(largest_group), len(voters(model.record))):
-        return set()
-    stuck = (view.latest for view in views if view.stalled_for >= model.settings.stuck_after)
-    return largest_group - corrupt_ids - {health.member_id for health in stuck if health}
+    return max(ids_by_leader.values(), key=len, default=set())
+
+
+def _corrupt_or_stuck_ids(model: Model, answered: list[MemberView]) -> set[str]:
+    """Return the members that the record or an alarm calls corrupt, or that apply no writes."""
+    member_ids = {member.id for member in model.record.members if member.corrupt}
+    for view in answered:
+        health = view.latest
+        assert health is not None
+        member_ids |= {alarm.member_id for alarm in health.alarms if alarm.kind == CORRUPT}
+        if view.stalled_for >= model.settings.stuck_after:
+            member_ids.add(health.member_id)
+    return member_ids
 
 
 def _check_launches(before: Model, step: Step[Model, Record]) -> None:
@@ -234,36 +256,36 @@ def _check_launches(before: Model, step: Step[Model, Record]) -> None:
     launched = [
         task for command in step.commands if isinstance(command, Launch) for task in command.tasks
     ]
-    if launched and step.save is None:
+    if not launched:
+        return
+    if step.save is None:
         raise InvariantBroken("a task would be launched without saving the record")
     for task in launched:
         if step.model.record.leftover_of_task(task.id) is not None:
-            spec = MemberSpec.from_json(task.data)
-            # A former member's task must be new, and must keep the data without starting etcd.
-            # `restores` makes the executor wait for commands instead of starting etcd.
-            only_keeps_data = spec.restores and spec.data_from
-            if not only_keeps_data or before.record.member_or_leftover_of_task(task.id):
-                raise InvariantBroken(f"{spec.name} is not a member, but would start etcd")
+            _check_leftover_launch(before.record, task)
             continue
         # If the previous record was not loaded, it was never saved, so its tasks were not launched.
         if before.store.loaded and before.record.member_of_task(task.id) is not None:
             raise InvariantBroken(f"{task.id} would be launched a second time")
-        if step.save is not None and step.save.member_of_task(task.id) is None:
+        if step.save.member_of_task(task.id) is None:
             raise InvariantBroken(f"{task.id} would be launched, but is not in the record")
         _check_task_data(before, step.model, task)
+
+
+def _check_leftover_launch(before: Record, task: Task) -> None:
+    """Raise InvariantBroken unless a former member's `task` is new, and only keeps its data."""
+    spec = MemberSpec.from_json(task.data)
+    # `restores` makes the executor wait for commands instead of starting etcd.
+    only_keeps_data = spec.restores and spec.data_from
+    if not only_keeps_data or before.member_or_leftover_of_task(task.id):
+        raise InvariantBroken(f"{spec.name} is not a member, but would start etcd")
 
 
 def _check_member_limits(before: Model, step: Step[Model, Record]) -> None:
     """Raise InvariantBroken if the record has too many members, in total or on one agent."""
     record = step.model.record
     settings = step.model.settings
-    # One extra member is allowed during a replacement.  A joining external member counts as a
-    # replacement, although no member is marked as leaving yet.
-    external_is_joining = any(
-        member.outside is not None and member.role is Role.LEARNER for member in record.members
-    )
-    replacing = external_is_joining or any(member.leaving for member in record.members)
-    max_members = record.target_size + (1 if replacing else 0)
+    max_members = _member_limit(record)
     # An abandoned restore puts back the members that it was going to replace.
     previous_members = before.record.members or before.record.lost_members
     if before.store.loaded and len(record.members) > max(max_members, len(previous_members)):
@@ -271,6 +293,17 @@ def _check_member_limits(before: Model, step: Step[Model, Record]) -> None:
     agents = [member.agent_id for member in record.members if member.outside is None]
     if settings.single_instance_per_agent and len(set(agents)) < len(agents):
         raise InvariantBroken("two members would run on one agent")
+
+
+def _member_limit(record: Record) -> int:
+    """Return how many members are allowed: the target size, plus one during a replacement."""
+    # A joining external member counts as a replacement, although none is marked as leaving yet.
+    external_is_joining = any(
+        member.outside is not None and member.role is Role.LEARNER for member in record.members
+    )
+    if external_is_joining or any(member.leaving for member in record.members):
+        return record.target_size + 1
+    return record.target_size
 
 
 def _check_task_data(before: Model, after: Model, task: Task) -> None:
@@ -286,14 +319,15 @@ def _check_task_data(before: Model, after: Model, task: Task) -> None:
             raise InvariantBroken(f"{spec.name} has never run, but would start on old data")
         return
     earlier_tasks = list(member.tasks[:-1])
-    if before.store.loaded and (known := before.record.member(member.name)) is not None:
-        earlier_tasks += known.tasks
-    # If an earlier task runs on this machine under another agent ID, the new executor notices.
-    on_same_agent = [old.id for old in earlier_tasks if old.agent_id == task.agent_id]
-    if not all(
-        before.known_dead(task_id) or after.known_dead(task_id) for task_id in on_same_agent
-    ):
-        raise InvariantBroken(f"{spec.name} would have two tasks")
+    previous = before.record.member(member.name) if before.store.loaded else None
+    if previous is not None:
+        earlier_tasks += previous.tasks
+    for earlier in earlier_tasks:
+        if earlier.agent_id != task.agent_id:
+            continue  # if it runs on this machine under another agent ID, the new executor notices
+        has_exited = before.known_dead(earlier.id) or after.known_dead(earlier.id)
+        if not has_exited:
+            raise InvariantBroken(f"{spec.name} would have two tasks")
     if not spec.data_from:
         raise InvariantBroken(f"{spec.name} has run before, but would start without its data")
 

@@ -70,7 +70,9 @@ def stop_etcd_and_read_revision(context: Context, leftover: Leftover) -> Context
     snapshot = snapshot_of(model, leftover)
     if stopped_report is None:
         return _stop_etcd(context, leftover)
-    if snapshot is not None and not leftover.cluster_id:
+    if snapshot is None:
+        return _ask_for_snapshot(context, leftover, stopped_report)
+    if not leftover.cluster_id:
         # The record did not know this data, so only the report shows which cluster wrote it.
         if not assess(model, context.now).serving:
             return context
@@ -78,15 +80,21 @@ def stop_etcd_and_read_revision(context: Context, leftover: Leftover) -> Context
         # Data from another cluster shares no revision with the current one.
         shared_up_to = snapshot.revision if stopped_report.cluster_id == record.cluster_id else 0
         leftover = evolve(leftover, cluster_id=stopped_report.cluster_id, base=shared_up_to)
-    if snapshot is not None:
-        # A leader of a later term may have replaced uncommitted writes, so less may be shared.
-        last_term = stopped_report.last_term or stopped_report.term
-        shared_up_to = shared_revision(leftover.base, leftover.tail, last_term)
-        measured = evolve(
-            leftover, base=shared_up_to, revision=snapshot.revision, failure="", launches=0
-        )
-        return with_leftovers(context, measured)
-    # etcd is stopped, but there is no snapshot yet.  MeasureCopy asks for one.
+    # A leader of a later term may have replaced uncommitted writes, so less may be shared.
+    last_term = stopped_report.last_term or stopped_report.term
+    shared_up_to = shared_revision(leftover.base, leftover.tail, last_term)
+    measured = evolve(
+        leftover, base=shared_up_to, revision=snapshot.revision, failure="", launches=0
+    )
+    return with_leftovers(context, measured)
+
+
+def _ask_for_snapshot(
+    context: Context, leftover: Leftover, stopped_report: orders.Report
+) -> Context:
+    """Ask for a snapshot of a former member's stopped etcd, and save why the last try failed."""
+    model = context.model
+    record = model.record
     resend_after = model.settings.order_again
     if failure := command_failure(stopped_report, orders.MeasureCopy):
         context = with_leftovers(context, evolve(leftover, failure=failure))

@@ -39,7 +39,7 @@ from etcdmesos.cluster.volumes import OFFER_SEARCH_SECONDS, RECONCILE_INTERVAL_S
 from etcdmesos.mesos.containers import absolute_sandbox_path
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Resource, port_ranges, volume_id, with_claim_usable
-from etcdmesos.mesos.tasks import ALIVE, TaskState
+from etcdmesos.mesos.tasks import ALIVE, TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import parse_update_data
 from etcdmesos.statemachine.context import event_of
 
@@ -56,33 +56,42 @@ stop altogether, because an offer is the only sign from Mesos that the machine h
 
 
 def handle_leftover_status(context: Context) -> Context:
-    """Handle a Mesos status update of a task that keeps a former member's data.
-
-    Save the sandbox of a running task, or that the task has exited and whether it found the data.
-    """
+    """Handle a Mesos status update of a task that keeps a former member's data."""
     status = event_of(context, TaskUpdated).status
     model = context.model
     leftover = model.record.leftover_of_task(status.task_id)
     if leftover is None:
         return context
-    status_data = parse_update_data(status.data)
-    member = leftover.member
     if status.state in ALIVE:
         if not is_running(model, leftover):
             return context  # a late update of a task that has exited
-        if member.data_gone and status.state in EXECUTOR_RUNNING_STATES:
-            # The missing data has turned up, so its retention period starts again.
-            member = evolve(member, data_gone=False)
-            leftover = evolve(leftover, member=member, returned=False)
-        task = evolve(leftover.task, ended="")  # It is running, so clear any saved exit.
-        member = evolve(member, tasks=(task,), sandbox=status_data.get("sandbox", member.sandbox))
-        return with_leftovers(
-            context, evolve(mark_returned(model, leftover, context.now), member=member)
-        )
+        return _save_live_task(context, leftover, status)
     # The task has exited or is unreachable, so forget the commands that it has not confirmed.
     context = update_leftover_view(context, leftover, unconfirmed_holds=0, sent_at=None)
     if not status.terminal or leftover.task.ended:
         return context
+    return _save_exited_task(context, leftover, status)
+
+
+def _save_live_task(context: Context, leftover: Leftover, status: TaskStatus) -> Context:
+    """Save that the task with a former member's data is alive, and where its sandbox is."""
+    member = leftover.member
+    if member.data_gone and status.state in EXECUTOR_RUNNING_STATES:
+        # The missing data has turned up, so its retention period starts again.
+        member = evolve(member, data_gone=False)
+        leftover = evolve(leftover, member=member, returned=False)
+    task = evolve(leftover.task, ended="")  # It is running, so clear any saved exit.
+    sandbox = parse_update_data(status.data).get("sandbox", member.sandbox)
+    member = evolve(member, tasks=(task,), sandbox=sandbox)
+    leftover = mark_returned(context.model, leftover, context.now)
+    return with_leftovers(context, evolve(leftover, member=member))
+
+
+def _save_exited_task(context: Context, leftover: Leftover, status: TaskStatus) -> Context:
+    """Save that the task for a former member's data has exited, and whether it found the data."""
+    model = context.model
+    member = leftover.member
+    status_data = parse_update_data(status.data)
     task = evolve(leftover.task, ended=status.state.value)
     member = evolve(
         member,
@@ -163,6 +172,14 @@ def launch_leftover_task(context: Context, leftover: Leftover) -> Context:
     placement = _choose_placement(model, leftover, offers, settings)
     if placement is None:
         return with_leftovers(context, leftover)  # Save at least that the machine has returned.
+    return _launch_at(context, leftover, placement, settings)
+
+
+def _launch_at(
+    context: Context, leftover: Leftover, placement: Placement, settings: Settings
+) -> Context:
+    """Save and launch a task at `placement` that keeps a former member's data, but runs no etcd."""
+    model = context.model
     # The last task has exited, even if Mesos has not said in which state.
     exited_task = evolve(leftover.task, ended=leftover.task.ended or TaskState.UNKNOWN.value)
     member = evolve(

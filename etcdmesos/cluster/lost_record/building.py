@@ -160,30 +160,40 @@ def _listed_members(
     name_by_peer_url = {labels.peer_url: labels.member().name for _, labels in inventory.etcd_tasks}
     volume_size = max((copy.member.volume for copy in copies.values()), default=0.0)
     for unique_name, entry in by_unique_name(listing.members).items():
-        # Successive members may have had the same address, so prefer the entry's name to its URL.
-        name = entry.name or next(
-            (name_by_peer_url[url] for url in entry.peer_urls if url in name_by_peer_url), ""
-        )
+        name = _name_of_entry(entry, name_by_peer_url)
         tasks = [
             (task, labels) for task, labels in inventory.etcd_tasks if labels.member().name == name
         ]
         _, latest_labels = tasks[-1] if tasks else (None, None)
         has_matching_task = latest_labels is not None and latest_labels.peer_url in entry.peer_urls
-        copy = copies.get(name)
-        # If a later task was launched only to read the data, that task has the data now.
-        has_reader_task = copy is not None and READS_ONLY_KEY in copy.member.launch_config
         if not has_matching_task and _is_external(entry):
             yield _external_member_from_entry(unique_name, entry, record.generation)
-        elif has_matching_task and not has_reader_task:
+        elif has_matching_task and not _has_reader_task(copies.get(name)):
             assert latest_labels is not None
             yield _member_from_tasks(
                 entry, [task for task, _ in tasks], latest_labels, record.framework_id
             )
-        elif copy is not None:
+        elif name in copies:
             launched = None if latest_labels is None else latest_labels.member()
-            yield _member_from_copy(entry, copy.member, launched, record)
+            yield _member_from_copy(entry, copies[name].member, launched, record)
         else:
             yield _member_without_task(entry, record, volume_size)
+
+
+def _name_of_entry(entry: ListedMember, name_by_peer_url: dict[str, str]) -> str:
+    """Return the name of the member in etcd's `entry`, or "" if it is unknown."""
+    # Successive members may have had the same address, so prefer the entry's name to its URL.
+    if entry.name:
+        return entry.name
+    for url in entry.peer_urls:
+        if url in name_by_peer_url:
+            return name_by_peer_url[url]
+    return ""
+
+
+def _has_reader_task(copy: Leftover | None) -> bool:
+    """Return whether a member's data is now with a task that was launched only to read it."""
+    return copy is not None and READS_ONLY_KEY in copy.member.launch_config
 
 
 def _leftovers_to_keep(

@@ -35,17 +35,10 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
     An unread copy may be newer still.  So rebuilding the lost record waits for it until the reseed
     timeout is over or, if the reseed policy demands proof, until the operator consents.
     """
-    settings = model.settings
     newest = newest_copy(copy_reports(model))
     missing = members_with_unread_data(model)
     if newest is None:
-        copies = model.record.leftovers
-        # No copy has given a member list so far.  Report whether any can still be read.
-        if all(copy.member.data_gone or copy.failure for copy in copies):
-            return Wait(Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=settings.cluster_name))
-        # Suggest -restore-from=latest only if there is a backup to restore.
-        source = LATEST if newest_quorum_backup(model) else ""
-        return Wait(Reason(Code.READING_COPIES, members=missing, source=source))
+        return Wait(_no_member_list_reason(model, missing))
     if backup := _backup_of_later_cluster(model, newest):
         return Wait(Reason(Code.COPIES_OUTDATED, backup=backup))
     recovery_settings = effective_protections(model)
@@ -59,6 +52,15 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
     if missing and now < deadline:
         return Wait(Reason(Code.READING_COPIES, members=missing, left=deadline - now), deadline)
     return MemberList(cluster_id=newest.cluster_id, members=newest.members)
+
+
+def _no_member_list_reason(model: Model, unread: tuple[str, ...]) -> Reason:
+    """Return why no data directory has given a member list: none is readable, or none read yet."""
+    if all(copy.member.data_gone or copy.failure for copy in model.record.leftovers):
+        return Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=model.settings.cluster_name)
+    # Suggest -restore-from=latest only if there is a backup to restore.
+    source = LATEST if newest_quorum_backup(model) else ""
+    return Reason(Code.READING_COPIES, members=unread, source=source)
 
 
 def members_with_unread_data(model: Model) -> tuple[str, ...]:

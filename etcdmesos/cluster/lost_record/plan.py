@@ -47,10 +47,7 @@ from etcdmesos.statemachine.step import RecordLoaded
 
 
 def plan_rebuild(context: Context) -> Context:
-    """Take the next step of rebuilding a lost record from what Mesos and etcd still know.
-
-    If no quorum confirms etcd's member list, it is read from the members' disks (the copies).
-    """
+    """Take the next step of rebuilding a lost record from what Mesos and etcd still know."""
     context = _stop_using_stale_record(context)
     model = context.model
     if not (model.store.rebuilding and model.leadership.held):
@@ -63,6 +60,14 @@ def plan_rebuild(context: Context) -> Context:
     inventory = find_mesos_inventory(context.model)
     if isinstance(inventory, Reason):
         return context  # The master's state does not show yet what to rebuild the record from.
+    return _rebuild_from(context, inventory, reading_copies=reading_copies)
+
+
+def _rebuild_from(context: Context, inventory: MesosInventory, *, reading_copies: bool) -> Context:
+    """Switch to the rebuilt record if it is ready, or else keep asking for etcd's member list.
+
+    If no quorum confirms that list, it is read from the members' disks (the copies).
+    """
     if reading_copies:
         context = save_backup_notes(context)
         context = save_found_copies(context, inventory)
@@ -139,25 +144,25 @@ def _new_record(model: Model, inventory: MesosInventory, now: float) -> Record |
     the list comes from the members' data directories, once those are being read.
     """
     listing = model.membership.member_list
-    running_task_ids = tuple(task.id for task, _ in inventory.running_tasks)
-    if not running_task_ids:
-        wait = Wait(Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=model.settings.cluster_name))
-    elif listing is None:
-        wait = Wait(
-            Reason(
-                Code.WAITING_FOR_MEMBER_LIST, tasks=running_task_ids, said=model.membership.failure
-            )
-        )
-    elif _lists_newest_task(listing, inventory):
+    if inventory.running_tasks and listing is not None and _lists_newest_task(listing, inventory):
         return build_record(model, inventory, listing, now)
-    else:
-        wait = Wait(Reason(Code.TASKS_NOT_LISTED, tasks=tuple(sorted(inventory.newest_task_ids))))
-    if not is_half_rebuilt(model.record):
-        return wait  # No data directories are being read.
+    reading_copies = is_half_rebuilt(model.record)
+    if not reading_copies:
+        return Wait(_no_quorum_list_reason(model, inventory))
     list_or_wait = member_list_from_copies(model, now)
     if isinstance(list_or_wait, Wait):
         return list_or_wait
     return build_record(model, inventory, list_or_wait, now)
+
+
+def _no_quorum_list_reason(model: Model, inventory: MesosInventory) -> Reason:
+    """Return why the running members have given no member list to rebuild the record from."""
+    task_ids = tuple(task.id for task, _ in inventory.running_tasks)
+    if not task_ids:
+        return Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=model.settings.cluster_name)
+    if model.membership.member_list is None:
+        return Reason(Code.WAITING_FOR_MEMBER_LIST, tasks=task_ids, said=model.membership.failure)
+    return Reason(Code.TASKS_NOT_LISTED, tasks=tuple(sorted(inventory.newest_task_ids)))
 
 
 def _lists_newest_task(listing: MemberList, inventory: MesosInventory) -> bool:

@@ -19,7 +19,7 @@ from etcdmesos.cluster.state.record import (
 )
 from etcdmesos.cluster.tasks.labels import Labels
 from etcdmesos.cluster.unknown_data import member_from_volume, placeholder_task, unread_leftover
-from etcdmesos.mesos.master_state import ListedFramework, ListedTask
+from etcdmesos.mesos.master_state import ListedFramework, ListedTask, MasterState
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.mesos.tasks import ALIVE, DEAD, MAY_RUN, PRESUMED_GONE
 
@@ -74,16 +74,7 @@ def find_mesos_inventory(model: Model) -> MesosInventory | Reason:
     own_inventory = _inventory_of(model, model.record.framework_id)
     if is_half_rebuilt(model.record):
         return own_inventory  # The rebuild has already chosen its framework.
-    listed = [_inventory_of(model, framework.id) for framework in state.frameworks]
-    # Use the strongest evidence there is: running tasks, then any tasks or volumes.  The last two
-    # cases are for a new master, which knows a framework without tasks only from the labels of its
-    # volumes.
-    candidates = (
-        [inventory for inventory in listed if inventory.running_tasks]
-        or [inventory for inventory in listed if inventory.tasks or inventory.volumes]
-        or ([own_inventory] if own_inventory.volumes else [])
-        or [_inventory_of(model, framework_id) for framework_id in frameworks_with_volumes(model)]
-    )
+    candidates = _likeliest_inventories(model, own_inventory)
     # A new master waits ten minutes for agents that have returned with other IDs.  The disks of a
     # stopped cluster can be read meanwhile, because their member lists show which ones are missing.
     if state.outstanding_agents and (not candidates or candidates[0].running_tasks):
@@ -94,6 +85,26 @@ def find_mesos_inventory(model: Model) -> MesosInventory | Reason:
     if not candidates:
         return Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=cluster_name)
     return candidates[0]
+
+
+def _likeliest_inventories(model: Model, own_inventory: MesosInventory) -> list[MesosInventory]:
+    """Return the inventories of the frameworks with the strongest evidence of owning the cluster.
+
+    `own_inventory` is that of the framework that the record names.
+    """
+    state = model.mesos.master_state
+    assert state is not None
+    listed = [_inventory_of(model, framework.id) for framework in state.frameworks]
+    running = [inventory for inventory in listed if inventory.running_tasks]
+    if running:
+        return running
+    non_empty = [inventory for inventory in listed if inventory.tasks or inventory.volumes]
+    if non_empty:
+        return non_empty
+    # A new master knows a framework without tasks only from the labels of its volumes.
+    if own_inventory.volumes:
+        return [own_inventory]
+    return [_inventory_of(model, framework_id) for framework_id in frameworks_with_volumes(model)]
 
 
 def _inventory_of(model: Model, framework_id: str) -> MesosInventory:
@@ -112,16 +123,22 @@ def _inventory_of(model: Model, framework_id: str) -> MesosInventory:
         )
         if labels:
             tasks.append((task, labels))
-    volumes = []
+    volumes = _members_from_idle_volumes(state, framework_id)
+    return MesosInventory(
+        framework=framework, tasks=tuple(sorted(tasks, key=_recency_key)), volumes=volumes
+    )
+
+
+def _members_from_idle_volumes(state: MasterState, framework_id: str) -> tuple[Member, ...]:
+    """Build a member from each unused volume that belongs to `framework_id`."""
+    members = []
     for agent in state.idle_volumes:
         for volume in agent.resources:
             # The ID of a member's volume is "<member name>.<framework ID>".
             name, _, volume_framework_id = volume_id(volume).partition(".")
             if volume_framework_id == framework_id and name and member_name(name) == name:
-                volumes.append(member_from_volume(agent, name, volume.amount))
-    return MesosInventory(
-        framework=framework, tasks=tuple(sorted(tasks, key=_recency_key)), volumes=tuple(volumes)
-    )
+                members.append(member_from_volume(agent, name, volume.amount))
+    return tuple(members)
 
 
 def _recency_key(labelled: tuple[ListedTask, Labels]) -> tuple[bool, int, int]:
@@ -153,20 +170,8 @@ def possible_data_copies(
     `inventory` has the tasks and the unused volumes that the Mesos master lists.  Each entry is a
     leftover (the kept data of a former member), so that it is read before etcd starts on it.
     """
-    assert model.mesos.master_state is not None
-    registered_agents = model.mesos.master_state.registered_agents
     members = _members_from_latest_tasks(inventory)
-    # The master lists the unused volumes of a registered agent.  So if a task there has exited and
-    # its volume is not listed, that volume was presumably destroyed.
-    unused_volumes = {volume.name for volume in inventory.volumes}
-    destroyed = {
-        name
-        for name, member in members.items()
-        if member.volume
-        and member.tasks[-1].ended
-        and member.agent_id in registered_agents
-        and name not in unused_volumes
-    }
+    destroyed = _names_with_destroyed_volume(model, inventory, members)
     for volume in inventory.volumes:
         member = members.get(volume.name)
         if member is None:  # The master has forgotten its tasks.
@@ -179,6 +184,25 @@ def possible_data_copies(
         for name, member in members.items()
         if name not in destroyed
     }
+
+
+def _names_with_destroyed_volume(
+    model: Model, inventory: MesosInventory, members: dict[str, Member]
+) -> set[str]:
+    """Return the names of the `members` whose volume was presumably destroyed.
+
+    The master lists the unused volumes of a registered agent.  So once a task there has exited, its
+    volume should be in `inventory`.
+    """
+    assert model.mesos.master_state is not None
+    registered_agents = model.mesos.master_state.registered_agents
+    unused_volumes = {volume.name for volume in inventory.volumes}
+    expected_volumes = {
+        name
+        for name, member in members.items()
+        if member.volume and member.tasks[-1].ended and member.agent_id in registered_agents
+    }
+    return expected_volumes - unused_volumes
 
 
 def _members_from_latest_tasks(inventory: MesosInventory) -> dict[str, Member]:

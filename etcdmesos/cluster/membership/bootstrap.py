@@ -42,7 +42,7 @@ from etcdmesos.cluster.state.elections import TermHistory
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.placement import AgentFailures, Failure, Placement
 from etcdmesos.cluster.state.record import Member, Origin, Step
-from etcdmesos.cluster.state.restore import RestoreStage
+from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.cluster.volumes import retire_volumes
 from etcdmesos.mesos.resources import resource_totals, volume_id
@@ -62,25 +62,9 @@ def plan_bootstrap(context: Context) -> Context:
     if any(m.step is Step.REMOVING for m in members):
         return _finish_abandoning(context)
     reason = reason_to_abandon_bootstrap(context.model, context.now)
-    settings = context.model.settings
-    deadline = context.model.start_attempt_since + settings.bootstrap_limit
-    timer_is_late = context.now > deadline + SUSPENDED_AFTER_SECONDS
-    if reason and reason.code is Code.START_TIMEOUT and timer_is_late:
-        # The scheduler was suspended, and has yet to receive what the members reported meanwhile.
-        extended_deadline = context.now + settings.watch_gap
-        extended_since = extended_deadline - settings.bootstrap_limit
-        return context.update(start_attempt_since=extended_since).wake_by(extended_deadline)
-    if reason and context.model.start_attempt_inherited:
-        # An earlier scheduler began this attempt, so the record may be an old copy from before the
-        # cluster served.  The master would then list later tasks of these members, or their agents
-        # would show data, so ask them first.
-        if context.model.mesos.master_state is None:
-            return poll_master_state(context, needed=True)
-        context, must_wait = check_sandboxes_of_gone_tasks(context)
-        if must_wait:
-            return context
+    deadline = context.model.start_attempt_since + context.model.settings.bootstrap_limit
     if reason:
-        return _abandon_attempt(context, reason)
+        return _abandon_once_certain(context, reason, deadline)
     all_exited_unobserved = all(_exited_unobserved(context.model, member) for member in members)
     outcome_is_known = all_exited_unobserved and _quorum_may_have_served(context.model)
     if context.now < deadline and not outcome_is_known:
@@ -89,6 +73,27 @@ def plan_bootstrap(context: Context) -> Context:
         return context
     # The attempt can no longer form a quorum, but its members may have data that must be kept.
     return _treat_as_served(context)
+
+
+def _abandon_once_certain(context: Context, reason: Reason, deadline: float) -> Context:
+    """Abandon the bootstrap attempt for `reason`, unless that may rest on outdated information."""
+    settings = context.model.settings
+    timer_is_late = context.now > deadline + SUSPENDED_AFTER_SECONDS
+    if reason.code is Code.START_TIMEOUT and timer_is_late:
+        # The scheduler was suspended, and has yet to receive what the members reported meanwhile.
+        extended_deadline = context.now + settings.watch_gap
+        extended_since = extended_deadline - settings.bootstrap_limit
+        return context.update(start_attempt_since=extended_since).wake_by(extended_deadline)
+    if context.model.start_attempt_inherited:
+        # An earlier scheduler began this attempt, so the record may be an old copy from before the
+        # cluster served.  The master would then list later tasks of these members, or their agents
+        # would show data, so ask them first.
+        if context.model.mesos.master_state is None:
+            return poll_master_state(context, needed=True)
+        context, must_wait = check_sandboxes_of_gone_tasks(context)
+        if must_wait:
+            return context
+    return _abandon_attempt(context, reason)
 
 
 def finish_bootstrap(context: Context) -> Context:
@@ -102,12 +107,7 @@ def wants_offers_for_new_cluster(model: Model, now: float) -> bool:
     if record.members or not model.store.loaded:
         return False
     if record.restore is not None:
-        if record.restore.stage is RestoreStage.CHOOSING:
-            # A restore is still choosing its backup, so it has nothing to launch yet.
-            # Offers may show that the agents of lost members are back, with their data.
-            return bool(record.lost_members) and not record.restore.by_operator
-        launching = record.restore.stage is RestoreStage.LAUNCHING and not restore_blocker(model)
-        return launching and now >= model.restore_view.retry_at
+        return _restore_wants_offers(model, record.restore, now)
     # Backups of an earlier cluster of this name that was never uninstalled forbid an empty cluster.
     if record.unended_backups:
         return False
@@ -116,6 +116,16 @@ def wants_offers_for_new_cluster(model: Model, now: float) -> bool:
         return False
     # Bootstrap only a cluster that is meant to start empty, not one that is restored or adopted.
     return awaits_origin(record, Origin.EMPTY) and now >= model.bootstrap.retry_at
+
+
+def _restore_wants_offers(model: Model, restore: Restore, now: float) -> bool:
+    """Return whether `restore` needs offers, to launch its member or to notice returning agents."""
+    if restore.stage is RestoreStage.CHOOSING:
+        # It is still choosing its backup, so it has nothing to launch yet.  But offers may show
+        # that the agents of lost members are back, with their data.
+        return bool(model.record.lost_members) and not restore.by_operator
+    launching = restore.stage is RestoreStage.LAUNCHING and not restore_blocker(model)
+    return launching and now >= model.restore_view.retry_at
 
 
 def _collect_offers(context: Context) -> Context:

@@ -86,22 +86,30 @@ def _continue_addition(
         return remove_from_record(context.update(placements={}), member)
     if member.outside is not None:
         return _continue_external_addition(context, member, entry, state)
+    placement = _launchable_placement(model, member)
+    if entry is None:
+        if placement is None or model.membership.failures >= MAX_ADD_ATTEMPTS:
+            return remove_from_record(context.update(placements={}), member)
+        return request_add_learner(context, member, state)
+    member = evolve(member, id=entry.id)
+    if placement is not None:
+        return _launch_learner(context, member, placement, listing)
+    # etcd lists a learner that cannot be launched, so the addition becomes a removal.
+    removal = evolve(change, kind=ChangeKind.REMOVE, id=entry.id)
+    context = context.update_record(change=removal)
+    context = context.update_member(advance_member(member, "removal_begun"))
+    return _continue_removal(context.update(placements={}), removal, listing, state)
+
+
+def _launchable_placement(model: Model, member: Member) -> Placement | None:
+    """Return the place chosen for the new `member`, or None if it can no longer be launched."""
     placement = model.placements.get(member.name)
-    can_launch = placement is not None and all(i in model.offers for i in placement.offer_ids)
+    if placement is None:
+        return None
+    if any(offer_id not in model.offers for offer_id in placement.offer_ids):
+        return None
     # The cluster may have switched to a newer version, or grown, since the change was decided.
-    can_launch = can_launch and launch_blocker(model) is None
-    if entry is not None and placement is not None and can_launch:
-        return _launch_learner(context, evolve(member, id=entry.id), placement, listing)
-    if entry is not None:
-        # etcd lists a learner that cannot be launched, so the addition becomes a removal.
-        removal = evolve(change, kind=ChangeKind.REMOVE, id=entry.id)
-        context = context.update_record(change=removal).update_member(
-            advance_member(evolve(member, id=entry.id), "removal_begun")
-        )
-        return _continue_removal(context.update(placements={}), removal, listing, state)
-    if not can_launch or model.membership.failures >= MAX_ADD_ATTEMPTS:
-        return remove_from_record(context.update(placements={}), member)
-    return request_add_learner(context, member, state)
+    return placement if launch_blocker(model) is None else None
 
 
 def _continue_external_addition(
@@ -186,16 +194,15 @@ def _continue_removal(
     if not gate.allows(model, RemoveFromCluster(entry), context.now):
         # The quorum needs this member, or another member must be removed first.
         return _cancel_removal(context, member)
-    if member is not None and member.step is not Step.REMOVING:
+    if member is None:  # only etcd lists it
+        return gate.remove_member(context, entry, change.member, _member_to_contact(model, state))
+    if member.step is not Step.REMOVING:
         return _cancel_removal(context, member)  # it was restarted on its data
     serves = entry.id in serving_ids(model, context.now)
-    if member is not None and serves:
-        # A `planned` removal is that of a healthy member, so serving is no reason to cancel it.
-        meant_to_leave_healthy = change.planned and may_leave(model.record, member)
-        if not meant_to_leave_healthy:
-            # It serves again, or the cluster needs it after all.
-            return _cancel_removal(context, member)
-    if member is not None and change.planned and (serves or _awaits_first_probe(model, member)):
+    # Only a `planned` removal is meant for a member that serves.
+    if serves and not (change.planned and may_leave(model.record, member)):
+        return _cancel_removal(context, member)  # it serves again, or is needed after all
+    if change.planned and (serves or _awaits_first_probe(model, member)):
         # The member was drained before the change was saved, but perhaps by another scheduler.
         context, must_wait = wait_for_drain(context, member)
         if must_wait:

@@ -28,22 +28,26 @@ def restart_expired_members(context: Context) -> Context:
     """
     model = context.model
     now = context.now
-    for member in model.record.members:
-        marked_as_expired = member.renewal == BY_EXPIRY
-        if (
-            marked_as_expired
-            and answered_last_probe(model, member)
-            and not model.is_being_killed(member)
-        ):
-            # An earlier scheduler saved the restart, but this one could renew the certificate while
-            # etcd ran.  The member answers again, so cancel the restart.
-            context = context.update_member(evolve(member, renewal=""))
+    context = _cancel_needless_restarts(context)
     for member in expired_voters(model, now):
         if model.is_being_killed(member):
             continue
         if gate.allows(model, StopTask.of(member.tasks[-1]), now):
             marked = evolve(member, renewal=member.renewal or BY_EXPIRY)
             return stop_for_restart(context.update_member(marked), marked)
+    return context
+
+
+def _cancel_needless_restarts(context: Context) -> Context:
+    """Cancel the restart of each member that was marked as expired, but answers again.
+
+    An earlier scheduler saved the restart, but this one could renew the certificate while etcd ran.
+    """
+    model = context.model
+    marked_as_expired = (member for member in model.record.members if member.renewal == BY_EXPIRY)
+    for member in marked_as_expired:
+        if answered_last_probe(model, member) and not model.is_being_killed(member):
+            context = context.update_member(evolve(member, renewal=""))
     return context
 
 

@@ -109,16 +109,22 @@ def plan_maintenance(context: Context) -> Context:
                 context = context.update_member(evolve(member, leaving=BY_MAINTENANCE))
         elif member.leaving == BY_MAINTENANCE and (windows or schedule_is_reliable):
             context = context.update_member(evolve(member, leaving=""))
-    occupied_agents = {member.agent_id for member in model.record.members}
-    vacated_offer_ids = tuple(
-        sorted(i for i, o in view.inverse_offers.items() if o.agent_id not in occupied_agents)
+    return _accept_vacated_inverse_offers(context)
+
+
+def _accept_vacated_inverse_offers(context: Context) -> Context:
+    """Accept the inverse offers of agents that no longer have a member."""
+    view = context.model.maintenance
+    occupied_agents = {member.agent_id for member in context.model.record.members}
+    offer_ids = sorted(
+        offer_id
+        for offer_id, offer in view.inverse_offers.items()
+        if offer.agent_id not in occupied_agents
     )
-    if vacated_offer_ids:
-        view = evolve(view, inverse_offers=without(view.inverse_offers, *vacated_offer_ids))
-        context = context.update(maintenance=view).emit(
-            AcceptInverseOffers(offer_ids=vacated_offer_ids)
-        )
-    return context
+    if not offer_ids:
+        return context
+    view = evolve(view, inverse_offers=without(view.inverse_offers, *offer_ids))
+    return context.update(maintenance=view).emit(AcceptInverseOffers(offer_ids=tuple(offer_ids)))
 
 
 def _read_schedule(context: Context) -> Context:

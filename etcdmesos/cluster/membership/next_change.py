@@ -60,6 +60,11 @@ def next_change(model: Model, state: Assessment, now: float) -> NextChange:
             # and so could not join.  The list may also be full.
             entries = tuple(f"{entry.name} ({entry.id})" for entry in foreign)
             return Blocked(why=Reason(Code.FOREIGN_MEMBERS, members=entries))
+    return _next_addition(model, state, now)
+
+
+def _next_addition(model: Model, state: Assessment, now: float) -> NextChange:
+    """Return the member to add, why an addition or replacement waits, or None if none is due."""
     # A new member copies the leader's data, which may be the wrong copy if members disagree.
     if members_disagree(model) and (
         should_add_learner(model, state) or _external_member_to_add(model, state)
@@ -68,7 +73,7 @@ def next_change(model: Model, state: Assessment, now: float) -> NextChange:
     if should_add_learner(model, state):
         return _place_new_learner(model, now)
     if failed_members := reasons_to_replace(model, now):
-        # These members should be replaced, but no removal was allowed above.
+        # These members should be replaced, but `next_repair` has allowed no removal.
         return Blocked(why=Reason(Code.REMOVAL_UNSAFE, members=tuple(failed_members)))
     if awaited := members_expected_back(model, now):
         why, until = describe_restart_wait(model, awaited, now)
@@ -78,16 +83,20 @@ def next_change(model: Model, state: Assessment, now: float) -> NextChange:
     below_limit = len(model.record.members) < max_members(model.record)
     if not below_limit or learner(model.record) is not None:
         return None
-    # A member is missing, but cannot be added yet.  Find out why.
+    return Blocked(why=_missing_member_reason(model, state))
+
+
+def _missing_member_reason(model: Model, state: Assessment) -> Reason:
+    """Return why a member that the cluster lacks cannot be added yet."""
     if (reason := adoption_retry_blocker(model)) is not None:
-        return Blocked(why=reason)
-    if (reason := launch_blocker(model)) is not None:
-        # The status reports the blocker itself as a finding.
-        quota_too_small = reason.code is Code.QUOTA_TOO_SMALL
-        code = Code.WAITING_FOR_LARGER_QUOTA if quota_too_small else Code.WAITING_FOR_OTHER_ETCD
-        return Blocked(why=Reason(code))
-    not_serving = tuple(m.name for m in model.record.members if m.name not in state.agreeing)
-    return Blocked(why=Reason(Code.WAITING_FOR_OTHERS, members=not_serving))
+        return reason
+    blocker = launch_blocker(model)  # The status reports the blocker itself as a finding.
+    if blocker is None:
+        not_serving = tuple(m.name for m in model.record.members if m.name not in state.agreeing)
+        return Reason(Code.WAITING_FOR_OTHERS, members=not_serving)
+    if blocker.code is Code.QUOTA_TOO_SMALL:
+        return Reason(Code.WAITING_FOR_LARGER_QUOTA)
+    return Reason(Code.WAITING_FOR_OTHER_ETCD)
 
 
 def _external_member_to_add(model: Model, state: Assessment) -> Invitation | None:

@@ -89,23 +89,30 @@ def _track_cut_off_voters(context: Context, state: Assessment) -> Context:
     model = context.model
     now = context.now
     previous = context.model.disconnected_since
-    if not state.serving and can_elect_leader(model, now):
+    if state.serving:
+        cut_off_since = _cut_off_times(model, state, now)
+    elif can_elect_leader(model, now):
         silent = [m.name for m in voters(model.record) if fresh_view(model, m, now) is None]
         answering = previous.keys() - silent
-        if not answering:
-            return context
-        return context.update(disconnected_since=without(previous, *answering))
-    # A silent member is noticed only after the probe timeout, so a new timer is backdated by up to
-    # that long.  A member that refuses to report its status is not cut off, as it may still serve.
-    probe_timeout = model.settings.probe_patience
-    cut_off_since = {
-        m.name: previous.get(m.name, now - min(seconds_silent(model, m, now), probe_timeout))
-        for m in voters(model.record)
-        if state.serving and not is_serving_or_leader(m, state) and not refuses_status(model, m)
-    }
-    return (
-        context if cut_off_since == previous else context.update(disconnected_since=cut_off_since)
-    )
+        cut_off_since = without(previous, *answering)
+    else:
+        cut_off_since = {}
+    if cut_off_since == previous:
+        return context
+    return context.update(disconnected_since=cut_off_since)
+
+
+def _cut_off_times(model: Model, state: Assessment, now: float) -> dict[str, float]:
+    """Return since when each voter outside the serving quorum has been cut off, by name."""
+    cut_off_since = {}
+    for member in voters(model.record):
+        # A member that refuses to report its status may still serve.
+        if is_serving_or_leader(member, state) or refuses_status(model, member):
+            continue
+        # Silence is noticed only after the probe timeout, so backdate a new timer by up to that.
+        silent_for = min(seconds_silent(model, member, now), model.settings.probe_patience)
+        cut_off_since[member.name] = model.disconnected_since.get(member.name, now - silent_for)
+    return cut_off_since
 
 
 def _plan_membership_step(context: Context, state: Assessment) -> Context:
@@ -144,21 +151,10 @@ def _start_next_change(context: Context, state: Assessment) -> Context:
     """Prepare and start the membership change that is due, or else a planned restart."""
     model = context.model
     upcoming = next_change(model, state, context.now)
-    # A Repair is a removal or promotion.  A `planned` one removes a healthy member.
-    if (
-        isinstance(upcoming, Repair)
-        and upcoming.member is not None
-        and (upcoming.planned or upcoming.member.corrupt)
-    ):
-        # The member may be the leader, so move the leadership away before it is removed.
-        transferring = transfer_leadership_before_stop(context, upcoming.member, state)
-        if transferring is not None:
-            return transferring
-        if upcoming.planned:
-            # Wait before the change is saved, so that a failure meanwhile is repaired as usual.
-            context, must_wait = wait_for_drain(context, upcoming.member)
-            if must_wait:
-                return context
+    if isinstance(upcoming, Repair):  # a removal or promotion
+        context, must_wait = _wait_for_handover(context, upcoming, state)
+        if must_wait:
+            return context
     if isinstance(upcoming, Repair) and _removes_possibly_live_voter(model, upcoming):
         assert upcoming.member is not None
         context, must_wait = wait_for_backup(context, upcoming.member, state)
@@ -173,6 +169,25 @@ def _start_next_change(context: Context, state: Assessment) -> Context:
         if must_wait:
             return context
     return _start_prepared_change(context, upcoming, state)
+
+
+def _wait_for_handover(context: Context, repair: Repair, state: Assessment) -> tuple[Context, bool]:
+    """Move the leadership away from a healthy or corrupt member before `repair` removes it.
+
+    A healthy member is also drained.  Return the context, and whether the repair must wait.
+    """
+    member = repair.member
+    if member is None:
+        return context, False
+    removes_healthy_member = repair.planned
+    if removes_healthy_member or member.corrupt:
+        transferring = transfer_leadership_before_stop(context, member, state)
+        if transferring is not None:
+            return transferring, True
+    if removes_healthy_member:
+        # Wait before the change is saved, so that a failure meanwhile is repaired as usual.
+        return wait_for_drain(context, member)
+    return context, False
 
 
 def _start_prepared_change(context: Context, upcoming: NextChange, state: Assessment) -> Context:
@@ -240,22 +255,20 @@ def _forget_unlisted_members(
     Such members still count towards the quorum that the scheduler expects.  The only request sent
     to etcd is to complete a pending promotion, because no removal can start during another change.
     """
-    if change is not None and change.kind is ChangeKind.ADD:
+    record = context.model.record
+    if change is None:
+        repair = unlisted_member_removal(record, listing)
+        return context if repair is None else _start_repair(context, repair)
+    if change.kind is ChangeKind.ADD:
         # Give up a pending addition if etcd does not list the new member.
-        newcomer = context.model.record.member(change.member)
-        if newcomer is None or listing.by_peer_url(newcomer.peer_url) is not None:
-            return context
-        return remove_from_record(context.update(placements={}), newcomer)
-    if change is not None:
-        removal_done = change.kind is ChangeKind.REMOVE and listing.by_id(change.id) is None
-        promotion_blocks_cleanup = change.kind is ChangeKind.PROMOTE and unlisted_member_removal(
-            context.model.record, listing
-        )
-        if removal_done or promotion_blocks_cleanup:
-            return continue_change(context, change, listing, state)
-        return context
-    repair = unlisted_member_removal(context.model.record, listing)
-    return context if repair is None else _start_repair(context, repair)
+        newcomer = record.member(change.member)
+        if newcomer is not None and listing.by_peer_url(newcomer.peer_url) is None:
+            return remove_from_record(context.update(placements={}), newcomer)
+    if change.kind is ChangeKind.REMOVE and listing.by_id(change.id) is None:
+        return continue_change(context, change, listing, state)  # etcd has applied the removal
+    if change.kind is ChangeKind.PROMOTE and unlisted_member_removal(record, listing):
+        return continue_change(context, change, listing, state)
+    return context
 
 
 def wants_offers_for_new_member(model: Model, now: float) -> bool:

@@ -27,7 +27,7 @@ from etcdmesos.cluster.membership.restartable import (
 from etcdmesos.cluster.membership.sandbox_check import check_sandbox
 from etcdmesos.cluster.missing_data import record_data_reappeared
 from etcdmesos.cluster.placement.places import offers_of_members_machine, restart_shortage
-from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.queries.launch_config import (
     RAISED_MEMORY_KEY,
     current_launch_config,
@@ -48,7 +48,7 @@ from etcdmesos.cluster.queries.tls_mode import with_restart_tls
 from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.model import Context, Model, RestartView, without
 from etcdmesos.cluster.state.placement import Placement
-from etcdmesos.cluster.state.record import Step
+from etcdmesos.cluster.state.record import Member, Step
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.launch import server_task, with_task
 from etcdmesos.statemachine.asking import exponential_backoff
@@ -131,11 +131,7 @@ def _replace_if_too_small_to_restart(context: Context) -> Context:
 
 
 def _clear_finished_recovery(context: Context) -> Context:
-    """Once a quorum serves, forget an abandoned restore and the restart history of stable members.
-
-    A member is stable if it serves, and the longest backoff (`retry_most`) has passed since its
-    last restart.
-    """
+    """Once a quorum serves, forget an abandoned restore and the restarts of stable members."""
     model = context.model
     record = context.model.record
     if not (model.restarts or record.restore):
@@ -145,20 +141,25 @@ def _clear_finished_recovery(context: Context) -> Context:
         return context
     if record.restore is not None and active_restore(model) is None:
         context = context.update_record(restore=None)
-    stable_cutoff = context.now - model.settings.retry_most
-    stable_or_removed = [
-        name
-        for name, view in model.restarts.items()
-        if record.member(name) is None
-        or (name in state.agreeing and view.restarted_at <= stable_cutoff)
-    ]
-    # For the other members, note whether a quorum has committed a write since their restart.
-    committed_at = model.write_probe.committed_at or 0.0
-    restarts = {
-        name: evolve(view, quorum_served=committed_at > view.restarted_at)
-        for name, view in without(model.restarts, *stable_or_removed).items()
-    }
+    restarts = _unsettled_restarts(model, state, context.now)
     return context.update(restarts=restarts) if restarts != model.restarts else context
+
+
+def _unsettled_restarts(model: Model, state: Assessment, now: float) -> dict[str, RestartView]:
+    """Return the restart history of the members that are not stable yet, by name.
+
+    A member is stable if it serves, and the longest backoff (`retry_most`) has passed since its
+    last restart.  Each entry notes whether a quorum has committed a write since that restart.
+    """
+    stable_cutoff = now - model.settings.retry_most
+    committed_at = model.write_probe.committed_at or 0.0
+    removed = [name for name in model.restarts if model.record.member(name) is None]
+    restarts = {}
+    for name, view in without(model.restarts, *removed).items():
+        is_stable = name in state.agreeing and view.restarted_at <= stable_cutoff
+        if not is_stable:
+            restarts[name] = evolve(view, quorum_served=committed_at > view.restarted_at)
+    return restarts
 
 
 def _relaunch(context: Context, restart: RestartPlan) -> Context:
@@ -172,25 +173,7 @@ def _relaunch(context: Context, restart: RestartPlan) -> Context:
     tries = model.restarts.get(restart.member.name, RestartView()).tries + 1
     # One failure says little, so the first retry comes soon.  After that, the delay doubles.
     retry_at = context.now + exponential_backoff(settings.retry_first, settings.retry_most, tries)
-    member = with_restart_tls(without_restart_mark(restart.member), settings)
-    launch_config = current_launch_config(model.record, settings)
-    if settings.etcd_options and _options_unknown(model, restart):
-        del launch_config["options"]  # the options are a guess, so do not save them
-    task_memory = restart.fitting_settings.memory
-    if task_memory > settings.memory:
-        launch_config[RAISED_MEMORY_KEY] = f"{task_memory:g}"
-    member = with_task(
-        advance_member(member, "restarted"), placement, model.unix_time(context.now), launch_config
-    )
-    member = evolve(
-        member,
-        agent_id=placement.agent_id,
-        metrics_port=placement.metrics_port,
-        region=placement.region,
-        zone=placement.zone,
-        attributes=placement.attributes,
-        artifact=settings.artifacts.etcd_sha256,
-    )
+    member = _restarted_member(model, restart, settings, context.now)
     # The member's view is dropped below, so save the highest revision that was seen.
     record = evolve(model.record.with_member(member), highest_revision=highest_revision(model))
     if seed_of(record) == member:
@@ -214,6 +197,30 @@ def _relaunch(context: Context, restart: RestartPlan) -> Context:
         restarts={**model.restarts, member.name: view},
         counters=evolve(counters, launched=counters.launched + 1),
     ).emit(Launch(offer_ids=placement.offer_ids, tasks=(task,)))
+
+
+def _restarted_member(model: Model, restart: RestartPlan, settings: Settings, now: float) -> Member:
+    """Return the member of `restart` with its new task, launch config and placement."""
+    placement = restart.placement
+    member = with_restart_tls(without_restart_mark(restart.member), settings)
+    launch_config = current_launch_config(model.record, settings)
+    if settings.etcd_options and _options_unknown(model, restart):
+        del launch_config["options"]  # the options are a guess, so do not save them
+    task_memory = restart.fitting_settings.memory
+    if task_memory > settings.memory:
+        launch_config[RAISED_MEMORY_KEY] = f"{task_memory:g}"
+    member = with_task(
+        advance_member(member, "restarted"), placement, model.unix_time(now), launch_config
+    )
+    return evolve(
+        member,
+        agent_id=placement.agent_id,
+        metrics_port=placement.metrics_port,
+        region=placement.region,
+        zone=placement.zone,
+        attributes=placement.attributes,
+        artifact=settings.artifacts.etcd_sha256,
+    )
 
 
 def _restart_settings(model: Model, restart: RestartPlan) -> Settings:

@@ -10,7 +10,7 @@ from etcdmesos.cluster.placement.selection import back_off_from
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.state.migration import RemovedExternalMember
-from etcdmesos.cluster.state.model import Context, with_leftovers, without
+from etcdmesos.cluster.state.model import Context, Model, with_leftovers, without
 from etcdmesos.cluster.state.placement import Failure
 from etcdmesos.cluster.state.record import BY_SLOWNESS, Member, Role
 from etcdmesos.cluster.volumes import retire_volumes
@@ -114,21 +114,23 @@ def _count_failed_attempt(context: Context, member: Member) -> Context:
     joined_long_ago = context.now - since >= longest_backoff
     if member.role is Role.VOTER and joined_long_ago:
         return context
-    task_statuses = statuses(model, member)
-    exit_reasons = [
-        member_death_reason(member.name, status) for status in task_statuses if status.dead
-    ]
-    health_problem = task_statuses[-1].health_problem if task_statuses else ""
-    details = {"said": health_problem} if health_problem else {}
-    never_served = Reason(
-        Code.MEMBER_NEVER_SERVED, member=member.name, hostname=member.hostname, **details
-    )
-    failure = exit_reasons[-1] if exit_reasons else never_served
+    failure = _join_failure_reason(model, member)
     if member.role is Role.LEARNER:
         context = count_failed_learner(context)
     return context.update(
         add_attempts=model.add_attempts.after_failure(failure, settings, context.now)
     )
+
+
+def _join_failure_reason(model: Model, member: Member) -> Reason:
+    """Return why a new member failed: the last exit of its tasks, or else that it never served."""
+    task_statuses = statuses(model, member)
+    exits = [status for status in task_statuses if status.dead]
+    if exits:
+        return member_death_reason(member.name, exits[-1])
+    health_problem = task_statuses[-1].health_problem if task_statuses else ""
+    details = {"said": health_problem} if health_problem else {}
+    return Reason(Code.MEMBER_NEVER_SERVED, member=member.name, hostname=member.hostname, **details)
 
 
 def _failure_kind(member: Member) -> Failure:
