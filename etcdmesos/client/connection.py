@@ -300,7 +300,7 @@ class Connection:
             leader = normalize_addresses(leader_address) if leader_address else ""
             if not leader:
                 return None
-            if standby.startswith(HTTPS):
+            if standby.startswith(f"{HTTPS}://"):
                 leader = f"{HTTPS}://{leader}"
             stats = self._stats(leader, LEADER_SECONDS)
         except (ValueError, NoAnswer, Refused):

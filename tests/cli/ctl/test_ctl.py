@@ -82,6 +82,18 @@ def test_commands_follow_a_standby_to_the_active_scheduler(
             ctl.run(["-admin", other.address, "forget", "c"], {"ETCD_MESOS_TOKEN": TOKEN})
 
 
+def test_a_standby_whose_host_name_starts_with_https_is_not_assumed_to_use_tls(leader, monkeypatch):
+    resolve = socket.getaddrinfo
+    monkeypatch.setattr(
+        socket, "getaddrinfo", lambda _host, *args, **kwargs: resolve("127.0.0.1", *args, **kwargs)
+    )
+    with scheduler(standby=True, holder=f"n, process 7, admin {leader.address}") as standby:
+        address = standby.address.replace("127.0.0.1", "https-1.localhost")
+        # Only the active scheduler gives this answer.
+        with pytest.raises(Refused, match="Mesos has not removed framework"):
+            ctl.run(["-admin", address, "forget", "c"], {"ETCD_MESOS_TOKEN": TOKEN})
+
+
 def test_the_admin_flag_accepts_urls(leader: Scheduler, capsys: pytest.CaptureFixture[str]) -> None:
     """The dashboard's address is shown as a URL, which operators paste."""
     ctl.run([f"-admin=HTTP://{leader.address}/", "status"], {})
