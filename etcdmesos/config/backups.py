@@ -14,7 +14,7 @@ from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source, redact_source
-from etcdmesos.cluster.state.settings import BackupSettings, RestoreSettings
+from etcdmesos.cluster.state.settings import CUSTOM_TARGET, BackupSettings, RestoreSettings
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.target import (
     PRIVATE_KEY_FILE,
@@ -29,8 +29,6 @@ from etcdmesos.version import VERSION
 
 OpenTarget = Callable[[], Target]
 """Opens the folder with one cluster's backups.  It may be slow, and may raise TargetFailed."""
-CUSTOM_TARGET = "custom"
-"""What the status shows as the URL of a target that has none."""
 PUBLIC_KEY = "backup-public-key"
 _PROXY_VARIABLES = ("HTTPS_PROXY", "NO_PROXY")
 

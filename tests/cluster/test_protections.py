@@ -37,6 +37,7 @@ def after(*schedulers):
 CHANGES = [
     (backups(), {}, "-backup-url=s3://b/etcd"),
     (backups(), backups(target="file:///tmp"), "-backup-url=s3://b/etcd"),
+    (backups(target="custom"), {}, "the custom backup target"),
     (backups(s3_endpoint="http://a:1"), backups(), "-backup-s3-endpoint=http://a:1"),
     (backups(public_keys=("a", "b")), backups(public_keys=("b", "c")), "-backup-public-key=a"),
     (backups("30d"), backups(), "-backup-keep=30d"),

@@ -21,7 +21,7 @@ from etcdmesos.cluster.state.protections import (
     manifest_protections,
 )
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.cluster.state.settings import Settings
+from etcdmesos.cluster.state.settings import CUSTOM_TARGET, Settings
 from etcdmesos.cluster.state.target_notes import backup_notes_of, with_backup_notes
 from etcdmesos.units import exact_duration
 
@@ -138,7 +138,8 @@ def _flags_to_match(own: Protections, cluster: Protections) -> Iterator[str]:
 def _flags_to_reach_target(own: Protections, cluster: Protections) -> Iterator[str]:
     """Yield the flags that this scheduler (`own`) needs to use the backup target of `cluster`."""
     if cluster.target and cluster.target != own.target:
-        yield f"-backup-url={cluster.target}"
+        has_url = cluster.target != CUSTOM_TARGET
+        yield f"-backup-url={cluster.target}" if has_url else "the custom backup target"
     if cluster.target.startswith("s3:") and cluster.s3_endpoint != own.s3_endpoint:
         yield f"-backup-s3-endpoint={cluster.s3_endpoint}"
 

@@ -19,6 +19,8 @@ from etcdmesos.protocol.orders import Tool
 
 MIN_TRANSFER_BYTES_PER_SECOND = 1024.0 * 1024.0
 """Timeouts assume that a backup target transfers at least this many bytes per second."""
+CUSTOM_TARGET = "custom"
+"""What the status shows as the URL of a target that has none."""
 
 
 @frozen(kw_only=True)
