@@ -159,7 +159,15 @@ _COMMON_FLAGS = {
 
 
 def master_flags(
-    *, port: int, host: str, cluster: str, work_dir: str, allocation: float, ping: float, pings: int
+    *,
+    port: int,
+    host: str,
+    cluster: str,
+    work_dir: str,
+    allocation: float,
+    ping: float,
+    pings: int,
+    reregister: float,
 ) -> dict[str, str]:
     """Return the flags of an equivalent mesos-master."""
     return dict(
@@ -167,7 +175,7 @@ def master_flags(
             {
                 **_COMMON_FLAGS,
                 "agent_ping_timeout": format_duration(ping),
-                "agent_reregister_timeout": "10mins",
+                "agent_reregister_timeout": format_duration(reregister),
                 "allocation_interval": format_duration(allocation),
                 "allocator": "hierarchical",
                 "authenticate_agents": "false",

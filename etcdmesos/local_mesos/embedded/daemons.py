@@ -211,6 +211,7 @@ class Master(master.Master):
             allocation=self.settings.allocation_interval,
             ping=self.settings.ping_timeout,
             pings=self.settings.ping_timeouts_max,
+            reregister=self.settings.reregister_timeout,
         )
 
     def metrics(self) -> dict[str, float]:
