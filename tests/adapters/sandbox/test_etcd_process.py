@@ -63,6 +63,17 @@ def process(posted: Posted, tmp_path: Path) -> Iterator[EtcdProcess]:
     process.close()
 
 
+def start_on_free_ports():
+    client_url = f"http://127.0.0.1:{free_port()}"
+    arguments = (
+        "--data-dir=d",
+        f"--listen-peer-urls=http://127.0.0.1:{free_port()}",
+        f"--listen-client-urls={client_url}",
+        f"--advertise-client-urls={client_url}",
+    )
+    return StartEtcd(run=1, arguments=arguments)
+
+
 def script(folder: Path, text: str) -> str:
     path = folder / "program"
     path.write_text("#!/bin/sh\n" + text)
@@ -191,10 +202,7 @@ def test_the_adapter_reports_when_etcd_starts_is_signalled_and_exits(
     process: EtcdProcess, posted: Posted
 ) -> None:
     """Signalling a process that has been reaped fails."""
-    port = free_port()
-    process.submit(
-        StartEtcd(run=1, arguments=("--data-dir=d", f"--listen-peer-urls=http://127.0.0.1:{port}"))
-    )
+    process.submit(start_on_free_ports())
     pid = posted.next(ev.EtcdStarted).pid
     process.submit(SignalEtcd(run=1, signal=signal.SIGKILL))
     exited = posted.exit_after_signal()
@@ -246,10 +254,7 @@ def test_the_log_tail_covers_only_the_current_run(posted: Posted, tmp_path: Path
 def test_closing_the_adapter_kills_and_reaps_the_etcd_process(
     process: EtcdProcess, posted: Posted
 ) -> None:
-    port = free_port()
-    process.submit(
-        StartEtcd(run=1, arguments=("--data-dir=d", f"--listen-peer-urls=http://127.0.0.1:{port}"))
-    )
+    process.submit(start_on_free_ports())
     pid = posted.next(ev.EtcdStarted).pid
     process.close()
     assert process_exited(pid)
