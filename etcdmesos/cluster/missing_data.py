@@ -36,13 +36,16 @@ def record_data_not_found(context: Context, member: Member) -> Context:
     now = context.now
     missing_since = data_search_of(model, member).since if member.data_gone else now
     still_member = model.record.member(member.name) is not None
-    max_pause = model.settings.retry_most if still_member else FORMER_MEMBER_MAX_PAUSE_SECONDS
+    max_retry_delay = model.settings.retry_most
+    max_pause = max_retry_delay if still_member else FORMER_MEMBER_MAX_PAUSE_SECONDS
     pause = max(MIN_SEARCH_GAP_SECONDS, min((now - missing_since) / 4, max_pause))
     searches = {
         other.name: data_search_of(model, other) for other in _members_with_missing_data(model)
     }
     restart = model.restarts.get(member.name)
     if still_member and restart is not None:
+        # This search began with that restart.  The other members' "not found" results must not
+        # expire during it, or on slow agents they would never all be valid at once.
         searches |= _renewed_searches(context, searches, valid_at=restart.restarted_at)
     searches[member.name] = DataSearch(since=missing_since, missed_at=now, due_at=now + pause)
     return context.update(data_searches=searches)

@@ -96,11 +96,14 @@ def _hold_deadline(model: Model, offer_id: str) -> float:
     settings = model.settings
     received_at = model.offers[offer_id].since
     if offer_id in model.reserved_offers():
-        hold_seconds = settings.place_limit  # Its member is being added to etcd's member list.
+        # Allow time to add the offer's member to etcd's member list.
+        hold_seconds = settings.place_limit
     elif model.phase == "recovering":
-        hold_seconds = settings.gang_limit  # The brief hold that a bootstrap also uses.
+        # The scheduler is starting, and may bootstrap next.  Hold it as briefly as that would.
+        hold_seconds = settings.gang_limit
     else:
-        hold_seconds = settings.elsewhere  # A better agent may make an offer in this time.
+        # Allow time for a better offer from elsewhere, with this one as the fallback.
+        hold_seconds = settings.elsewhere
     return received_at + hold_seconds
 
 
@@ -262,7 +265,10 @@ def _ruled_out_agents(
 
 
 def _shortage_reason(offer: Offer, shortages: Mapping[str, str], record: Record) -> str:
-    """Return why the offer's agent lacks room, or "".  `shortages` has what each agent lacks."""
+    """Return a noun phrase for what leaves the offer's agent without room, or "" if it has room.
+
+    The status uses the phrase in a sentence.  `shortages` has what each agent lacks.
+    """
     if offer.agent_id not in shortages:
         return ""
     if framework_id := _other_reserving_framework(offer, record):

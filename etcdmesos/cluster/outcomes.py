@@ -242,7 +242,9 @@ def _handle_revive_result(context: Context, command: c.Command) -> Context:
     """
     if isinstance(context.event, e.CommandDone):
         return context
-    return reset_quorum_loss_timer(_handle_suppress_result(context, command))
+    # SUPPRESS and REVIVE share one retry timer, which this call sets.
+    context = _handle_suppress_result(context, command)
+    return reset_quorum_loss_timer(context)
 
 
 def _handle_subscribe_result(context: Context, _command: c.Command) -> Context:
@@ -280,9 +282,8 @@ def _handle_membership_change_result(context: Context, _command: c.Command) -> C
     if _rejected_as_too_early(context):
         # This is normal after a member has started, so for a while it does not count as a failure.
         rejected_since = context.now if view.too_early_since is None else view.too_early_since
-        tolerated_until = rejected_since + settings.unsettled_limit
-        retry_delay = settings.unsettled_again
-        if context.now < tolerated_until:
+        grace_seconds, retry_delay = settings.unsettled_limit, settings.unsettled_again
+        if context.now < rejected_since + grace_seconds:
             waiting_view = evolve(
                 view,
                 member_list=None,
@@ -293,7 +294,8 @@ def _handle_membership_change_result(context: Context, _command: c.Command) -> C
             return context.update(membership=waiting_view)
     succeeded = isinstance(context.event, e.CommandDone)
     failures = 0 if succeeded else view.failures + 1
-    wait = exponential_backoff(settings.change_first, settings.change_most, failures)
+    min_delay, max_delay = settings.change_first, settings.change_most
+    wait = exponential_backoff(min_delay, max_delay, failures)
     updated_view = evolve(
         view,
         member_list=None,
@@ -309,9 +311,11 @@ def _handle_teardown_result(context: Context, _command: c.Command) -> Context:
 
     Otherwise either the master reports the removal later, or the uninstall repeats the call.
     """
+    # Show the call's error in the status of the uninstall.  A success clears the previous error.
+    context = _set_operator_task_error(context)
     if isinstance(context.event, e.CommandDone):
-        return mark_framework_removed(_set_operator_task_error(context), "torn down")
-    return _set_operator_task_error(context)
+        return mark_framework_removed(context, "torn down")
+    return context
 
 
 def _handle_delete_record_result(context: Context, command: c.Command) -> Context:

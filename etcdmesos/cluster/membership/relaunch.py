@@ -164,8 +164,11 @@ def _unsettled_restarts(model: Model, state: Assessment, now: float) -> dict[str
 
 def _relaunch(context: Context, restart: RestartPlan) -> Context:
     """Save a new task for the member of `restart`, and launch it on the member's data."""
+    # Data is presumed lost if a search missed it (`data_gone`), or if its member was declared dead.
+    # In the second case, the offer from its machine is enough to show that it is back.
     if is_data_presumed_lost(context.model, restart.member) and not restart.member.data_gone:
-        context = record_data_reappeared(context)  # it was declared dead, and its machine is back
+        context = record_data_reappeared(context)
+    # A member with data takes precedence over a learner that is about to start on the same agent.
     context = _displace_pending_learner(context, restart.placement)
     model = context.model
     placement = restart.placement
@@ -181,6 +184,7 @@ def _relaunch(context: Context, restart: RestartPlan) -> Context:
         # cluster, and the new ID is not known yet, so the executor is given none.
         task = server_task(evolve(member, id=""), placement, record, settings, own_data=True)
         if record.reseed is not None:
+            # If this member fails, `discard_failed_seed` must know that it has a new task.
             record = evolve(record, reseed=evolve(record.reseed, restarted=True))
     else:
         task = server_task(member, placement, record, settings, own_data=True)
@@ -200,12 +204,13 @@ def _relaunch(context: Context, restart: RestartPlan) -> Context:
 
 
 def _restarted_member(model: Model, restart: RestartPlan, settings: Settings, now: float) -> Member:
-    """Return the member of `restart` with its new task, launch config and placement."""
+    """Return the member of `restart` with its new task, TLS mode, launch config and placement."""
     placement = restart.placement
     member = with_restart_tls(without_restart_mark(restart.member), settings)
     launch_config = current_launch_config(model.record, settings)
     if settings.etcd_options and _options_unknown(model, restart):
         del launch_config["options"]  # the options are a guess, so do not save them
+    # After an OOM kill, a task may get more memory than `settings` say.  The status warns of that.
     task_memory = restart.fitting_settings.memory
     if task_memory > settings.memory:
         launch_config[RAISED_MEMORY_KEY] = f"{task_memory:g}"

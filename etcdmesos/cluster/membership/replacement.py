@@ -175,12 +175,13 @@ def _has_caught_up(model: Model, member: Member, state: Assessment) -> bool:
     health = model.member_view(member.name).latest
     if health is None or not health.learner or health.member_id != member.id:
         return False
+    # Compare it with the voters that agree on the leader and the term.
     agreeing = [model.member_view(m.name) for m in model.record.members if m.name in state.agreeing]
     commit_indexes = [view.latest.commit_index for view in agreeing if view.latest is not None]
     if not commit_indexes:
         return False
-    # A reseeded or restored cluster starts at a huge index.  Counted from 0, as etcd does, any lag
-    # would be within the threshold.
+    # A reseeded or restored cluster starts at a huge, round index.  Counted from 0, as etcd does,
+    # any lag would be within the threshold.  So count from the commit index, rounded down.
     committed = max(commit_indexes)
     start = highest_possible_start(committed)
     return health.applied_index - start >= CAUGHT_UP_SHARE * (committed - start)

@@ -87,9 +87,11 @@ def _should_check(model: Model, member: Member, now: float) -> bool:
 
     That helps only while a quorum serves, because the member could then be replaced at once.
     """
-    # A sandbox listing shows no volume and needs an absolute path.  `renewal` is a planned restart.
-    if member.volume or member.renewal or not member.sandbox.startswith("/"):
-        return False
+    if member.renewal:
+        return False  # it was stopped for a planned restart, so its exit suggests no loss of data
+    if member.volume or not member.sandbox.startswith("/"):
+        return False  # a sandbox listing shows no volume, and needs an absolute path
+    # `serving` comes from probes, which may not yet show that the quorum or the leader is gone.
     state = assess(model, now)
     return state.serving and not (
         lacks_usable_quorum(model, now) or leader_ended(model, state.leader)

@@ -102,16 +102,17 @@ def _may_transfer(model: Model, leader: Member, now: float) -> bool:
     """Return whether the rate limits allow moving the leadership off the slow `leader` now."""
     period = model.slow_period
     slow_since = period.slow_since[leader.name]
-    # The last transfer failed.  Its retries do not count towards `MAX_TRANSFERS`.
+    # `tries` counts only failed transfers.  Their retries do not count towards `MAX_TRANSFERS`.
     if failures := model.leader_transfer.tries:
         delay = RETRY_SECONDS if failures < MAX_TRANSFER_ATTEMPTS else COOLDOWN_SECONDS
         return now >= period.transfer_tried_at + delay
     if period.transfers >= MAX_TRANSFERS:
         return False
-    done_at = model.leader_transfer.done_at
-    if done_at is not None and slow_since <= done_at and now < done_at + COOLDOWN_SECONDS:
-        return False  # the operator has chosen a slow member, or etcd has elected it again
-    # If this leader became slow soon after the last transfer, another is unlikely to help.
+    moved_at = model.leader_transfer.done_at  # the last successful transfer, for whatever reason
+    if moved_at is not None and slow_since <= moved_at and now < moved_at + COOLDOWN_SECONDS:
+        # It was already slow then, so the operator has chosen it, or etcd has elected it again.
+        return False
+    # If it became slow soon after the last transfer off a slow leader, another is unlikely to help.
     last_transfer_helped = slow_since > period.transfer_tried_at + TRIAL_SECONDS
     return last_transfer_helped or now >= period.transfer_tried_at + COOLDOWN_SECONDS
 

@@ -56,8 +56,9 @@ def request_copy_reports(context: Context) -> Context:
 
 
 def _tasks_to_describe(model: Model, now: float) -> Iterator[TaskStatus]:
-    """Yield the status of each running task whose executor should describe its data."""
-    outage = model.record.served and not assess(model, now).serving
+    """Yield the status of each task whose executor should report on its copy of etcd's data."""
+    has_ever_served = model.record.served
+    outage = has_ever_served and not assess(model, now).serving
     for task_id, status in model.tasks.items():
         if status.state not in EXECUTOR_RUNNING_STATES or task_id in model.pending_kills:
             continue
@@ -114,8 +115,9 @@ def handle_copy_report(context: Context, report: CopyReport, executor_id: str) -
         return context
     if not report.cluster_id:
         return context  # The executor has no readable data.
-    if report.revision and status.state in EXECUTOR_RUNNING_STATES:
-        # The member's data is reachable again, although its etcd cannot answer without a quorum.
+    database_is_readable = bool(report.revision)  # An unreadable one is reported as revision 0.
+    if database_is_readable and status.state in EXECUTOR_RUNNING_STATES:
+        # The executor can reach the data, so the member is not lost, even if its etcd is silent.
         context = context.update(member_lost_at=without(model.member_lost_at, member.name))
     return context.update_member(evolve(member, sandbox=report.sandbox or member.sandbox))
 

@@ -67,8 +67,10 @@ def _renewal_may_help(model: Model, report: CertificateReport, now: float) -> bo
         return False  # This scheduler has no CA, or its CA has expired.
     if report.rejected_epoch == model.record.epoch:
         return False  # The member has already rejected a certificate from this scheduler.
-    # The certificate has less than half its lifetime left, and the CA outlasts it.
-    overdue = expiry.own_until < min(tls.until, unix_now + tls.lifetime / 2)
+    certificate_expires_at, ca_expires_at = expiry.own_until, tls.until
+    overdue = certificate_expires_at < min(ca_expires_at, unix_now + tls.lifetime / 2)
+    # etcd judges by the agent's time (`report.clock`), which may be ahead of ours.  A certificate
+    # is usable until it expires, or all the CAs that verify it do.
     expired_by_agent_clock = expiry.usable_until < report.clock
     return overdue or expired_by_agent_clock
 

@@ -117,6 +117,8 @@ def _activate_record(context: Context, record: Record) -> Context:
     # Forget dead tasks that the stored record does not have.  If a save failed, their launch was
     # never sent, and their IDs may now be used for real tasks.
     tasks = without_obsolete_tasks(model.tasks, record)
+    # The rebuild of a lost record continues if it was interrupted.  It begins if the operator asks
+    # for it, and `record` is still empty although a cluster has existed (`ESTABLISHED`).
     rebuilding = is_half_rebuilt(record) or (
         model.settings.run_mode is RunMode.REBUILD and awaits_origin(record, Origin.ESTABLISHED)
     )
@@ -139,6 +141,7 @@ def _activate_record(context: Context, record: Record) -> Context:
             saves_failed=model.store.saves_failed,
         ),
         start_attempt_since=context.now,
+        # Any members in the first record that we load were launched by an earlier scheduler.
         start_attempt_inherited=model.start_attempt_inherited or is_first_load,
         joining_since={},
     )
@@ -247,12 +250,15 @@ def _same_latest_tasks(stored: Member, in_memory: Member) -> bool:
 
 
 def _merge_member_facts(stored: Member, in_memory: Member | None) -> Member:
-    """Return the reloaded member `stored`, plus the observations that only `in_memory` has."""
+    """Return the reloaded member `stored`, plus the observations that only `in_memory` has.
+
+    What Mesos, etcd or the executor has reported is kept.  Our own unsaved decisions are dropped.
+    """
     if in_memory is None or not in_memory.tasks or not _same_latest_tasks(stored, in_memory):
         return stored
     if in_memory.generation != stored.generation:
         return stored  # The observations are of another generation of the cluster.
-    # A drain is an observation: the executor reports it only once.
+    # `leaving` is our decision to replace the member, except for a drain, which is reported once.
     leaving = BY_DRAIN if in_memory.leaving == BY_DRAIN else stored.leaving
     stored = evolve(stored, tasks=in_memory.tasks, leaving=leaving)
     # Keep the progress from launching to joining to voter, which is observed and not decided.
@@ -260,8 +266,8 @@ def _merge_member_facts(stored: Member, in_memory: Member | None) -> Member:
         return stored
     if _OBSERVED_STEPS.index(in_memory.step) < _OBSERVED_STEPS.index(stored.step):
         return stored
-    # Whether to replace the member (`leaving`) or restart it (`renewal`) is a decision, and
-    # decisions that were not saved are dropped.
+    # `in_memory` has come at least as far, so take all its fields, except for the decisions to
+    # replace the member (`leaving`) or restart it (`renewal`).
     return evolve(in_memory, leaving=stored.leaving, renewal=stored.renewal)
 
 
@@ -311,14 +317,17 @@ def handle_save_failed(context: Context) -> Context:
         return context.emit(c.Exit(status=1, reason=event.reason))
     store = context.model.store
     settings = context.model.settings
+    min_delay, max_delay = settings.save_again_first, settings.save_again_most
+    last_reload_at = store.next_load_at  # That time has passed, as a save follows a load.
     # The backoff grows only while saves keep failing soon after each reload.
-    soon_after_reload = context.now < store.next_load_at + settings.save_again_most
+    soon_after_reload = context.now < last_reload_at + max_delay
     failures = store.saves_failed + 1 if soon_after_reload else 1
-    wait = exponential_backoff(settings.save_again_first, settings.save_again_most, failures)
+    wait = exponential_backoff(min_delay, max_delay, failures)
     return context.update(
         store=StoreLink(
             reason=event.reason,
             next_load_at=context.now + wait,
+            # A new leader claims its epoch with its first save.
             epoch_claim_failed=context.model.record.sequence == FIRST_SAVE_SEQUENCE,
             saves_failed=failures,
         )

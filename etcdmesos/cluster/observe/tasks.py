@@ -297,13 +297,16 @@ def _handle_member_update(context: Context, member: Member, status: TaskStatus) 
 def _record_member_started(context: Context, member: Member, status: TaskStatus) -> Context:
     """Mark `member` as started, and save the details in its TASK_STARTING or TASK_RUNNING."""
     context, member = _forget_earlier_tasks(context, member, status)
-    if member.data_gone and status.task_id not in context.model.etcd_down:
+    # An executor also runs without etcd (`etcd_down`) if it has reported that the data is gone.
+    etcd_has_failed = status.task_id in context.model.etcd_down
+    if member.data_gone and not etcd_has_failed:
         # The data is back, because an executor reports nothing before it has taken over the data.
-        if status.uuid:
+        is_new_update = bool(status.uuid)  # A state that the master merely repeats has no UUID.
+        if is_new_update:
             context = record_data_reappeared(context)
         member = evolve(member, data_gone=False)
     if context.model.record.deferred_restore is not None:
-        # The restore waited for one more search for the members' data, and a member has started.
+        # A restore was waiting in case any member still has its data.  This one has, so drop it.
         context = context.update_record(deferred_restore=None)
     details = parse_update_data(status.data)
     # Our own KILL can look like a drain: Mesos repeats it, without its kill policy, to an agent
@@ -357,20 +360,22 @@ def _forget_earlier_tasks(
 def _save_data_state_at_exit(context: Context, member: Member, status: TaskStatus) -> Context:
     """Save what a task's final update says about the member's data: its path, and if it is gone.
 
-    The update has the sandbox's absolute path.  A rebuilt record knows only the relative path, but
-    a container with an image needs the absolute one.
+    The update has the sandbox's absolute path, which a container with an image needs.  A record
+    that was lost and then rebuilt from Mesos has only the relative path.
     """
     details = parse_update_data(status.data)
     # "No data found" counts only if the task ran on the machine that had the data.  Another machine
-    # may have taken over its IP address or its hostname.
+    # may have taken over its IP address, or may have only its hostname (`found_by_name_only`).
     same_hostname = _launch_hostname(member, status) == member.hostname
     same_machine = same_hostname and not found_by_name_only(member)
-    data_gone = found_no_data(status) and same_machine
     sandbox = absolute_sandbox_path(member.sandbox, details.get("sandbox", ""))
-    if data_gone:
+    if found_no_data(status) and same_machine:
+        data_gone = True
         context = record_data_not_found(context, member)
     elif status.state is TaskState.KILLED or status.task_id != member.tasks[-1].id:
         data_gone = member.data_gone  # A killed or earlier task says nothing new about the data.
+    else:
+        data_gone = False
     return context.update_member(evolve(member, sandbox=sandbox, data_gone=data_gone))
 
 

@@ -96,13 +96,12 @@ def restart_placement(
     plain_metrics = settings.plain_metrics
     for pool in _pools_by_agent(offers).values():
         volumes = [r for r in pool.resources if volume_id(r) == claim.volume_id]
-        wanted_memory = settings.memory
-        settings = _limit_to_reservation(settings, claimed_resources(pool.resources, claim))
+        capped = _limit_to_reservation(settings, claimed_resources(pool.resources, claim))
         pool.resources = with_claim_usable(pool.resources, claim)
         # The reserved memory is enough, but use the full amount if the agent has it.
-        with_wanted_memory = evolve(settings, memory=wanted_memory)
-        if _member_capacity(pool.resources, with_wanted_memory):
-            settings = with_wanted_memory
+        full_memory = evolve(capped, memory=settings.memory)
+        # The caps carry over to any further pool, which is the same machine with another agent ID.
+        settings = full_memory if _member_capacity(pool.resources, full_memory) else capped
         has_ports = not _unavailable_ports(member, pool.resources)
         volume_missing = member.volume and not volumes
         if has_ports and _member_capacity(pool.resources, settings) and not volume_missing:
@@ -125,7 +124,11 @@ def _unavailable_ports(member: Member, resources: Iterable[Resource]) -> list[in
 def restart_shortage(
     offers: Sequence[Offer], member: Member, settings: Settings, claim: Claim
 ) -> Shortage | None:
-    """Return what the `offers` of the member's machine lack for a restart, or None."""
+    """Return what the `offers` of the member's machine lack for a restart, or None.
+
+    `claim` is the label of the resources that are reserved for the member.  It may use those, and
+    needs no more than those, even if `settings` give new members more.
+    """
     resources = tuple(resource for offer in offers for resource in offer.resources)
     settings = _limit_to_reservation(settings, claimed_resources(resources, claim))
     offer = evolve(offers[0], resources=with_claim_usable(resources, claim))
@@ -183,11 +186,11 @@ def _limit_to_reservation(settings: Settings, own_resources: tuple[Resource, ...
     Those resources are reserved for the member, and are enough even if new members get more.  A
     restart needs no new volume and no metrics port.
     """
-    reserved = (
-        resource_totals(with_claim_usable(own_resources, claim_of(own_resources[0])))
-        if own_resources
-        else ResourceTotals()
-    )
+    reserved = ResourceTotals()
+    if own_resources:
+        # The totals skip a member's reservation, unless it is first marked as usable.
+        reservation_label = claim_of(own_resources[0])
+        reserved = resource_totals(with_claim_usable(own_resources, reservation_label))
     # The totals are in thousandths.  A resource of which nothing is reserved keeps its setting.
     return evolve(
         settings,

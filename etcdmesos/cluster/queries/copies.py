@@ -169,20 +169,22 @@ def open_log_ranges(model: Model, cluster_id: str) -> tuple[Extent, ...]:
     The folder belongs to a backup.  It counts only if that backup is of `cluster_id`, and still
     exists at the backup target.
     """
-    # `follower` is the state of the change log's writer, not a raft follower.
-    backup = model.follower.base
+    log_writer = model.follower
+    backup = log_writer.base  # the backup whose folder the writer has open
     if backup and backup.cluster_id == cluster_id and backup.name in backup_index(model).by_name:
-        return model.follower.runs
+        return log_writer.runs  # each run is an unbroken range of revisions in that folder
     return ()
 
 
 def stored_log_ranges(model: Model) -> list[Extent]:
     """Return the current cluster's revision ranges that are known to be in the stored change log.
 
-    The scheduler reads the newest folders first, so only older ranges can be missing.
+    The log has one folder per backup.  Old folders that have not been listed yet are left out.
     """
     older = older_log_coverage(model).get(model.record.cluster_id)
-    return [*(older.runs if older else ()), *open_log_ranges(model, model.record.cluster_id)]
+    in_older_folders = older.runs if older else ()
+    in_folder_being_written = open_log_ranges(model, model.record.cluster_id)
+    return [*in_older_folders, *in_folder_being_written]
 
 
 def newest_logged_revision(model: Model) -> int:

@@ -92,9 +92,11 @@ def _start_timed_out(model: Model, member: Member, now: float) -> bool:
     restart = model.restarts.get(member.name)
     restarted_at = restart.restarted_at if restart is not None else 0.0
     started_at = max(model.start_attempt_since, restarted_at)
-    # A member cannot join without a quorum, so it gets extra time after quorum returns.
+    # A member cannot join without a quorum, so one must have served without it for a while.
+    # `disconnected_since` is cleared when the quorum is lost, and starts again when it returns.
+    grace_seconds = model.settings.watch_gap  # reused as a short delay
     absent_from_quorum_for = now - model.disconnected_since.get(member.name, now)
-    had_time_to_join = absent_from_quorum_for >= model.settings.watch_gap
+    had_time_to_join = absent_from_quorum_for >= grace_seconds
     return had_time_to_join and now >= started_at + model.settings.bootstrap_limit
 
 

@@ -144,7 +144,8 @@ def health_unknown(model: Model, health: Assessment, now: float) -> bool:
         return True
     # A quorum agrees on a leader, so only the write probe's result can still be missing.
     write_probe_failed = model.write_probe.failing_since is not None
-    return not (write_probe_failed or progressing(model, now))
+    write_probe_succeeded = progressing(model, now)
+    return not (write_probe_failed or write_probe_succeeded)
 
 
 def _commits_despite_disagreement(model: Model, now: float) -> bool:

@@ -23,25 +23,31 @@ def kept_data_hosts(model: Model) -> dict[str, str]:
 
 def names_blocking_placement(model: Model, now: float) -> tuple[str, ...]:
     """Return the former members whose data keeps a new member off a suitable agent."""
+    on_full_agents = _former_members_on_full_agents(model, now)
+    already_freed = {leftover.name for leftover in model.record.leftovers if leftover.released}
+    names_with_data = kept_data_hosts(model).keys() - already_freed
+    # Freeing an agent that already runs a member would not help.
+    occupied = _agents_of_members(model)
+    names_in_the_way = {name for name, agent in on_full_agents if agent not in occupied}
+    return tuple(sorted(names_with_data & names_in_the_way))
+
+
+def _former_members_on_full_agents(model: Model, now: float) -> list[tuple[str, str]]:
+    """Return (name, agent ID) for each former member on an agent with no room for a new member."""
     on_full_agents = [
         (name, agent)
         for agent, names in model.offer_search.blocked_by_former_members.items()
         for name in names
     ]
     if out_of_capacity(model, now):
-        # An agent that has nothing left makes no offers, so no offer has ruled it out.
+        # No usable offer has come.  An agent that made no unusable one either has nothing left.
+        made_unusable_offer = model.offer_search.ruled_out
         on_full_agents += [
             (name, agent)
             for name, agent in running_leftovers(model)
-            if agent not in model.offer_search.ruled_out
+            if agent not in made_unusable_offer
         ]
-    already_freed = {leftover.name for leftover in model.record.leftovers if leftover.released}
-    still_kept = kept_data_hosts(model).keys() - already_freed
-    # Freeing an agent that already runs a member would not help.
-    occupied = _agents_of_members(model)
-    return tuple(
-        sorted(still_kept & {name for name, agent in on_full_agents if agent not in occupied})
-    )
+    return on_full_agents
 
 
 def out_of_capacity(model: Model, now: float) -> bool:

@@ -48,13 +48,15 @@ def earlier_claims(model: Model, volumes: Iterable[Resource]) -> list[Claim]:
     """
     state, settings = model.mesos.master_state, model.settings
     ignored_ids = {model.record.framework_id, *(state.unrelated_frameworks if state else ())}
-    abandoned_id_hashes = {*model.endings.ended_origins, *map(origin_in, settings.start_empty)}
+    # An origin is the hash of a framework's ID, and is part of the name of each of its backups.
+    abandoned_origins = {origin_in(backup_name) for backup_name in settings.start_empty}
+    abandoned_origins.update(model.endings.ended_origins)  # uninstalled or forgotten clusters
     return [
         claim
         for claim in filter(None, map(claim_of, volumes))
         if claim.cluster == settings.cluster_name
         and claim.framework_id not in ignored_ids
-        and origin_of(claim.framework_id) not in abandoned_id_hashes
+        and origin_of(claim.framework_id) not in abandoned_origins
     ]
 
 
@@ -77,8 +79,10 @@ def new_cluster_blocker(model: Model) -> Reason | None:
         return Reason(Code.WAITING_FOR_AGENTS, count=master_state.outstanding_agents)
     if (name_conflict := name_conflict_blocker(model)) is not None:
         return name_conflict
+    # Old volumes block only an empty start.  Otherwise the operator has chosen the data to use.
     if record.origin is Origin.EMPTY and (frameworks := frameworks_with_volumes(model)):
         return Reason(Code.EARLIER_CLUSTER_HAS_VOLUMES, frameworks=frameworks)
+    # Even a new record notes this, after -rebuild-record or an earlier name conflict.
     cluster_existed = record.origin is Origin.ESTABLISHED
     return empty_bootstrap_blocker(record) if cluster_existed else None
 

@@ -109,15 +109,16 @@ def return_deadline(model: Model, member: Member, now: float) -> float:
     The result is 0.0 if the member is not expected to return.
     """
     if member.data_gone:
-        return 0.0  # otherwise each look for the data would extend the wait
+        return 0.0  # it is restarted repeatedly to look for its data, so the wait would never end
     settings, restart = model.settings, model.restarts.get(member.name)
-    if model.quorum_watch is None and assess(model, now).serving:
+    outage = model.quorum_watch  # None until a loss of quorum is confirmed
+    if outage is None and assess(model, now).serving:
         # The others serve, so the alternative to waiting is a replacement.
         since = model.disconnected_since.get(member.name, now)
         return since + settings.member_timeout if restarts_in_place(model, member, now) else 0.0
     # Without a quorum, the alternative is a reseed or restore.
     if exited_with_data(model, member):
-        since = now if model.quorum_watch is None else model.quorum_watch.waiting_since
+        since = now if outage is None else outage.waiting_since
         return since + reseed_timeout(model)
     # A member that was just restarted gets time to rejoin.
     if restart is None or model.has_exited(member) or _restart_cannot_restore_quorum(model, member):
@@ -126,14 +127,13 @@ def return_deadline(model: Model, member: Member, now: float) -> float:
 
 
 def _restart_cannot_restore_quorum(model: Model, member: Member) -> bool:
-    """Return whether waiting longer for a restarted member cannot bring the quorum back.
+    """Return whether it is futile to wait for the restarted `member` to bring the quorum back.
 
     An entry in `model.restarts` does not mean that the restart is still in progress.  The entry is
     kept longer, to slow down a member that keeps crashing.
     """
     if member not in reachable_members(model):
-        # An earlier task may be unreachable while each new task exits because it finds no data.
-        # Such retries must not extend the wait.
+        # It may yet return, unless its newest task has already looked for the data in vain.
         last_status = model.tasks.get(member.tasks[-1].id)
         return last_status is not None and found_no_data(last_status)
     at_new_address = names_at_new_address(model)
@@ -141,8 +141,8 @@ def _restart_cannot_restore_quorum(model: Model, member: Member) -> bool:
         return True  # a quorum has served since the restart, so this outage has another cause
     if member.name in at_new_address:
         return True  # it cannot rejoin, because its peers connect to the old address
-    # Even with this member, too few voters may be left at their old addresses.  Those at a new
-    # address cannot vote, so they count as `held` (stopped).
+    # Even with this member, too few voters may be left at their old addresses.  `held` takes the
+    # members that are alive but cannot vote.
     return quorum_impossible(
         possible_voter_sets(model.record), dead=frozenset(), held=at_new_address
     )

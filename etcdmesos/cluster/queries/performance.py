@@ -54,7 +54,10 @@ def compare_members(
     """Return which voters are stuck or slow, compared with their peers.
 
     `views` has the probe results of the voters that answer, by name.  `voters` counts all voters.
-    A voter is stuck after `stuck_after` seconds without progress.
+
+    A voter that applies no writes (for `stalled_for` seconds) is first lagging, and is stuck after
+    `stuck_after` seconds.  A slow voter works, but answers or syncs much later than its peers.  A
+    stalling voter is waiting for its disk right now, which also counts as lagging.
     """
     if not any(map(_shows_slowness, views.values())):
         return _ALL_KEEP_UP  # a shortcut, because this runs many times in each step

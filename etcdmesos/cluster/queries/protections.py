@@ -43,7 +43,8 @@ def _safest_protections(recorded: Protections, settings: Settings) -> Protection
 
 def reseed_timeout(model: Model) -> float:
     """Return the longer of this scheduler's -reseed-timeout and the one saved in the record."""
-    return effective_protections(model).reseed_timeout or model.settings.reseed_timeout
+    longer_timeout = effective_protections(model).reseed_timeout  # 0 unless above the default
+    return longer_timeout or model.settings.reseed_timeout
 
 
 def with_protections(record: Record, model: Model) -> Record:
@@ -57,6 +58,7 @@ def with_protections(record: Record, model: Model) -> Record:
     if cluster_existed and target_is_new_to_record:
         # The target may have backups whose encryption keys the record does not list.
         safest = evolve(safest, keys_unknown=True)
+        # A rebuilt record does not even know whether its cluster has any backups.
         record = with_backup_notes(record, backups_unknown=model.store.rebuilding)
     model = model if record is model.record else evolve(model, record=record)
     if safest.keys_unknown and model.backups.catalogue is not None:
@@ -64,11 +66,20 @@ def with_protections(record: Record, model: Model) -> Record:
         safest = evolve(safest, keys_unknown=False)
         if newest_first := backups(model):
             safest = safest.merged(Protections(public_keys=newest_first[0].public_keys))
+    return _with_protections_from_manifests(model, safest)
+
+
+def _with_protections_from_manifests(model: Model, safest: Protections) -> Record:
+    """Return the record with the backup and reseed settings `safest`, or safer ones from manifests.
+
+    The manifests are those of this cluster's backups, and of the cluster it was restored from.
+    """
+    record = model.record
     from_manifests, acknowledged_at = _protections_in_manifests(lineage_backups(model))
     notes = backup_notes_of(record)
     if safest.public_keys and notes.newest_backup:
-        # Ignore the encryption keys in the manifests.  Otherwise an attacker who can write to the
-        # target could add a key to a manifest, and read all later backups.
+        # The record already knows its backups and their encryption keys, so take no more keys.
+        # Otherwise an attacker could add one to a manifest, and read all later backups.
         from_manifests = evolve(from_manifests, public_keys=())
     # Manifests from before the operator last accepted weaker settings must not undo that choice.
     if acknowledged_at >= notes.protections_acknowledged_at:
@@ -96,13 +107,16 @@ def _protections_in_manifests(manifests: tuple[Manifest, ...]) -> tuple[Protecti
 def target_has_protections(model: Model) -> bool:
     """Return whether the backups' manifests have settings at least as safe as the current ones.
 
-    If so, a lost record gets its backup and reseed settings back when it is rebuilt.
+    If so, a lost record gets these backup and reseed settings ("protections") back in a rebuild.
     """
+    # Both the manifests and the record note when the operator last accepted weaker settings.
     stored, acknowledged_at = _protections_in_manifests(lineage_backups(model))
     if acknowledged_at < backup_notes_of(model.record).protections_acknowledged_at:
-        return False  # the operator has accepted weaker settings since the last manifest
+        return False  # no manifest has the operator's latest choice yet
+    current = effective_protections(model)
+    wanted = manifest_protections(current)  # the part that a manifest stores
     # Merging changes nothing if the stored settings are at least as safe.
-    return stored.merged(manifest_protections(effective_protections(model))) == stored
+    return stored.merged(wanted) == stored
 
 
 def missing_flags(model: Model) -> tuple[str, ...]:
@@ -156,7 +170,8 @@ def weaker_protections_warning(model: Model) -> Reason | None:
 def backup_flags_blocker(model: Model) -> Reason | None:
     """Return a blocker if this scheduler lacks the flags to read the backups or the change log.
 
-    They may be the newest copy of the data.
+    They may be the newest copy of the data.  The record's `protections` (its saved backup and
+    reseed settings) show which flags are needed.
     """
     from_flags = Protections.of(model.settings)
     recorded = model.record.protections

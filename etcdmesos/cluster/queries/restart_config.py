@@ -37,8 +37,9 @@ def artifacts_with_quorum(model: Model, member: Member) -> Artifacts | None:
 
     A newer etcd is acceptable if it can join the serving members.
     """
+    # Prefer the cautious choice, which is safe even without a quorum.  Else try the current etcd.
     artifacts = artifacts_without_quorum(model, member) or model.settings.artifacts
-    # Run the checks for a new member as if the flags were those that this restart would use.
+    # Run the checks for a new member with these programs, and at least its former disk and quota.
     proposed = evolve(
         model, settings=evolve(_settings_keeping_capacity(model, member), artifacts=artifacts)
     )
@@ -56,18 +57,19 @@ def artifacts_without_quorum(model: Model, member: Member) -> Artifacts | None:
     """
     current = model.settings.artifacts
     rollout = model.record.rollout
-    # While a rollout is being undone, `settings` are the former ones and differ from the flags.
+    # To undo a rollout, `settings` gets the former values, and `flag_settings` keeps the flags.
     rollout_is_being_undone = model.flag_settings is not None
     from_flags = (model.flag_settings or model.settings).artifacts
     current_fits_data = data_version_blocker(model) is None
     if current_fits_data and (restart_requested(member) or rollout_is_being_undone):
         return current  # the operator wants this member updated or rolled back
-    # `kept` has the programs of the scheduler's earlier starts.
-    for artifacts in (current, from_flags, *from_flags.kept):
+    from_earlier_starts = from_flags.kept
+    for artifacts in (current, from_flags, *from_earlier_starts):
         if _ran_same_etcd(member, artifacts):
             return artifacts
     if current_fits_data and rollout is not None and not rollout.stopped:
         return current  # the rollout will give every member this etcd anyway
+    # `current_fits_data` covers all members.  For this one, any etcd of its minor version is safe.
     return None if _changes_minor_version(member, current) else current
 
 

@@ -89,24 +89,25 @@ def candidate_of(model: Model, member: Member) -> Candidate | None:
 
 def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) -> Candidate:
     """Describe the data that a reseed would get from a stopped member, given its `report`."""
-    snapshot, point = report.snapshot, reseed.backup_to_fetch
-    if point is not None:
-        # The backup replaces the data, so prefer a member that has already fetched it.
-        fetched = snapshot if snapshot is not None and snapshot.sha256 == point.sha256 else None
+    snapshot, backup = report.snapshot, reseed.backup_to_fetch
+    if backup is not None:
+        # The backup replaces the data, so ignore the raft log, and prefer a member that has it.
+        fetched = snapshot if snapshot is not None and snapshot.sha256 == backup.sha256 else None
         return Candidate(
             member=member, log_position=LogPosition(), snapshot=fetched, learner=learner
         )
     position = report.position
-    if reseed.member and command_failure(report, orders.MeasureCopy):
-        # Copying the data failed, so the snapshot lacks the raft log's uncommitted entries.  The
-        # operator has named this member, so do without them.
+    chosen_by_operator = bool(reseed.member)
+    if chosen_by_operator and command_failure(report, orders.MeasureCopy):
+        # That command takes a snapshot that includes the raft log's uncommitted entries.  No other
+        # member may be used, so do without them.
         position = LogPosition(commit_index=position.commit_index, last_index=position.commit_index)
-    complete = snapshot is not None and _snapshot_is_complete(snapshot, position, reseed)
+    has_whole_log = snapshot is not None and _snapshot_is_complete(snapshot, position, reseed)
     return Candidate(
         member=member,
         log_position=position,
-        # `extended` is the snapshot plus the newer writes from the change log.
-        snapshot=(report.extended or snapshot) if complete else None,
+        # `extended` includes the newer writes from the change log, and `own_revision` does not.
+        snapshot=(report.extended or snapshot) if has_whole_log else None,
         own_revision=snapshot.committed_revision if snapshot is not None else 0,
         learner=learner,
     )
@@ -114,7 +115,8 @@ def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) ->
 
 def _snapshot_is_complete(snapshot: SavedSnapshot, position: LogPosition, reseed: Reseed) -> bool:
     """Return whether `snapshot` has all of a member's raft log, which ends at `position`."""
-    # A rollback first saves the member's own data, so that it can be undone.
+    # `covers_index` also accepts an unknown index (0), which a downloaded backup has.  That will
+    # not do while a rollback is saving the member's own data, so that it can be undone.
     if reseed.undo_pending and snapshot.applied_index < position.last_index:
-        return False  # a backup that the member fetched in an earlier attempt has no index
+        return False
     return snapshot.covers_index(position.last_index)

@@ -26,9 +26,12 @@ def newer_than_record(model: Model) -> tuple[str, ...]:
     record = model.record
     if record.uninstalling:
         return ()
-    names = [name for name in model.newer_than_record if is_newer_than_record(record, name)]
+    # These were newer when Mesos showed them.  Check again, as the record may have changed since.
+    suspects = model.newer_than_record
+    names = [name for name in suspects if is_newer_than_record(record, name)]
     newest = record.next_generation - 1
     names += [name for name, generation in reported_generations(model) if generation > newest]
+    # Add the tasks that began a new cluster in a reseed or restore without this record's knowledge.
     return tuple(sorted({*names, *_unrecorded_seeds(model)}))
 
 

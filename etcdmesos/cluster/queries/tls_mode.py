@@ -49,7 +49,8 @@ def with_launch_tls(member: Member, record: Record, settings: Settings) -> Membe
 def with_restart_tls(member: Member, settings: Settings) -> Member:
     """Return `member` with the TLS mode of its next task.
 
-    The scheme cannot change, because etcd stores its peer URL with the data.
+    The scheme cannot change, because etcd stores its peer URL with the data.  If TLS is on, an http
+    member gets a certificate anyway (`certified`), and accepts both TLS and plain connections.
     """
     if member.scheme == "https":
         return member
@@ -66,7 +67,8 @@ def with_usable_tls(record: Record, settings: Settings) -> Record:
     def adjusted(member: Member) -> Member:
         """Return `member`, marked `certified` only if both it and this scheduler can use TLS."""
         mode = member.launch_config.get("tls")
-        has_certificate = member.certified or (member.scheme == "http" and mode == TLS_OPTIONAL)
-        return evolve(member, certified=has_certificate and settings.tls is not None)
+        # If the field was cleared, the launch config still shows that the member accepts TLS.
+        accepts_tls = member.certified or (member.scheme == "http" and mode == TLS_OPTIONAL)
+        return evolve(member, certified=accepts_tls and settings.tls is not None)
 
     return evolve(record, members=tuple(map(adjusted, record.members)))

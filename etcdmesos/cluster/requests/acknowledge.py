@@ -53,15 +53,17 @@ def _accept_data_loss(context: Context) -> Context:
 
 
 def _accept_protections(context: Context) -> Context:
-    """Accept this scheduler's backup and reseed flags, although earlier ones were safer.
+    """Weaken the cluster's backup and reseed settings ("protections") to this scheduler's flags.
 
-    The safer values, such as an extra encryption key, stay in force until the operator does this.
+    The record keeps the safest values that any scheduler has had.  So if a flag is now missing,
+    such as an extra encryption key, it stays in force until the operator sends this request.
     """
     model = context.model
     if not (flags := missing_flags(model)):
         return reply_accepted(context, "this scheduler has all of the cluster's protections")
     context = context.update(record=_with_own_protections(model, context.now))
     # Verify the stored backups now.  That requests a new backup if the encryption keys changed.
+    # A check that is already running began before this change, so it is `outdated`.
     context = context.update(checks=evolve(model.checks, due_at=context.now, outdated=True))
     return reply_accepted(context, f"acknowledged that the cluster no longer has {' '.join(flags)}")
 
@@ -69,8 +71,9 @@ def _accept_protections(context: Context) -> Context:
 def _with_own_protections(model: Model, now: float) -> Record:
     """Return the record with its backup and reseed settings replaced by this scheduler's flags.
 
-    Backup manifests also hold these settings.  The record notes the time of this change, so that
-    older manifests do not bring the safer values back.
+    Backup manifests also hold these settings ("protections"), and the record normally adopts any
+    safer value from them.  So the time of this change goes into the record's notes on its backups,
+    and older manifests are then ignored.
     """
     own = Protections.of(model.settings)
     former = model.record.protections
@@ -82,7 +85,7 @@ def _with_own_protections(model: Model, now: float) -> Record:
     if (own.target, own.s3_endpoint) != (former.target, former.s3_endpoint):
         record = without_backup_notes(record)  # the notes describe the previous backup target
     elif backup_notes_of(record).backups_unknown and not lineage_backups(model):
-        # The record was rebuilt, and no manifest has been found yet.  Note no time, so that the
+        # The record was rebuilt, and has found none of its backups yet.  Note no time, so that the
         # manifests' settings, which the operator has not seen, will still apply.
         return record
     return (

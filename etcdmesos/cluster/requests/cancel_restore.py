@@ -41,10 +41,12 @@ def handle_cancel_restore(context: Context) -> Context:
     if active_restore(context.model) is not None:
         context = decide(RESTORE, context, Cancelled())
     if not context.model.record.served:
-        # The members predate this record, so it must be rebuilt; no new cluster may start.
+        # Old members exist, or the request would have been refused.  They never served under this
+        # record, so theirs was lost.  `ESTABLISHED` keeps an empty cluster from replacing them.
         answer = "cancelled the restore: now start the scheduler with -rebuild-record"
         return reply_accepted(context.update_record(starts_from=Origin.ESTABLISHED), answer)
     answer = "cancelled the restore: the members restart as soon as their agents offer their data"
     if context.model.settings.restore.automatic:
         answer += "; otherwise -restore-policy=auto starts another restore"
+    # Also drop a restore that has not begun, because it awaits a last search for the data.
     return reply_accepted(context.update_record(deferred_restore=None), answer)

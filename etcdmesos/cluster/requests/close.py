@@ -106,8 +106,10 @@ def handle_close(context: Context) -> Context:
         return reply_refused(context, blocker)
     plan = "stopping all writes, then storing the rest of the change log and marking it as closed"
     answer = "; ".join([plan, *_close_warnings(model)])
-    context = context.update(follower=require_fresh_users_read(model.follower))
-    return reply_accepted(decide(CLOSURE, context, CloseAccepted()), answer)
+    change_log_writer = require_fresh_users_read(model.follower)
+    context = context.update(follower=change_log_writer)
+    context = decide(CLOSURE, context, CloseAccepted())  # the closure's state machine takes over
+    return reply_accepted(context, answer)
 
 
 def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:

@@ -113,18 +113,19 @@ def dry_run_of_reseed(model: Model, now: float, member: str = "") -> dict[str, A
 
     The result includes the calculation of whether the old cluster could keep serving.
     """
-    voter_sets = possible_voter_sets(model.record)
+    voter_sets = possible_voter_sets(model.record)  # before and after a pending membership change
     dead = dead_names(model)
-    stoppable = frozenset(survivor.name for survivor in _stoppable_members(model, now))
-    stopped = stopped_names(model) | stoppable
-    old_quorum_impossible = quorum_impossible(voter_sets, dead, stopped)
-    may_serve = [] if old_quorum_impossible else list(may_still_serve(voter_sets, dead, stopped))
+    in_reach = frozenset(survivor.name for survivor in _stoppable_members(model, now))
+    # A reseed would hold every member in reach: its task lives on, but its etcd is kept stopped.
+    held = stopped_names(model) | in_reach
+    old_quorum_impossible = quorum_impossible(voter_sets, dead, held)
+    may_serve = [] if old_quorum_impossible else list(may_still_serve(voter_sets, dead, held))
     calculation = {
         "quorum_gone": is_quorum_lost(model, now),
         "known_dead": sorted(dead),
-        "in_reach": sorted(stoppable),
+        "in_reach": sorted(in_reach),
         "may_serve": may_serve,
-        "proven_once_held": old_quorum_impossible,  # "held" means that etcd is kept stopped
+        "proven_once_held": old_quorum_impossible,  # proven that the old cluster cannot serve
         "highest_revision": highest_revision(model),
     }
     lines = _describe_cluster(model, now, may_serve)

@@ -200,15 +200,18 @@ def restore_result(order: PendingRequest, before: Model, after: Model, now: floa
 
 
 def _failed_restore_result(order: PendingRequest, before: Model, after: Model) -> Result:
-    """Return the result of a `restore` that has ended without restoring anything."""
-    # A rollback is a restore over the running cluster, as opposed to that of a lost one.
+    """Return the result of a `restore` that the step from `before` to `after` ended in failure.
+
+    The restore of a lost cluster is in the record.  A restore over a living cluster (a rollback) is
+    only in memory while it is prepared, and then continues as a reseed.
+    """
     is_rollback = "over_living" in order.arguments
     if is_rollback and after.rollback is None and order.predates_failover(after):
         return LOST_IN_FAILOVER
     attempt = after.rollback if is_rollback and after.rollback else after.record.restore
     if attempt is not None and attempt.failure:
         return failed(f"the restore failed: {attempt.failure}")
-    # A rollback that has stopped the members continues as a reseed, which stores why it gave up.
+    # A reseed that has given up ends by releasing the members that it stopped, and stores why.
     reseed = before.record.reseed
     why = f" ({reseed.why})" if reseed and reseed.stage is ReseedStage.RELEASING else ""
     return failed(f"the restore was abandoned{why}; the cluster is {after.phase}")
@@ -263,7 +266,10 @@ def _expected_backup(model: Model, source: Source, *, is_rollback: bool) -> Mani
     is_point_in_time = source.at not in (None, END)
     if is_point_in_time and not source.name:
         return None  # finding the right backup would require reading the backup target
-    return known_backup(model, source, is_rollback=is_rollback and source.at is None)
+    # A rollback (a restore over a running cluster) avoids backups that hold a mistake which was
+    # repaired later.  It need not if it replays the change log, which has the repair too.
+    replays_change_log = source.at is not None
+    return known_backup(model, source, is_rollback=is_rollback and not replays_change_log)
 
 
 def _describe_source(

@@ -85,9 +85,9 @@ def _reseed_history_entry(
 def _rollback_history_entry(
     model: Model, reseed: Reseed, point: RestorePoint, seed: Member, now: float
 ) -> CompletedRestore:
-    """Return the history entry for a restore over a running cluster, which ran as `reseed`.
+    """Return the history entry for a rollback, which is a restore over a running cluster.
 
-    `point` is the restored backup, and `seed` is the member that restored it.
+    A rollback uses the steps of a reseed: the member `seed` restores the backup `point`.
     """
     assert reseed.chosen is not None
     return CompletedRestore(
@@ -96,14 +96,14 @@ def _rollback_history_entry(
         source=point.name,
         taken_at=point.taken_at,
         revision=point.revision,
-        bump=reseed.chosen.bump,
+        bump=reseed.chosen.bump,  # how far the restore raised the revision
         highest_revision=model.record.highest_revision,
         why=reseed.why,
         by_operator=reseed.by_operator,
         member=seed.name,
         past=_former_data_locations(model, seed),
-        before=reseed.before,  # the name of the undo backup
-        details=reseed.details,
+        before=reseed.before,  # the backup of the data from before the rollback
+        details=reseed.details,  # further facts for the operator, such as warnings
     )
 
 

@@ -210,11 +210,12 @@ def record_attempt(context: Context) -> Context:
         details=begun.details,
     )
     highest = highest_revision(model)
-    # Before a reseed, a majority that hangs is restarted once.  An etcd that has not responded
-    # since it started counts as already restarted.
+    # If this reseed finds a majority with intact data, it first tries to restart them, once.  That
+    # would not help an etcd that is still loading, so count it as already restarted.
     context = _mark_restarted(
         context, (m.name for m in model.record.members if is_loading(model, m))
     )
+    # Forget which backup the last attempt could not read, so that this one tries it again.
     return context.update(unread_backup=None).update_record(
         reseed=reseed, attempted_generation=generation, highest_revision=highest
     )
@@ -263,11 +264,14 @@ def choose_member_to_copy(context: Context) -> Context:
 
 
 def record_undo(context: Context) -> Context:
-    """Save which backup can undo a restore over the running cluster, and any warning about it."""
+    """Save which backup can undo a restore over the running cluster, and any warning about it.
+
+    Such a restore runs as a reseed, whose field `before` names the backup of the replaced data.
+    """
     saved = event_of(context, UndoSaved)
     details = _current_reseed(context).details
     caveat = "; ".join(filter(None, [details.caveat, saved.warning]))
-    # `seed` named the member that was backed up.  Clear it, as another one may do the restore.
+    # `seed` is whichever member the reseed is working on.  The one to restore is not yet chosen.
     return context.update_reseed(
         before=saved.backup, undo_pending=False, seed="", details=evolve(details, caveat=caveat)
     )
@@ -277,7 +281,8 @@ def choose_backup(context: Context) -> Context:
     """Have the reseed start from a backup that is newer than any surviving member's data."""
     point = event_of(context, BackupPreferred).point
     best_survivor = ranked_candidates(context.model)[0]
-    # The best member's own revision shows how much the change log recovered.  0 means no log.
+    # `moment` is how far the change log was replayed into the backup.  If it was, save where the
+    # members' data ended, so that the history can show how many revisions were recovered.
     uses_change_log = point.moment is not None
     survivor_revision = best_survivor.own_revision if uses_change_log else 0
     return context.update_reseed(point=point, survivor_revision=survivor_revision)
@@ -382,25 +387,25 @@ def discard_failed_seed(context: Context) -> Context:
     """Rule out the member that failed to start the new cluster (the seed), and prepare to retry."""
     reseed = _current_reseed(context)
     why = event_of(context, SeedFailed).why
-    failure = {reseed.seed: why}
+    failure = {reseed.seed: why}  # the key is the source of data that must not be tried again
+    chosen_by_operator = bool(reseed.member)
     used_change_log = bool(reseed.survivor_revision)
-    if reseed.member and used_change_log:
-        # The operator chose this member, so no other one will be tried.  Blame the change log
-        # instead, because the member's own snapshot may still work.
+    if chosen_by_operator and used_change_log:
+        # No other member will be tried.  Blame the change log, as the snapshot may work without it.
         failure = {
             change_log.SNAPSHOT_REPLAY_FAILED: (
                 f"produced a seed member that failed: {reseed.seed} {why}"
             )
         }
     if reseed.restarted and reseed.seed in names_at_new_address(context.model):
-        # The seed's task was relaunched at a new address, where it would now run the old cluster's
-        # etcd.  List it as `disobedient`, so that it is killed.  Its next task only holds the data.
+        # This task would go back to the old cluster's data, and run etcd at the wrong address.
+        # Members in `disobedient` are killed, and this one's next task will keep etcd stopped.
         context = context.update_reseed(disobedient=(*reseed.disobedient, reseed.seed))
     context = _start_new_generation(context).update_reseed(
         failures={**reseed.failures, **failure},
         failed_seeds=(*reseed.failed_seeds, reseed.seed),
         seed="",
-        chosen=None,
+        chosen=None,  # the snapshot that the seed started from
         restarted=False,
     )
     return _reset_write_probe(context)
@@ -439,7 +444,8 @@ def remember_restarts(context: Context) -> Context:
 def _mark_restarted(context: Context, names: Iterable[str]) -> Context:
     """Remember that these members' etcd was restarted during the current loss of quorum.
 
-    Each name maps to the seconds that the member may need to load its data.  Old entries are kept.
+    `restarted_intact` maps each member that was restarted with intact data to the seconds that it
+    may need to load that data.  The time to copy it serves as the estimate.  Old entries are kept.
     """
     load_seconds = dict.fromkeys(names, copy_seconds(context.model))
     return context.update(restarted_intact={**load_seconds, **context.model.restarted_intact})

@@ -111,14 +111,15 @@ def _search_backup_target(context: Context, after: int) -> Context:
 def handle_changes_found(context: Context) -> Context:
     """Remember which revisions the change log can add to the best surviving member's snapshot.
 
-    A result that arrives while revisions are already being added to a snapshot is dropped.  The log
-    is searched again afterwards.
+    There is a best member only while the reseed is comparing the stopped members.  A result that
+    arrives at another stage is dropped, and the log is searched again when it is needed.
     """
     event = event_of(context, e.ChangesFound)
     model = context.model
     read_from_backup_target = event.found.stored
     if read_from_backup_target and change_log.failed_search(model) is not None:
-        # The last reseed could not read the log.  Now it is readable, so forget that failure.
+        # No reseed is running.  This read only tested whether the log, which the last reseed could
+        # not read, is readable again.  It is, so forget that failure.
         return context.update(log_search=None)
     best = _best_candidate(model)
     record = model.record
@@ -126,7 +127,7 @@ def handle_changes_found(context: Context) -> Context:
     if best is None or (event.cluster_id, event.after) != (record.cluster_id, best.own_revision):
         return context
     assert record.reseed is not None
-    attempt = record.epoch, record.reseed.generation
+    attempt = record.epoch, record.reseed.generation  # ties the result to this leader and reseed
     search = LogSearch(attempt=attempt, member=best.member.name, continuation=event.found)
     return context.update(log_search=search)
 
@@ -253,7 +254,7 @@ def handle_newer_backup_unreadable(context: Context, source: Source, reason: str
 
 
 def handle_newer_backup_checked(context: Context, event: e.BackupChecked) -> Context:
-    """Start the new cluster from the verified backup, instead of from a surviving member's data.
+    """Tell the reseed's state machine to use the verified backup instead of a member's data.
 
     A backup plus its change log is rejected if together they end at too old a revision.
     """
@@ -267,6 +268,7 @@ def handle_newer_backup_checked(context: Context, event: e.BackupChecked) -> Con
     uses_change_log = event.source.at is not None
     if uses_change_log and point.revision < min_useful_revision:
         why = f"reaches only revision {point.revision}"
+        # Despite its name, `member` may be any source of data that the reseed must not use.
         return decide(
             RESEED, context, CandidateFailed(member=change_log.BACKUP_REPLAY_FAILED, why=why)
         )
@@ -279,8 +281,10 @@ def handle_newer_backup_damaged(context: Context, event: e.BackupDamaged) -> Con
     In the second case, the change log is still used up to that segment.
     """
     known_damaged = change_log.damaged_segments(context.model)
-    is_new_segment = event.name.endswith(SEGMENT_SUFFIX) and event.name not in known_damaged
-    name = event.name if is_new_segment else event.source.name
+    damaged_file, backup_name = event.name, event.source.name
+    # Ruling out the same segment again would change nothing, and the check would repeat forever.
+    is_new_segment = damaged_file.endswith(SEGMENT_SUFFIX) and damaged_file not in known_damaged
+    name = damaged_file if is_new_segment else backup_name
     # Despite its name, `member` may be any source of data that the reseed must not use.
     return decide(RESEED, context, CandidateFailed(member=name, why=event.reason))
 

@@ -196,12 +196,13 @@ def _next_decision(context: Context, reseed: Reseed) -> Decision | NotYet:
 def _decide_to_end_early(context: Context, reseed: Reseed) -> Decision | None:
     """Return the decision to end a reseed that has become needless or impossible, or None."""
     model = context.model
-    # A rollback (`cluster_was_serving`) starts with a quorum, so a quorum does not end it.
+    # A reseed also serves to restore a backup over a serving cluster.  A quorum does not end that.
     if not reseed.cluster_was_serving and not is_quorum_lost(model, context.now):
         return d.QuorumReturned(why="the cluster has regained quorum")
     # A returning majority ends an automatic reseed.  A reseed that the operator requested ends
     # only if lost data has also turned up, because the operator could not know of that data.
-    data_returned = model.member_returned_at >= model.reseed_view.since
+    lost_data_found_at, stage_began_at = model.member_returned_at, model.reseed_view.since
+    data_returned = lost_data_found_at >= stage_began_at
     if (data_returned or not reseed.by_operator) and _majority_returned(model):
         return d.QuorumReturned(why="enough members have returned to form a quorum")
     if model.settings.artifacts.restorer is None:
@@ -264,7 +265,8 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
 def _wait_or_abandon(context: Context, reseed: Reseed, wait: Wait) -> Decision | NotYet:
     """Wait until a stopped member may start the new cluster, or abandon the reseed.
 
-    `wait` says why none may start it yet, and may bring its own deadline.
+    `wait` says why none may start it yet.  If it has a deadline, only that one counts.  Otherwise
+    the stage's timeout applies, but a download or a search for data may finish first.
     """
     model = context.model
     if wait.until is None:
@@ -273,7 +275,7 @@ def _wait_or_abandon(context: Context, reseed: Reseed, wait: Wait) -> Decision |
         if any(is_searching_for_data(model, member) for member in model.record.members):
             # The search needs no timeout, because the agent stops a task that does not start.
             return NotYet()
-    # A rollback has taken a working cluster out of service, so it does not wait any longer.
+    # If a serving cluster was stopped to restore a backup, waiting prolongs a needless outage.
     extra_wait = 0.0 if reseed.cluster_was_serving else reseed_timeout(model)
     deadline = wait.until or _stage_deadline(model, _confirmation_timeout(model) + extra_wait)
     # Waiting does not remove these blockers.  If a newer copy of the data could not be used, the
@@ -285,16 +287,18 @@ def _wait_or_abandon(context: Context, reseed: Reseed, wait: Wait) -> Decision |
 
 
 def decide_after_stop(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
-    """Return the reseed's next step, or what to wait for, once all members have stopped etcd.
+    """Return the reseed's next step, or what to wait for, once the reachable members are stopped.
 
     The best surviving member is chosen to start the new cluster.  Before that, it gets a snapshot
     if it has none, and any newer revisions from the change log are added to the snapshot.
     """
+    # Unreachable members may still run.  Ask whether the old cluster may be treated as stopped.
     stop_verdict = gate.permit(model, StopOldCluster(), now)
     if isinstance(stop_verdict, Wait):
         intact = stop_verdict.reason.code is Code.MAJORITY_INTACT
         return d.MajorityIntact(why=str(stop_verdict.reason)) if intact else stop_verdict
     if not reachable_members(model):
+        # It may, but there is no member to start from.  Meanwhile, show why it was permitted.
         return Wait(stop_verdict.reason or Reason(Code.NO_SECOND_CLUSTER))
     proven = not stop_verdict.unproven  # whether it is certain that the old cluster cannot serve
     if reseed.undo_pending:
@@ -372,10 +376,10 @@ def _is_stopped_or_reachable(model: Model, member: Member) -> bool:
 def _was_last_chance_for_change_log(model: Model, reseed: Reseed, member: Member) -> bool:
     """Return whether a failed download by `member` was the last way to use the change log.
 
-    A reseed first replays the log into a member's snapshot.  If that fails, it replays the log into
-    a backup, which a member downloads.  If the only usable member fails at that too, the caller
-    drops the backup and keeps the member, whose own snapshot the operator can still accept.
+    The log can be replayed into a member's snapshot, or else into a backup that a member downloads.
+    No way is left if the first has failed, and no other member can try the second.
     """
+    # `choose_backup` sets `survivor_revision` only if the log was replayed into the backup.
     backup_uses_change_log = bool(reseed.survivor_revision)
     is_fallback = change_log.SNAPSHOT_REPLAY_FAILED in reseed.failures and backup_uses_change_log
     candidate_members = [candidate.member for candidate in ranked_candidates(model)]
@@ -386,8 +390,8 @@ def _was_last_chance_for_change_log(model: Model, reseed: Reseed, member: Member
 def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
     """Wait until the chosen member has added the change log to its snapshot, or has failed to.
 
-    After a failover, the new scheduler lets the member finish, and then searches the change log
-    itself.
+    `Extended` only ends this stage, even if nothing was added.  After a failover, the new scheduler
+    lets the member finish, and then searches the change log itself.
     """
     model = context.model
     member = context.model.record.member(reseed.seed)
@@ -416,7 +420,7 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
     else:
         why = f"it took longer than {copy_timeout(model):g} s"
     why = f"could not be added to the snapshot of {member.name}: {why}"
-    # Rule out the replay of the change log, and not the member.
+    # `member` may name any source of data.  Rule out the replay of the log, and keep the member.
     return d.CandidateFailed(member=change_log.SNAPSHOT_REPLAY_FAILED, why=why)
 
 
@@ -473,10 +477,12 @@ def watch_quorum(context: Context) -> Context:
     if context.model.reseed_view.stage is not None:
         context = context.update(reseed_view=ReseedView())  # forget the last reseed's timers
     model = context.model
-    if model.quorum_watch is None or reseed_pending(model):
+    quorum_known_lost = model.quorum_watch is not None
+    if not quorum_known_lost or reseed_pending(model):
         return context
     verdict = gate.permit(model, BeginReseed(), context.now)
     if isinstance(verdict, Wait):
+        # The obstacle may be a backup or change log that the last reseed could not read.
         context = retry_failed_reads(context)
         return context if verdict.until is None else context.wake_by(verdict.until)
     return begin_reseed(context, str(verdict.reason), unproven=verdict.unproven)
