@@ -49,8 +49,10 @@ class _Finder:
     """An import hook that finds moved modules, and adds aliases to modules with old names."""
 
     def __init__(self) -> None:
-        places = (*released_names.MEMBERS, *released_names.ARGUMENTS, *released_names.UNUSED)
-        self._with_old_names = {*released_names.NAMES, *(place.split(":")[0] for place in places)}
+        """Collect the names of the modules in which something was renamed or removed."""
+        # The keys of these three tables are "module:name".  Those of NAMES are modules.
+        paths = (*released_names.MEMBERS, *released_names.ARGUMENTS, *released_names.UNUSED)
+        self._with_old_names = {*released_names.NAMES, *(path.split(":")[0] for path in paths)}
 
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None

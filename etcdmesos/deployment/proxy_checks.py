@@ -163,7 +163,10 @@ class _ProxyChecks:
         return Problem(cause) if cause else Unavailable(message)
 
     def _check_ports(self) -> str:
-        """Warn if the client or metrics port is taken, unless this cluster's proxy has them."""
+        """Warn if the client or metrics port is taken, unless this cluster's proxy has them.
+
+        Return the text for a passed check.  If a warning was logged, the report shows that instead.
+        """
         config = self._config
         metrics = config.metrics_address
         metrics_error = _listen_error(metrics) if metrics else ""

@@ -153,11 +153,14 @@ def leaf_body(parts: Sequence[bytes], flags: int = 0) -> bytes:
     value.
     """
     sizes = list(map(len, parts))
-    table_size = len(parts) // 2 * LEAF.size
-    name_offsets = list(accumulate(sizes, initial=table_size))[:-1:2]
+    entry_count = len(parts) // 2
+    table_size = entry_count * LEAF.size
+    element_offsets = range(0, table_size, LEAF.size)
+    part_offsets = list(accumulate(sizes, initial=table_size))[:-1]
+    name_offsets = part_offsets[::2]
     # Fill the table of LEAF elements by column, because a loop over them takes twice as long.
-    table = [flags] * (2 * len(parts))
-    table[1::4] = map(sub, name_offsets, range(0, table_size, LEAF.size))  # distances to the names
+    table = [flags, 0, 0, 0] * entry_count
+    table[1::4] = map(sub, name_offsets, element_offsets)  # distances to the names
     table[2::4] = sizes[::2]  # sizes of the names
     table[3::4] = sizes[1::2]  # sizes of the values
     return struct.pack(f"<{len(table)}I", *table) + b"".join(parts)

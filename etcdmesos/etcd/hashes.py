@@ -78,7 +78,9 @@ class Comparison:
     @property
     def differs_without_majority(self) -> bool:
         """Return whether members differ, and no majority shows which of them are right."""
-        return bool(self.conflicts) and not (self.agreeing or self.differing)
+        # `agreeing` is a majority, and `differing` has the members that a majority contradicts.
+        majority_decides = bool(self.agreeing or self.differing)
+        return bool(self.conflicts) and not majority_decides
 
     @property
     def is_conclusive(self) -> bool:
@@ -92,8 +94,8 @@ def compare(
     """Find the members whose data differs, and the majority that agrees.
 
     Equal hashes are not enough: a member that has lost its last writes has the right hash at its
-    own revision.  `positions` reveal such a member, because they bound each member's revision at
-    one common raft index.
+    own revision.  `positions` reveal it.  A position is the range in which a member's revision lay
+    at a raft index common to all members, so the ranges of correct members overlap.
     """
     hashes = _comparable_hashes(hashes)
     position_conflicts = [
@@ -106,10 +108,11 @@ def compare(
         """Return whether `names` are a majority in which no two members' data differs."""
         return len(names) >= majority and not any(pair <= names for pair in conflicts)
 
-    # A member is outvoted if its position contradicts those of a majority.
-    outvoted = {
-        name for name in positions if sum(name in pair for pair in position_conflicts) >= majority
-    }
+    def is_outvoted(name: str) -> bool:
+        """Return whether this member's position contradicts those of a majority."""
+        return sum(name in pair for pair in position_conflicts) >= majority
+
+    outvoted = {name for name in positions if is_outvoted(name)}
     agreeing: frozenset[str] = frozenset()
     for digest in hashes.values():
         group = {name for name in hashes if hashes[name] == digest} - outvoted
@@ -117,7 +120,8 @@ def compare(
             agreeing = frozenset(group)
             break
     if agreeing:
-        differing = {name for pair in conflicts if pair & agreeing for name in pair - agreeing}
+        conflicts_with_majority = [pair for pair in conflicts if pair & agreeing]
+        differing = {name for pair in conflicts_with_majority for name in pair - agreeing}
     elif is_consistent_majority({*positions, *hashes} - outvoted):
         # No majority has equal hashes, but the positions alone show which members are wrong.
         differing = outvoted

@@ -53,8 +53,9 @@ class Page:
     def next_page(self, entries: Sequence[tuple[bytes, int]], count: int) -> Page | None:
         """Return the request for the next page, or None if this was the last page.
 
-        `entries` has each key of this page with the size of its value.  `count` is the number of
-        keys in this page's whole range.
+        A page's range runs from `start` to `end`, over the keys that share their first `depth`
+        bytes with `start`.  `count` is the number of keys in that range.  `entries` has each key
+        that etcd returned, with the size of its value.
         """
         limit = self.limit
         if entries:
@@ -69,6 +70,7 @@ class Page:
             return evolve(self, start=start, depth=min(depth, len(start)), limit=limit)
         if self.end == prefix_range_end(self.prefix):
             return None
-        # This range is finished.  Continue at its end, with a wider range.
+        # This range is finished.  Continue at its end, and share one byte less to widen the range.
+        # `end` is shorter than `depth` if the shared bytes ended in 0xff.
         depth = min(self.depth, len(self.end)) - 1
         return evolve(self, start=self.end, depth=depth, limit=limit)

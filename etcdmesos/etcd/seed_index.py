@@ -38,7 +38,8 @@ def seed_index(unix_time: float, known_indexes: Iterable[int]) -> int:
 
 def highest_possible_start(index: int) -> int:
     """Return the highest raft index at which a cluster that is now at `index` can have started."""
-    # A cluster starts at 0, or at a multiple of _ENTRIES_PER_SECOND that `seed_index` chose.
+    # A new cluster starts at 0.  A restored one starts at an index that `seed_index` derives from
+    # the clock: a whole number of seconds times _ENTRIES_PER_SECOND.
     if index < MIN_SEED_INDEX:
         return 0
     return index - index % _ENTRIES_PER_SECOND

@@ -337,11 +337,13 @@ class Controller(controller.Controller[Context, Model, ExecutorRecord]):
         """
         save_failed = isinstance(context.event, SaveFailed)
         record_changed = context.model.record != before.record
-        # After a failed save, `record_before` is still the last record that was saved.
+        # Keep the last saved record, to fall back on if the new one cannot be saved.
         if record_changed and not save_failed:
             context = context.update(record_before=before.record)
         model = context.model
+        # `save_at` is the time for which a retry is already scheduled.
         save_needs_retry = model.save_at is not None or save_failed
+        # A new change is never postponed, because the commands may rely on its being saved.
         postpone_retry = save_needs_retry and bool(context.commands) and not record_changed
         if not postpone_retry:
             return super()._build_step(before, context)

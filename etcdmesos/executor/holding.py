@@ -99,10 +99,11 @@ def handle_seed_undone(context: Context, command: PutBack) -> Context:
     The seed is the restored snapshot that had replaced that data.
     """
     reseed = context.model.reseed
-    # `kept` lists the files that reseeds left.  The original data is no longer set aside, and
-    # old failed seeds were deleted.  This seed's data is listed only if etcd has run on it.
+    # Update `kept`, the list of files that reseeds have left on the disk.
     failed_seed_path = command.failed
-    stale_paths = {command.aside, failed_seed_path, *command.remove}
+    vacated_path = command.aside  # where the original data was
+    deleted_paths = command.remove
+    stale_paths = {vacated_path, failed_seed_path, *deleted_paths}
     kept = [path for path in reseed.kept if path not in stale_paths]
     if reseed.etcd_ran_on_seed:
         kept.append(failed_seed_path)
@@ -282,15 +283,15 @@ def reclaimable_space(model: Model) -> Room:
 def plan_removal(context: Context) -> Context:
     """Delete the files of old reseeds that are marked for deletion, once the disk is idle.
 
-    Also check periodically that the remaining files still fit on the disk as the database grows.
+    `RemoveKept` also deletes unmarked files, listed in `room`, if the disk is too full.  The
+    database grows, so the command is sent periodically even if nothing is marked.
     """
     reseed = context.model.reseed
     if context.model.under_way(RemoveKept, *DATA_OPERATIONS):
         return context
     space = reclaimable_space(context.model)
     if not reseed.to_delete:
-        # Nothing is marked, so the command would only check the disk usage against the limit.
-        has_deletable_files = bool(space.spare or space.set_aside)
+        has_deletable_files = bool(space.spare or space.set_aside)  # snapshots or data directories
         if not space.limit or not has_deletable_files:
             return context
         if context.now < reseed.space_check_at:
@@ -301,12 +302,11 @@ def plan_removal(context: Context) -> Context:
 
 
 def handle_kept_removed(context: Context) -> Context:
-    """Forget the files of past reseeds that were deleted because the disk was short of space."""
+    """Forget the files kept from past reseeds that were just deleted to free disk space."""
     paths = event_of(context, KeptRemoved).paths
     original = context.model.reseed.original
     if original is not None and original.snapshot is not None and original.snapshot.path in paths:
-        # `original` is the state to which a rollback of the reseed returns.  Its snapshot may be
-        # deleted if one with the change log was restored.  A rollback must not refer to it then.
+        # A rollback of the reseed returns to `original`, so that must not name a deleted file.
         context = context.with_reseed(original=evolve(original, snapshot=None))
     return _forget_deleted(context, paths, log_prefix="deleted to free space")
 

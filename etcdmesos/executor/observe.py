@@ -341,8 +341,9 @@ def handle_command_result(context: Context) -> Context:
 def _handle_probe_failure(context: Context, error: str) -> Context:
     """Record that a request for etcd's status failed, and schedule the next one."""
     etcd = context.model.etcd
-    # Without a quorum, etcd before 3.6 does not open its client port.  So a process that has run
-    # for a while no longer counts as down, although it does not answer.
+    # `outage` means that the process does not stay up, whereas "not serving" is about clients.
+    # A stable process ends the outage even if it does not answer: without a quorum, etcd before 3.6
+    # does not open its client port.
     if etcd.process is Process.ALIVE and context.now >= etcd.started_at + STABLE_UPTIME_SECONDS:
         context = context.update(outage=None)
     # A rejected login or certificate does not show whether etcd serves, so do not count it.

@@ -217,12 +217,15 @@ def _seed_was_accepted(model: Model) -> bool:
 
 
 def _handle_hold(context: Context, command: Hold) -> Context:
-    """Record that etcd must be stopped for a reseed, and stay stopped."""
+    """Record that etcd must be stopped for a reseed, and stay stopped.
+
+    Each reseed attempt has a number, its `generation`.  `in_force` is the current cluster's.
+    """
     if context.model.reseed.accepted_seed_generation == command.generation:
         return context  # late: this member was already told to start the new cluster
     # Keep or roll back the data of an earlier reseed, depending on whether that succeeded.
     context = _confirm_or_undo_seed(context, cluster_generation=command.in_force)
-    context = context.with_reseed(at_once=command.at_once)
+    context = context.with_reseed(at_once=command.at_once)  # whether to skip the grace period
     return context.with_record(held=Held(epoch=command.epoch, generation=command.generation))
 
 

@@ -42,21 +42,26 @@ from etcdmesos.statemachine.context import event_of
 
 
 def handle_snapshot_saved(context: Context) -> Context:
-    """Record a new snapshot's file, and use it for the reseed if it is still wanted."""
+    """Record a new snapshot's file, and use it for the reseed if it is still wanted.
+
+    `snapshot_wanted` requests a snapshot of the running etcd.  `making_snapshot` requests one from
+    a copy of the data or from a backup (`fetch`), and its event has `of_copy` set.
+    """
     event = event_of(context, SnapshotSaved)
     model = context.model
     reseed = model.reseed
     snapshot = event.snapshot
-    if isinstance(context.ended, RunCopy):
+    finished_work = context.ended  # the command that this event completes
+    if isinstance(finished_work, RunCopy):
         # The snapshot is from an etcd that ran on a copy of the data.  That etcd has also applied
         # the tail: the last log entries, which are not known to be committed.
-        snapshot = evolve(snapshot, tail=context.ended.tail)
+        snapshot = evolve(snapshot, tail=finished_work.tail)
     kept_paths = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
     message = f"saved a snapshot of revision {snapshot.revision}, {snapshot.size} bytes"
     context = context.with_reseed(kept=kept_paths).update(log_message=message)
-    if event.of_copy:  # from a copy of the data or from a backup, not from the running etcd
+    if event.of_copy:
         if not reseed.making_snapshot:
-            return context  # the scheduler no longer wants it
+            return context  # the request was cancelled
         context = context.with_reseed(making_snapshot=False, fetch=None)
     # A snapshot for an earlier reseed attempt is valid only while etcd is kept stopped.
     outdated = event.generation != model.record.generation and model.record.held is None
@@ -64,6 +69,7 @@ def handle_snapshot_saved(context: Context) -> Context:
     reseed_is_over = reseed.released
     if reseed_is_over or outdated or redundant:
         return context
+    # `extended` was the previous snapshot plus the change log, so it is obsolete.
     context = context.with_reseed(snapshot=snapshot, snapshot_wanted=False, extended=None)
     return discard_old_snapshots(context)
 
@@ -75,9 +81,10 @@ def handle_snapshot_extended(context: Context) -> Context:
     kept_paths = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
     message = f"extended the snapshot to revision {snapshot.revision}, {snapshot.size} bytes"
     context = context.with_reseed(kept=kept_paths).update(log_message=message)
-    finished_work = context.ended
-    if not isinstance(finished_work, WriteExtended) or finished_work.order != reseed.extend:
-        return context  # the request was cancelled, or replaced by another
+    finished_work = context.ended  # the command that this event completes
+    pending_order = reseed.extend  # the scheduler's current order to extend the snapshot
+    if not isinstance(finished_work, WriteExtended) or finished_work.order != pending_order:
+        return context  # the order was cancelled, or replaced by another
     tail = finished_work.snapshot.tail
     if tail is not None:
         # The tail is the part of a snapshot that is not known to be committed.  The change log has
@@ -177,12 +184,13 @@ def _start_etcd_on_copy(context: Context) -> Context:
             data_directory=model.data_directory,
             copy_directory=f"{SNAPSHOT_FOLDER}/{generation}/copy",
             name=model.spec.name,
+            # The copy applies its whole log, even the tail that is not known to be committed.
             applied_index=max(log_end.commit_index, log_end.last_index),
             tail=_unconfirmed_tail(log_end, reseed.snapshot),
             path=f"{SNAPSHOT_FOLDER}/{generation}/copy.db",
             ports=(model.spec.client_port, model.spec.peer_port),
             tls=tls_arguments(model.spec, model.certificate.key_file, model.etcd_version),
-            room=reclaimable_space(model),
+            room=reclaimable_space(model),  # old files to delete if the copy does not fit
         )
     )
 
@@ -296,49 +304,51 @@ def fail_seed(context: Context) -> Context:
 def plan_restore(context: Context) -> Context:
     """Move the member's data away, and restore the snapshot for the new cluster in its place.
 
-    `reseed.seed` is the scheduler's command for that.  If it was cancelled, stop the work.
+    `reseed.seed` is the scheduler's order to do so.  If it was cancelled, stop the work.
     """
     model = context.model
     reseed = model.reseed
     spec = model.spec
     # Only one operation may work on the data at a time.
     if model.under_way(*DATA_OPERATIONS):
-        seed_was_cancelled = reseed.seed is None
-        return cancel_data_operation(context) if seed_was_cancelled else context
-    seed = reseed.seed
-    assert seed is not None
+        order_was_cancelled = reseed.seed is None
+        return cancel_data_operation(context) if order_was_cancelled else context
+    order = reseed.seed
+    assert order is not None
     assert spec is not None
-    chosen = reseed.find_snapshot(seed.snapshot_sha256)
+    chosen = reseed.find_snapshot(order.snapshot_sha256)
     space = reclaimable_space(model)
     assert chosen is not None
     if reseed.snapshot is not None and chosen != reseed.snapshot:
-        # The chosen snapshot includes the change log.  The one without it may be deleted for space.
+        # The order chose the snapshot that was extended with the change log.  So the plain one is
+        # spare: it may be deleted if the disk is too full.
         space = evolve(space, spare=(*space.spare, reseed.snapshot.path))
     # Remember the member as it is now, so that the reseed can be rolled back.
     original = OriginalMember(
-        generation=seed.generation,
+        generation=order.generation,
         spec=spec,
         cluster_id=model.cluster_id,
         member_id=model.member_id,
         snapshot=reseed.snapshot,
         outage=model.outage,
     )
-    original_path = original_data_path(model, seed.generation)
+    original_path = original_data_path(model, order.generation)
+    # `seeded` records which attempt replaced the data.  `kept` lists the files to clean up later.
     return (
-        context.with_record(seeded=seed.generation)
+        context.with_record(seeded=order.generation)
         .with_reseed(etcd_ran_on_seed=False, original=original, kept=(*reseed.kept, original_path))
         .ask(
             RestoreSeed(
-                generation=seed.generation,
-                tool=seed.tool,
+                generation=order.generation,
+                tool=order.tool,
                 snapshot=chosen.path,
-                sha256=seed.snapshot_sha256,
+                sha256=order.snapshot_sha256,
                 data_directory=model.data_directory,
                 aside=original_path,
                 name=spec.name,
                 peer_url=spec.peer_url,
-                token=seed.token,
-                bump_revision=seed.bump_revision,
+                token=order.token,
+                bump_revision=order.bump_revision,
                 room=space,
             )
         )

@@ -97,6 +97,7 @@ def download_or_copy(url: str, target: str, timeout_seconds: float = _TIMEOUT_SE
     elif not parts.scheme and url.startswith("/"):
         copy(url, target)
     else:
+        # This is the start of Mesos' own error for a relative path.  Unknown schemes get it too.
         raise FetchError("A relative path was passed for the resource but the frameworks home")
 
 

@@ -125,6 +125,7 @@ def _parse_advice(members: Mapping[str, Any]) -> Advice:
         draining=frozenset(
             member_id for member_id, member in members.items() if member.get("draining")
         ),
+        # A slow member keeps its clients unless the scheduler has decided to drain it.
         slow=frozenset(
             member_id
             for member_id, member in members.items()

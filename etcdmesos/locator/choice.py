@@ -230,7 +230,11 @@ def _not_found_reason(answers: MemberResponses, cluster_ids: Sequence[str], want
 
 
 def cluster_errors(why_not_found: str) -> str:
-    """Return the errors of members and schedulers in a NotFound's text, but not the master's."""
+    """Return the errors of members and schedulers in a NotFound's text, but not the master's.
+
+    A text with such errors is either "cannot read from any member: <members' errors>", or
+    "<master's error or other reason>; its scheduler: <error>".  Any other text gives "".
+    """
     if why_not_found.startswith(_NO_MEMBER_LIST):
         return why_not_found
     return why_not_found.partition("its scheduler: ")[2]

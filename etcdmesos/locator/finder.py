@@ -108,6 +108,7 @@ class Finder:
         """Return the current cluster, as its scheduler announces it.  Raises NotFound.
 
         Without a trusted announcement, infer it from the members and the Mesos master's tasks.
+        Both ways update `_current`, which says which cluster to look for.
         """
         announcement, master_just_read = self._fetch_announcement()
 
@@ -117,7 +118,8 @@ class Finder:
         else:
             self.advice = Advice()
             if announcement is not None and self._last_found is None:
-                # The remembered cluster came from a scheduler that is no longer trusted.
+                # No lookup has succeeded yet, so `_current` rests only on an earlier announcement.
+                # Forget it, now that the scheduler is not trusted.
                 self._current = Announcement(cluster_id="")
             cluster = self._find_without_scheduler(master_just_read)
         # Replace loopback client URLs with ones that work from here, and drop corrupt members.
@@ -130,12 +132,15 @@ class Finder:
     def _fetch_announcement(self) -> tuple[Announcement | None, bool]:
         """Ask the schedulers about the cluster, and read the Mesos master to find them if needed.
 
-        Return the active scheduler's announcement, if any, and whether the master was read.
+        Return the active scheduler's announcement, if any, and whether the master was read.  The
+        caller must still check whether the announcement can be trusted.
         """
         self._scheduler_errors = {}
         # The first lookup learns the framework's ID, so that it can recognize the scheduler.
-        is_first_lookup = self._read_master_at == -math.inf
-        master_just_read = is_first_lookup and self._read_master()
+        is_first_lookup = self._read_master_at == -math.inf  # every read schedules the next
+        master_just_read = False
+        if is_first_lookup:
+            master_just_read = self._read_master()
         announcement = self._ask_schedulers(master_just_read)
         if announcement is not None and self._is_trusted(announcement):
             self._master_interval = 0.0  # resets the backoff between reads of the master
@@ -183,20 +188,22 @@ class Finder:
         return untrusted
 
     def _check_framework(self, announcement: Announcement, master_just_read: bool) -> None:
-        """Raise ValueError if the announcement is from another framework's scheduler.
+        """Raise ValueError if the announcement is from another framework, or adopt that framework.
 
-        Restarted schedulers can swap addresses.  The name alone does not identify a framework,
-        because older schedulers do not report it, and another Mesos may have the same one.
-        `master_just_read` says whether the Mesos master was read during this lookup.
+        It is adopted only if the target has the default name, and the master, read during this
+        lookup (`master_just_read`), has no framework of that name.  Otherwise both name and ID are
+        checked: restarted schedulers can swap addresses, older ones report no name, and another
+        Mesos may have the same name.
         """
         target = self._target
         name = announcement.framework_name
         framework_id = announcement.generation.framework_id
         own_ids = {*self._master_view.framework_ids, self._current.generation.framework_id} - {""}
         has_default_name = target.framework_name == f"etcd-{target.cluster_name}"
-        may_rename = has_default_name and master_just_read and not own_ids
+        default_name_is_unused = has_default_name and master_just_read and not own_ids
         has_other_name = name not in ("", target.framework_name)
-        if may_rename and has_other_name and self._master_lists_framework(announcement):
+        # A new master lists no frameworks at first, so require that it lists the announced one.
+        if default_name_is_unused and has_other_name and self._master_lists_framework(announcement):
             # No framework has the default name, so -admin-urls alone selects the framework.
             self._target = evolve(target, framework_name=name)
         elif has_other_name:
@@ -205,10 +212,7 @@ class Finder:
             raise ValueError(f"is the scheduler of the framework with ID {framework_id!r:.100}")
 
     def _master_lists_framework(self, announcement: Announcement) -> bool:
-        """Return whether the master lists the scheduler's framework.  Raises Unavailable.
-
-        A new master lists no frameworks at first, so the wanted one's absence alone proves nothing.
-        """
+        """Return whether the master lists the announced framework's ID.  Raises Unavailable."""
         listed = self._sources.frameworks(announcement.framework_name)
         return any(framework.id == announcement.generation.framework_id for framework in listed)
 

@@ -128,11 +128,15 @@ def current_cluster_id(
 
     # The scheduler adds a second member only after it has made the seed the current cluster.
     has_grown = len({member.id for listing in lists for member in listing.members}) > 1
-    is_later = not known.framework_id or known.precedes(responding[0].generation)
+    nothing_known = not known.framework_id
+    is_later = nothing_known or known.precedes(responding[0].generation)
     if has_grown and is_later:
         return cluster_id
 
     # Until a seed is verified, the other survivors keep their tasks, but do not respond.
-    has_no_rival = len(responding) == len(newest) and len(lists) == len(lists_by_url)
+    all_tasks_respond = len(responding) == len(newest)
+    no_other_cluster_responds = len(lists) == len(lists_by_url)
+    has_no_rival = all_tasks_respond and no_other_cluster_responds
+    # A running scheduler verifies a seed in one round of probes, so assume that it has by now.
     is_verified = master_view.scheduler_connected and stable_seconds >= SEED_WAIT_SECONDS
     return cluster_id if has_no_rival and is_verified else ""

@@ -142,7 +142,8 @@ class StateParser:
         self._name = framework_name
         self._role = role
         self._withheld: dict[str, str] = {}
-        # The path of a task is: frameworks, index, tasks, index.
+        """Why the master offers nothing of an agent to the role, by agent ID."""
+        # Pass each task to `_on_piece` separately.  Its path is: frameworks, index, tasks, index.
         depths = {"frameworks": 4, "completed_frameworks": 4}
         self._pieces = JsonStreamParser(opened=self._on_opened, piece=self._on_piece, depths=depths)
         self._lists_seen: set[str] = set()

@@ -33,6 +33,8 @@ class OffersParser:
 
     def __init__(self, role: str) -> None:
         self._role = role
+        # At its default depth, the parser passes each agent to `_on_piece` as it arrives.  Nothing
+        # needs to be done when it opens an object or an array.
         self._pieces = JsonStreamParser(
             opened=lambda _path, _is_object: None, piece=self._on_piece, depths={}
         )

@@ -317,7 +317,10 @@ class TaskStatus:
     @property
     def unreachable(self) -> bool:
         """Return whether Mesos has lost contact with the task, which may still be running."""
-        return self.state in MAY_RUN or (self.presumed_gone and not self.confirmed)
+        contact_lost = self.state in MAY_RUN  # UNREACHABLE, LOST or UNKNOWN
+        # If only the master says that the task is gone, it may still run.  The scheduler confirms
+        # such a status when the member does not respond either.
+        return contact_lost or (self.presumed_gone and not self.confirmed)
 
     @property
     def failure_reported_by_agent(self) -> bool:

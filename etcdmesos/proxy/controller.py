@@ -26,9 +26,8 @@ from etcdmesos.statemachine.step import CommandFailed, Event, Exit
 def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context:
     """Store the cluster that a lookup has found.
 
-    The front is the server that clients connect to.  It is restarted if `running.cluster` has other
-    members than the cluster.  A front that syncs etcd's member list needs no restart, so its
-    `running.cluster` is updated here.
+    `running` describes the front, the server that clients connect to.  If the front learns of new
+    members by itself, update its cluster too, so that it is not later restarted as outdated.
     """
     cluster = event.cluster
     running = context.model.running
@@ -36,7 +35,7 @@ def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context
         running = evolve(running, cluster=cluster)
     uses_tls = any(url.startswith("https:") for url in cluster.client_urls)
     return _with_cluster(context, cluster).update(
-        advice=event.advice,
+        advice=event.advice,  # the members that the scheduler wants clients to avoid
         slow_since={
             member_id: context.model.slow_since.get(member_id, context.now)
             for member_id in event.advice.slow
@@ -46,7 +45,8 @@ def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context
         lookup_failure="",
         earlier_lookup_failures=frozenset(),
         running=running,
-        # Once a member requires TLS, the next front uses TLS to all, whatever their URLs say.
+        # `by_scheme` lets the members' URLs decide whether the next front uses TLS.  Once one
+        # member requires TLS, it is used for all.
         by_scheme=context.model.by_scheme and not uses_tls,
     )
 
@@ -267,10 +267,10 @@ def _persistently_slow_members(model: Model) -> frozenset[str]:
     There are none unless a healthy member that is not being drained can take those clients.
     """
     passing = {endpoint.member_id for endpoint, health in model.checks.items() if health.passing}
-    healthy_alternatives = passing - model.advice.draining
+    healthy_alternatives = passing - model.advice.draining  # `draining` includes the slow members
     if not healthy_alternatives:
         return frozenset()
-    # `found_at` is when a lookup last found the cluster.
+    # Measure up to the last successful lookup, because a member may have recovered since then.
     return frozenset(
         member_id
         for member_id, since in model.slow_since.items()

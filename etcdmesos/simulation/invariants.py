@@ -228,12 +228,14 @@ class Invariant(enum.Enum):
         Slow disks on all members cause no replacement and no reseed."""
 
     def __init__(self, *parts: str) -> None:
-        *label, quote = parts
+        """Take the invariant's text, optionally preceded by the ID under which it was released."""
+        *released_id, text = parts
         self.position = len(type(self).__members__) + 1
-        """The number that the docs and violations show."""
-        self.number = label[0] if label else str(self.position)
-        """The identifier for programs, which never changes."""
-        self.quote = " ".join(quote.split())
+        """The place in the list, counted from 1, which the docs and violations show."""
+        self.number = released_id[0] if released_id else str(self.position)
+        """The ID for programs.  It never changes, so it can differ from `position`."""
+        self.quote = " ".join(text.split())
+        """The invariant's text on one line."""
 
     def __str__(self) -> str:
         return f"invariant {self.position}"

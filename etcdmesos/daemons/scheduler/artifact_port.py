@@ -47,9 +47,16 @@ def open_artifact_port(
     """
     earlier = _save_programs(config, programs)
     by_suffix = {"": programs} | {f".{number}": earlier[number] for number in earlier}
-    relay, intake, identity = Relay(), Intake(), _snapshot_tls_identity(config)
+    relay = Relay()  # sends snapshots to executors, for restores
+    intake = Intake()  # receives snapshots from executors, for backups
+    identity = _snapshot_tls_identity(config)
+    paths_by_name = {
+        name + suffix: path
+        for suffix, program_set in by_suffix.items()
+        for name, path in _files(program_set)
+    }
     server = ArtifactServer(
-        {name + suffix: path for suffix in by_suffix for name, path in _files(by_suffix[suffix])},
+        paths_by_name,
         addresses.listen,
         config.artifact_port,
         (relay.route, intake.route),
@@ -58,12 +65,13 @@ def open_artifact_port(
     )
     resources.callback(server.close)
     server.start()
-    current, *kept = (
-        _artifacts(by_suffix[suffix], suffix, server, addresses.advertised) for suffix in by_suffix
+    current_artifacts, *earlier_artifacts = (
+        _artifacts(program_set, suffix, server, addresses.advertised)
+        for suffix, program_set in by_suffix.items()
     )
     return ArtifactPort(
         url=server.address(addresses.advertised),
-        artifacts=evolve(current, kept=tuple(kept)),
+        artifacts=evolve(current_artifacts, kept=tuple(earlier_artifacts)),
         relay=relay,
         intake=intake,
         certificate=identity.certificate if identity else b"",

@@ -72,10 +72,13 @@ class BackupServices:
                 address=server.url,
                 certificate=server.certificate,
             )
+            # A drill restores a backup into a scratch etcd.  A check only reads the target.
             yield DrillPort(post, target, cluster, self._tools, keys, cache=cache)
+            # An HTTP target's listing may still name deleted files.
             over_http = self._config.backup_url.lower().startswith(("http:", "https:"))
             checker = partial(Checker, keys=keys, lists_deleted=over_http)
             yield CheckPort(post, lambda: checker(target(), cluster, cache))
+            # The first port records the change log, and the second reads it for a reseed.
             yield ChangeLogPort(post, self._change_recorder)
             yield ChangesPort(
                 post,

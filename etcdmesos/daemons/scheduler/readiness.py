@@ -11,16 +11,17 @@ from etcdmesos.statemachine.step import Event, Exit, Step
 def completes_start(event: Event, before: Model, step: Step[Model, Record]) -> bool:
     """Return whether this step makes the scheduler ready, for a supervisor such as systemd.
 
-    It must know whether it is active or a standby, and have read saved state (the record) that fits
-    its settings.  A supervisor stops a daemon that is not ready in time.  So neither Mesos nor etcd
-    is required, and a damaged record counts: in those outages, operators need the scheduler's
-    status.
+    The scheduler is ready once it knows whether it is active or a standby, and has read its saved
+    state (the record) without exiting.  It is ready even if Mesos or etcd is down, or the record is
+    damaged.  Otherwise the supervisor would stop it just when operators need its status.
     """
     if isinstance(event, LeaderSeen):
         return before.record.epoch > 0  # this standby has already read the active one's record
     leadership = step.model.leadership
     knows_role = leadership.held or bool(leadership.holder)
+    # A newer version's record is not damaged: this scheduler is too old to run with it.
     is_damaged = isinstance(event, RecordUnavailable) and event.unreadable and not event.too_new
+    # A read is stale, and is ignored, if it began before this scheduler became active.
     has_read = (isinstance(event, RecordLoaded) or is_damaged) and not before.store.read_is_stale
     exits = any(isinstance(command, Exit) for command in step.commands)
     return knows_role and has_read and not exits

@@ -96,6 +96,7 @@ class Scheduler(Daemon):
             controller = Controller()
             artifact_port = opening.result()
             storage = open_storage(setup, sessions, self._store, self._election)
+            # The lambda is called only after `runtime` has been created.
             self._admin = AdminInterface(setup, lambda: runtime.model, storage.history)
             runtime: Runtime[Model, Record] = self._create_runtime(
                 controller, storage, artifact_port.artifacts
@@ -116,29 +117,42 @@ class Scheduler(Daemon):
             snapshots=backups.snapshots,
         )
         settings = runtime.model.settings
+        # These "ports" are command handlers.  `attach` lets a custom adapter, if there is one, take
+        # commands over from the built-in handlers.
         attach(runtime, self._mesos, *mesos_ports(post, setup, settings, detector, sandboxes, url))
         attach(runtime, self._etcd, *etcd_ports(post, setup))
         for port in (*certificate_ports(post, setup), *backups.ports(post, artifact_port)):
             runtime.attach(port)
 
         address = urlsplit(url).netloc
-        contender = Contender(
-            host=socket.gethostname(),
-            pid=os.getpid(),
-            admin=address,
-            version=VERSION,
-            settings=shared_settings(config, settings),
-        )
-        if (election := storage.election) is None:
-            post(SchedulersSeen(schedulers=(contender,)))
-        else:
-            election.start(post, contender)
-            resources.callback(election.close)
+        self._join_election(runtime, storage, address, resources)
         resources.callback(self._admin.stop_recording)
         self._address_check = AddressCheck(addresses, detector, self.stop)
         log.info("started", extra={"version": VERSION, "admin": address, "master": master.master})
+        # This list is never empty, because agents always fetch the programs without TLS.
         log.info("without TLS", extra={"spoken_to": unencrypted_connections(config)})
         return runtime
+
+    def _join_election(
+        self,
+        runtime: Runtime[Model, Record],
+        storage: Storage,
+        admin_address: str,
+        resources: ExitStack,
+    ) -> None:
+        """Compete to be the active scheduler, or report being the only one without an election."""
+        contender = Contender(
+            host=socket.gethostname(),
+            pid=os.getpid(),
+            admin=admin_address,
+            version=VERSION,
+            settings=shared_settings(self._setup.config, runtime.model.settings),
+        )
+        if (election := storage.election) is None:
+            runtime.post(SchedulersSeen(schedulers=(contender,)))
+        else:
+            election.start(runtime.post, contender)
+            resources.callback(election.close)
 
     def _create_runtime(
         self, controller: Controller, storage: Storage, artifacts: Artifacts
@@ -147,8 +161,9 @@ class Scheduler(Daemon):
             artifacts, elected=storage.election is not None, wall_clock=wall_clock_offset()
         )
         store = storage.store
-        # `endings` stores notes about removed frameworks, until their backups are marked so.
+        # An ending is a note that tells the next cluster that an operator has removed this one.
         if storage.endings is not None:
+            # The store and `runtime` need each other, so the lambda looks `runtime` up later.
             store = StoreWithEndings(
                 store, storage.endings, settings, lambda event: runtime.post(event)
             )

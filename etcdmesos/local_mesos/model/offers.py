@@ -78,7 +78,9 @@ class Allocator:
 
     def _run_requested_allocation(self) -> None:
         """Allocate, and restart the periodic cycle on its old schedule if it had stopped."""
-        if self.allocate() and not self._cycle_scheduled:
+        # The cycle stops while no framework wants offers.
+        offers_wanted = self.allocate()
+        if offers_wanted and not self._cycle_scheduled:
             elapsed = (self._daemon.clock.now - self._last_cycle_time) % self._interval
             self._schedule_cycle(self._interval - elapsed)
 

@@ -89,7 +89,10 @@ class Disk:
         return {**self._unmounted, **self._content}
 
     def orphan(self, folder: str) -> None:
-        """Mark `folder` as forgotten by Mesos, and drop its unmounted contents for good."""
+        """Mark `folder` as forgotten by Mesos, after the caller has deleted its visible files.
+
+        Also drop the files that `unmount` has hidden, so that `mount` does not bring them back.
+        """
         self.orphaned.add(folder)
         prefix = f"{folder}/"
         self._unmounted = {

@@ -170,7 +170,7 @@ class Network:
 
     def isolate(self, endpoint: str) -> None:
         """Cut all links to and from `endpoint`."""
-        others = [other for other in self._down if other != endpoint]
+        others = [other for other in self.endpoints if other != endpoint]
         self._set_cuts(
             [link for other in others for link in ((endpoint, other), (other, endpoint))], True
         )

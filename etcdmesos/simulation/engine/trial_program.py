@@ -113,18 +113,23 @@ class Program(Supervised[Any, Any]):
         self.on_new_state: Callable[[], None] = lambda: None
         self.random_faults: RandomFaults | None = None
         self._faults_drawn: Counter[tuple[str, type]] = Counter()
+
         self.broken_invariant: Violation | None = None
-        """The first invariant that a variant broke while that was tolerated."""
+        """The first violation that was postponed."""
         self._tolerant = False
-        self._delay_random = world.apart("delays")
+        """Whether a deliberately modified controller may run on after breaking an invariant."""
+
+        self._delay_random = world.apart("delays")  # independent of the run's other random draws
         self._delays_end_at = 0.0
         """The time by which every delayed command has arrived or expired."""
+
         self._requests: list[Event] = []
-        """The events from `send` whose result is not saved yet."""
+        """The events from `send` whose result is not saved yet.  A restart repeats them."""
         self._posted_events: list[Event] = []
-        """The events from `post` whose result is not saved yet."""
+        """The events from `post` whose result is not saved yet.  A crash loses them."""
         self._unsaved_events: list[Event] = []
-        """The events that this process has taken since the record was last up to date."""
+        """The events of any origin that were processed since the record was last up to date."""
+
         # Each unfinished command, with the state that requested it.
         self._pending_commands: list[tuple[Command, str]] = []
         self._first_state = self._state = ""
@@ -172,9 +177,10 @@ class Program(Supervised[Any, Any]):
 
     @property
     def has_done_nothing(self) -> bool:
-        """Whether the run has tested nothing so far.
+        """Return whether the run has tested nothing so far.
 
-        The controller is still in its first state, and has sent no command or has missed an event.
+        The controller is still in its first state, and has sent no command.  Commands do not count
+        if it has missed an event, because that event may be the one that starts its real work.
         """
         return not self.has_changed_state and (not self._has_sent or self.lost_events > 0)
 
@@ -196,7 +202,10 @@ class Program(Supervised[Any, Any]):
         super().post(event)
 
     def mark_events_durable(self) -> None:
-        """Note that the results of all processed events will survive a crash."""
+        """Note that the results of all processed events will survive a crash.
+
+        Such events no longer have to be repeated after a restart, or counted as lost.
+        """
         for event in self._unsaved_events:
             if event in self._requests:
                 self._requests.remove(event)
@@ -256,6 +265,7 @@ class Program(Supervised[Any, Any]):
         self._count_step(now)
         controller = world.controller
         if self._tolerant:
+            # Let a deliberately modified controller (a variant) run on, to test the oracles.
             note = partial(self._note_broken_invariant, model, event)
             controller = tolerant_if_variant(controller, note)
         try:
@@ -285,14 +295,15 @@ class Program(Supervised[Any, Any]):
     def _check_outcome(
         self, controller: AnyController, model: Any, event: Event, now: float
     ) -> None:
-        """If `event` completes a pending command, check how the controller handles it."""
+        """Raise if the controller would mistake `event` for the outcome of another command.
+
+        That can happen if `event` completes a command that an earlier state has sent.
+        """
         completed = completed_by(model, event)
         for command, state in self._pending_commands:
             if command == completed:
                 self._pending_commands.remove((command, state))
-                # `state` requested it.  A late outcome must not be mistaken for that of a newer
-                # command.
-                check_outcome(controller, model, event, now, command, state)
+                check_outcome(controller, model, event, now, command, sent_in=state)
                 return
 
     def _check_environment(self) -> None:
@@ -349,18 +360,20 @@ class Program(Supervised[Any, Any]):
     # Commands at the machines
 
     def draw_delay(self, command: Command) -> float:
-        """Draw the seconds until a command starts."""
+        """Draw the seconds until a command starts, and keep the run going until it has arrived."""
         if self._world.healed or isinstance(command, self.environment.instant):
             return 0.0
-        arrived_by = self._world.clock.now + self.max_command_delay + 2 * CALL_TIMEOUT_SECONDS
+        network_margin = 2 * CALL_TIMEOUT_SECONDS
+        arrived_by = self._world.clock.now + self.max_command_delay + network_margin
         self._delays_end_at = max(self._delays_end_at, arrived_by)
         return self._delay_random.uniform(0.0, self.max_command_delay)
 
     def draw_lost_request_delay(self, command: Command) -> float:
-        """Draw the seconds until a lost request arrives.  Half of them expire before that."""
-        delay = self._delay_random.uniform(
-            0.0, 2 * min(command.longest_delay, 2 * CALL_TIMEOUT_SECONDS)
-        )
+        """Draw the seconds until a request arrives after its sender has given it up as lost."""
+        # A request expires after `longest_delay`.  Draw up to twice that, so that some expire.
+        capped_lifetime = min(command.longest_delay, 2 * CALL_TIMEOUT_SECONDS)
+        delay = self._delay_random.uniform(0.0, 2 * capped_lifetime)
+        # Keep the run going until the request has arrived.
         self._delays_end_at = max(
             self._delays_end_at, self._world.clock.now + delay + self.max_command_delay
         )
@@ -437,6 +450,7 @@ class _DiskStore:
     def abandon(self) -> None:
         """Decide at random whether a save that a crash interrupts takes effect."""
         if self._pending_record is not None:
+            # Only a crash after the write stores the record.  With a full disk, nothing is stored.
             crash = self._world.random.choice((*CRASHES_BEFORE, *CRASHES_AFTER))
             self._finish_save(FAILS if self._disk.full else crash)
 
@@ -466,12 +480,14 @@ class _NetworkPort:
         call = _Call(command, program.draw_fault(command))
         self._open_calls.append(call)
         delay = program.draw_delay(command)
+        # Instant commands have no delay or fault.  Like local ones, they skip the network.
         local = isinstance(command, (*program.environment.local, *program.environment.instant))
         if call.fault and not call.fault.takes_effect:
             world.clock.call_after(delay, self._finish_call, call, ())
             if local or call.fault == FAILS:
                 return
-            # A request that seems lost may still arrive after its sender has given up.
+            # The controller sees a timeout or crashes, but the request may still arrive later.  So
+            # send it anyway.  The second `_finish_call` then does nothing.
             delay += program.draw_lost_request_delay(command)
         if local:
             world.clock.call_after(delay, self._run_locally, call)
@@ -479,14 +495,11 @@ class _NetworkPort:
         machine = world.where(command)
         if machine not in world.machines:
             raise ImpossibleWorld(f"{machine!r} is none of the machines, and is to do {command}")
-        arguments = (
-            "controller",
-            (machine, PORT),
-            call,
-            CALL_TIMEOUT_SECONDS,
-            partial(self._finish_call, call),
+        source, address = "controller", (machine, PORT)
+        done = partial(self._finish_call, call)
+        world.clock.call_after(
+            delay, world.network.call, source, address, call, CALL_TIMEOUT_SECONDS, done
         )
-        world.clock.call_after(delay, world.network.call, *arguments)
 
     def _run_locally(self, call: _Call) -> None:
         if call in self._open_calls:

@@ -56,11 +56,12 @@ class OutageWhileSeeding(Fault):
 
     def inject(self, world: World) -> None:
         """Force a reseed or restore, and stop Mesos or ZooKeeper as the new cluster starts."""
-        # With backups, one time in three force a restore.
+        # With backups, one time in three force a restore.  Skip the lowest bit of the random
+        # `pick`, with which `_start_outage` chooses between Mesos and ZooKeeper.
         if world.storage is not None and self.pick // 2 % 3 == 0:
-            kill_all_containers(world, 0.0)
+            kill_all_containers(world, within=0.0)
         else:
-            kill_majority(world, self.pick, 0.0)
+            kill_majority(world, self.pick, spread_seconds=0.0)
         begin = partial(_start_outage, world, self.pick, self.seconds)
         on_executor_command(
             world, orders.Seed, lambda _: world.clock.call_after(COMMAND_DELIVERY_SECONDS, begin)

@@ -28,10 +28,11 @@ class SchedulerAddressTaken(Fault):
         return world.proxy is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
-        """Restart the scheduler on another port, and give its address to another cluster's."""
+        """Restart the scheduler on another port, and let another cluster take its old address."""
         assert world.proxy is not None
         scheduler = world.scheduler
-        world.proxy.staging.admin_urls.add(scheduler.admin_url)
+        other_cluster = world.proxy.staging
+        other_cluster.admin_urls.add(scheduler.admin_url)
         scheduler.admin_port += 1
         scheduler.kill(self.seconds)
 

@@ -470,10 +470,13 @@ class HitDuringBackup(Fault):
     def inject(self, world: World) -> None:
         """Request a backup, and cause a random failure during its upload or verification."""
         world.operator.back_up()
-        # Split the random `pick` into the stage, a delay below 4 s, and the failure.
-        during_verification = self.pick % 3 == 0
-        delay = self.pick // 3 % 16 / 4
-        failure = _BACKUP_FAILURES[self.pick // 48 % len(_BACKUP_FAILURES)]
+        # Split the random `pick` into the stage, the delay and the failure.
+        rest, stage = divmod(self.pick, 3)
+        rest, sixteenths = divmod(rest, 16)
+        during_verification = stage == 0
+        max_delay = 1.0 if during_verification else 4.0
+        delay = max_delay * sixteenths / 16
+        failure = _BACKUP_FAILURES[rest % len(_BACKUP_FAILURES)]
 
         def schedule_failure(backup: orders.Order) -> None:
             world.clock.call_after(
@@ -482,11 +485,11 @@ class HitDuringBackup(Fault):
 
         def kill_at_verification(command: Command) -> bool:
             """Kill the scheduler soon after `VerifyBackup`.  Return True to stop watching."""
-            if world.healed:
+            if world.healed:  # the run's period of faults is over
                 return True
             if not isinstance(command, VerifyBackup):
                 return False
-            world.clock.call_after(delay / 4, world.scheduler.kill)
+            world.clock.call_after(delay, world.scheduler.kill)
             return True
 
         if during_verification:

@@ -71,17 +71,18 @@ class SchedulerCrashesAtLaunch(Fault):
 
     def inject(self, world: World) -> None:
         """Crash the scheduler just before or after a random one of its next launches."""
-        launches_left = self.pick % (world.initial_settings.cluster_size + 1)
+        # The random `pick` makes both choices.
+        launches_allowed = self.pick % (world.initial_settings.cluster_size + 1)
+        crash_at_acknowledgement = self.pick % 2 == 1
+        launches = 0
 
         def should_crash(command: Command) -> bool:
-            nonlocal launches_left
-            if not isinstance(command, Launch):
-                # An odd `pick` also crashes after the launch, at the next acknowledgement.
-                return (
-                    launches_left <= 0 and self.pick % 2 == 1 and isinstance(command, Acknowledge)
-                )
-            launches_left -= 1
-            return launches_left < 0
+            nonlocal launches
+            if isinstance(command, Launch):
+                launches += 1
+                return launches > launches_allowed
+            all_launched = launches >= launches_allowed
+            return all_launched and crash_at_acknowledgement and isinstance(command, Acknowledge)
 
         world.scheduler.crash_before(should_crash)
 

@@ -49,15 +49,17 @@ class ClientWatch:
             self._conditions = None
             return
         committing = [process for process in world.etcd.processes if self.can_commit(process)]
-        writable = self._writable(committing)
+        writable = self._writable(committing)  # None if only some clients could write
         can_probe = self._scheduler_can_probe(model)
         # A new term or process reveals an outage that began and ended between two polls.
         quorums = [(leader.raft.term, self.connected_voters(leader)) for leader in committing]
-        # A new cluster has committed a write, even if it has failed again before this poll.
+        quorums_if_writable = quorums if writable else None
+        # Likewise, a new cluster ID reveals a recovery, even if that cluster has failed again.
         cluster_id = world.ledger.saved_record and world.ledger.saved_record.cluster_id
         # A change in any of these restarts the measured time.
-        conditions = (scheduler.process, cluster_id, writable, can_probe, writable and quorums)
-        quorum_came_and_went = self._update_commit_indexes() and not committing
+        conditions = (scheduler.process, cluster_id, writable, can_probe, quorums_if_writable)
+        committed_since_last_poll = self._update_commit_indexes()
+        quorum_came_and_went = committed_since_last_poll and not committing
         if conditions != self._conditions or quorum_came_and_went:
             self._conditions = conditions
             self._unchanged_since = world.clock.now

@@ -73,6 +73,11 @@ class CopyWatch:
     """The copies of the data in one world."""
 
     def __init__(self, world: World, members: MemberWatch) -> None:
+        """Start to track the copies of etcd's data, which are data directories and backups.
+
+        A token is a cluster's --initial-cluster-token.  A seed is the first member of a cluster
+        that is restored from a snapshot.
+        """
         self._world = world
         self._members = members
         self.reachability = ReachWatch(world)
@@ -81,7 +86,7 @@ class CopyWatch:
         self._announced_index = -1
         """The position of the newest cluster that clients were directed to."""
         self._census_by_seed: dict[str, f.Census] = {}
-        """The copies that existed when each seed command was first sent, by its token."""
+        """The list of all copies (census) when each seed was first told to start, by token."""
         self._undo_backup = ""
         """The backup taken just before a rollback, which is a restore over a running cluster."""
         self._uncopyable: set[str] = set()
@@ -89,8 +94,7 @@ class CopyWatch:
         self._launched_tokens: list[str] = []
         """The tokens that tasks were launched with, oldest first."""
         self._abandoned_tokens: set[str] = set()
-        """The tokens of bootstraps after which a later cluster has begun.  If one of them still
-        begins, it replaces nothing."""
+        """The tokens of bootstraps that a later cluster has overtaken.  They are not reported."""
         self._from_backups: set[str] = set()
         """Tokens of the seeds that were restored from backups."""
         self._released_paths: set[str] = set()
@@ -99,8 +103,9 @@ class CopyWatch:
         self._destroyed: list[_StoredData] = []
         """What the product destroyed while no quorum had a copy of its own."""
         self._declared_gone: set[DataDirectory] = set()
+        """The data that the operator has given up."""
         self._unnoticed_until: dict[DiskContent, float] = {}
-        """When the scheduler should have noticed each data directory on a disk mounted late."""
+        """When the scheduler should have noticed data that reappeared as its disk was mounted."""
         self._created_at: dict[DataDirectory, float] = {}
         self._record_rolled_back_to = math.inf
         """A fault has destroyed what the record said of data that was created after this time."""
@@ -109,7 +114,7 @@ class CopyWatch:
 
     def on_scheduler_step(self, fact: f.Stepped) -> None:
         """Note what a scheduler step means for the data: losses that the operator accepts, the
-        backup for undoing a rollback, and a new cluster that clients are directed to."""
+        backup for undoing a restore, and a new cluster that clients are directed to."""
         if fact.before.settings.run_mode is RunMode.UNINSTALL and fact.step.save is not None:
             self._world.see(f.LossAccepted(request="uninstall"))
         answers = (
@@ -121,7 +126,8 @@ class CopyWatch:
             )
         if any(isinstance(command, c.SendMessage) for command in fact.step.commands):
             reseed = fact.step.model.record.reseed
-            # A rollback restores over a running cluster.  `before` backs up the replaced data.
+            # A message may start a new cluster, and `on_command_sent` then needs `reseed.before`:
+            # the name of the backup taken before a restore over a running cluster.
             self._undo_backup = reseed.before if reseed is not None else ""
         clients_not_yet_sent_to_newest_cluster = self._announced_index < len(self._clusters) - 1
         if clients_not_yet_sent_to_newest_cluster:
@@ -153,8 +159,8 @@ class CopyWatch:
     def _write_off_members(self, request: e.ReleaseAsked | e.DeclareDeadAsked) -> None:
         """Stop counting the data of the members that the operator releases or declares dead.
 
-        The exception is a member on a Mesos agent that is declared dead.  Its data still counts,
-        but its machine is treated as having been unreachable for the whole reseed timeout.
+        If a member that is declared dead ran under Mesos, its data still counts, because the
+        scheduler could restart or read it.  The request then only skips the reseed timeout.
         """
         stored = [
             _StoredData(host, path, data)
@@ -162,7 +168,8 @@ class CopyWatch:
             for path, data in host.disk.all_contents().items()
             if isinstance(data, DataDirectory)
         ]
-        # The request also covers the other data in the member's sandbox.
+        # A directory is named <member>, <member>-<generation> if a reseed has set it aside, or
+        # <member>.etcd if the member runs outside Mesos.
         name_pattern = "|".join(map(re.escape, request.members))
         named_copies = (
             item
@@ -171,12 +178,12 @@ class CopyWatch:
         )
         folders = set()
         for copy in named_copies:
-            # The scheduler can neither restart nor read an external member.
             managed = copy.host.name in self._world.mesos.agents
             if managed and isinstance(request, e.DeclareDeadAsked):
                 self.reachability.on_declared_dead(copy.host)
             else:
                 folders.add(sandbox_of(copy.path))
+        # The request also covers the other data in the members' sandboxes.
         self._declared_gone |= {item.data for item in stored if sandbox_of(item.path) in folders}
 
     def _detect_announcement(self, fact: f.Stepped) -> None:
@@ -203,6 +210,7 @@ class CopyWatch:
         if isinstance(command, c.SendMessage):
             message = orders.decode(command.data)
             if isinstance(message, orders.Seed) and message.token not in self._census_by_seed:
+                # List all copies of the data now, to judge later whether the newest was chosen.
                 self._census_by_seed[message.token] = self._census_for_new_cluster()
             if isinstance(message, orders.Release):
                 self._on_release_sent(message.task_id)
@@ -255,18 +263,22 @@ class CopyWatch:
     # What happens to the data
 
     def on_entry_applied(self, process: EtcdProcess) -> None:
-        """Report a new cluster when one of its members applies the first entry."""
+        """Note when a data directory is first used, and report a new cluster at its first entry."""
         if process.directory is not None:
             self._created_at.setdefault(process.directory, self._world.clock.now)
-        if process.cluster_id in self._clusters or process.options.name == f.NAMESAKE:
-            return  # already reported, or the member belongs to another framework
+        if process.cluster_id in self._clusters:
+            return  # already reported
+        if process.options.name == f.NAMESAKE:
+            return  # a member of another framework that has the same name as ours
         token = process.options.token  # etcd's --initial-cluster-token
         if token in self._abandoned_tokens:
             return
+        seed_tokens = self._census_by_seed.keys()
         if token in self._launched_tokens:
-            # Earlier tokens that no seed has used belong to abandoned bootstraps.
+            # This cluster overtakes the bootstraps that were launched before it.  Ignore them if
+            # they still start.  Seeds are always reported.
             earlier_tokens = self._launched_tokens[: self._launched_tokens.index(token)]
-            self._abandoned_tokens.update(set(earlier_tokens) - self._census_by_seed.keys())
+            self._abandoned_tokens.update(set(earlier_tokens) - seed_tokens)
         # A census lists all copies of the data.  For a reseed or restore, use the one that was
         # taken when its first member (the seed) was told to start.
         census = self._census_by_seed.get(token) or self.census()
@@ -275,7 +287,7 @@ class CopyWatch:
             f.ClusterBegan(
                 cluster=hex_id(process.cluster_id),
                 keys=frozenset(process.raft.state.keys),
-                seeded=token in self._census_by_seed,
+                seeded=token in seed_tokens,
                 from_backup=token in self._from_backups,
                 census=census,
             )
@@ -331,8 +343,10 @@ class CopyWatch:
         copy = self._as_copy(stored)
         others = tuple(self._durable_copies())
         if not in_use:
+            # Old data matters only for recovery by hand, for which other old data serves as well.
             others += tuple(self._former_members_copies())
         if needed:
+            # Remember it, so that a later loss of quorum or writes is blamed on etcd-mesos.
             self._destroyed.append(stored)
         self._world.see(
             f.CopyDestroyed(copy=copy, volume=volume, in_use=in_use, needed=needed, others=others)
@@ -408,7 +422,9 @@ class CopyWatch:
         the cluster is healthy again, such a sandbox is known only through the executor that runs in
         it.  Mesos always shows a volume.
         """
-        if stored.destroyed or self._created_at.get(stored.data, 0.0) < self._record_rolled_back_to:
+        if stored.destroyed:
+            return True  # etcd-mesos itself deleted it, which must not excuse a loss
+        if self._created_at.get(stored.data, 0.0) < self._record_rolled_back_to:
             return True
         folder = sandbox_of(stored.path)
         if "volumes/" in folder:
@@ -430,8 +446,9 @@ class CopyWatch:
 
     def _is_in_use(self, data: DataDirectory) -> bool:
         """Return whether the data's member is still listed, in a cluster that was not replaced."""
-        current = self._clusters[max(self._announced_index, 0) :]
-        return data.cluster_id in current and self._members.is_listed(
+        # `_clusters` is oldest first.  Announcing one to clients replaces all that precede it.
+        not_replaced = self._clusters[max(self._announced_index, 0) :]
+        return data.cluster_id in not_replaced and self._members.is_listed(
             data.cluster_id, data.member_id
         )
 
@@ -440,7 +457,11 @@ class CopyWatch:
         return (copy for copy, _ in self._copies_by_cluster())
 
     def _copies_by_cluster(self) -> Iterator[tuple[f.Copy, int]]:
-        """Yield the current members' usable data and all backups, each with its cluster ID."""
+        """Yield the current members' usable data and all backups, each with its cluster ID.
+
+        Data that etcd-mesos destroyed while it was needed is included, marked as destroyed.
+        Otherwise the oracles would blame its loss on a fault.
+        """
         for stored in (*self._intact_directories(), *self._destroyed):
             uncorrupted = not _has_wrong_values(stored.data)
             if uncorrupted and self._is_in_use(stored.data) and self._can_be_found(stored):
@@ -488,12 +509,15 @@ class CopyWatch:
     def _as_copy(self, stored: _StoredData) -> f.Copy:
         """Describe a data directory as a copy of all writes in its log, committed or not."""
         keys = set(stored.data.logged_keys())
-        holder = stored.data.holder
-        if isinstance(holder, EtcdProcess) and holder.serving_peers:
-            keys.update(holder.raft.state.keys)
-        name = f"{stored.path.removeprefix(sandbox_of(stored.path) + '/')} on {stored.host.name}"
+        # If an etcd runs on the directory, a snapshot could also save the keys in its memory.
+        process = stored.data.holder
+        if isinstance(process, EtcdProcess) and process.serving_peers:
+            keys.update(process.raft.state.keys)
+        path_in_sandbox = stored.path.removeprefix(sandbox_of(stored.path) + "/")  # data/<member>
+        member = stored.path.rpartition("/")[2]
+        name = f"{path_in_sandbox} on {stored.host.name}"
         copy = self._copy_at(stored.host.name, name, frozenset(keys))
-        return evolve(copy, destroyed=stored.destroyed, member=stored.path.rpartition("/")[2])
+        return evolve(copy, destroyed=stored.destroyed, member=member)
 
     def _copy_at(self, endpoint: str, name: str, keys: frozenset[str]) -> f.Copy:
         """Describe a copy of the cluster's data at `endpoint`, with that machine's reachability."""

@@ -35,10 +35,12 @@ class DamageWatch:
         self._world = world
         self._members = members
         self._last_reported: dict[int, DamageChanged] = {}
-        """The last fact for each cluster in which a member has had a wrong value."""
+        """The last report to the oracles, for each cluster that has had a wrong value."""
         # The fault count, scheduler process and voters' terms at the last poll.
         self._conditions: object = None
         self._disturbed_at = 0.0
+        """When a fault, restart or election last could have made a hash comparison fail."""
+        # That time is only needed to judge whether a comparison should have caught a bad backup.
         if world.initial_settings.compare_interval and world.initial_settings.backups:
             world.network.on_change.append(self._note_disturbance)
             world.clock.call_after(POLL_SECONDS, self._tick)
@@ -85,13 +87,15 @@ class DamageWatch:
 
     def has_no_agreeing_majority(self) -> bool:
         """Return whether the voters' data differs, and no majority has the same."""
-        voters = self.voters() if self._last_reported else []
+        if not self._last_reported:
+            return False  # no member has ever had a wrong value
+        running_voters = self.voters()
         # Voters have the same data if they have the same corruptions (`flips`).
-        group_sizes = Counter(voter.raft.state.flips for voter in voters)
+        group_sizes = Counter(voter.raft.state.flips for voter in running_voters)
         if len(group_sizes) < 2:
             return False
-        voter_count = len(self._members.voters(voters[0].cluster_id))
-        return not has_quorum(max(group_sizes.values()), voter_count)
+        listed_voters = self._members.voters(running_voters[0].cluster_id)
+        return not has_quorum(max(group_sizes.values()), len(listed_voters))
 
     def alarm_raised(self) -> bool:
         """Return whether a CORRUPT alarm is raised, and the scheduler may compare data hashes."""
@@ -100,10 +104,14 @@ class DamageWatch:
         return raised and self._may_compare(voters)
 
     def was_detectable_since(self, time: float) -> bool:
-        """Return whether every hash comparison since `time` would have found the corruption."""
+        """Return whether every hash comparison since `time` would have found the corruption.
+
+        A disturbance (a fault, restart or election) can make comparisons fail until the requests
+        that it hit have timed out, and the probe results from that time have expired.
+        """
         if not self.detectably_corrupt_voters():
             return False
-        self._detect_disturbance()
+        self._detect_disturbance()  # brings `_disturbed_at` up to date between polls
         detection_delay = (
             RECOVERY_SECONDS + FRESH_INTERVALS * self._world.initial_settings.probe_interval
         )
