@@ -66,8 +66,8 @@ def retire_volumes(
 def _has_volume_on_known_agent(member: Member) -> bool:
     """Return whether `member` was launched with a volume, and its agent is known.
 
-    A rebuild of the record may find a member on no agent.  Its volume is unread, and is kept for
-    reading when an agent offers it.
+    When a lost record is rebuilt, a member whose task Mesos does not know gets a placeholder as its
+    agent ID.
     """
     if not member.volume or not member.tasks:
         return False
@@ -124,10 +124,9 @@ def with_unknown_volumes(
 ) -> Record:
     """Return `record` with the volumes and reservations of forgotten members in `offers`.
 
-    An agent that loses power while it releases them has them again when it returns.  The contents
-    of such a volume are unknown, so it is kept as a former member's data (a leftover) and read
-    before it is destroyed.  If no cluster has served yet, the volume is only kept for `keep`
-    seconds.
+    An agent that loses power while it releases them has them again when it returns.  All are queued
+    for destruction, a volume after at least `keep` seconds.  A volume that may have a cluster's
+    data also becomes a leftover, so that it is read first.
     """
     may_have_data = (record.served or record.leftovers) and not record.uninstalling
     discovered: dict[str, FormerMemberVolume] = {}
@@ -146,7 +145,7 @@ def with_unknown_volumes(
                 hostname=offer.hostname,
                 since=unix_now,
                 until=unix_now + keep if is_volume else 0.0,
-                started=is_volume,
+                started=is_volume,  # whether the volume is known to have been created
             )
     return _with_former_member_volumes(record, discovered.values())
 
@@ -174,9 +173,9 @@ def _with_former_member_volumes(record: Record, added: Iterable[FormerMemberVolu
 def _members_with_known_volumes(record: Record) -> set[str]:
     """Return the names of the members whose volumes and reservations the record knows.
 
-    During an uninstall, the members' volumes move to `volumes_left`, and an entry there may be
-    dropped when its agent is lost.  If that agent returns, the volume must count as unknown, so
-    that it is recorded again and destroyed.  So being a member is not enough during an uninstall.
+    An uninstall clears `member.volume` and moves the volume to `volumes_left`, which alone counts
+    from then on.  If the entry is dropped there and its agent returns, the volume is thus unknown,
+    so it is recorded again and destroyed.
     """
     current = {member.name for member in record.members if member.volume or not record.uninstalling}
     lost = {member.name for member in record.lost_members if member.volume}
@@ -267,12 +266,17 @@ def _forget_gone_volumes(context: Context) -> Context:
 
 
 def _is_gone(model: Model, volume: FormerMemberVolume, unix_now: float) -> bool:
-    """Return whether the volume no longer exists, as far as the scheduler can know."""
+    """Return whether the volume no longer exists, as far as the scheduler can know.
+
+    Mesos shows a volume only in offers, so its absence has to be inferred.  The caller has already
+    tried to destroy the volumes that are in the current offers.
+    """
+    # This time is known if the agent is gone for good, or Mesos was asked to destroy the volume.
     gone_at = _presumed_gone_at(model, volume)
     if gone_at is not None:
         return unix_now >= gone_at
-    # During an uninstall, a volume is missing if its agent makes offers without it.  That proves
-    # nothing while a task there is being killed, because the task may still use the volume.
+    # An uninstall destroys each offered volume, so one that gets here was not offered.  It is
+    # missing if its agent makes offers, unless a task that is being killed may still use it.
     offering_agents = {held.offer.agent_id for held in model.offers.values()}
     offering_agents -= {kill.agent_id for kill in model.pending_kills.values()}
     missing_at_uninstall = model.record.uninstalling and volume.agent_id in offering_agents

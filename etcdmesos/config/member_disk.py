@@ -42,9 +42,9 @@ def quota(sandbox: float, volume: float, chosen: str | None, options: Sequence[s
     `chosen` is the value of quota-backend-bytes, and `options` are etcd's other options.  Raises
     BadUsage.
     """
-    _require_disk_size(
-        "-sandbox-disk-limit", sandbox, PROGRAMS_BYTES if volume else _MIN_SANDBOX_BYTES
-    )
+    # If the data is on a volume, the sandbox holds only the programs.
+    min_sandbox_bytes = PROGRAMS_BYTES if volume else _MIN_SANDBOX_BYTES
+    _require_disk_size("-sandbox-disk-limit", sandbox, min_sandbox_bytes)
     if volume:
         _require_disk_size("-volume-size", volume, _MIN_VOLUME_BYTES)
     disk = DiskBudget.of(sandbox, volume, options)
@@ -53,15 +53,17 @@ def quota(sandbox: float, volume: float, chosen: str | None, options: Sequence[s
         return Quota(disk, _parse_quota(chosen, disk.size // 4, disk.flag))
     # By default, leave room for a reseed, but never exceed the default of earlier releases.
     old_release_default = _earlier_default(disk)
-    return Quota(
-        disk,
-        min(old_release_default, max(disk.largest_database, _SMALL_QUOTA_BYTES)),
-        old_release_default,
-    )
+    # On a tiny disk, room for a reseed would leave none for the database, hence the minimum.
+    size = max(disk.largest_database, _SMALL_QUOTA_BYTES)
+    return Quota(disk, min(old_release_default, size), earlier_default=old_release_default)
 
 
 def _earlier_default(disk: DiskBudget) -> int:
-    """Return the default etcd quota of earlier releases, which caps the current default."""
+    """Return the default etcd quota of earlier releases, which caps the current default.
+
+    The numbers must stay as released: a quarter of the disk, or a third of what an empty member
+    leaves free.  An empty member takes more of a sandbox, which also holds the programs.
+    """
     empty_member_bytes = (128 if disk.is_volume else 200) * MEBIBYTE
     return min(ETCD_DEFAULT_QUOTA, disk.size // 4, (disk.size - empty_member_bytes) // 3)
 

@@ -160,8 +160,9 @@ def private_keys(config: TargetConfig) -> age.PrivateKeys:
     path = config.backup_private_key_file
     if not path:
         return age.NO_KEYS
+    # Fail if the key itself was given as the path, before another error message can reveal it.
     reject_private_key(PRIVATE_KEY_FILE, path, "use the path of a file that contains it")
-    _read_private_keys(path)
+    _read_private_keys(path)  # only to report an unusable file early
     return age.PrivateKeys(read=lambda: _read_private_keys(path))
 
 

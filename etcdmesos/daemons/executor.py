@@ -73,7 +73,11 @@ class Executor(Daemon):
         return runtime
 
     def _attach_ports(self, runtime: Runtime[Model, ExecutorRecord], resources: ExitStack) -> None:
-        """Attach the command handlers (ports) for TLS, etcd, the agent, reseeds and backups."""
+        """Attach the command handlers (ports) for TLS, etcd, the agent, reseeds and backups.
+
+        `self._etcd`, `self._mesos` and `self._backups` are optional custom adapters.  The function
+        `attach` gives them precedence over the built-in ports that follow them.
+        """
         post, sandbox, binary = runtime.post, self.sandbox, self._config.etcd_bin
         member = MemberIdentity(post, sandbox=sandbox, at_once=self._config.tls)
         resources.callback(member.forget_key)

@@ -151,11 +151,11 @@ def _missing_writes_warning(model: Model, backup: str) -> str:
 def _backup_containing(model: Model, reseed: Reseed, snapshot: SavedSnapshot) -> str:
     """Return the name of a backup that has all writes in `snapshot`, or "" if there is none yet.
 
-    The backup taken before the rollback (`reseed.before`) will do if its change log reaches the
-    snapshot's revision.  It is then restored with `-at=end`.  Otherwise `snapshot` is uploaded.
+    A rollback needs such an "undo backup" so that it can be reversed.  The one taken before the
+    members stopped will do if its change log reaches the snapshot's revision (`-at=end`).
     """
     backups = copies.backup_index(model).by_name
-    undo_backup = backups.get(reseed.before)
+    undo_backup = backups.get(reseed.before)  # taken before the members stopped
     # Without a change log, equal revisions prove too little: a change of users has no revision.
     log_trusted = model.settings.change_log_interval and not model.record.suspect_logs
     if (
@@ -165,7 +165,7 @@ def _backup_containing(model: Model, reseed: Reseed, snapshot: SavedSnapshot) ->
         >= snapshot.revision
     ):
         return undo_backup.name
-    return model.reseed_view.uploaded_undo
+    return model.reseed_view.uploaded_undo  # "" until an upload of `snapshot` is verified
 
 
 def _overlaps_every_quorum(model: Model, held: Iterable[Candidate]) -> bool:

@@ -257,13 +257,12 @@ def count_failed_attempt(context: Context) -> Context:
 def schedule_retry(context: Context) -> Context:
     """Forget the chosen backup, and choose again after a delay that doubles with each attempt."""
     settings = context.model.settings.restore
-    delay = exponential_backoff(
-        settings.again_first, settings.again_most, _current_restore(context).attempts
-    )
+    first_delay, max_delay = settings.again_first, settings.again_most
+    delay = exponential_backoff(first_delay, max_delay, _current_restore(context).attempts)
     view = evolve(context.model.restore_view, retry_at=context.now + delay)
     return (
         context.update(restore_view=view)
-        .update_restore(point=None, bump=0)
+        .update_restore(point=None, bump=0)  # the backup, and the revision bump computed for it
         .wake_by(context.now + delay)
     )
 

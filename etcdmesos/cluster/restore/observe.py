@@ -114,6 +114,8 @@ def handle_restore_command_failure(context: Context, command: c.Command) -> Cont
         retry_delay = context.model.settings.restore.again_first
         retry_at = context.now + retry_delay
         view = evolve(context.model.restore_view, retry_at=retry_at, failure=reason)
+        # The retry normally offers the same backup.  Only a reseed that has added the change log to
+        # its backup drops it and chooses again, because it may be unable to rebuild that data.
         return newer.drop_unpublishable_backup(context.update(restore_view=view))
     return context
 

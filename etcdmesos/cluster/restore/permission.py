@@ -77,10 +77,9 @@ def required_origin(model: Model, source: Source) -> str:
 def expected_backup(model: Model, source: Source) -> str:
     """If `source` is `latest`, return the name of the newest backup known to exist, or else "".
 
-    The lookup fails if the target lacks that backup.  Otherwise an incomplete listing could make an
-    older backup pass for the latest.
+    `CheckBackup` fails if the target lacks that backup, so that an incomplete listing cannot make
+    an older backup pass for the latest.
     """
-    # `source.own` is true for a plain `latest`.
     return backup_notes_of(model.record).newest_backup if source.is_own_latest else ""
 
 
@@ -104,13 +103,14 @@ def known_backup(model: Model, source: Source, *, is_rollback: bool = False) -> 
         into_running_cluster=is_rollback,
     )
     repository = RepositoryView(catalogue)
-    frameworks = {
+    # A timeline is one cluster's series of backups.  An origin is the hash of a framework's ID.
+    origins = {
         timeline.origin
         for timeline in repository.timelines
         if timeline.may_belong_to(request.owner)
     }
-    any_framework_will_do = not source.name and not request.origin
-    if len(frameworks) > 1 and any_framework_will_do:
+    wants_latest = not source.name
+    if len(origins) > 1 and wants_latest and not request.origin:
         return None
     return plan_restore(repository, request).base  # the backup that the restore starts from
 
@@ -181,19 +181,22 @@ def _revision_may_exist(model: Model, revision: int) -> bool:
 
 
 def _latest_restorable_time(model: Model, last_window: Window, now: float) -> float:
-    """Return the latest Unix time that the backups and the change log may cover."""
+    """Return the latest Unix time that the backups and the change log may cover.
+
+    This is only an upper bound for refusing impossible requests early, so it ignores gaps.
+    """
     log_reader = model.follower
     in_memory = log_reader.tail
-    # A run is an unbroken series of log segments.  The restore adapter reports gaps later.
     ends = [
-        last_window.until,
-        in_memory.until if in_memory else 0.0,
-        *(run.until for runs in log_reader.logs.values() for run in runs),
+        last_window.until,  # the newest period that is known to be restorable
+        in_memory.until if in_memory else 0.0,  # the changes that this scheduler has buffered
+        *(run.until for runs in log_reader.logs.values() for run in runs),  # the stored changes
     ]
     end = max(ends)
     cluster_responds = log_reader.cluster.member is not None
     if cluster_responds:
-        # It may have newer revisions than the log reader has seen.
+        # A live cluster may have writes up to the present, which the operator names by a clock that
+        # may be ahead of ours.
         return max(end, model.unix_time(now)) + _CLOCK_SKEW_SECONDS
     return end
 

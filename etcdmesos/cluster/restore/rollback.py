@@ -68,7 +68,8 @@ def plan_rollback(context: Context) -> Context:
     if request is None:
         return context
     quorum_lost = model.quorum_watch is not None
-    # A request that has lain idle must not be carried out later, when nobody expects it.
+    # Each call refreshes `seen_at`, so a long gap means that other work took precedence.  The
+    # rollback must not resume later, when nobody expects it.
     was_interrupted = now - request.seen_at > model.settings.watch_gap
     if quorum_lost or was_interrupted:
         return abandon_rollback(context, "more urgent work interrupted it")
@@ -78,6 +79,8 @@ def plan_rollback(context: Context) -> Context:
     context = context.update(rollback=request).wake_by(now + model.settings.watch_gap / 2)
     if request.point is None:  # the backup has not been verified yet
         return _request_backup_check(context, request)
+    # The gate's last condition is the undo backup.  It answers BACKING_UP_FIRST if only that is
+    # missing, and None once the most recent backup can serve as the undo.
     blocker = gate.blocker(context.model, RestoreOverRunning(), now)
     if blocker is None:
         assert model.backups.last is not None
@@ -146,16 +149,18 @@ def stop_members(context: Context, point: RestorePoint, undo_backup: str) -> Con
     `undo_backup` names the backup that was just taken, which can reverse the rollback.
     """
     request = context.model.rollback
+    skipped_backups = request.refused if request is not None else {}
     moment = f" at {point.moment}" if point.moment is not None else ""
     begun = Begun(
         why=f"the operator requested a rollback to {point.name}{moment}",
         unproven=False,  # require proof that the old cluster can no longer serve
         by_operator=True,
         point=point,
-        before=undo_backup,
-        details=RestoreDetails.of(point, request.refused if request is not None else {}),
+        before=undo_backup,  # the data from before the rollback
+        details=RestoreDetails.of(point, skipped_backups),
     )
     context = decide(RESEED, context.update(rollback=None), begun)
+    # Re-evaluate the phase in this step, and take another step right after the record is saved.
     return context.wake_by(context.now + NEXT_STEP_DELAY).check_again()
 
 

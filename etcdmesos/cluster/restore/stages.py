@@ -63,7 +63,8 @@ def plan_restore(context: Context) -> Context:
     if restore.stage in _STAGES_BEFORE_LAUNCH and earlier_backups_blocker(context.model):
         # The list of backups has arrived late.  It shows that an earlier cluster was started with
         # this -restore-from, and has newer backups.  Restoring again would lose its writes.
-        context = decide(RESTORE, context, d.DataReturned())
+        context = decide(RESTORE, context, d.DataReturned())  # also means "newer data exists"
+        # The restore is cancelled.  Keep requiring a backup, so that no empty cluster starts.
         return context.update_record(starts_from=Origin.BACKUP).check_again()
     return _advance_restore(context, restore)
 
@@ -108,10 +109,10 @@ def _data_returned(context: Context) -> bool:
 
 
 def _update_stage_timer(context: Context) -> Context:
-    """Track how long this scheduler has observed the restore's current stage without a gap.
+    """Reset the stage's timer and progress if the stage has changed, or was not watched.
 
-    When the stage changes, and after a gap in observation, the timer restarts and the snapshot's
-    download URL is revoked.
+    A long gap between calls means that the scheduler was suspended or busy, which must not count
+    towards the stage's timeout.
     """
     model = context.model
     now = context.now
@@ -119,7 +120,7 @@ def _update_stage_timer(context: Context) -> Context:
     stage = None if restore is None else (restore.attempts, restore.generation, restore.stage)
     view = model.restore_view
     if view.stage != stage or now - view.seen_at > model.settings.watch_gap:
-        context = revoke_download_url(context)
+        context = revoke_download_url(context)  # otherwise the reset would leak a valid URL
         # Keep `retry_at`, so that the next attempt still waits for its backoff.
         view = RestoreView(stage=stage, since=now, retry_at=view.retry_at)
     context = context.update(restore_view=evolve(view, seen_at=now))
@@ -161,10 +162,11 @@ def _decide_in_launching(context: Context, restore: Restore) -> Decision | NotYe
 def _decide_without_placement(model: Model, restore: Restore, now: float) -> Decision | NotYet:
     """Wait for an offer, or interrupt the restore if the lost members' volumes leave it no room.
 
-    Those volumes may have data, so they are not destroyed before they have been searched again.
+    Making room means destroying those volumes.  Their data was missing, but may be back, for
+    example after a disk was mounted.  So the restore gives way to that data, or to a search for it.
     """
-    blocking = names_blocking_placement(model, now)
-    if not any(member.name in blocking for member in model.record.lost_members):
+    members_in_the_way = names_blocking_placement(model, now)
+    if not any(member.name in members_in_the_way for member in model.record.lost_members):
         return NotYet()
     # Mesos withholds a declined offer for `refuse` seconds.  Wait until it has repeated all such
     # offers, before concluding that no agent has room.
@@ -251,10 +253,16 @@ def _describe_exit(model: Model, member: Member) -> str:
 
 
 def _send_stage_commands(context: Context, restore: Restore) -> Context:
-    """Send the commands of the current stage to the adapters and to the member's executor."""
+    """Send the commands of the current stage to the adapters and to the member's executor.
+
+    The stages are: choose a backup, launch a member, let it fetch the backup, and let it start
+    (seed) the new cluster.  The last two need commands to the executor.
+    """
     if restore.stage is RestoreStage.CHOOSING:
         return _request_backup_check(context, restore)
     if restore.stage is RestoreStage.LAUNCHING and not context.model.record.served:
+        # No command is due.  But this record is new and may replace a lost one, so note any offered
+        # volumes from which the operator could rebuild that instead.
         return _remember_earlier_volumes(context)
     if restore.stage not in (RestoreStage.FETCHING, RestoreStage.SEEDING):
         return context
@@ -287,18 +295,19 @@ def _request_backup_check(context: Context, restore: Restore) -> Context:
     view = context.model.restore_view
     if backup_command_in_progress(context.model) or context.now < view.retry_at:
         return context
+    may_use_older_backup = restore.older and restore.source.is_latest
     return context.ask(
         CheckBackup(
             source=restore.source,
-            origin=required_origin(context.model, restore.source),
-            expected=expected_backup(context.model, restore.source),
+            origin=required_origin(context.model, restore.source),  # whose backups qualify
+            expected=expected_backup(context.model, restore.source),  # fail if this one is missing
             owner=context.model.record.framework_name,
-            refused=tuple(restore.refused),
+            refused=tuple(restore.refused),  # damaged backups to skip
             suspect_logs=context.model.record.suspect_logs,
-            seconds=context.model.settings.restore.check_limit,
-            room=max_snapshot_bytes(context.model),
+            seconds=context.model.settings.restore.check_limit,  # the timeout
+            room=max_snapshot_bytes(context.model),  # drop the history if it exceeds this size
             # A trial starts a scratch etcd on the backup, which doubles the time to recover.  That
             # is worthwhile only if an older backup could be used instead.
-            trial=Trial.IF_POSSIBLE if restore.older and restore.source.is_latest else Trial.NONE,
+            trial=Trial.IF_POSSIBLE if may_use_older_backup else Trial.NONE,
         )
     )

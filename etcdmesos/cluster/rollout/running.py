@@ -48,6 +48,7 @@ because the scheduler was restarted while the agent fetched programs from it."""
 
 def outdated_voters(model: Model) -> dict[str, tuple[str, ...]]:
     """Return the names of the voters that a rollout would update, each with its differences."""
+    # An undone rollout leaves older settings in force, but a new one would use the command line.
     model = with_own_flags(model)
     wanted = current_launch_config(model.record, model.settings)
     changes_by_name = {m.name: config_differences(model, m, wanted) for m in voters(model.record)}
@@ -65,6 +66,8 @@ def rollout_blocker(model: Model) -> Reason | None:
 
 def start_rollout(context: Context, *, without_backup: bool = False) -> Context:
     """Save a new rollout in the record, and launch members with the current flags from now on."""
+    # After an undone rollout, `settings` has the older values, and those of the command line are
+    # set aside in `flag_settings`.  Switch back to them, here and in `context` below.
     model = with_own_flags(context.model)
     goal = rollout_goal(model.record, model.settings)
     previous = model.record.rollout
@@ -136,16 +139,19 @@ def _stop_rollout(context: Context, rollout: Rollout, reason: str) -> Context:
 def _mark_when_ready(context: Context, model: Model, member: Member) -> Context:
     """Mark `member` for its update once the cluster has settled and is backed up.
 
-    The checks use `model`, which is from before the rollout's goal was refreshed in `context`.
+    `model` is the state in which `member` was chosen.  It differs from `context.model` only in the
+    rollout's goal.
     """
     settled_at = next_step_at(model, context.now)
     if context.now < settled_at:
         return drain_in_advance(context, member).wake_by(settled_at)
-    if rollout_backup_blocker(model, context.now) is not None:
+    lacks_required_backup = rollout_backup_blocker(model, context.now) is not None
+    if lacks_required_backup:
         return ask_for_backup(context, BEFORE_ROLLOUT_STEP)
     if is_backed_up(model, context.now):
         return _mark_for_update(context, member)
-    # This is an undo, or the operator has waived the backup.  Try to take one, but with a timeout.
+    # The backup is missing but optional: this is an undo, or the operator has waived it.  Try to
+    # take one, but with a timeout.
     health = assess(model, context.now)
     context, must_wait = wait_for_backup(context, member, health, BEFORE_ROLLOUT_STEP)
     return context if must_wait else _mark_for_update(context, member)

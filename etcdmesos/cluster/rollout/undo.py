@@ -49,7 +49,8 @@ NOT_UNDOABLE = ("volume", "tls", "authority")
 def most_common_launch_config(record: Record) -> Mapping[str, str]:
     """Return the most common launch config among the voters, or an empty one if none is known."""
     launch_configs = [m.launch_config for m in voters(record) if m.launch_config]
-    # A dict cannot be counted, so count its sorted items.
+    # A dict cannot be counted, so count its sorted items.  Omit the new hostname of a renamed
+    # machine, which concerns only one member.
     counts = Counter(
         tuple(sorted(without(config, NEW_HOSTNAME_KEY).items())) for config in launch_configs
     )
@@ -147,15 +148,15 @@ def rollout_goal(record: Record, settings: Settings) -> str:
 
 
 def with_own_flags(model: Model) -> Model:
-    """Return `model` with the scheduler's own flags as its settings, as a new rollout would see it.
+    """Return `model` with the command line's settings in force, as a new rollout would see it.
 
-    While a rollout or an undo is in progress, return `model` unchanged.
+    Undoing a rollout puts the earlier values in `settings`, and sets those of the command line
+    aside in `flag_settings`.  This moves them back, unless a rollout or an undo is in progress.
     """
     rollout = model.record.rollout
-    # `flag_settings` is set only while `settings` has the values from before a rollout.
-    already_uses_flags = model.flag_settings is None
+    nothing_set_aside = model.flag_settings is None
     rollout_in_progress = rollout is not None and not rollout.stopped
-    if already_uses_flags or rollout_in_progress:
+    if nothing_set_aside or rollout_in_progress:
         return model
     return evolve(model, settings=flag_settings_of(model), flag_settings=None)
 

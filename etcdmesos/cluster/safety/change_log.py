@@ -51,17 +51,20 @@ def last_search(model: Model) -> LogSearch | None:
 
 
 def failed_search(model: Model) -> LogSearch | None:
-    """Return the failed read of the change log in the last, abandoned reseed, or None."""
+    """Return the last abandoned reseed's search of the change log if it failed, or else None."""
     search, record = model.log_search, model.record
     if search is None or not search.failure:
         return None
+    # In the stage RELEASING, a reseed is already abandoned and only restarts the members.
     reseed_is_active = (
         record.reseed is not None and record.reseed.stage is not ReseedStage.RELEASING
     )
     if reseed_is_active or not record.reseed_failures:
         return None
-    # Abandoning a reseed increases the generation, so the log was read in the one before.
-    return search if search.attempt == (record.epoch, record.attempted_generation - 1) else None
+    # A search is tagged with its scheduler's epoch and its generation.  Abandoning the reseed has
+    # since increased the generation by one.
+    abandoned_attempt = (record.epoch, record.attempted_generation - 1)
+    return search if search.attempt == abandoned_attempt else None
 
 
 def search_result_for(model: Model, member: Member) -> LogSearch | None:
@@ -95,7 +98,8 @@ def is_complete(model: Model, search: LogSearch) -> bool:
 def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int) -> bool:
     """Return whether a reseed should use `backup` plus the change log, not the member's snapshot.
 
-    The snapshot is at `revision`.  The caller has already found that the backup alone is not newer.
+    `revision` is that of the snapshot, including any writes already added from the log.  The backup
+    is not newer than that, but may be newer than what the member itself had.
     """
     reseed = model.record.reseed
     search = search_result_for(model, member)  # how far the log can extend the member's snapshot
@@ -104,9 +108,10 @@ def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int
     if search.continuation.last > revision:
         # The log has newer writes.  Use the backup only if adding them to the snapshot has failed.
         return SNAPSHOT_REPLAY_FAILED in reseed.failures
-    # The log has no changes to etcd's users.  A backup later than the snapshot may have some.
-    before_extension = search.continuation.after  # the revision without those added from the log
-    return backup.revision > before_extension and _users_may_differ(model, backup, before_extension)
+    # The log omits changes to etcd's users, so the snapshot's users date from the member's own
+    # revision.  A later backup may have newer ones.
+    member_revision = search.continuation.after
+    return backup.revision > member_revision and _users_may_differ(model, backup, member_revision)
 
 
 def _users_may_differ(model: Model, backup: Manifest, revision: int) -> bool:

@@ -37,14 +37,17 @@ def may_stop_expired(model: Model, member: Member, now: float) -> Verdict:
         if in_progress(model, operation, now):
             return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=operation.value))
     report = certificate_report(model, member)
+    # The epoch identifies this scheduler.  Its certificate may be accepted even if an earlier
+    # scheduler's was rejected.
     rejected_new_certificate = report is not None and report.rejected_epoch == model.record.epoch
     if not rejected_new_certificate:
         return Wait(Reason(Code.RENEWING_CERTIFICATE, member=member.name))
     for other in voters(model.record):
         if _is_still_restarting(model, other, now):
             return Wait(Reason(Code.RESTARTING_EXPIRED, member=other.name))
-    if unseen := _voters_that_may_need_expired_votes(model, now):
-        return Wait(Reason(Code.EXPIRY_UNCONFIRMED, members=unseen))
+    if maybe_serving := _voters_that_may_need_expired_votes(model, now):
+        # The outage is unconfirmed: these voters may still serve clients, with this member's vote.
+        return Wait(Reason(Code.EXPIRY_UNCONFIRMED, members=maybe_serving))
     # Only a restart that the operator requested may interrupt clients that connect without TLS.
     if member.renewal != BY_OPERATOR and _interrupts_plain_clients(model, member, now):
         return Wait(Reason(Code.RESTART_INTERRUPTS_CLIENTS, member=member.name))
@@ -106,18 +109,25 @@ def _is_still_restarting(model: Model, member: Member, now: float) -> bool:
     restart = model.restarts.get(member.name)
     if model.is_being_killed(member) and not model.tasks[member.tasks[-1].id].unreachable:
         return True
+    # `renewal` is the reason for a planned restart, if there is one.
     awaits_new_task = member.renewal and model.has_exited(member)
     if awaits_new_task:
         return now < model.member_lost_at.get(member.name, model.mesos.subscribed_at) + timeout
-    # An earlier scheduler may have launched the new task.  The timeout then runs from the takeover.
+    # `restart` is None unless this scheduler launched the new task.  For an earlier scheduler's
+    # task, the timeout runs from the takeover.
     launched_at = model.mesos.subscribed_at if restart is None else restart.restarted_at
     has_new_task = restart or is_starting(model, member)
     if not has_new_task or now >= launched_at + timeout:
         return False
+    return _awaits_restart_result(model, member, now)
+
+
+def _awaits_restart_result(model: Model, member: Member, now: float) -> bool:
+    """Return whether the new task of `member` has yet to show if the restart has helped."""
     if answered_last_probe(model, member) or certificate_expired_at(model, member, now) is not None:
         return False  # the restart has succeeded, or has not helped
-    # Wait for a report about its certificates.
     if certificate_report(model, member) is None:
-        return True
-    # etcd answers only once it has a quorum, so during an outage a valid certificate must suffice.
+        return True  # its new certificates are not known yet
+    # Normally, wait until etcd answers.  If expired certificates have taken the cluster down, it
+    # cannot answer before others restart too, so the report of a valid certificate must suffice.
     return not expiry_blocks_clients(model, now)

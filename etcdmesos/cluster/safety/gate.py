@@ -230,14 +230,15 @@ def _may_stop_for_restart(model: Model, member: Member, now: float) -> Verdict:
 def _may_stop_failing(model: Model, member: Member, failure: Down, now: float) -> Verdict:
     """Decide whether to kill a task whose etcd keeps failing.
 
-    A new task may fix a crash, but it cannot fix a full disk.
+    A new task may fix a crash, but it cannot fix a full disk.  The kill puts the member's data at
+    risk, because Mesos may delete a sandbox that has no task.
     """
     recovering = model.record.reseed or active_restore(model)
     if (
         failure is Down.DISK_FULL
         or recovering
         or model.active_pause(now) is not None
-        or is_closed_to_writes(model)
+        or is_closed_to_writes(model)  # read-only for a move to another site
     ):
         return _deny()
     if failure is Down.DATA_GONE:
@@ -248,7 +249,9 @@ def _may_stop_failing(model: Model, member: Member, failure: Down, now: float) -
         return Granted()
     # The others are not known to serve, so the cluster may need this member's data.
     if failure is Down.CRASHING and model.record.reseed_failures:
-        return Granted()  # a reseed has failed, so etcd could not run on a copy of the data either
+        # The task was kept so that a reseed could use its data, but that was tried and has failed.
+        return Granted()
+    # Take the risk only if the scheduler's flags have changed, so that a new task would differ.
     return _grant_if(failure is Down.CRASHING and _other_flags_may_help(model, member))
 
 
@@ -631,6 +634,8 @@ def leftover_hold_command(model: Model, act: acts.HoldLeftover, now: float) -> o
     task = act.leftover.task
     epoch = model.record.epoch
     generation = model.record.generation
+    # `generation` is normally that of a reseed attempt, and `in_force` that of the current cluster.
+    # This command belongs to no attempt, so they are equal.
     return orders.Hold(task_id=task.id, epoch=epoch, generation=generation, in_force=generation)
 
 

@@ -40,13 +40,15 @@ def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
     """Grant deleting a former member's data if no write is lost, or the operator accepts that."""
     leftover = act.leftover
     unix_now = model.unix_time(now)
-    # Missing data may return when a disk is mounted, so the search continues until `until`.
-    # Corrupt data is not worth that wait.
+    # Missing data may return when a disk is mounted, so the agent is searched repeatedly until the
+    # retention period ends (`until`).  Corrupt data is not worth that wait.
     search_may_end = unix_now >= leftover.until or leftover.removed_as_corrupt
+    # Data that was uploaded as a backup is not gone, even if the agent has lost it.
     data_is_gone = (
         search_may_end and just_found_no_data(model, leftover.member, now) and not leftover.backup
     )
-    # The next cluster started from the revision `base`.  A revision of 0 was not measured yet.
+    # The cluster that replaced this member's took over all writes up to the revision `base`.  A
+    # `revision` of 0 means that the member's data was not measured yet.
     cluster_has_all_its_writes = 0 < leftover.revision <= leftover.base
     if act.by_operator or data_is_gone or cluster_has_all_its_writes:
         return Granted()

@@ -25,12 +25,14 @@ def wait_for_data_search(model: Model, now: float, *, by_operator: bool = False)
     members = model.record.members
     if looking := tuple(member.name for member in members if is_searching_for_data(model, member)):
         return Wait(Reason(Code.LOOKING_FOR_DATA, members=looking))
-    offer_timeout = model.settings.elsewhere
+    offer_timeout = model.settings.elsewhere  # the usual wait for an offer from another agent
     timeout = offer_timeout if by_operator else reseed_timeout(model)
     deadlines: dict[str, float] = {}
     for member in members:
+        # `data_gone` is the result of the last search, however old.  Only a fresh one is trusted.
         may_reappear = member.data_gone and data_may_reappear(model, member)
         if may_reappear and not just_found_no_data(model, member, now):
+            # The timeout runs from when the search became due, or from now if it is not due yet.
             due_at = min(now, data_search_of(model, member).due_at)
             deadlines[member.name] = _search_deadline(model, due_at, timeout)
     names = tuple(name for name, deadline in deadlines.items() if now < deadline)

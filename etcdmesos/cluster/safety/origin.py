@@ -106,10 +106,15 @@ def unlisted_target_blocker(model: Model) -> Reason | None:
 
 
 def earlier_backups_blocker(model: Model) -> Reason | None:
-    """Return a blocker if an earlier cluster's backups forbid a new cluster, or None."""
+    """Return a blocker if an earlier cluster's backups forbid a new cluster, or None.
+
+    Such a cluster is "unended": it was never uninstalled or abandoned, so its data may be needed.
+    """
     if not (names := unended_backups(model)):
         return None
     if model.record.origin is not Origin.EMPTY:
+        # The new cluster would get its data by -restore-from or -adopt.  The earlier one started
+        # with the same flag, so using it again would lose the writes made since.
         flag = backup_notes_of(model.record).origin_flag
         return Reason(Code.ORIGIN_FLAG_USED, backups=",".join(names), flag=flag)
     missing_flag = "-backup-url" if model.settings.backups is None else ""
@@ -125,17 +130,19 @@ def unended_backups(model: Model) -> tuple[str, ...]:
     record = model.record
     if not _is_about_to_start_cluster(model):
         return ()
-    # Each backup's name contains the hash of its framework's ID.
+    # `origin_in` extracts the hash of the framework's ID from a backup's name.
     catalogue = model.backups.catalogue
     listed_id_hashes = (
         {origin_in(backup.name) for backup in catalogue.backups} if catalogue else set()
     )
-    # A cluster whose backups have vanished still blocks, because their folder may not be mounted.
+    # The record remembers the backups that blocked earlier.  Those that have vanished from the
+    # listing still block, because their folder may not be mounted.
     names = {name for name in record.unended_backups if origin_in(name) not in listed_id_hashes}
+    starts_empty = record.origin is Origin.EMPTY
     names.update(
         backup.name
-        for backup in model.endings.unended
-        if record.origin is Origin.EMPTY or _used_same_origin_flag(model, backup, listed_id_hashes)
+        for backup in model.endings.unended  # from the current listing
+        if starts_empty or _used_same_origin_flag(model, backup, listed_id_hashes)
     )
     return tuple(sorted(name for name in names if not is_abandoned(model, name)))
 
@@ -152,18 +159,21 @@ def _is_about_to_start_cluster(model: Model) -> bool:
 def _used_same_origin_flag(model: Model, backup: Manifest, listed_id_hashes: set[str]) -> bool:
     """Return whether the cluster of `backup` used the -restore-from or -adopt that is given now.
 
-    `listed_id_hashes` identifies the frameworks that have backups at this cluster's target.
+    Those two are the "origin flags", which give a new cluster its data.  `listed_id_hashes`
+    identifies the frameworks that have backups at this cluster's target.
     """
     if backup.origin_flags:
-        return backup_notes_of(model.record).origin_flag in backup.origin_flags
-    # Earlier versions stored only the name of the backup that was restored.
+        current_flag = backup_notes_of(model.record).origin_flag
+        return current_flag in backup.origin_flags
+    # Earlier versions stored only the name of the restored backup, and no -restore-at (`at`).
     source = model.settings.restore.source
     if source is None or source.at is not None or not backup.restored_from:
         return False
     if source.is_latest:
-        # `latest` names no particular backup, so guess.  It is a match if the flag and the earlier
-        # restore both take their backup from elsewhere.
-        return not source.is_own_latest and origin_in(backup.restored_from) not in listed_id_hashes
+        # `latest` names no particular backup, so guess: it is a match if both restores use another
+        # backup target.  `origin_in` extracts the framework's ID hash from a backup's name.
+        flag_names_other_target = not source.is_own_latest
+        return flag_names_other_target and origin_in(backup.restored_from) not in listed_id_hashes
     return source.without_folder.name == backup.restored_from
 
 
@@ -179,8 +189,8 @@ def is_abandoned(model: Model, backup: str) -> bool:
 def wait_for_backup_list(model: Model, now: float) -> Wait | None:
     """Return a Wait while a new cluster must wait for the backups to be listed, or None.
 
-    The list may show an earlier cluster with this name.  The wait is shorter once a read has
-    failed.
+    The list shows whether earlier clusters with this name have ended, which `model.endings` tracks.
+    The wait is shorter once a read has failed, and its reason then quotes the error (`said`).
     """
     view, since = model.backups, model.endings.reading_since
     if model.settings.backups is None or view.catalogue is not None:
@@ -198,13 +208,15 @@ def with_origin(record: Record, settings: Settings) -> Record:
     without the flag from bootstrapping an empty cluster.
     """
     if is_new(record) and settings.origin_flag not in ("", backup_notes_of(record).origin_flag):
-        # The flag is new or has changed, so forget the backups that blocked the previous flag.
+        # -restore-from or -adopt (the origin flag) is new or has changed.  Backups of clusters that
+        # used the previous flag (`unended_backups`) no longer block the start.  The flag is saved
+        # only for comparison with backups, so it is not needed if they are off.
         flag = settings.origin_flag if settings.backups else ""
         record = with_backup_notes(evolve(record, unended_backups=()), origin_flag=flag)
     if not is_new(record) or record.restore is not None:
         return record
     if settings.run_mode is RunMode.REBUILD:
-        return evolve(record, starts_from=Origin.ESTABLISHED)
+        return evolve(record, starts_from=Origin.ESTABLISHED)  # the cluster exists already
     if settings.adopt:
         return evolve(record, starts_from=Origin.ADOPTED)
     if settings.restore.source is not None:

@@ -223,19 +223,31 @@ def _reseed_timeout_verdict(model: Model, since: float, now: float) -> Verdict:
     allow_unproven = not effective_protections(model).proven_reseed
     voter_sets = possible_voter_sets(model.record)
     dead = dead_names(model)
-    # In these calls, `held` has the voters to count as stopped, in addition to the dead ones.
+    # Each `quorum_impossible` asks: are too few voters left without the `dead` and `held` ones?
     if quorum_impossible(voter_sets, dead, held=frozenset()):
-        return Granted(Reason(Code.TOO_MANY_DEAD), allow_unproven)
+        return Granted(Reason(Code.TOO_MANY_DEAD), unproven=allow_unproven)
     reachable = frozenset(member.name for member in reachable_members(model))
     readdressed = names_at_new_address(model)
-    unreachable = may_still_serve(voter_sets, dead, held=reachable)
-    # Waiting is pointless if no voter is missing, and too many cannot rejoin from a new address.
+    unreachable = may_still_serve(voter_sets, dead, held=reachable)  # neither dead nor reachable
+    # Peers cannot reach a voter whose address has changed.  If that prevents a quorum, waiting is
+    # pointless, unless a voter is missing, even one whose loss Mesos has not reported yet.
     all_present = not unreachable and not _loss_unreported(model)
     if all_present and quorum_impossible(voter_sets, dead, held=readdressed):
         names = tuple(sorted(readdressed))
-        return Granted(Reason(Code.TOO_MANY_READDRESSED, members=names), allow_unproven)
+        return Granted(Reason(Code.TOO_MANY_READDRESSED, members=names), unproven=allow_unproven)
     # The reseed stops the reachable voters.  The others matter if they could be a quorum alone.
     rival_voters = () if quorum_impossible(voter_sets, dead, held=reachable) else unreachable
+    return _grant_after_timeout(model, rival_voters, since, now, allow_unproven=allow_unproven)
+
+
+def _grant_after_timeout(
+    model: Model, rival_voters: tuple[str, ...], since: float, now: float, *, allow_unproven: bool
+) -> Verdict:
+    """Grant a reseed once -reseed-timeout has passed after `since`, unless rivals forbid it.
+
+    `rival_voters` could serve as a second cluster.  `allow_unproven` accepts that risk, but only
+    after Mesos has declared them unreachable.
+    """
     if rival_voters and not allow_unproven:
         return Wait(Reason(Code.SECOND_CLUSTER_POSSIBLE, members=rival_voters))
     if in_contact := _not_declared_unreachable(model, rival_voters):
@@ -244,7 +256,7 @@ def _reseed_timeout_verdict(model: Model, since: float, now: float) -> Verdict:
     if now < until:
         return Wait(Reason(Code.RESEED_TIMEOUT, members=rival_voters, left=until - now), until)
     outage = float(round(now - writes_stopped_at(model, now)))
-    return Granted(Reason(Code.RESEED_TIMEOUT_OVER, seconds=outage), allow_unproven)
+    return Granted(Reason(Code.RESEED_TIMEOUT_OVER, seconds=outage), unproven=allow_unproven)
 
 
 def _timeout_with_load_time(model: Model) -> float:
@@ -346,12 +358,14 @@ def _not_declared_unreachable(model: Model, names: Iterable[str]) -> tuple[str, 
 
 
 def may_stop_old_cluster(model: Model) -> Verdict:
-    """Decide whether the old cluster counts as stopped, so that a reseed may start the new one.
+    """Decide whether a reseed may give up the old cluster for good, and start the new one.
 
-    The grant is marked `unproven` if unreachable members could still serve as a second cluster.
+    The risk is that unreachable members still serve as a second cluster.  A grant that accepts this
+    risk is marked `unproven`.
     """
     reseed = model.record.reseed
     assert reseed is not None
+    # Only a rollback reseeds a serving cluster, and only an operator can request one.
     automatic = not (reseed.by_operator or reseed.cluster_was_serving)
     # Check the policy again.  If the record was outdated when the reseed began, the backups'
     # manifests may have shown a stricter policy since then.
@@ -360,8 +374,8 @@ def may_stop_old_cluster(model: Model) -> Verdict:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if automatic and (intact := _majority_to_restart(model)):
         return Wait(Reason(Code.MAJORITY_INTACT, members=intact))
-    # `reseed.unproven` permits this reseed to go on although unreachable members could serve.
-    proof_required = not reseed.unproven or (automatic and policy.proven_reseed)
+    risk_accepted_at_start = reseed.unproven
+    proof_required = not risk_accepted_at_start or (automatic and policy.proven_reseed)
     return _second_cluster_verdict(model, reseed.failed_seeds, proof_required=proof_required)
 
 
@@ -518,7 +532,7 @@ def _wait_for_restore_conditions(model: Model, now: float) -> Wait | None:
     if blocker is not None:
         return Wait(blocker)
     if strays := model.stray_tasks():
-        # Tasks that are no longer members are killed first, unless one has the newest copy.
+        # These tasks are no longer members, but may have newer data than the backup.
         return Wait(Reason(Code.WAITING_FOR_END, members=tuple(sorted(strays))))
     if lost := recently_lost_voters(model, now):
         until = max(model.member_lost_at[member.name] for member in lost) + reseed_timeout(model)

@@ -60,9 +60,12 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
 def _grant_unless_newer_data_may_exist(model: Model, act: ChooseSeed, now: float) -> Verdict:
     """Grant reseeding from `act.snapshot` unless a member or a backup may have newer data.
 
-    For data that is only possibly newer, -reseed-policy decides how long to wait.
+    A "copy" is the data in any one place, such as a member, a backup or the change log.  Check the
+    copies known to be newer, then those out of reach, and last those that are only possibly newer,
+    for which -reseed-policy decides how long to wait.
     """
     backup = newer_backup(model, act.member, act.snapshot)
+    # This is also 0 for a backup that is preferred only because its etcd users may be newer.
     newer_backup_revision = (
         0 if backup is None else backup_revision_if_newer(model, backup, act.snapshot)
     )
@@ -78,6 +81,7 @@ def _grant_unless_newer_data_may_exist(model: Model, act: ChooseSeed, now: float
     if blocker is None:
         return Granted()
     if newer_backup_revision:  # the backup is known to be newer, so no timeout applies
+        # If reading the backup has failed, report that.  `search=None` omits change log errors.
         return Wait(unreadable_copy_reason(model, search=None) or blocker)
     return verdict_by_policy(model, blocker, model.reseed_view.since, now)
 
@@ -94,8 +98,8 @@ def _wait_for_copies_out_of_reach(model: Model, act: ChooseSeed, now: float) -> 
         return None
     if lost_voters:
         return Wait(Reason(Code.COPY_JUST_LOST, members=lost_voters))
-    # This scheduler may lack the flags to read the backups.  If it began the reseed itself, it has
-    # already waited for the backups.  This check covers a scheduler that took over since.
+    # A scheduler that took over during the reseed may lack the flags to read the backups.  So that
+    # wait counts from the takeover, when it subscribed to Mesos.
     return wait_for_unread_backups(model, model.mesos.subscribed_at, now)
 
 
@@ -113,6 +117,8 @@ def _wait_for_missing_data(model: Model, now: float) -> Wait | None:
     """
     if _current_reseed(model).by_operator:
         return wait_for_data_search(model, now, by_operator=True)
+    # One member's data may just have reappeared because an operator is mounting the disks one by
+    # one.  Wait for the rest, since nobody has asked to reseed now.
     return wait_for_more_data(model, now) or wait_for_data_search(model, now)
 
 
@@ -212,7 +218,11 @@ def newer_backup(model: Model, member: Member, snapshot: SavedSnapshot) -> Manif
     source_is_fixed = reseed.point is not None or reseed.member
     if backup is None or source_is_fixed:
         return None
+    # A backup from a later raft term may have other writes in place of the snapshot's uncommitted
+    # ones.  So it is newer if it goes beyond the revisions that both surely have in common.
     newer = backup.revision > _shared_revision(snapshot, backup.term)
+    # Otherwise it can still be better: the change log may fail to apply to the snapshot, or the
+    # backup may have newer etcd users.
     if newer or change_log.prefers_backup(model, backup, member, snapshot.committed_revision):
         return backup
     return None
@@ -230,7 +240,8 @@ def backup_revision_if_newer(model: Model, backup: Manifest, snapshot: SavedSnap
 def _shared_revision(snapshot: SavedSnapshot, term: int) -> int:
     """Return the last revision at which `snapshot` surely matches other data from raft `term`.
 
-    A leader of a later term may have replaced the snapshot's uncommitted entries.
+    A snapshot made from a stopped member's data includes the end of its raft log (`tail`), which
+    may be uncommitted.  A leader of a later term may have replaced those entries.
     """
     return shared_revision(snapshot.revision, snapshot.tail, term)
 
@@ -262,12 +273,15 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
     for copy in (*members, *copies.copies_of_strays(model)):
         if copy.revision > act.snapshot.revision:
             yield copy.revision, copy.holder
-    # A newer raft log can have other writes at the same revisions, if a later leader replaced them.
+    # A later leader may have replaced the snapshot's uncommitted writes by others with the same
+    # revisions.  So a member with a newer raft log counts from where the histories can diverge.
     for other in _candidates_ahead(model, act):
+        # Prefer the snapshot's revision, because `own_revision` omits uncommitted writes.
         revision = other.snapshot.revision if other.snapshot else other.own_revision
         term = other.log_position.last_term
         if term and revision > _shared_revision(act.snapshot, term):
             yield revision, other.member.name
+    # The change log has only committed writes, so compare it with the committed revision.
     search = change_log.search_result_for(model, act.member)
     if search is not None and search.continuation.last > act.snapshot.committed_revision:
         yield search.continuation.last, _CHANGE_LOG_NAME
@@ -286,16 +300,21 @@ def _candidates_ahead(model: Model, act: ChooseSeed) -> Iterator[Candidate]:
 
 
 def _known_not_newer(model: Model, member: Member, act: ChooseSeed) -> bool:
-    """Return whether the last report of `member` proves that `act.snapshot` has all its writes."""
+    """Return whether the last report of `member` proves that `act.snapshot` has all its writes.
+
+    `act` proposes that snapshot, taken from another member, as the data of the new cluster.
+    """
     report = last_report(model, member)
     if report is None or report.standing not in ETCD_STOPPED_STATES or not report.commit_index:
-        # Its revision is unknown.  Ignore it only if this reseed has already tried to start the new
-        # cluster on it, and has given that up.
+        # Only a report from a stopped etcd shows its final revision.  Without one, ignore the
+        # member only if this reseed has already failed to start the new cluster on it.
         return member.name in _current_reseed(model).failed_seeds
-    if copies.copy_of_member(model, member).revision > act.snapshot.revision:
+    member_revision = copies.copy_of_member(model, member).revision
+    if member_revision > act.snapshot.revision:
         return False
-    # Equal revisions can hide different writes if a later leader replaced uncommitted entries.  So
-    # either its snapshot ends within the shared history, or its raft log must not be ahead.
+    # Revisions alone prove too little: a later leader may have replaced uncommitted entries by
+    # other writes.  So require one of two proofs: a snapshot of all the member's data ends before
+    # the histories can diverge, or its raft log is not ahead of the proposed member's.
     member_snapshot = report.complete_snapshot
     seed_has_its_writes = (
         member_snapshot is not None

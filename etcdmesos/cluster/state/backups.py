@@ -101,7 +101,8 @@ class BackupRun:
     @property
     def is_undo(self) -> bool:
         """Return whether the backup saves the data of a member that was stopped for a rollback."""
-        # `survivor` is set if the snapshot was taken without a quorum.
+        # `survivor` describes an existing snapshot that this run uploads, including its purpose.
+        # It is None for an ordinary backup of a running member.
         return self.survivor is not None and self.survivor.undo
 
 

@@ -85,10 +85,13 @@ _converter = _make_converter()
 
 
 def encode(record: Record) -> bytes:
-    """Return the bytes to store for `record`."""
+    """Return the bytes to store for `record`.
+
+    Use the oldest schema that fits, down to 4, so that the scheduler can still be downgraded.
+    """
     stored = _converter.unstructure(record)
+    # Schema 6 added only "protections", which the converter omits while it has its default value.
     if record.schema == 6 and "protections" not in stored:
-        # Write the oldest schema that fits, so that the scheduler can still be downgraded.
         stored["schema"] = 4 if _fits_schema_4(record, stored) else 5
     return json.dumps(stored, sort_keys=True).encode()
 

@@ -79,11 +79,14 @@ class Constraint:
 
     @number.default
     def _number(self) -> int:
-        """Validate the constraint, and return the default for `number`."""
+        """Return the most members per value (UNIQUE, MAX_PER), or the fewest values (GROUP_BY).
+
+        Validation happens here because attrs computes defaults before it runs validators.
+        """
         _validate(self)
         if self.operator in _OPERATORS_WITH_NUMBER and self.value:
             return int(self.value)
-        return 1 if self.operator is Operator.UNIQUE else 0
+        return 1 if self.operator is Operator.UNIQUE else 0  # 0 means that no number applies
 
     @pattern.default
     def _pattern(self) -> re.Pattern[str] | None:

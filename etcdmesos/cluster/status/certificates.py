@@ -74,13 +74,17 @@ def _member_expiries(
             yield Code.LOADED_CA_UNKNOWN, 0.0
         return
     expiry = view.report.expiry
-    warning_horizon = min(tls.until, unix_now + CA_WARNING_LIFETIMES * tls.lifetime)
-    if expiry.chain_until < warning_horizon and loaded_other_ca(model, member):
-        yield Code.LOADED_CA_EXPIRES, expiry.chain_until
-    expires_soon = expiry.own_until < unix_now + MEMBER_WARNING_LIFETIMES * tls.lifetime
+    member_expiry, member_ca_expiry = expiry.own_until, expiry.chain_until
+    scheduler_ca_expiry = tls.until
+    # Warning periods are multiples of the lifetime of a member's certificate.
+    warning_horizon = unix_now + CA_WARNING_LIFETIMES * tls.lifetime
+    ca_expires_early = member_ca_expiry < min(scheduler_ca_expiry, warning_horizon)
+    if ca_expires_early and loaded_other_ca(model, member):
+        yield Code.LOADED_CA_EXPIRES, member_ca_expiry
+    expires_soon = member_expiry < unix_now + MEMBER_WARNING_LIFETIMES * tls.lifetime
     # A renewal would not help if the CA expires no later than the member's own certificate.
-    if expires_soon and expiry.own_until < expiry.chain_until:
-        yield Code.CERTIFICATE_NOT_RENEWED, expiry.own_until
+    if expires_soon and member_expiry < member_ca_expiry:
+        yield Code.CERTIFICATE_NOT_RENEWED, member_expiry
 
 
 def expiry_recovery_reason(model: Model, now: float) -> Reason | None:

@@ -51,20 +51,26 @@ def closure_reason(model: Model, now: float) -> Reason | None:
 
 
 def _stage_failure(model: Model, now: float) -> str:
-    """Return why `close` (stop all writes) or `reopen` is stuck, or "" if nothing has failed."""
+    """Return why `close` (stop all writes) or `reopen` is stuck, or "" if nothing has failed.
+
+    `close` raises an etcd alarm that rejects writes (STOPPING), and then completes the change log
+    and marks it closed (STORING).  `reopen` removes the mark (UNMARKING) and the alarm (RESUMING).
+    """
     closure = model.record.closure
+    alarm_failure = model.closing.failure
     health = assess(model, now)
     assert closure is not None
     if closure.stage in (ClosureStage.STOPPING, ClosureStage.RESUMING):
         quorum_lost = not health.serving and not health_unknown(model, health, now)
-        return "the cluster has no quorum" if quorum_lost else model.closing.failure
+        return "the cluster has no quorum" if quorum_lost else alarm_failure
     writes_were_stopped = bool(closure.closed_revision)
-    if writes_were_stopped and writes_may_continue(model, now) and model.closing.failure:
-        return f"the alarm cannot be raised again: {model.closing.failure}"
+    if writes_were_stopped and writes_may_continue(model, now) and alarm_failure:
+        return f"the alarm cannot be raised again: {alarm_failure}"
     if closure.stage is ClosureStage.CLOSED:
         if writes_may_continue(model, now):
             return "raising the alarm again, because a member lacks it"
         return ""
+    # The stage is STORING or UNMARKING.
     return _change_log_failure(
         model, writes_were_stopped=writes_were_stopped, serving=health.serving
     )

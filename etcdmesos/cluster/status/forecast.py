@@ -115,7 +115,8 @@ def forecast(model: Model, now: float) -> Forecast | None:
 
 def _waiting_forecast(model: Model, now: float) -> Forecast | None:
     """Return what the scheduler waits for while no operation is in progress, or None."""
-    # The progress of `close` is also a finding, so `_wait_reasons` would leave it out.
+    # `_wait_reasons` is `reasons` without those that other lines of `status` show.  That would drop
+    # the progress of `close`, which belongs in the forecast too.
     waits = reasons(model, now) if model.phase == "closed" else _wait_reasons(model, now)
     if waits:
         return Forecast(join_reasons([waits[0]]))

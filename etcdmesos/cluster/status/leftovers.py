@@ -77,11 +77,11 @@ def count_unique_writes(leftover: Leftover) -> int | None:
 
 def _upload_failure(model: Model, leftover: Leftover) -> str:
     """Return why the upload of a former member's data failed, or "" if it has not failed."""
-    return (
-        ""
-        if leftover_backup_name(model, leftover)
-        else leftover_view_of(model, leftover).upload_failure
-    )
+    already_uploaded = bool(leftover_backup_name(model, leftover))
+    if already_uploaded:
+        return ""
+    progress = leftover_view_of(model, leftover)
+    return progress.upload_failure
 
 
 def _leftover_reason(model: Model, leftover: Leftover) -> Reason:
@@ -92,6 +92,7 @@ def _leftover_reason(model: Model, leftover: Leftover) -> Reason:
     if leftover.removed_as_corrupt:
         return Reason(Code.CORRUPT_DATA_KEPT, path=location, **details)
     if member.data_gone and not leftover.backup:
+        # In this message, "until" is when the search ends, not when the data is deleted.
         return Reason(Code.LEFTOVER_NOT_FOUND, **{**details, "until": iso(leftover.until)})
     data_was_read = bool(leftover.revision)
     if data_was_read:
@@ -103,9 +104,9 @@ def _leftover_reason(model: Model, leftover: Leftover) -> Reason:
     if leftover.failure:
         return Reason(Code.LEFTOVER_UNREADABLE, said=leftover.failure, path=location, **details)
     if is_running(model, leftover):
-        return Reason(Code.LEFTOVER_RETURNED, **details)
+        return Reason(Code.LEFTOVER_RETURNED, **details)  # its data is being read
     if leftover.returned:
-        # The former member has come back, but no task is running that could read its data.
+        # It is back too, but its agent has yet to offer room for a task that reads the data.
         return Reason(Code.LEFTOVER_NEEDS_ROOM, **details)
     return Reason(Code.LEFTOVER_AWAITED, **details)
 

@@ -73,10 +73,13 @@ def _lost_hosts(model: Model, now: float) -> dict[str, str]:
 
 
 def _machine_may_be_off(model: Model, member: Member, now: float) -> bool:
-    """Return whether `member` is silent, and neither its executor nor its agent explains that."""
+    """Return whether the member's machine may be off, so that MARK_AGENT_GONE can be suggested.
+
+    The member must be silent, while Mesos either has noticed nothing yet or cannot reach its agent.
+    """
     if not is_silent(model, member) or member.name in voters_hidden_from_scheduler(model, now):
         return False
-    # After TASK_LOST or TASK_UNKNOWN, the master has forgotten the agent and would answer 404.
+    # TASK_LOST and TASK_UNKNOWN do not count: the master cannot mark an agent it has forgotten.
     return is_silent_without_report(model, member, now) or any(
         status.state is TaskState.UNREACHABLE and status.agent_id == member.agent_id
         for status in statuses(model, member)

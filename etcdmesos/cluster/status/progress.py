@@ -171,6 +171,7 @@ def _awaits_external_member(model: Model, now: float) -> bool:
     return (
         model.record.is_moving_out
         and not in_progress(model, Operation.MEMBERSHIP, now)
+        # A member that is to be replaced for a reason other than the move is dealt with first.
         and not any(m.leaves_individually for m in model.record.members)
     )
 

@@ -126,9 +126,12 @@ def _holding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reaso
         yield Reason(Code.WAITING_FOR_HOLD, members=pending)
         return
     next_action = decide_after_stop(model, reseed, now)
-    verdict = (
-        next_action if isinstance(next_action, Wait) else gate.permit(model, StopOldCluster(), now)
-    )
+    if isinstance(next_action, Wait):
+        yield next_action.reason
+        return
+    # The reseed is about to move on.  Report the gate's view of whether the old cluster, including
+    # its unreachable members, may be given up.
+    verdict = gate.permit(model, StopOldCluster(), now)
     if verdict.reason is not None:
         yield verdict.reason
 

@@ -305,7 +305,8 @@ def _running_rollback_json(reseed: Reseed) -> dict[str, Any]:
     assert point is not None
     stage = "fetching" if reseed.stage is ReseedStage.COPYING else reseed.stage.value
     if reseed.undo_pending:
-        # Nothing is fetched until the undo backup has the last writes.
+        # The current data is still being backed up, so that the rollback can be undone.  Nothing is
+        # fetched yet, so keep showing the stage in which the members are held stopped.
         stage = ReseedStage.HOLDING.value
     point_fields = {
         "backup": point.name,
@@ -317,7 +318,7 @@ def _running_rollback_json(reseed: Reseed) -> dict[str, Any]:
         "source": point.name,
         "stage": stage,
         "began": iso(reseed.began),
-        **_OPERATOR_FIELDS,
+        **_OPERATOR_FIELDS,  # "why" and "by_operator": only an operator starts a rollback
         **point_fields,
     }
 

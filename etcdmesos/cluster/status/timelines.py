@@ -30,14 +30,15 @@ def earlier_cluster_warnings(model: Model) -> Iterator[Reason]:
         if (blocker := earlier_backups_blocker(model)) is not None:
             yield blocker
         return
-    # The backup target is read before a bootstrap.  `origin_flag` is -restore-from or -adopt.
-    started_empty = model.endings.reading_since is not None and not model.settings.origin_flag
+    # Only the scheduler that starts a cluster sets `reading_since`, when it checks for backups.
+    started_cluster = model.endings.reading_since is not None
+    started_empty = started_cluster and not model.settings.origin_flag  # -restore-from or -adopt
     for backup in model.endings.unended:  # the newest backup of each cluster never uninstalled
         related = _is_related(model, backup)
-        # Earlier versions left `backup.framework` empty and never marked an uninstall.  To avoid
-        # false alarms after an upgrade, such backups count only if this scheduler has itself
-        # started an empty cluster.
-        relevant = backup.framework or started_empty
+        # Old versions did not record uninstalls, so their backups would raise false alarms after an
+        # upgrade.  They count only if this scheduler has itself started an empty cluster.
+        from_old_version = not backup.framework
+        relevant = not from_old_version or started_empty
         if relevant and not related and not is_abandoned(model, backup.name):
             yield Reason(Code.BESIDE_EARLIER_CLUSTER, backup=backup.name)
 

@@ -125,7 +125,9 @@ def verdict_history(before: Model, after: Model, now: float) -> Iterator[History
         "state": current.state.value,
         "since": iso_ms(after.settings.wall_clock + current.since),
     }
-    if current.writable is not None:
+    availability_known = current.writable is not None
+    if availability_known:
+        # A cluster serves if a quorum commits proposals, even while an alarm rejects writes.
         about["serving"] = current.commits
     warning = current.state in (State.AT_RISK, State.DOWN)
     if warning:

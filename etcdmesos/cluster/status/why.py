@@ -72,10 +72,14 @@ def why(model: Model, now: float) -> str:
 
 
 def reasons(model: Model, now: float) -> tuple[Reason, ...]:
-    """Return the reasons for the current phase, followed by what is wrong or missing."""
+    """Return the reasons why the scheduler is in its current phase.
+
+    Two problems are added in any phase: expired certificates, and former members' data that leaves
+    no room for a new member.
+    """
     phase_reasons = tuple(_REASONS_BY_PHASE[model.phase](model, now))
     if not phase_reasons:
-        phase_reasons = (Reason(Code.PHASE_OVER),)
+        phase_reasons = (Reason(Code.PHASE_OVER),)  # nothing is left to wait for in this phase
     recovery = expiry_recovery_reason(model, now)
     if recovery is not None and recovery not in phase_reasons:
         phase_reasons += (recovery,)

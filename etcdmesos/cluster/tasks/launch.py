@@ -167,11 +167,12 @@ def server_task(
     """
     task = member.tasks[-1]
     secure = member.scheme == "https"
-    # Peers cannot reach a member at a new address, so etcd starts there only for a new cluster.
     seed = seed_of(record)  # the member that starts the new cluster of a reseed or restore
-    only_holds_data = bool(task.new_address) and (seed is None or seed.name != member.name)
-    # If this is true, the executor does not start etcd until it is told to restore a snapshot.
-    waits_for_restore = only_holds_data if own_data else record.restore is not None
+    if own_data:
+        # Peers cannot reach a member at a new address, so etcd starts there only as the seed.
+        defers_etcd = bool(task.new_address) and (seed is None or seed.name != member.name)
+    else:
+        defers_etcd = record.restore is not None
     member = evolve(member, host=member.address)
     spec = MemberSpec(
         name=member.name,
@@ -187,12 +188,14 @@ def server_task(
         quota_bytes=settings.quota_bytes,
         options=(*etcd_options(record, settings), *_metrics_options(member)),
         grace_seconds=settings.grace,
-        restores=waits_for_restore,
+        restores=defers_etcd,  # etcd starts only after a command has restored a snapshot
+        # The earlier task's sandbox.  "." stands in for an unknown one, as "" means no data.
         data_from=(member.sandbox or ".") if own_data else "",
         member_id=member.id if own_data else "",
+        # The name that all members' certificates share.
         members_name=members_name(record.framework_name) if secure or member.certified else "",
-        certified=member.certified,
-        any_peer=_has_external_tls_peer(record),
+        certified=member.certified,  # has a certificate although its scheme is http
+        any_peer=_has_external_tls_peer(record),  # accept peer certificates without that name
     )
     resources = _task_resources(member, place, record, settings)
     return Task(
@@ -214,7 +217,7 @@ def server_task(
         reserve=resources.reserve,
         create=resources.create,
         labels=labels_of(member, record),
-        # With TLS no external etcd could join, so the task's only name is the one for clients.
+        # The task's DNS SRV record is for clients if it uses TLS, and otherwise for peers.
         discovery_name=TLS_DISCOVERY_NAME if secure else TASK_NAME,
         ports=_discovery_ports(member),
         data=spec.to_json(),

@@ -91,9 +91,11 @@ class Proxy(Daemon):
 
     def _on_step(self, event: Event, before: Model, step: Step[Model, None]) -> None:
         self._monitor.on_step(event, before, step)
-        # Without etcd, the proxy's own TCP forwarder already listens.  etcd's proxy starts only
-        # once the cluster is found, but a machine must be able to boot while the cluster is down.
-        if self._etcd is None or isinstance(event, FrontChecked | ClusterNotFound):
+        # The built-in TCP forwarder listens from the start.  etcd's own proxy is ready after its
+        # first health check (`FrontChecked`).  It cannot start while the cluster is not found, but
+        # report readiness then too, so that the machine can boot while the cluster is down.
+        uses_tcp_forwarder = self._etcd is None
+        if uses_tcp_forwarder or isinstance(event, FrontChecked | ClusterNotFound):
             self._report_ready()
 
     def _stop_event(self, signal: int) -> Event:

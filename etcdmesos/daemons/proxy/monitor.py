@@ -31,7 +31,7 @@ class Monitor:
         self._files = files
         self._status = Status(model=model)
         self._tls_failure_cause = ""
-        """The file that explains why lookups fail, with the remedy."""
+        """A message that says which TLS file makes cluster lookups fail and what to do, or ""."""
         self._inspect_files()
 
     def on_step(self, event: Event, before: Model, step: Step[Model, None]) -> None:
@@ -59,24 +59,24 @@ class Monitor:
     def _inspect_files(self) -> None:
         """Update the status with the TLS files' expiry and any problem, and log changes.
 
-        `_tls_failure_cause` names the file that explains why cluster lookups fail, if one does.
+        A problem shows either in the files themselves, or in the errors of a failed cluster lookup.
+        Only some of those errors reveal the cause, so it is remembered while lookups keep failing.
         """
         files = self._files
         if files is None:
             return
         old = self._status
-        failure = old.model.lookup_failure
+        lookup_failure = old.model.lookup_failure
         identity = files.identity()
         expiry = client_expiry(identity)
         renewed = old.certificate_expiry not in (None, expiry)
-        problem = files.problem(datetime.now(UTC).timestamp())
+        file_problem = files.problem(datetime.now(UTC).timestamp())
         # After a renewal, the failure may be that of a lookup with the previous files.
-        if problem or renewed or not failure:
+        if file_problem or renewed or not lookup_failure:
             self._tls_failure_cause = ""
-        elif cause := files.cause_of(cluster_errors(failure)):
-            # A member's TLS alert is often lost when it resets the connection, so remember it.
+        elif cause := files.cause_of(cluster_errors(lookup_failure)):
             self._tls_failure_cause = cause
-        problem = problem or self._tls_failure_cause
+        problem = file_problem or self._tls_failure_cause
         self._status = evolve(old, certificate_expiry=expiry, certificate_problem=problem)
         if problem:
             if problem != old.certificate_problem:
