@@ -456,19 +456,21 @@ def main_module(entry: str, native: Iterable[str]) -> bytes:
 def pack_executable(
     executable: Executable, content: Mapping[str, bytes], compiled: Iterable[Path]
 ) -> bytes:
-    """Return the executable's bytes: the shell script, the Python, and the zip of `content`.
+    """Return the executable's bytes: a shell script, a Python interpreter, and `content` zipped.
 
     `compiled` has the third-party extension modules.  For a fast start, the code that every start
-    needs is precompiled into three files, such as `PREPARED`.  Other modules each get a .pyc file.
+    needs is precompiled into three files: modules from `content` (`PREPARED`), standard library
+    modules (`PREPARED_LIBRARY`), and the methods that attrs generates (`PREPARED_METHODS`).  Other
+    modules each get a .pyc file.
     """
     modules = (executable.entry, *executable.imported_later)
     startup_modules = byte_code.imported_by(modules)
     prepared = byte_code.prepare_modules(startup_modules, content)
-    library = own_python.Library.needed_by(content, startup_modules)
+    standard_library = own_python.Library.needed_by(content, startup_modules)
     prepared_library = byte_code.prepare_modules(
         # The interpreter has imported runpy and its dependencies before our code runs.
-        startup_modules - byte_code.imported_by(["runpy"], "-IS"),
-        library.sources,
+        startup_modules - byte_code.imported_by(["runpy"], "-IS"),  # isolated, without `site`
+        standard_library.sources,
         byte_code.WITHOUT_DOCSTRINGS,
     )
     members = {
@@ -481,7 +483,7 @@ def pack_executable(
         if name.endswith(".py") and name not in prepared.sources:
             members[name + "c"] = byte_code.pyc_content(name, source)
     header = own_python.executable_header(
-        library,
+        standard_library,
         compiled,
         for_agents=executable.for_agents,
         ignores_sighup=executable.entry in DAEMON_ENTRIES,

@@ -55,15 +55,18 @@ def _add_packages(table: dict[str, str], current_modules: Container[str]) -> Non
 
 
 def _add_names_in_new_packages(table: dict[str, str], current_modules: Container[str]) -> None:
-    """List each moved module in `table` under its package's successor too.
+    """Extend `table`, which maps old import paths to new ones, for modules that left a package.
 
-    `from old_package import name` looks in the new package, which the module may have left.
+    Suppose that the package a became b, but its module a.x became c.x.  Then "from a import x"
+    looks for b.x, so that must map to c.x too.
     """
-    for module, successor in sorted(table.items()):
-        package, _, name = module.rpartition(".")
-        new = table.get(package)
-        if new and Path(*new.split(".")).is_dir() and f"{new}.{name}" not in current_modules:
-            table.setdefault(f"{new}.{name}", successor)
+    for old_module, new_module in sorted(table.items()):
+        old_package, _, name = old_module.rpartition(".")
+        new_package = table.get(old_package)
+        if new_package and Path(*new_package.split(".")).is_dir():
+            alias = f"{new_package}.{name}"
+            if alias not in current_modules:
+                table.setdefault(alias, new_module)
 
 
 def _write_table(table: Mapping[str, str]) -> None:

@@ -44,10 +44,14 @@ def set_in(source: str) -> Iterator[tuple[int, str]]:
 
 
 def _violations(path: Path) -> Iterator[tuple[int, str]]:
-    """Yield the line and a description of each destructive action in the file at `path`."""
+    """Yield the line and a description of each destructive action in the file at `path`.
+
+    Such an action creates a command like Kill, or sets a field of the record that tracks copies of
+    the data: a copy that is dropped from the record has its task killed.
+    """
     source = path.read_text(encoding="utf-8")
     yield from ((line, f"creates {name}") for line, name in created_in(source))
-    if path != RECORD:
+    if path != RECORD:  # the record's own module sets such a field only to add or update entries
         yield from ((line, f"sets {name}") for line, name in set_in(source))
 
 

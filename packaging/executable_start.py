@@ -221,7 +221,11 @@ def use(archive: "zipimporter", own_python: bool) -> None:
 
 
 def load_prepared_file(archive: "zipimporter", name: str) -> "dict[Any, Any]":
-    """Return the table in the precompiled file `name`.  Exit if it is for another Python."""
+    """Return the dictionary of precompiled code that the archive's file `name` holds.
+
+    Exit if it is for another Python version.  That happens if the user passes the executable to
+    `python`, which bypasses the shell script at its start that selects a matching interpreter.
+    """
     content = memoryview(archive.get_data(name))
     if content[: len(MAGIC_NUMBER)] != MAGIC_NUMBER:
         sys.exit(f"{archive.archive}: start it by its name, and it finds a Python that fits")
@@ -290,10 +294,10 @@ class PreparedModules:
 
 
 def without_numbers(source: str) -> str:
-    """Return `source` without digits and minus signs, so that it is the same in every process.
+    """Return a cache key for methods that attrs generated: `source` without digits or minus signs.
 
-    attrs seeds each object hash with the hash of the class's name, which differs between processes.
-    Any other number works equally well.
+    The source of `__hash__` contains a salt that differs in each process, so the full text would
+    never match the build's.  The cached code keeps the build's salt, which hashes just as well.
     """
     return source.translate(SIGNS_AND_DIGITS)
 
@@ -306,6 +310,8 @@ class PreparedMethods:
 
     def code(self, source: str, file_name: str, mode: str) -> "CodeType":
         """Return the precompiled code for `source`, or compile it if there is none."""
+        # attrs writes a different salt into `__hash__` in each process.  Any salt will do, so the
+        # key omits numbers.
         marshalled = self._methods.get((file_name, without_numbers(source)))
         if marshalled is None:
             return compile_like_attrs(source, file_name, mode)

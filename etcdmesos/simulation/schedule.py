@@ -227,21 +227,22 @@ def _is_settled(world: World) -> bool:
         return False
     if world.proxy is not None and world.proxy.application.is_waiting():
         return False
-    settled = world.observer.final_state()
-    if liveness_problem(settled, model) or corruption_problem(settled, model):
+    state = world.observer.final_state()
+    if liveness_problem(state, model) or corruption_problem(state, model):
         return False
-    if settled.lost_majority and external_members(model.record):
-        return False  # the operator may declare them dead shortly after they have exited
+    if state.lost_majority and external_members(model.record):
+        return False  # the operator may yet declare the external members dead, to recover
     # Exactly one etcd must lead, and the cluster must not be closed to writes (`closure`).
-    if settled.leaders != 1 or model.record.closure is not None:
+    if state.leaders != 1 or model.record.closure is not None:
         return False
     log = world.observer.log.final_state()
     if log is not None and unrestorable_problem(world.ledger, log):
         return False
     no_stray_tasks = all(
-        model.record.member_of_task(task) or _only_keeps_data(model, task) for task in settled.alive
+        model.record.member_of_task(task) or _only_keeps_data(model, task) for task in state.alive
     )
-    all_updates_delivered = not settled.unsaid
+    all_updates_delivered = not state.unsaid
+    # While a lost record is being rebuilt, it cannot tell which tasks are strays.
     return (model.store.rebuilding or no_stray_tasks) and all_updates_delivered
 
 

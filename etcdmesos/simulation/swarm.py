@@ -113,11 +113,13 @@ def draw(
 ) -> Options:
     """Generate the options for `seed`, with a random subset of `faults` (by default, of all).
 
-    `cluster_size` overrides the drawn size without shifting the other random choices.
+    `cluster_size` overrides the drawn size without shifting the other random choices.  Each feature
+    has its own random generator; a label passed to `_draw_group`, like "set back", only seeds it.
     """
     random = Random(f"swarm {seed}")  # noqa: S311 (nothing secret)
     kinds = registered()
     faults = kinds if faults is None else faults
+    # The allowed faults by group.  Those in the group "" can be drawn for any world.
     groups: dict[str, list[str]] = {kind.group: [] for kind in kinds.values()}
     for name in sorted(set(faults) - {LATE_COMMAND_FAULT}):
         groups[kinds[name].group].append(name)
@@ -129,11 +131,12 @@ def draw(
     agents = size + spare_agents if single_instance else max(1, (size + 1) // 2) + spare_agents
     zones, constraints = _draw_placement(seed, size, agents) if single_instance else (0, "")
     if constraints.startswith("half:"):
-        # Each half can hold the cluster, and a free agent is often in the wrong half.
+        # The constraint allows only half of the agents, and they must hold the whole cluster.
         agents = max(agents, 2 * size)
     fault_pause = random.choice(FAULT_PAUSES)
     min_interval = MIN_INTERVAL_FACTOR * fault_pause
     disasters = _draw_disasters(seed, groups["disasters"], faults)
+    # Worlds with disasters have their own chance of backups and volumes to recover from.
     backup_share = PREPARED_SHARE if disasters else BACKUP_SHARE
     volume_share = PREPARED_SHARE if disasters else VOLUME_SHARE
     backup_options, backup_faults = _draw_backups(seed, backup_share, groups["backups"])
@@ -182,20 +185,22 @@ def draw(
             **_draw_group(seed, "disks", FULL_DISK_SHARE, groups["disks"]),
             **outages,
             **corruption_faults,
+            # An operator can forget a startup flag only in a world that was started with one.
             **(flag_faults if external_members or restore_options.get("restore_from") else {}),
         },
         faults_wanted=random.randint(5, 12),
         fault_pause=fault_pause,
         fault_seconds=random.choice(FAULT_DURATIONS),
-        early=random.random() < 0.5,
+        early=random.random() < 0.5,  # faults begin before the cluster is healthy
         write_pause=max(random.choice((1.0, 3.0, 10.0)), min_interval / 2),
-        neighbour=random.random() < 0.04,
+        neighbour=random.random() < 0.04,  # another framework has the same name
         frameworks_hidden=Random(f"hidden {seed}").random() < HIDDEN_SHARE,  # noqa: S311
         tls=_draw_tls(seed, with_users=bool(auth_faults)),
         keeps_sandboxes=keeps_sandboxes,
         volume_size=volume_size,
         one_volume_per_agent=single_instance and volume_size == max(VOLUME_SIZES_MIB),
         outsiders=external_members,
+        # Let clients keep writing to known addresses while an outage stops all announcements.
         static_clients=bool(outages),
         **_draw_reseed_options(seed),
         **backup_options,
@@ -367,6 +372,8 @@ def _draw_comparison(
     if not fault_names or random.random() >= CORRUPTION_SHARE:
         return options, {}
     weight = random.choice((HIGH_WEIGHT**2, HIGH_WEIGHT**3, HIGH_WEIGHT**4))
+    # With a low --snapshot-count (0 is etcd's default), new members get the leader's snapshot and
+    # not its log, so corruption can spread.
     return {**options, "snapshot_count": random.choice((0, 10))}, dict.fromkeys(fault_names, weight)
 
 
@@ -442,8 +449,8 @@ def _draw_placement(seed: int, size: int, agents: int) -> tuple[int, str]:
     """Return the number of zones and the placement constraints.  Most worlds have neither.
 
     The constraints always leave an agent for a missing member, wherever the others run.  The
-    attribute `half` splits the agents into two groups, so a constraint on it needs twice as many
-    agents as members.
+    attribute `half` splits the agents into two groups, so if a constraint on it is returned, the
+    caller must provide twice as many agents as members.
     """
     random = Random(f"placement {seed}")  # noqa: S311 (nothing secret)
     if random.random() >= ZONE_SHARE:

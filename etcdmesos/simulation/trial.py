@@ -163,9 +163,10 @@ class Trial(VirtualWorld):
         self.program.send(event, after)
 
     def hear(self, event: Event | Fact, /) -> None:
-        """Deliver an event, such as an offer.  It is lost if the process is down: see `send`.
+        """Deliver an event, such as an offer, to the controller.  It is lost if that is down.
 
-        This method also receives each fact before the oracles do, so a subclass can record it.
+        A Fact is an observation for the oracles, and is ignored here.  The Judge passes each one to
+        a hook that is also named `hear`, before it is checked, so a subclass can record it.
         """
         if isinstance(event, Event):
             self.program.post(event)
@@ -184,7 +185,7 @@ class Trial(VirtualWorld):
 
     def _run_faults_and_settle(self) -> None:
         """Run the controller under random faults, end them, and require that it settles."""
-        # `apart` returns a separate random generator for each topic.
+        # `apart` returns a separate random generator.  Its argument only seeds it.
         self.program.max_command_delay = self.apart("slowest").choice(MAX_COMMAND_DELAYS)
         self.program.random_faults = RandomFaults(self.apart("calls"))
         self.program.start()
@@ -196,9 +197,10 @@ class Trial(VirtualWorld):
             self._wait(
                 lambda: self.program.has_changed_state and self._has_settled(), JOB_TIMEOUT_SECONDS
             )
-        # An undisturbed run gets timed faults only if the controller never left its first state.
-        if not (undisturbed and self.program.has_changed_state):
+        # A controller that is still in its first state gets timed faults even in such a run.
+        if not undisturbed or not self.program.has_changed_state:
             self._inject_timed_faults(self.apart("swarm"))
+        # Run until the last request that `send` has scheduled is due.
         self.run(max(0.0, self.program.last_request_at - self.clock.now))
         # Wait until no outside event can happen any more.
         self._wait(lambda: not events.allowed_names(), JOB_TIMEOUT_SECONDS)
@@ -211,7 +213,7 @@ class Trial(VirtualWorld):
         for _ in self._skip_sleeps(early_by=0.0):
             self._require_settling("a long sleep")
         self.see(Settled())
-        self._require_timer()
+        self._require_timer()  # work that is due later must have a timer
 
     def _inject_timed_faults(self, random: Random) -> None:
         kinds = {kind.name: kind for kind in self.faults}
@@ -219,11 +221,12 @@ class Trial(VirtualWorld):
 
     def _wake_with_faults(self, events: _OutsideEvents, *, undisturbed: bool) -> None:
         """Inject faults into the work that follows long timers, such as a monthly renewal."""
-        random = self.apart("sleeps")
+        random = self.apart("sleeps")  # a separate generator
         early_by = random.uniform(0.0, 10.0)  # so that a fault can start before the timer fires
+        # Time can be skipped only in an idle world, so outside events run only during the faults.
         events.stop()
         for sleep_index in self._skip_sleeps(early_by):
-            # Only the first few wake-ups get new faults.
+            # Many more than `MIN_SLEEPS` timers may follow, but those get no new faults.
             if sleep_index < MIN_SLEEPS:
                 self.program.reset_fault_limits()
                 if not undisturbed:
@@ -248,11 +251,12 @@ class Trial(VirtualWorld):
                 return
 
     def _sleep_seconds(self) -> float:
-        """Return the seconds until the controller's long timer, or 0 if none may be skipped."""
+        """Return how far the clock may jump to reach the controller's long timer, or else 0."""
         seconds = self.program.seconds_to_timer or 0.0
         if seconds <= LONG_SLEEP_SECONDS:
             return 0.0
-        # A long timer must not rescue a controller that is stuck in the middle of its job.
+        # An unfinished job is due in `settles_within` seconds.  Jumping to a later timer would
+        # wake a stuck controller, and so hide that it missed this deadline.
         return seconds if seconds <= self.settles_within or self._has_settled() else 0.0
 
     def _run_if_idle(self, seconds: float) -> bool:
@@ -400,16 +404,17 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> IdleSeeds:
     Returns the seeds of the runs that did nothing, and warns with IdleRuns if there are any.  The
     result's `coverage` lists what no run has tested, which is also logged.
 
-    If a variant (a purposely modified controller) only breaks its own invariant, that violation is
-    raised after the last seed, because an oracle may find the bug in one of the other runs.
+    A controller with a planted bug tests the trial's oracles.  If only the controller's own
+    invariant catches the bug, that violation is raised after the last seed, because an oracle may
+    still catch it in another run.
     """
     idle_seeds = []
     runs = 0
     lost_events = 0
     coverage = Coverage()
-    checks = Counter[str]()
-    injected = set[str]()
-    skipped = set[str]()
+    checks_by_oracle = Counter[str]()
+    injected_faults = set[str]()
+    skipped_faults = set[str]()
     postponed: Violation | None = None
     for seed in seeds:
         world = None
@@ -423,19 +428,20 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> IdleSeeds:
         except Violation as violation:
             violation.add_line(replay)
             broken_invariant = world.program.broken_invariant if world else None
-            if violation is broken_invariant:
+            if violation is broken_invariant:  # no oracle has caught the planted bug
                 postponed = postponed or violation
                 continue
             if postponed and not broken_invariant:
+                # This run broke no invariant, so mention the one that an earlier run broke.
                 violation.add_line(f"in an earlier run, {postponed}")
             raise
         except Exception as error:
             error.add_note(replay)
             raise
         runs += 1
-        checks.update(world.checks)
-        injected.update(world.faults_injected)
-        skipped.update(world.faults_skipped)
+        checks_by_oracle.update(world.checks)
+        injected_faults.update(world.faults_injected)
+        skipped_faults.update(world.faults_skipped)
         if world.program.has_done_nothing:
             idle_seeds.append(seed)
             lost_events += world.program.lost_events
@@ -445,8 +451,8 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> IdleSeeds:
         warnings.warn(
             _describe_idle_runs(trial, idle_seeds, runs, lost_events), IdleRuns, stacklevel=2
         )
-    coverage.oracles = not_run(checks)
-    coverage.faults = sorted(skipped - injected)
+    coverage.oracles = not_run(checks_by_oracle)
+    coverage.faults = sorted(skipped_faults - injected_faults)
     coverage.log("simulate")
     result = IdleSeeds(idle_seeds)
     result.coverage = coverage

@@ -74,6 +74,7 @@ class World(VirtualWorld):
         self.settings = self.initial_settings
         """The settings of the next scheduler that starts.  Faults and the operator change them."""
         self.healed_at = 0.0
+        """The time at which `heal` ended all faults."""
         self.narrator = Narrator(self.trace)
         self.ledger = Ledger(self.settings)
         self._judge = Judge(self.ledger, registered() if oracles else ())
@@ -107,14 +108,14 @@ class World(VirtualWorld):
         )
         self.mesos.on_call = self.observer.on_master_call
         self.mesos.registry.frameworks_hidden = options.neighbour and options.frameworks_hidden
+        # Tell the observer whenever a copy of etcd's data is deleted, or lost with its agent.
         for disk in self.mesos.disks.values():
             disk.host.disk.on_delete = partial(self.observer.copies.on_deleted, disk.host)
             disk.delete = self.executors.delete_sandbox
         self.mesos.on_gone = self.observer.copies.on_agent_gone
         self.records = RecordHistory(self)
-        self.zookeeper = ZooKeeper(
-            self.network, self.apart("zookeeper"), self.records.on_znode_written
-        )
+        zookeeper_random = self.apart("zookeeper")
+        self.zookeeper = ZooKeeper(self.network, zookeeper_random, self.records.on_znode_written)
         self._connections = Channels(self.network)
         folder = f"/{self.settings.framework_name}"
         self.record_path = f"{folder}/record"
@@ -122,6 +123,7 @@ class World(VirtualWorld):
         folders = (Create(folder), Create(self.election_path))
         self.zookeeper.tree.execute(Transaction(folders), session=0)
         self.schedulers = [SchedulerHost(self, self.hosts.add(name)) for name in SCHEDULER_HOSTS]
+        # The second scheduler is kept running, as a standby, only if there is a leader election.
         self.schedulers[1].supervised = self.settings.elected
         self.workload = Workload(self, options.write_pause)
         self.neighbour = SameNameFramework(self) if options.neighbour else None
@@ -150,14 +152,15 @@ class World(VirtualWorld):
         if self.outsiders is not None:
             self.outsiders.start()
         # Let a framework with the same name (`neighbour`), or etcd members outside Mesos
-        # (`outsiders`), come up before the scheduler does.
+        # (`outsiders`), come up before the scheduler does.  A scheduler with a real `config`
+        # retries more slowly than the one for tests, so let the agents register first.
         if self.neighbour is not None or self.outsiders is not None or self.options.config:
             self.run(HEAD_START_SECONDS)
         for scheduler in self.schedulers:
             scheduler.start()
         if self.proxy is not None:
             self.proxy.start()
-        if self.options.restore_answered:
+        if self.options.restore_answered:  # the operator answers a status that asks for a restore
             self.operator.restore_when_asked()
 
     # Facts and faults

@@ -152,12 +152,12 @@ class Coroutines:
         if task.cancelled():
             self._post(CommandUnknown(command=command, reason="the task was cancelled"))
             return
-        # `task.result` re-raises the task's error, which is then reported as `Functions` would.
+        # `task.result` re-raises the task's error, which becomes a failure event.
         event = execute_to_event(
             command,
             task.result,
-            expected=Functions.expected,
-            process=Functions.process,
-            knows_secrets=False,
+            expected=Functions.expected,  # errors that are not logged as bugs, such as OSError
+            process=Functions.process,  # what error messages call this program
+            knows_secrets=False,  # so an error's text may be shown
         )
         self._post(event)

@@ -120,13 +120,13 @@ def _could_be_completed_by(request: Asked, event: Event) -> bool:
 def with_request_completed(
     asked: tuple[Asked, ...], known: Asked, event: Event, now: float
 ) -> tuple[Asked, ...]:
-    """Return the tracked requests, `asked`, after `event` has completed the request `known`.
+    """Return `asked`, the list of requested commands, after `event` completes its entry `known`.
 
     A failed request is kept, for its retry delay.  A successful one is dropped, unless it is
     periodic.  Stale requests are dropped too.
 
-    If the event matches several commands, all of them count as completed and may be sent again.
-    Otherwise, a command whose result was attributed to another one would stay in progress forever.
+    The exception is a success that matches several requests.  It is unknown whose result it is, so
+    all are kept as completed, and may be sent again.  The right one could otherwise wait forever.
     """
     others = tuple(
         request for request in asked if request is not known and not _is_stale(request, now)
@@ -154,8 +154,9 @@ def _completion_time(request: Asked, event: Event, now: float) -> float:
     is_periodic = request.every is not None
     has_order_key = request.command.order_key is not None
     if is_periodic and has_order_key and isinstance(event, CommandUnknown):
-        # After a timeout, the command holds its `order_key` for `longest_delay`.  Start the retry
-        # delay only afterwards, or a poll that keeps timing out would never release the key.
+        # Commands with the same `order_key` run one at a time.  One that timed out may still take
+        # effect for `longest_delay` seconds, and blocks the others that long.  Start its retry
+        # delay only afterwards, or a poll that keeps timing out would block them forever.
         return now + request.command.longest_delay
     return now
 

@@ -95,6 +95,7 @@ def check_outcome(
     state = model.phase
     if state == sent_in:
         return  # the outcome is not late
+    # Besides the generic outcomes, an event completes the command classes named in its `ends`.
     completes_command = isinstance(event, OUTCOMES) or isinstance(command, event.ends)
     if not completes_command:
         return
@@ -106,13 +107,13 @@ def check_outcome(
     if any(transition.late for transition in transitions):
         return  # the chart says that a late outcome is meant to end this state
 
-    # An event that has the same effect in both states is no mix-up.  The exception is
-    # `command_done` with a `dest`, because then the success of any command would end the state.
+    # A state that the generic `command_done` ends cannot tell whose success it sees.  It is suspect
+    # even if the earlier state reacts in the same way, or if no other command is awaited.
     changes_state = any(transition.dest for transition in transitions)
     ends_on_any_success = trigger == event_name(CommandDone) and changes_state
     same_effect = _effects(transitions) == _effects(chart.transitions_of(sent_in, trigger))
     if same_effect and not ends_on_any_success:
-        return
+        return  # it does not matter which of the two states gets the event
 
     wanted_now = controller.wanted(model, now)
     if command in wanted_now:
@@ -149,7 +150,11 @@ def _causes_state_change(controller: AnyController, model: Any, event: Event, no
 
 
 def _late_outcome_advice(command: Command, event: Event, trigger: str) -> str:
-    """Return the advice that ends "the outcome of X, requested while A, ends B: <advice>"."""
+    """Return advice on fixing a chart in which a command's outcome ends the wrong state.
+
+    The outcome, `event`, is late: it fired `trigger` in a state after the one that sent `command`.
+    The advice follows a message that names this later state, which is what "there" refers to.
+    """
     if isinstance(event, OUTCOMES):
         own_trigger = outcome_name(type(command), type(event))
         if trigger != own_trigger:  # the chart uses a shared trigger, such as `command_done`

@@ -81,8 +81,9 @@ class Durable(Stateful):
                     f"on_record of {class_name} names {name!r}, which is not one of its fields"
                 )
         commands = commands_to_save(self.commands_asked)
-        # A command that holds an `order_key` is saved even if it is repeated or has timed out.  It
-        # may still take effect after a crash, so the next process must know that the key is in use.
+        # That omits periodic and timed-out commands.  But commands with the same `order_key` must
+        # run one at a time, even across a crash, so add each such command that was sent and may
+        # still take effect (a key holder).
         for command in key_holders(queue_of(self)):
             if command not in commands:
                 commands = (*commands, command)
@@ -96,11 +97,12 @@ class Durable(Stateful):
         """Return this model updated from `record`, or unchanged if there is no record."""
         if record is None:
             return self
-        # The commands that were in progress have unknown outcomes.  They become due again, and
-        # keep their `order_key`s for now.
+        # The commands that were in progress have unknown outcomes.  They become due again.  As
+        # they may still take effect, those that must not overlap with others also block the queue.
+        queue_field_name = queue_field(self)  # depends on the model's class
         command_fields = {
             "commands_asked": interrupted_requests(record.under_way),
-            queue_field(self): queue_after_restart(record.under_way),
+            queue_field_name: queue_after_restart(record.under_way),
         }
         return with_fields(self, {**record.fields, "phase": record.state, **command_fields})
 

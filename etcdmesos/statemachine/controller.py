@@ -87,11 +87,13 @@ class Controller(Generic[C, M, R]):
 
         `events` are the classes that adapters post, and `commands` are the classes that actions
         request.  Both default to the classes in `functions`.  If event classes are known, the chart
-        must name each of them.  Its other events must be those in `step.py`, or command outcomes.
+        must name each of them.  Its other events must be built in, like TimerFired or CommandDone.
 
         Pass the model's class as `model` to check now that RecordText can store it.
         """
+        # A chart from an earlier release may use the old names of conditions and actions.
         definition = self._with_current_names(definition)
+        # `functions` is a shorthand, from which the separate tables and class lists are derived.
         if functions is not None:
             if events is None:
                 events = _event_classes(definition, functions)
@@ -102,7 +104,7 @@ class Controller(Generic[C, M, R]):
             actions = _pick_functions(action_names, functions)
         self.commands = tuple(commands)
         self.events = tuple(events or ())
-        if events is not None:
+        if events is not None:  # the event classes were passed, or found in `functions`
             check_events(definition, self.events, self.commands)
         if model and issubclass(model, Durable) and not model.custom_format:
             saved_types(model, self.commands)  # raises TypeError if a field cannot be stored
@@ -296,6 +298,9 @@ def _user_subclasses(base: type[K], namespace: Mapping[str, Any]) -> tuple[type[
 def react(chart: Chart[C], context: C) -> C:
     """Apply the context's event, then the automatic transitions, then the `reconcile` actions.
 
+    Commands with the same `order_key` run one at a time, from a queue in the model.  Finished ones
+    leave the queue first.  At the end, new ones join it, and those whose turn has come are sent.
+
     Raises IllegalEvent if the chart declares the event impossible in the model's state, and
     InvariantBroken if the automatic transitions keep changing the state.
     """
@@ -306,8 +311,8 @@ def react(chart: Chart[C], context: C) -> C:
         state = context.model.phase
         context = _fire(chart, AUTOMATIC, context)
         if context.model.phase == state:
-            # The state has settled.  `deferred` also tells `ask` who is calling it: it is a tuple
-            # in `reconcile` actions, and None in transitions.
+            # The state has settled.  `reconcile` actions collect the commands that must wait for
+            # their turn in `deferred`.  Transitions do not, so for them it is None.
             context = _fire(chart, RECONCILE, with_fields(context, {"deferred": ()}))
             if context.recheck:  # an action has called `check_again`
                 context = _fire(chart, AUTOMATIC, with_fields(context, {"deferred": None}))
@@ -349,13 +354,15 @@ def _apply_event(chart: Chart[C], context: C) -> C:
     if completed is not None:
         remaining = with_request_completed(requests, completed, event, context.now)
         context = context.update(commands_asked=remaining)
+        # `update` changes the model.  `ended` is on the context, for this step's actions to read.
         context = with_fields(context, {"ended": completed.command})
-    if isinstance(event, OUTCOMES):
+    if isinstance(event, OUTCOMES):  # CommandDone, CommandFailed or CommandUnknown
         if isinstance(event.command, Exit):
             # An Exit fails only if the record could not be saved first.  Exit anyway, because that
             # is no worse than a crash.
             return context.emit(event.command)
         if completed is not None:
+            # Prefer the command's own trigger to the generic one.
             trigger = outcome_trigger(chart.definition, event.command, type(event))
         elif find_request(requests, event.command) is None and trigger not in chart_events:
             # The command did not come from `ask`, and the chart does not handle its outcome.

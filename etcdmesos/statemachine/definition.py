@@ -127,18 +127,21 @@ def parse(text: str, origin: str) -> Definition:
     )
     states = reader.at_key(sections, "states").read_descriptions(sections["states"], "states")
     events = reader.at_key(sections, "events").read_descriptions(sections["events"], "events")
-    # The first release's charts list the controller's triggers under `reviews`, by their old names.
+    # The controller fires two built-in triggers, for the sections `automatic` and `reconcile`.  The
+    # first release's charts declare them in a section `reviews`, by their old names.
     old_triggers = reader.read_descriptions(sections.get("reviews") or {}, "reviews")
     if old_triggers:
-        automatic = {OLD_TRIGGERS.get(name, name): text for name, text in old_triggers.items()}
+        built_in = {OLD_TRIGGERS.get(name, name): text for name, text in old_triggers.items()}
         reader = evolve(reader, renamed_triggers=OLD_TRIGGERS)
     else:
-        automatic = FIRED_BY_THE_CONTROLLER
+        built_in = FIRED_BY_THE_CONTROLLER
     transitions = (
         *reader.read_transitions(sections["transitions"], "transitions", states),
         *reader.read_transitions(sections.get("automatic"), "automatic", states, AUTOMATIC),
         *reader.read_reconcile_entries(sections.get("reconcile"), "reconcile", states),
     )
+    # These two sections list the events that cause no transition.  Their source may be
+    # `elsewhere`, which stands for every state that is not `covered` by another entry.
     ignored = reader.read_no_transitions(sections.get("ignored"), "ignored", states)
     impossible = reader.read_no_transitions(sections.get("impossible"), "impossible", states)
     entries: tuple[Transition | NoTransition, ...] = (*transitions, *ignored, *impossible)
@@ -154,12 +157,13 @@ def parse(text: str, origin: str) -> Definition:
         final=frozenset(
             reader.at_key(sections, "final").read_names(sections.get("final"), "final")
         ),
-        events={**events, **automatic},
-        automatic=frozenset(automatic),
+        events={**events, **built_in},
+        automatic=frozenset(built_in),
         transitions=transitions,
         ignored=tuple(_expand_elsewhere(entry, states, covered) for entry in ignored),
         impossible=tuple(_expand_elsewhere(entry, states, covered) for entry in impossible),
         origin=origin,
+        # The file and line of each section, state and event, for error messages.
         places={
             **{(key, ""): reader.at_key(sections, key).origin for key in sections},
             **{("states", name): reader.at_key(sections["states"], name).origin for name in states},

@@ -128,10 +128,12 @@ def explore(
     return Exploration(
         counterexample=counterexample,
         complete=counterexample is None and search.exhausted,
+        # `max_states` limits each round (the paths with equal fault counts and downtime)
+        # separately, so report the number of states in the largest.
         states=search.largest_round,
         faults=bounds.max_faults,
         seconds=seconds,
-        unreached=tuple(coverage.states),
+        unreached=tuple(coverage.states),  # a Coverage lists what was not tested
         coverage=coverage,
     )
 
@@ -206,6 +208,7 @@ class _Process(VirtualProcess):
 
         Two processes with the same state ID and the same number of faults have the same future.
         """
+        # Each command in progress, with the chart state that requested it.
         commands_with_state = zip(self.under_way, self.asked_while, strict=True)
         # The search tries the items of these lists in every order, so their order does not count.
         unordered = (
@@ -221,7 +224,7 @@ class _Process(VirtualProcess):
             self.now,
             self.wakes_at_once,
             self._environment,
-            self._environment_calls_left,
+            self._environment_calls_left,  # how many more times each outside event may happen
         )
         sorted_item_ids = (sorted(map(intern, values)) for values in unordered)
         return intern((*process_state, record_is_confirmed, *world_state, *sorted_item_ids))
@@ -281,13 +284,13 @@ class _Process(VirtualProcess):
         """Make `move` happen, with its faults.  The error of any failed check propagates."""
         # An outage that loses a response often fails the retry, too.  So after such a fault, one
         # failure is allowed beyond the limit, until a command succeeds.
+        command_succeeds = move.method is _Process.end  # the search calls it only with "done"
         if move.fault and self.bounds.allow_failed_retry:
-            no_long_downtime = move.fault.downtime <= self.bounds.shortest_downtime
-            self.retry_may_fail = move.fault.takes_effect and no_long_downtime
-        elif move.method is _Process.end:
-            # A command succeeds, so the outage is over.
+            retries_during_outage = move.fault.downtime <= self.bounds.shortest_downtime
+            self.retry_may_fail = move.fault.takes_effect and retries_during_outage
+        elif command_succeeds:
             self.retry_may_fail = False
-        self.faults += move.faults
+        self.faults += move.faults  # `move.fault`, and the faults in its saves of the record
         self.save_count = 0
         self._planned_save_faults = iter(move.save_faults)
         move.method(self, *move.arguments)
@@ -400,11 +403,12 @@ class _Search:
                 self.exhausted = False
                 break
             if len(states) == QUICK_SEARCH_STATES and not after.faults:
-                # With a repeating timer, the round without faults never runs out of states.  Try
-                # the start of every round now, so that a bug in the first period is found quickly.
+                # With a repeating timer, the paths without faults never end, and would hold up
+                # those with faults.  Run a small, separate search now, to find shallow bugs early.
                 counterexample = _Search(self._root, QUICK_SEARCH_STATES).run()
                 if counterexample is not None:
                     return counterexample
+            # A state gets a second visit if a retry may fail then, but could not the first time.
             self._visited[state_id] = after.retry_may_fail
             states.setdefault(state_id, (after, path))
             self.largest_round = max(self.largest_round, len(states))

@@ -26,7 +26,7 @@ def same_commands(loaded: Sequence[Command], saved: Sequence[Command]) -> bool:
     """Return whether `loaded` is what comes back after `saved` is stored and read again.
 
     The record's format may drop a command that it cannot write or parse, unless the command has an
-    `order_key`.  It never adds one.
+    `order_key`, for then the next process must make others wait for it.  It never adds a command.
     """
     missing = _difference(saved, loaded)
     if _difference(loaded, saved) or any(command.order_key is not None for command in missing):
@@ -34,9 +34,11 @@ def same_commands(loaded: Sequence[Command], saved: Sequence[Command]) -> bool:
     # Only a format that returns LoadedCommands may drop commands.
     if not isinstance(loaded, LoadedCommands):
         return not missing
-    # If a missing command was written, it must be among the entries that could not be parsed.
+    # `skipped` has the stored entries that could not be parsed.  They must be exactly those that
+    # `saved` had already skipped, plus whatever the format writes for the missing commands.
     skipped_before = saved.skipped if isinstance(saved, LoadedCommands) else []
-    return loaded.skipped == [*skipped_before, *loaded.dump(missing)]
+    entries_of_missing = loaded.dump(missing)
+    return loaded.skipped == [*skipped_before, *entries_of_missing]
 
 
 def _difference(commands: Sequence[Command], others: Sequence[Command]) -> list[Command]:

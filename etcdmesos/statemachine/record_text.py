@@ -92,7 +92,8 @@ class RecordText:
             except (KeyError, ValueError):
                 skipped.append((name, fields))
         loaded = LoadedCommands(commands)
-        # These let a later comparison with the saved commands account for the skipped ones.
+        # To recognize a record that we saved, `same_commands` serializes the commands that it lacks
+        # with `dump`, and compares them with `skipped`.  LoadedCommands declares both attributes.
         loaded.skipped = skipped
         loaded.dump = _written_entries
         return loaded
@@ -118,6 +119,8 @@ class RecordText:
 def _written_entries(commands: Iterable[Command]) -> Iterator[Entry]:
     """Yield the class name and JSON data that a record would store for each of `commands`.
 
-    Loaded records refer to this function, because a RecordText's own method cannot be pickled.
+    Each loaded record carries this function as `LoadedCommands.dump`.  A bound method of RecordText
+    in its place would make the record impossible to pickle.
     """
+    # A command's format does not depend on the model's class, so the base class will do.
     return RecordText(Durable)._dump_commands(commands)

@@ -50,7 +50,7 @@ class StoreView(Generic[R]):
 
     def confirm(self, record: R | None, *, erased: bool = False) -> None:
         """Remember that the store holds `record`.  `erased` means a deliberate removal."""
-        self.confirmed = (record,)
+        self.confirmed = (record,)  # a tuple, to tell an empty store, (None,), from unknown, ()
         self._unconfirmed = ()
         self._must_read = False
         self._erased = erased
@@ -86,10 +86,10 @@ class StoreView(Generic[R]):
             self.confirm(record)
         elif isinstance(error, SaveUnknown):
             self._unconfirmed = (*(other for other in self._unconfirmed if other != record), record)
-            # Read before the next save, unless no record is confirmed yet.  The store may then
-            # still hold the record from before our start, which would look like another process's
-            # write.  In that case `save` reads only after a conflict, when the old record is gone.
-            self._must_read = bool(self.confirmed)
+            # The check above must know what the store held before this save.  Otherwise, it would
+            # take the record from before our start for another process's write.
+            knows_previous_record = bool(self.confirmed)
+            self._must_read = knows_previous_record
         return error
 
 

@@ -128,10 +128,12 @@ class World(VirtualProcess, RuleBasedStateMachine):
         """Start the controller under test with no fault pending.  Rules schedule faults later."""
         super().__init__()
         self.dies_after_save = self.save_fails = False
+        # The kinds of fault to inject.  They apply only once a rule sets one of the flags above.
         self._save_failure = FAILS
         self._save_crash = CRASHES_AFTER[0]
         self._random_faults: RandomFaults | None = None
         self._may_settle_at = FEWEST_STEPS
+        """The number of steps before which `faults_stop` may not run, so faults get a chance."""
         self._start()
 
     def _start_over(self) -> None:
@@ -152,11 +154,12 @@ class World(VirtualProcess, RuleBasedStateMachine):
     def take(self, event: Event) -> None:
         """Process `event`, then provoke a mix-up of command outcomes if the chart allows one.
 
-        A chart has a bug if it mistakes the failure of an earlier command for that of the current
-        one.  Random faults would seldom combine the right command, state and kind of failure, so
-        such a failure is injected at once.
+        The controller's statechart has a bug if it mistakes the failure of an earlier command for
+        that of the current one.  Random faults would seldom combine the right command, state and
+        kind of failure, so such a failure is injected at once.
         """
         super().take(event)
+        # Try each command in progress, with the state that requested it.
         for command, state in list(zip(self.under_way, self.asked_while, strict=True)):
             faults = self._possible_faults(command)
             for fault in (FAILS, REQUEST_LOST):
@@ -353,6 +356,7 @@ class World(VirtualProcess, RuleBasedStateMachine):
         if self._can_recover():
             self.recover()
         self._settle()
+        # The run goes on.  Disable this rule for a few steps, so that new faults get a chance.
         self._may_settle_at = len(self._transcript) + FEWEST_STEPS
 
     def recover(self) -> None:

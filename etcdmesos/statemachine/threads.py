@@ -133,10 +133,10 @@ class Port:
         return execute_to_event(
             command,
             carry_out,
-            expected=self.expected,
-            process=self.process,
-            harmless=isinstance(command, self.harmless),
-            knows_secrets=self.knows_secrets,
+            expected=self.expected,  # the error classes that are not logged as bugs
+            process=self.process,  # what error messages call this program
+            harmless=isinstance(command, self.harmless),  # whether it may safely fail halfway
+            knows_secrets=self.knows_secrets,  # whether to hide an unexpected error's text
         )
 
 

@@ -104,31 +104,47 @@ def _bind_function(
 ) -> Callable[[Any], Any]:
     """Adapt a condition or action, `f(context)` or `f(context, event)`, to take only the context.
 
-    A decorator complicates this, because it may fill the second parameter itself, for example with
-    a database connection.  A decorator that takes `*args` does not reveal whether it does.  The
-    result then tries the likelier call first, and falls back to the other.
+    Raises BadChart if the event's annotation cannot be resolved, or does not fit the chart.
     """
     parameter = _second_parameter(function)
     if parameter is None:
         return function
     # Only a decorator can make a function with two required parameters accept one argument.
-    decorator_may_fill_parameter = accepts(function, count=1)
-    if decorator_may_fill_parameter and not accepts(function, count=2):
-        return function  # the decorator certainly fills the second parameter
+    if accepts(function, count=1):
+        return _bind_decorated(definition, name, function, parameter, classes_by_name)
     try:
         annotated_type = _declared_type(function, parameter, classes_by_name)
     except NameError as error:
-        if decorator_may_fill_parameter:
-            return _with_event_if_needed(function, try_event_first=False)
         message = f"the event type of {name} cannot be resolved: {error}"
         raise BadChart(f"{definition.origin}: {message}; import it at run time") from error
-    if decorator_may_fill_parameter and not _names_event_class(annotated_type):
-        # The annotation names no event class, so guess from the parameter's name.
+    _check_event_type(definition, name, annotated_type)
+    return _with_event(function)
+
+
+def _bind_decorated(
+    definition: Definition,
+    name: str,
+    function: Callable[..., Any],
+    parameter: inspect.Parameter,
+    classes_by_name: Mapping[str, type],
+) -> Callable[[Any], Any]:
+    """Adapt a decorated condition or action to take only the context.
+
+    Its second `parameter` may be the event, or something that the decorator supplies, such as a
+    database connection.  A decorator that takes `*args` does not reveal which.  The result then
+    tries the likelier call first, and falls back to the other.
+    """
+    if not accepts(function, count=2):
+        return function  # the decorator certainly fills the second parameter
+    try:
+        annotated_type = _declared_type(function, parameter, classes_by_name)
+    except NameError:  # the annotation is not a known event class
+        return _with_event_if_needed(function, try_event_first=False)
+    if not _names_event_class(annotated_type):
+        # Guess from the parameter's name.
         return _with_event_if_needed(function, try_event_first=parameter.name.endswith("event"))
     _check_event_type(definition, name, annotated_type)
-    if decorator_may_fill_parameter:
-        return _with_event_if_needed(function, try_event_first=True)
-    return _with_event(function)
+    return _with_event_if_needed(function, try_event_first=True)
 
 
 def _second_parameter(function: Callable[..., Any]) -> inspect.Parameter | None:

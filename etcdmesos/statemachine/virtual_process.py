@@ -305,20 +305,23 @@ class VirtualProcess:
 
         Raises Broken if the controller still considers the command to be in progress afterwards.
         """
-        sent_in = self.forget(command)
+        requesting_state = self.forget(command)
         loop = self.loop
-        event = None
+        last_event = None
         for event in self.answer(command) if response is None else response:
+            last_event = event
             if self.loop is loop:  # otherwise the process has restarted, and the event is lost
-                self._deliver_outcome(event, command, sent_in)
+                self._deliver_outcome(event, command, requesting_state)
         request = find_request(getattr(self.loop.model, "commands_asked", ()), command)
         controller_still_waits = request is not None and request.under_way
         was_sent_again = command in self.under_way
-        if event and controller_still_waits and not was_sent_again:
+        if last_event and controller_still_waits and not was_sent_again:
             command_class = type(command).__name__
-            event_class = type(event).__name__
+            event_class = type(last_event).__name__
+            # An event completes a command if its `ends` names the command's class, and the fields
+            # that both have are equal.  Say which of the two conditions is not met.
             advice = f"set `ends = {command_class}` in its class"
-            if isinstance(command, event.ends):
+            if isinstance(command, last_event.ends):
                 advice = "fields with the same name must be equal"
             raise Broken(f"{event_class} does not complete {command}: {advice}")
 
@@ -490,9 +493,12 @@ class VirtualProcess:
             raise Broken(f"{command} failed and is requested again with no delay")
         for other in self.under_way:
             if command.order_key is not None and command.order_key == other.order_key:
+                # The controller sends these one at a time, so it must think that `other` is done:
+                # it has taken an event (an observation) about another command for its result.
                 message = f"{command} was sent while {other} holds its key"
                 raise Broken(f"{message}: give observations the fields that identify their command")
         self.under_way.append(command)
+        # This parallel list has the chart state that requested each command.
         self.asked_while.append(requested_in(self.loop.model, command))
 
     def check(self, event: Event, before: Any, step: Step[Any, Any]) -> None:

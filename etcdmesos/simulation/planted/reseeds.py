@@ -469,6 +469,8 @@ def clears_away_what_was_set_aside() -> Cores:
 
     def change(_: ExecutorModel, command: Command) -> Command:
         if isinstance(command, PutBack):
+            # PutBack restores the folder `aside`, which has the original data, and deletes those
+            # in `remove`.  Make it restore the failed seed's folder and delete the original.
             return evolve(command, aside=command.failed, remove=(command.aside,))
         return command
 

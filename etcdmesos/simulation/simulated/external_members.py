@@ -54,7 +54,9 @@ class ExternalMembers:
         # A separate generator, so that restarts do not shift other random draws.
         self._random = Random(f"outsiders {world.options.seed}")  # noqa: S311 (nothing secret)
         self._move_outs = 0
+        """The number of `move_out` calls so far, which gives each new machine a unique name."""
         self._request_number = 10_000
+        """The ID of the last admin request.  It starts far above those that the Operator uses."""
         names = [f"outside-{n}" for n in range(1, count + 1)]
         cluster = ",".join(f"{name}=http://{name}:{PEER_PORT}" for name in names)
         for name in names:

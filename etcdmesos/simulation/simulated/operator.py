@@ -310,10 +310,14 @@ class Operator:
         if codes & NEEDS_REBUILD and model.settings.run_mode is not RunMode.REBUILD:
             world.restart_schedulers(run_mode=RunMode.REBUILD)
         elif codes & {Code.EARLIER_CLUSTER_HAS_BACKUPS, Code.ORIGIN_FLAG_USED}:
+            # Both mean that an earlier cluster's backups forbid a new one.  Restore that cluster,
+            # from an older backup if the newest is damaged.
             self.restore(older=True)
         elif Code.UNREAD_COPIES_NEED_CONSENT in codes and world.healed:
             self._relax_reseed_policy(model)
         elif Code.MORE_MEMBERS_THAN_WANTED in codes:
+            # A rebuild refuses more members than -cluster-size.  Raise it by one on each poll
+            # until they fit.  `resize` keeps asking for the wanted size afterwards.
             world.restart_schedulers(cluster_size=size + 1)
             self.resize(self._wanted_size or world.initial_settings.cluster_size)
         elif Code.FOREIGN_MEMBERS in codes:

@@ -144,14 +144,17 @@ def run(
 
 
 def _start_operation(world: World, operation: Operation) -> list[Fact]:
-    """Start the world and the operation.  The list that is returned grows with each save."""
-    save_facts: list[Fact] = []
+    """Start the world and the operation, and return a list that grows as the world runs.
+
+    It gets an entry at each point where the sweep can inject a fault: each save of the scheduler's
+    record, and each of the few commands that are sent without a save.
+    """
+    fault_points: list[Fact] = []
 
     def note(fact: Fact) -> None:
-        # No save precedes these commands, so each of them counts as a save.
         unsaved = isinstance(fact, CommandSent) and isinstance(fact.command, UNSAVED_COMMANDS)
         if unsaved or isinstance(fact, Stored):
-            save_facts.append(fact)
+            fault_points.append(fact)
 
     world.start()
     if operation.begin is not None:
@@ -159,7 +162,7 @@ def _start_operation(world: World, operation: Operation) -> list[Fact]:
         world.run(WARM_UP_SECONDS)
         operation.begin(world)
     world.listeners.append(note)
-    return save_facts
+    return fault_points
 
 
 def _is_finished(world: World, operation: Operation) -> bool:

@@ -164,8 +164,9 @@ class _TargetPort:
             self._clock.call_after(_POLL_SECONDS, self._carry_out, waited + _POLL_SECONDS)
             return
         command = self._queue[0]
-        # Create the backups that predate the simulation.  If they are this cluster's own, wait
-        # until it has served clients, or they would block its bootstrap.
+        # Create the backups that predate the simulation; only the first call has an effect.  This
+        # cluster's own would block its bootstrap, so they wait for `framework_id`, which returns
+        # "" until the cluster has served clients.
         if (framework_id := self._process.framework_id()) or self._storage.from_earlier_cluster:
             self._storage.add_initial_files(origin_of(framework_id))
         try:
@@ -228,12 +229,14 @@ class ChangeLogPort(_TargetPort):
     carries_out: tuple[type, ...] = (ReadChanges, DiscardChanges, OpenLog, StoreSegment)
 
     def __init__(self, process: SchedulerProcess) -> None:
+        """Connect the real change recorder to a simulated etcd watch, backup target and clock."""
         super().__init__(process)
         world = process.world
-        self.recorder = world.cores.following(
+        recorder_class = world.cores.following  # ChangeRecorder, unless a bug is planted in it
+        self.recorder = recorder_class(
             partial(Watch, world, process.clock, process.endpoint),
             lambda: self._target,
-            LogClock(lambda: self._storage.unix_time, lambda: world.clock.now),
+            LogClock(wall_clock=lambda: self._storage.unix_time, monotonic=lambda: world.clock.now),
             tail_bytes=world.options.tail_bytes,
         )
 
@@ -371,13 +374,16 @@ class RestorePort(_TargetPort):
     def _point_in_time_snapshot(self, command: PublishSnapshot) -> tuple[RestorePoint, Snapshot]:
         """Return the restore point and its snapshot.  Build it unless this process already has."""
         point = command.point
-        cached = self._rebuilt[0] if self._rebuilt is not None else None
-        if cached is None or (cached.name, cached.moment) != (point.name, point.moment):
+        cached_point = self._rebuilt[0] if self._rebuilt is not None else None
+        wanted = (point.name, point.moment)
+        if cached_point is None or (cached_point.name, cached_point.moment) != wanted:
             source = Source(name=point.name, at=point.moment)
+            # An empty `origin` accepts a backup with any framework ID.
             check = CheckBackup(source=source, origin="", refused=(), seconds=command.seconds)
             # A successful check builds the snapshot, and leaves it in `_rebuilt`.
             if isinstance(answer := self._check(check), BackupDamaged):
                 raise NoSuchBackup(f"{answer.name} {answer.reason}".strip())
         assert self._rebuilt is not None
         rebuilt_point, snapshot = self._rebuilt
+        # Keep the scheduler's note on whether the cluster was closed to writes at this revision.
         return evolve(rebuilt_point, closed=point.closed), snapshot

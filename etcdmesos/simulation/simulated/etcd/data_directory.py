@@ -112,6 +112,8 @@ class DataDirectory:
         """Return the state machine after applying the log up to index `last`."""
         state = self.log.base.copy()
         for index in range(self.log.base_index + 1, last + 1):
+            # `--force-new-cluster` drops uncommitted entries and reuses their indexes.  A dropped
+            # write that had already reached the backend survives, and precedes the new entry.
             backend_entry = self.only_in_backend.get(index)
             if backend_entry is not None:
                 state.put_ahead(index, *backend_entry.data)

@@ -289,7 +289,7 @@ class EtcdProcess:
         self.blocked_on_fsync = blocked
         held, self._unsent_messages = self._unsent_messages, []
         for to, method, arguments in held:
-            self.send(to, method, *arguments)
+            self.send(to, method, *arguments)  # if `blocked`, this only queues the message again
         self.world.update_timers()
 
     def receive_message(
@@ -302,6 +302,10 @@ class EtcdProcess:
     def _handle_message(
         self, sender: EtcdProcess, method: Callable[..., None], arguments: Any
     ) -> None:
+        """Deliver a raft message by calling its handler, the unbound `method`, on our raft node.
+
+        Like etcd, ignore messages from members that were removed from the cluster.
+        """
         raft = self.raft
         if sender.member_id not in raft.state.removed:
             method(raft, sender.member_id, *arguments)
@@ -320,11 +324,12 @@ class EtcdProcess:
         link = self.links.link(peer)
         if link is None:
             return False
-        # Raft's ticks stop during an fsync, so a member whose own disk is as slow misses nothing.
-        return (
-            not link.process.blocked_on_fsync
-            or 0.0 < link.process.host.disk.delay <= self.host.disk.delay
-        )
+        if not link.process.blocked_on_fsync:
+            return True
+        # The peer is silent during its fsync.  That goes unnoticed only if a fault slows its disk,
+        # and ours at least as much, because our raft timers stop during our own fsyncs.
+        peer_disk_delay = link.process.host.disk.delay  # 0 without such a fault
+        return 0.0 < peer_disk_delay <= self.host.disk.delay
 
     def link_epoch(self, peer_id: int) -> int:
         """Return a number that grows each time the peer reconnects, or 0 if its link is down."""

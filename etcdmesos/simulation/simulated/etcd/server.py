@@ -91,6 +91,7 @@ class Server:
             "status": self._status,
             "put": self._put,
             "get": self._get,
+            # A client tests whether raft makes progress by committing a no-op LeaseRevoke.
             "progress": self._revoke_unknown_lease,
             "list_members": self._list_members,
             "add_member": self._reconfiguration.add,
@@ -102,7 +103,8 @@ class Server:
             "alarms": self._alarms,
             "arm": self._activate_alarm,
             "disarm": self._disarm,
-            "switch_users": self._set_auth_enabled,
+            "switch_users": self._set_auth_enabled,  # AuthEnable or AuthDisable
+            # These two stand for what etcd's HTTP pages tell a client that cannot log in.
             "told_health": self._status_without_login,
             "told_list": self._list_members_without_login,
             "healthy": self._health_page,
@@ -316,7 +318,8 @@ class Server:
     def _late_status(self, exchange: Exchange) -> None:
         """Answer a Status call that the database delayed, and report whether it still blocks."""
         health = self._health()
-        if self._committing:
+        if self._committing:  # the database is still blocked, in a commit to a slow disk
+            # The real client then falls back to etcd's metrics, which have no alarms or errors.
             health = evolve(health, alarms=(), errors=(), database_blocked=True)
         self.answer(exchange, health)
 

@@ -96,7 +96,10 @@ class State:
         return any(raised == alarm for _, raised in self.alarms)
 
     def hash_at(self, revision: int) -> int:
-        """Return the hash of the keys and values up to `revision`, like HashKV."""
+        """Return the hash of the data up to `revision`, like HashKV.
+
+        Values are not simulated.  A key's revision and its corruptions (`flips`) stand for them.
+        """
         keys = {
             key: mod_revision for key, mod_revision in self.keys.items() if mod_revision <= revision
         }

@@ -165,7 +165,8 @@ class ReseedPort:
     # The job queue
 
     def _enqueue(self, command: Command, job: Iterator[float]) -> None:
-        self._cancelled = False
+        """Queue `job`, a generator that carries out `command` and yields each step's seconds."""
+        self._cancelled = False  # an earlier CancelWork must not cancel this job
         self._jobs.append((command, job))
         if len(self._jobs) == 1:
             self._advance_job()
@@ -242,6 +243,8 @@ class ReseedPort:
         backend = data.backend()
         cluster_id = hex_id(data.cluster_id)
         # The simulated backend is written only at the exit, but real etcd writes it every 100 ms.
+        # Take the members from a running etcd, or a rebuild of the record would bring back removed
+        # ones.  The revision is still the backend's, so it may lag.
         etcd = data.holder
         state = etcd.raft.state if isinstance(etcd, EtcdProcess) and etcd.serving_peers else backend
         members = tuple(map(listed_member, state.member_list()))
@@ -293,8 +296,9 @@ class ReseedPort:
         snapshot = yield from download(
             command, self._storage, self._host.name, self._raise_if_cancelled
         )
-        written = self.write_snapshot(command.path, snapshot, 0)
+        written = self.write_snapshot(command.path, snapshot, applied_index=0)  # 0 means unknown
         saved = evolve(written, size=command.size, revision=command.revision)
+        # `of_copy` marks every snapshot that does not come from the running etcd.
         self.post(SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved))
 
     def _extend(self, command: WriteExtended) -> Iterator[float]:
@@ -313,8 +317,9 @@ class ReseedPort:
             raise OfflineFailure(f"the change log broke off before revision {request.revision}")
         state = snapshot.state
         if any(state.keys.get(key) != revision for revision, key in key_by_revision.items()):
-            # The change log overrides the snapshot's writes above its committed revision.
-            state = state.at_revision(committed, {}).at_revision(request.revision, key_by_revision)
+            # The snapshot lacks a logged write.  Drop its uncommitted writes, and replay the log's.
+            rewound = state.at_revision(committed, written={})
+            state = rewound.at_revision(request.revision, written=key_by_revision)
         extended = evolve(snapshot, state=state)
         saved = self.write_snapshot(command.path, extended, command.snapshot.applied_index)
         self.post(SnapshotExtended(snapshot=saved))

@@ -113,7 +113,10 @@ class Application:
         """Return whether a reseed or restore is about to stop the cluster's members."""
         model = self._world.scheduler.model
         record = self._world.ledger.saved_record
-        if record is None or (model is not None and newer_than_record(model)):
+        if record is None:
+            return False
+        if model is not None and newer_than_record(model):
+            # A newer task, volume or backup proves the record outdated, so it is not acted on.
             return False
         return record.cluster_id == cluster and bool(record.reseed or record.restore)
 

@@ -65,21 +65,23 @@ class Hashing:
         )
 
     def _on_status(self, remaining: list[HashData], status: MemberHealth | GatewayError) -> None:
-        """Handle the status of the first member in `remaining`, and continue with the others.
+        """Handle the status for the first request in `remaining`, and continue with the others.
 
-        Each member is listed twice.  One that fails, or is in another cluster, is not asked again.
+        Each member's hash request is listed twice, because `_record_status` needs two readings.  A
+        member that fails, or is in another cluster, is not asked again.
         """
-        member, *remaining = remaining
+        request, *remaining = remaining
         if isinstance(status, GatewayError) or status.cluster_id != self._command.cluster_id:
-            remaining = [other for other in remaining if other != member]
+            remaining = [other for other in remaining if other != request]
         else:
-            self._record_status(member.member, status)
+            self._record_status(request.member, status)
         self._read_statuses(remaining)
 
     def _record_status(self, member: str, status: MemberHealth) -> None:
-        """Keep a member's first status.  On its second, record both revisions if it has caught up.
+        """Keep a member's first status.  On its second, record bounds on its revision.
 
-        It must have applied the highest commit index that any member reported the first time.
+        Revisions are compared at one raft index: the highest commit index in the first statuses.
+        etcd cannot report the revision at an index, so we take one reading before it and one after.
         """
         before = self._first_statuses.get(member)
         if before is None:

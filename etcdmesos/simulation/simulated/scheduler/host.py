@@ -138,7 +138,9 @@ class SchedulerHost(Supervised[Model, Record]):
         super().__init__(world, host)
         self.admin_port = 23400
         self._watches: list[Callable[[Command], bool]] = []
+        """The callbacks that see each sent command.  One that returns True is removed."""
         self._before_claim: Callable[[], None] | None = None
+        """A callback to run once, before a new leader claims its epoch by saving the record."""
         self.change_log: ChangeLogPort | None = None
         """The latest process's change log port, if backups are enabled."""
         self._save_claims_epoch = False

@@ -133,12 +133,14 @@ class ZooKeeperRecord:
         """Archive the record: move it atomically to a sequential znode, and return that path."""
         yield from self._read_before_write(Sync())
         znode = yield from self._read_before_write(Get(self._path))
+        # Fail if the znode has changed since we last loaded or saved it, if we ever did.
+        expected_stat = self._archivable or znode.stat
         archive_path, _ = yield from self._commit(
-            self._archivable or znode.stat,
+            expected_stat,
             Create(f"{self._path}-", znode.data, sequence=True),
             Delete(self._path, znode.stat.version),
         )
-        self._seen = None
+        self._seen = None  # there is no record now, so the next save creates the znode
         return str(archive_path)
 
     def _read_before_write(self, request: Request) -> Steps[Any]:
