@@ -146,8 +146,9 @@ def all_members_lost(context: Context) -> bool:
     """
     model = context.model
     now = context.now
+    # A task that only searches an agent for a member's missing data does not count as running.
     searching = _members_that_only_search(model)
-    if not model.record.served or not all_members_exited(model, searching):
+    if not model.record.served or not all_members_exited(model, ignored=searching):
         return False
     if seed_of(model.record) is not None:
         return False  # A member has been chosen to start a new cluster.
@@ -292,7 +293,10 @@ class Controller(controller.Controller[Context, Model, Record]):
     def _build_step(self, before: Model, context: Context) -> Step[Model, Record]:
         """Build the step's result.  A record that must be saved gets the next sequence number."""
         save = None
-        context = update_availability(keep_earlier_quota(select_launch_settings(context)))
+        # First refresh the parts of the model that are derived from the rest of it.
+        context = select_launch_settings(context)  # the flags, or those before an undone rollout
+        context = keep_earlier_quota(context)  # an older version's larger default quota, if in use
+        context = update_availability(context)  # healthy, at risk, down, etc.
         exits = tuple(c for c in context.commands if isinstance(c, Exit))
         if exits:
             # Save and send nothing else: the next scheduler decides again.

@@ -63,16 +63,16 @@ def handle_mark_uninstalled_outcome(context: Context, command: Command) -> Conte
 
 
 def look_for_timelines(context: Context) -> Context:
-    """Look for earlier clusters' backups before a cluster is bootstrapped, restored or adopted.
+    """Read the catalogue (the list of backups) before a bootstrap, restore or adoption.
 
-    A timeline is one cluster's series of backups.  It may show that an earlier cluster of this name
-    was lost rather than uninstalled.
+    It has one series of backups, a timeline, for each earlier cluster of this name.
+    `model.endings` tracks which of those clusters were ended on purpose, and which may be lost.
     """
     model, now = context.model, context.now
     view = model.backups
     if model.settings.backups is None:
         return context
-    awaits_bootstrap = awaits_origin(model.record, Origin.EMPTY)
+    awaits_bootstrap = awaits_origin(model.record, Origin.EMPTY)  # it will start without data
     awaits_restore_or_adoption = origin_flag_pending(model)
     if not (awaits_bootstrap or awaits_restore_or_adoption):
         return context
@@ -88,12 +88,15 @@ def look_for_timelines(context: Context) -> Context:
 def plan_endings(context: Context) -> Context:
     """Record which earlier clusters' backups forbid starting an empty cluster.
 
-    A cluster is `unended` if it was neither uninstalled nor replaced, so it may have been lost and
-    need a restore.  If the operator has abandoned it, mark it as uninstalled at the backup target.
+    A cluster ends when it is uninstalled or replaced.  An unended one may be lost and need a
+    restore.  If the operator has abandoned it, mark it as uninstalled at the backup target.
     """
     model = context.model
-    if (blocking := unended_backups(model)) != model.record.unended_backups:
-        context = context.update_record(unended_backups=blocking)
+    blocking_now = unended_backups(model)
+    blocking_as_saved = model.record.unended_backups
+    if blocking_now != blocking_as_saved:
+        context = context.update_record(unended_backups=blocking_now)
+    # This has the newest backup of every unended cluster, whether or not it blocks a new one.
     for backup in model.endings.unended:
         # An origin is the ID by which backups name their framework.
         origin = origin_in(backup.name)

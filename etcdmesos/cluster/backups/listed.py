@@ -44,9 +44,9 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
 
 
 def save_backup_notes(context: Context) -> Context:
-    """Save the newest backup's name, the encryption keys, and the retention and reseed policies.
+    """Save the newest backup's name and the protections in the record, to outlast a failover.
 
-    They go into the record, so that they outlast a failover.
+    The protections are the encryption keys, and the retention and reseed policies.
     """
     model = context.model
     if model.backups.catalogue is None or not model.may_change_record:
@@ -56,16 +56,20 @@ def save_backup_notes(context: Context) -> Context:
     newest_changed = newest and newest != backup_notes_of(record).newest_backup
     # While the target lacks known backups, keep the saved name: it shows that they are missing.
     if newest_changed and not describe_missing_backup(model):
+        # A rebuilt record has `backups_unknown` set until it learns of a backup, as it does here.
         record = with_backup_notes(record, newest_backup=newest, backups_unknown=False)
     return context if record is model.record else context.update(record=record)
 
 
 def with_backup(context: Context, manifest: Manifest) -> Context:
-    """Add a backup that was just verified to the catalogue, and save it as the newest one."""
-    taken_with_quorum = not manifest.survivor
+    """Add a backup that was just verified to the catalogue, and save it as the newest one.
+
+    The record names the newest backup so that its loss at the target is noticed.  A record that was
+    rebuilt has `backups_unknown` set until it has such a name.
+    """
+    taken_with_quorum = not manifest.survivor  # a survivor is a member left after a loss of quorum
     if context.model.may_change_record and taken_with_quorum:
         # Always overwrite the saved name, even if a wrong clock makes the new name sort earlier.
-        # The previous backup then no longer counts as missing if the target has lost it.
         record = context.model.record
         record = with_backup_notes(record, newest_backup=manifest.name, backups_unknown=False)
         context = context.update(record=record)

@@ -24,15 +24,18 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
     """Return the manifest for the snapshot that `member` has sent."""
     record, report = model.record, run.report
     assert report is not None
-    # A snapshot that was saved without quorum may be from the cluster before a reseed, so it has
-    # its own cluster ID and generation.
-    cluster = run.survivor or record
+    # `run.survivor` describes a snapshot that was saved without quorum.  It may be from the cluster
+    # before a reseed, so it has its own cluster ID and generation.
+    source = run.survivor or record
+    pre_reseed_revision = (
+        0 if run.survivor else _pre_reseed_revision_if_unchanged(record, report.revision)
+    )
     return Manifest(
         name=run.name,
         cluster=record.cluster_name,
         framework=record.framework_name,
-        cluster_id=cluster.cluster_id,
-        generation=cluster.generation,
+        cluster_id=source.cluster_id,
+        generation=source.generation,
         member=run.member,
         taken_at=run.taken_at,
         revision=report.revision,
@@ -47,12 +50,12 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
         before_restore=run.before_restore,
         reason=_backup_purpose(model, run),
         restored_from=ancestor_backup(record),
-        branch=_history_branch(record, cluster.generation),
-        unchanged_from=0
-        if run.survivor
-        else _pre_reseed_revision_if_unchanged(record, report.revision),
+        branch=_history_branch(record, source.generation),
+        unchanged_from=pre_reseed_revision,  # 0 unless the data is still as the last reseed left it
         data_hash=run.data_hash,
         users=run.users,
+        # The backup and reseed settings, and any -restore-from or -adopt flags, are stored here so
+        # that they outlast a loss of the record.
         protections=to_manifest(
             effective_protections(model), backup_notes_of(record).protections_acknowledged_at
         ),
@@ -76,7 +79,11 @@ def _backup_purpose(model: Model, run: BackupRun) -> str:
 
 
 def _pending_restore_to_undo(model: Model) -> RestorePoint | None:
-    """Return a pending restore's target, if the current backup began after it asked for one."""
+    """Return the point that a pending rollback restores, if the current backup can undo it.
+
+    A rollback (a restore over the running cluster) first requests an undo backup of the data that
+    it will replace.  Only a backup that began after that request counts.
+    """
     restore = model.pending_rollback()
     began_at = model.backups.upload_prepared_at
     if restore is None or restore.undo_requested_at is None or began_at is None:
@@ -122,9 +129,10 @@ def _history_branch(record: Record, generation: int) -> Branch | None:
 def _origin_flags(model: Model) -> tuple[str, ...]:
     """Return each -restore-from or -adopt that this cluster or its ancestors were run with.
 
-    The manifest keeps them, so that a flag which is left on the command line cannot start another
-    cluster in place of this one.
+    If the record is lost, a flag left on the command line would restore or adopt a second time.
+    The scheduler refuses to do so when it finds the same flag in this cluster's newest manifest.
     """
-    flags = {flag for backup in lineage_backups(model) for flag in backup.origin_flags}
-    flags |= {backup_notes_of(model.record).origin_flag, model.settings.origin_flag}
+    in_earlier_backups = {flag for backup in lineage_backups(model) for flag in backup.origin_flags}
+    in_record = backup_notes_of(model.record).origin_flag
+    flags = {*in_earlier_backups, in_record, model.settings.origin_flag}
     return tuple(sorted(flags - {""}))

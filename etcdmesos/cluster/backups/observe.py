@@ -41,6 +41,7 @@ def handle_catalogue_read(context: Context) -> Context:
     catalogue = event_of(context, e.CatalogueRead).catalogue
     view = context.model.backups
     if _hides_needed_backups(context, catalogue):
+        # Keep the earlier list: a reseed needs it to see that a backup is newer than any survivor.
         return reread_catalogue_soon(context)
     context = apply_catalogue(context, catalogue)
     due_at = view.due_at
@@ -113,19 +114,32 @@ def handle_backup_verified(context: Context) -> Context:
     """
     manifest = event_of(context, e.BackupVerified).manifest
     context = with_backup(context, manifest)
-    view = context.model.backups
-    is_current_run = _run_has_name(view.run, manifest.name)
+    is_current_run = _run_has_name(context.model.backups.run, manifest.name)
     if is_current_run and rollback_awaits_backup(context.model):
-        # A restore over the running cluster has waited for this backup of the old data.
-        context = context.update(
-            reseed_view=evolve(context.model.reseed_view, uploaded_undo=manifest.name)
-        )
-        # The next backup is due at once, whether that restore completes or is abandoned.
-        view = evolve(view, due_at=context.now)
+        context = _report_backup_to_rollback(context, manifest.name)
+    view = context.model.backups
     of_former_member = manifest.leftover
     if of_former_member:  # it is no backup of this cluster, so the schedule stays as it is
         view = evolve(view, run=None if is_current_run else view.run, next_list_at=context.now)
         return save_leftover_upload(context.update(backups=view), manifest.member, manifest.name)
+    return _complete_and_schedule_next(context, manifest)
+
+
+def _report_backup_to_rollback(context: Context, name: str) -> Context:
+    """Tell the waiting rollback that the backup `name` has the data that it will replace.
+
+    A rollback is a restore over the running cluster.  It runs as a reseed, and so uses that view.
+    """
+    return context.update(
+        reseed_view=evolve(context.model.reseed_view, uploaded_undo=name),
+        # The next backup is due at once, whether the rollback completes or is abandoned.
+        backups=evolve(context.model.backups, due_at=context.now),
+    )
+
+
+def _complete_and_schedule_next(context: Context, manifest: Manifest) -> Context:
+    """Count `manifest` as this cluster's latest backup, and set when the next one is due."""
+    view = context.model.backups
     completed = _with_completed_backup(view, manifest, context.now)
     settings = context.model.settings.backups
     due_at = context.now + settings.interval if settings else view.due_at
@@ -133,6 +147,7 @@ def handle_backup_verified(context: Context) -> Context:
     if taken_without_quorum:
         due_at = context.now  # the reseeded cluster has no backup of its own yet
     else:
+        # If the previous backup failed its integrity check, check both it and the new one now.
         context = recheck_after_new_backup(context)
     return context.update(backups=evolve(completed, due_at=due_at))
 
@@ -140,21 +155,25 @@ def handle_backup_verified(context: Context) -> Context:
 def _with_completed_backup(view: BackupView, manifest: Manifest, now: float) -> BackupView:
     """Return `view` with the backup `manifest` as its latest, and without the requests it met."""
     is_current_run = _run_has_name(view.run, manifest.name)
+    # A run answers only those operators' requests that were already waiting when it began.
     fulfilled_requests = view.run.requests if view.run and is_current_run else frozenset()
-    # `before_restore` means that a restore of some keys waits for a backup.  It keeps waiting if
-    # this backup had another purpose, or if a further backup has been requested.
-    restore_needs_backup = view.before_restore and (view.requested or not manifest.before_restore)
+    another_requested = view.requested
+    # A restore of some keys first waits for a backup that is taken for that purpose.
+    restore_was_waiting = view.before_restore
+    taken_for_restore = manifest.before_restore
+    restore_still_waits = restore_was_waiting and (another_requested or not taken_for_restore)
     return evolve(
         view,
         run=None if is_current_run else view.run,
+        # A run begins by preparing its upload.  That time is known only for the current run.
         last_started_at=view.upload_prepared_at if is_current_run else None,
         last_completed_at=now,
         failures=0,
         failure="",
         last=manifest,
         requests=view.requests - fulfilled_requests,
-        before_restore=restore_needs_backup,
-        reason=view.reason if view.requested else "",
+        before_restore=restore_still_waits,
+        reason=view.reason if another_requested else "",
         completed_count=view.completed_count + 1,
         next_list_at=now,
     )

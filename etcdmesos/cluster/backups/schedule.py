@@ -145,7 +145,11 @@ def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
 
 
 def _plan_backup_of_serving_member(context: Context, settings: BackupSettings) -> Context:
-    """Start the backup that is due, once the members are compared and etcd's users are read."""
+    """Start the backup that is due, after a limited wait for two facts that its manifest stores.
+
+    One is the data hash on which the members agree.  The other is the state of etcd's users, which
+    only the change log reads: it logs only keys, so it needs a new backup when the users change.
+    """
     model, view = context.model, context.model.backups
     last_test_write_at = model.write_probe.committed_at or 0.0
     if view.token_refused_at is not None and last_test_write_at <= view.token_refused_at:
@@ -153,6 +157,8 @@ def _plan_backup_of_serving_member(context: Context, settings: BackupSettings) -
     member = member_to_back_up(model, assess(model, context.now), context.now)
     if member is None:
         return _set_waiting_since(context, None)  # a probe will show when there is one
+
+    # The waits for the hash and for the users run at the same time.
     since = context.now if view.waiting_since is None else view.waiting_since
     context, awaits_comparison = wait_for_comparison(context, since)
     users_deadline = since + USERS_TIMEOUT_SECONDS
@@ -161,6 +167,7 @@ def _plan_backup_of_serving_member(context: Context, settings: BackupSettings) -
         return _set_waiting_since(context.wake_by(users_deadline), since)
     if awaits_comparison:
         return _set_waiting_since(context, since)
+
     size = estimated_snapshot_size(model, member)
     run = BackupRun(
         member=member.name,
@@ -404,11 +411,12 @@ def fail_backup(context: Context, reason: str) -> Context:
     view, settings = context.model.backups, context.model.settings.backups
     assert settings is not None
     run = view.run
-    if rollback_awaits_backup(context.model):
+    if rollback_awaits_backup(context.model):  # a rollback runs as a reseed, and uses that view
         context = context.update(
             reseed_view=evolve(context.model.reseed_view, upload_failure=reason)
         )
     if run is not None and (run.is_of_former_member or run.is_undo):
+        # This schedules a retry only if the task is a former member's.
         context = retry_leftover_upload_later(context, run.task_id, reason)
         return _abandon_upload(context.update(backups=evolve(view, run=None)), run)
     failures_in_a_row = view.failures + 1

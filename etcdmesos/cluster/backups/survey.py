@@ -50,28 +50,31 @@ def plan_log_listing(context: Context) -> Context:
     This waits until new segments go to the newest backup's folder, segments that may come from a
     corrupt member are marked as suspect, and the cluster serves.
     """
-    model, follower = context.model, context.model.follower
+    model = context.model
     if not model.settings.change_log_interval:
         return context
     unlisted = unlisted_logs(model)
     if not unlisted:
         return context
-    newest_folder_is_open = follower.base == follower.cluster.newest_backup
-    if not newest_folder_is_open or model.record.suspect_logs:
+    log_writer = model.follower  # it stores new segments in the folder of the backup `base`
+    writes_to_newest_folder = log_writer.base == log_writer.cluster.newest_backup
+    if not writes_to_newest_folder or model.record.suspect_logs:
         return context
     if model.under_way(ListLogs, CheckRestorable) or not assess(model, context.now).serving:
         return context
     if context.now < model.checks.list_at:
         return context.wake_by(model.checks.list_at)
-    # If the target changes during the listing, `outdated` is set again and the result is dropped.
+    # Any change at the backup target sets `outdated`.  Clear it, to notice one during the listing.
     context = context.update(checks=evolve(model.checks, outdated=False))
     return context.ask(ListLogs(backups=unlisted[:FOLDERS_PER_BATCH]))
 
 
 def handle_logs_listed(context: Context) -> Context:
-    """Remember the change log files that were listed, unless the backups have changed meanwhile."""
-    if not context.model.checks.outdated:
+    """Remember the listed change log files of older backups, and pause before listing more."""
+    target_changed_during_listing = context.model.checks.outdated
+    if not target_changed_during_listing:
         logs = event_of(context, LogsListed).logs
+        # `follower` is the change log's writer.  It already knows the files of its current backup.
         context = context.update(follower=context.model.follower.with_older_logs(logs))
     return context.update(
         checks=evolve(context.model.checks, list_at=context.now + BATCH_PAUSE_SECONDS)

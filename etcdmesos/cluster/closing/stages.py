@@ -69,25 +69,27 @@ def _plan_stopping_writes(context: Context, _closure: Closure) -> Context:
 
 
 def _plan_storing_last_writes(context: Context, closure: Closure) -> Context:
-    """Before the cluster moves, wait until the stored change log is marked as having every write.
+    """Wait until the stored change log ends with the closing mark, which says that it is complete.
 
-    If writes may not have stopped, raise the etcd alarm that stops them again.
+    `closure` tracks making the cluster read-only for a move to another data centre.  If writes may
+    not have stopped, raise the etcd alarm that stops them again.
     """
     if writes_may_continue(context.model, context.now):
         return _plan_stopping_writes(context, closure)
-    complete = is_marked_closed(context.model.follower, closure.revision)
-    return decide(decisions.CLOSURE, context, decisions.MarkStored()) if complete else context
+    mark_is_stored = is_marked_closed(context.model.follower, closure.revision)
+    if not mark_is_stored:
+        return context
+    return decide(decisions.CLOSURE, context, decisions.MarkStored())  # the cluster is now closed
 
 
 def _plan_closed(context: Context, closure: Closure) -> Context:
-    """Check that a cluster which was made read-only for a move still is, and is fully backed up.
-
-    If the backup target lacks a change, go back to storing it.  Otherwise, if writes may be
-    possible, raise the etcd alarm that stops them again.
-    """
+    """Keep a cluster read-only and fully backed up while it moves to another data centre."""
     follower = context.model.follower  # it copies etcd's writes to the change log
     written_after_closing = follower.tail is not None and follower.tail.last > closure.revision
-    if new_backup_reason(follower) or written_after_closing:
+    log_needs_new_backup = bool(new_backup_reason(follower))
+    if log_needs_new_backup or written_after_closing:
+        # The mark at the backup target that says "every change is stored" is no longer true.  This
+        # decision returns to the stage that stores the last writes.
         return decide(decisions.CLOSURE, context, decisions.MarkOutdated())
     if writes_may_continue(context.model, context.now):
         return _plan_stopping_writes(context, closure)
@@ -213,19 +215,21 @@ def handle_closing_alarm_outcome(context: Context, command: Command) -> Context:
     much later, once the credentials are fixed, and stop writes unexpectedly.
     """
     model, event = context.model, context.event
-    closure = model.record.closure
+    closure = model.record.closure  # the saved progress of making the cluster read-only
+    answers = model.closing  # why the last request failed, and any refusal that ended the closure
     reason = getattr(event, "reason", "")
     stage = closure.stage if closure is not None and model.may_change_record else None
     denied = isinstance(event, CommandFailed) and is_access_denied(reason)
     if isinstance(command, AllowWrites):
-        # Reopening the cluster waits for this answer, and for the alarm to be gone.
+        # A denial counts as an answer, because there may be no alarm to disarm.  That is safe:
+        # reopening the cluster also waits until no member reports the alarm.
         answered = stage is ClosureStage.RESUMING and (denied or isinstance(event, CommandDone))
-        view = evolve(model.closing, failure=reason, disarm_answered=answered)
+        view = evolve(answers, failure=reason, disarm_answered=answered)
         return context.update(closing=view)
     # Writes are stopped with an alarm of the kind CORRUPT.
     alarm_raised = any(alarm.kind == CORRUPT for alarm in assess(model, context.now).alarms)
     if denied and stage is ClosureStage.STOPPING and not alarm_raised:
-        context = context.update(closing=evolve(model.closing, refusal=reason))
+        context = context.update(closing=evolve(answers, refusal=reason))
         return decide(decisions.CLOSURE, context, decisions.StopRefused())
     return _set_failure(context, reason)
 

@@ -88,15 +88,17 @@ def _track_alarms_and_voters(context: Context, alarms: tuple[Alarm, ...]) -> Con
 
 
 def _request_current_comparison(context: Context) -> Context:
-    """Request a comparison of the members' hashes, unless one began after the alarms last changed.
+    """Request a comparison of the members' hashes, unless the last one is recent enough.
 
-    A change of the serving voters counts too.  If a majority agrees but a voter returned no hash,
-    compare again soon, because the CORRUPT alarm may be blocking writes.
+    Call this only while not all voters are known to agree.
     """
-    since = context.model.comparison.repair_state_changed_at
-    if majority_agrees(context.model):
-        since = max(since, context.now - COMPARE_RETRY_SECONDS)
-    return request_comparison(context, since)
+    alarms_or_voters_changed_at = context.model.comparison.repair_state_changed_at
+    if not majority_agrees(context.model):
+        return request_comparison(context, alarms_or_voters_changed_at)
+    # A majority agrees and no member differs, so some voter returned no hash.  Keep retrying,
+    # because the CORRUPT alarm may be blocking writes.
+    one_retry_ago = context.now - COMPARE_RETRY_SECONDS
+    return request_comparison(context, max(alarms_or_voters_changed_at, one_retry_ago))
 
 
 def _mark_alarmed_members_corrupt(context: Context, alarms: tuple[Alarm, ...]) -> Context:

@@ -106,36 +106,49 @@ def handle_members_hashed(context: Context) -> Context:
 def _apply_comparison(
     context: Context, event: MembersHashed, result: Comparison, voter_names: set[str]
 ) -> Context:
-    """Store a conclusive `result`.  A member that differs twice in a row is marked corrupt."""
+    """Store the `result` of comparing the members' hashes.  Compare again to confirm a difference.
+
+    A member that differs from the majority twice in a row is marked corrupt.
+    """
     model = context.model
+    started_at = model.comparison.started_at
     previous = model.comparison
     if previous.cluster_id != event.cluster_id:  # results from before a reseed no longer count
         previous = evolve(previous, last_result=Comparison(), last_agreed={})
-    unconfirmed_suspects = previous.last_result.suspect_members - previous.confirmed_corrupt
-    for name in sorted(unconfirmed_suspects - voter_names):
-        # This member differed, but left the cluster before a second comparison could confirm it.
-        # It may have been corrupt, so the change log that was read from it cannot be trusted.
-        context = distrust_log_read_from(context, name)
+    context = _distrust_departed_suspects(context, previous, voter_names)
     last_agreed = {name: at for name, at in previous.last_agreed.items() if name in voter_names}
-    last_agreed |= {
-        name: (result.hashes[name].revision, previous.started_at) for name in result.agreeing
-    }
-    confirmed = result.differing & previous.last_result.differing
-    differ_for_first_time = result.differing - confirmed
-    undecided = result.differs_without_majority or bool(differ_for_first_time)
+    last_agreed |= {name: (result.hashes[name].revision, started_at) for name in result.agreeing}
+    differed_twice = result.differing & previous.last_result.differing
+    differed_once = result.differing - differed_twice
+    no_majority_twice = (
+        result.differs_without_majority and previous.last_result.differs_without_majority
+    )
+    must_repeat = result.differs_without_majority or bool(differed_once)
     view = evolve(
         previous,
         last_result=result,
         cluster_id=event.cluster_id,
-        last_result_started_at=previous.started_at,
+        last_result_started_at=started_at,
         last_agreed=last_agreed,
-        confirmed_corrupt=confirmed,
-        omitted=_count_omissions(model, event, result),
-        no_majority=result.differs_without_majority
-        and previous.last_result.differs_without_majority,
+        confirmed_corrupt=differed_twice,
+        omitted=_count_omissions(model, event, result),  # the voters that could not be compared
+        no_majority=no_majority_twice,
         failure="",
     )
-    return mark_corrupt(_finish_comparison(context, view, repeat=undecided), confirmed)
+    return mark_corrupt(_finish_comparison(context, view, repeat=must_repeat), differed_twice)
+
+
+def _distrust_departed_suspects(
+    context: Context, view: ComparisonView, voter_names: set[str]
+) -> Context:
+    """Distrust the change log that was read from members whose hash differed, and that then left.
+
+    They may have been corrupt, and no second comparison can confirm it or rule it out.
+    """
+    unconfirmed_suspects = view.last_result.suspect_members - view.confirmed_corrupt
+    for name in sorted(unconfirmed_suspects - voter_names):
+        context = distrust_log_read_from(context, name)
+    return context
 
 
 def _count_omissions(model: Model, event: MembersHashed, result: Comparison) -> dict[str, Omission]:
@@ -271,10 +284,10 @@ def why_not_compared(model: Model) -> str:
     view = model.comparison
     if view.failure and view.inconclusive_count >= REPORT_AFTER_REPEATS:
         return view.failure
-    min_seconds = min(
-        REPORT_OMISSIONS_AFTER_SECONDS,
-        (REPORT_AFTER_OMISSIONS - 1) * model.settings.compare_interval,
-    )
+    # Backups cause extra comparisons, so one short outage could reach the count.  The omissions
+    # must therefore also span as long as that many scheduled comparisons would, up to a limit.
+    scheduled_span = (REPORT_AFTER_OMISSIONS - 1) * model.settings.compare_interval
+    min_seconds = min(REPORT_OMISSIONS_AFTER_SECONDS, scheduled_span)
     return "; ".join(
         f"{name} is repeatedly left out: {omission.reason}"
         for name, omission in view.omitted.items()

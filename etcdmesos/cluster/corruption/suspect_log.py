@@ -57,9 +57,10 @@ def distrust_log_after(context: Context, backup: str) -> Context:
 
 
 def _log_after(backup: Manifest) -> SuspectLog:
-    """Return the range of the change log that follows `backup`.
+    """Return the range of the change log to distrust if anything after `backup` may be corrupt.
 
-    If a majority agreed on a hash just before the backup, the range starts at that hash's revision.
+    If a majority agreed on a hash just before the backup, the range starts at that hash's revision,
+    because that is the last one known to be correct.
     """
     revision = backup.data_hash.revision if backup.data_hash else backup.revision
     return SuspectLog(cluster_id=backup.cluster_id, after=revision, since=backup.taken_at)

@@ -48,26 +48,32 @@ def update_availability(context: Context) -> Context:
 def availability(model: Model, now: float) -> Availability:
     """Return the cluster's availability at `now`, or the model's own object if it is unchanged."""
     last = model.availability
-    commits = _commits(model, now)
-    state = _current_state(model, now, commits=commits)
-    if state is last.state and commits is last.commits:
+    quorum_is_committing = _commits(model, now)
+    state = _current_state(model, now, commits=quorum_is_committing)
+    if state is last.state and quorum_is_committing is last.commits:
         return last
     since = last.since if state is last.state else _state_began_at(model, state, now)
-    return Availability(state=state, since=since, commits=commits)
+    return Availability(state=state, since=since, commits=quorum_is_committing)
 
 
 def _commits(model: Model, now: float) -> bool:
-    """Return whether a quorum commits proposals.  An alarm may still make etcd reject writes."""
+    """Return whether clients can reach a quorum that commits raft proposals.
+
+    The evidence is the scheduler's periodic test write.  It counts as committed even while an alarm
+    makes etcd reject writes, so alarms must be checked separately.
+    """
     has_ever_served = model.record.served
     if not has_ever_served or model.record.uninstalling or expiry_blocks_clients(model, now):
         # `expiry_blocks_clients` means that expired certificates keep all clients from connecting.
         return False
     if _old_cluster_stopped(model, now):
         return seed_serves(model, now)
-    if model.availability.writable is False and not assess(model, now).agreeing:
-        # Clients could not write, and now no voter serves.  Only a serving voter reports alarms, so
-        # relying on a recent test write here would make it look as if an alarm had been disarmed.
+    was_unwritable = model.availability.writable is False
+    if was_unwritable and not assess(model, now).agreeing:
+        # No voter serves, so none reports alarms.  A recent test write and no visible alarm would
+        # wrongly show the cluster as writable again.
         return False
+    # A test write can fail because one member hangs, so a brief retry does not count as an outage.
     return progressing(model, now) or _retrying_test_write(model, now)
 
 
@@ -134,7 +140,11 @@ def _closing_alarm_raised(model: Model) -> bool:
     closure = model.record.closure
     # `closed_revision` is set once etcd confirms the alarm, which may be before a probe shows it.
     writes_stopped = closure is not None and bool(closure.closed_revision)
-    return writes_stopped and model.may_change_record and not model.closing.failure
+    # The alarm may have been disarmed since.  So trust the record only if it is current, unlike a
+    # standby's, and no request to raise the alarm again has failed.
+    record_is_current = model.may_change_record
+    alarm_request_failed = bool(model.closing.failure)
+    return writes_stopped and record_is_current and not alarm_request_failed
 
 
 def _record_outdated(model: Model) -> bool:
@@ -158,10 +168,18 @@ def _state_with_commits(model: Model, now: float) -> State:
         return State.HEALTHY
     if failed_voters(model, now):
         return State.AT_RISK
+    return _state_without_failed_voters(model, now)
+
+
+def _state_without_failed_voters(model: Model, now: float) -> State:
+    """Return the state of a cluster in which no voter has failed, but health is not confirmed.
+
+    Members may be yet to join, restarting as planned, or not yet probed for long enough.
+    """
     last_state = model.availability.state
     members = voters(model.record)
     if last_state is State.HEALTHY:
-        # No member has failed, so any missing members mean that the cluster is being enlarged.
+        # Only a failure puts a healthy cluster at risk.  Growing or restarting as planned does not.
         return State.HEALTHY
     if len(members) < model.record.target_size:
         return State.AT_RISK
@@ -221,13 +239,12 @@ def _state_began_at(model: Model, state: State, now: float) -> float:
 
 
 def _first_failure_at(model: Model, now: float) -> float:
-    """Return when the first voter to fail in a healthy cluster last answered, or else `now`.
-
-    Ignore an answer from before the healthy period, or older than it takes to detect a failure.
-    """
+    """Estimate when the cluster stopped being healthy: when its first failed voter fell silent."""
     silent = (m for m in failed_voters(model, now) if seconds_silent(model, m, now))
     last_answer_times = (model.member_view(member.name).latest_at for member in silent)
-    earliest = max(model.availability.since, now - detection_seconds(model))
+    # The failure lies within the healthy period, and probes would have noticed an older one sooner.
+    healthy_since = model.availability.since
+    earliest = max(healthy_since, now - detection_seconds(model))
     return min((at for at in last_answer_times if at >= earliest), default=now)
 
 

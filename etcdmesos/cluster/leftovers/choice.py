@@ -34,22 +34,24 @@ def leftovers_after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Le
         maybe_newer = []  # A restore over a running cluster keeps an undo backup instead.
     else:
         maybe_newer = [member for member in others if _may_be_newer(model, reseed, member)]
+    # `candidate_of` is None unless the member's etcd is stopped, and its data is this cluster's.
     corrupt = (
         member
         for member in others
         if member.corrupt and member not in maybe_newer and candidate_of(model, member)
     )
-    # A failed seed ran as a new cluster, to which clients may have written.  Its data has another
-    # member ID by now, so clear the recorded one.
+    # A member that was tried as the seed before got a new etcd ID, so the recorded one is wrong.
     kept = (
         evolve(member, id="") if member.name in reseed.failed_seeds else member
         for member in maybe_newer
     )
-    leftovers = _new_leftovers(model, kept, shared_revision=reseed.chosen.revision, now=now)
+    # Each entry notes where the seed's data ended: its revision, and its possibly uncommitted last
+    # writes (`tail`).  That later shows whether the kept data has writes that the seed lacked.
+    seed_data = reseed.chosen
+    leftovers = _new_leftovers(model, kept, shared_revision=seed_data.revision, now=now)
     return (
         *_corrupt_leftovers(model, corrupt, now),
-        # `tail` is the part of the seed's snapshot that was not known to be committed.
-        *(evolve(leftover, tail=reseed.chosen.tail) for leftover in leftovers),
+        *(evolve(leftover, tail=seed_data.tail) for leftover in leftovers),
     )
 
 

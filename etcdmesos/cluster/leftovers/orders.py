@@ -46,6 +46,7 @@ def handle_leftover_report(context: Context) -> Context:
     except orders.BadMessage:
         return context
     if isinstance(report, orders.BackupReport) and report.name == export.EXPORT_FILE_NAME:
+        # An export copies the data's snapshot into the sandbox.  `sending` is its progress.
         return update_leftover_view(context, leftover, export=report.sending)
     if not isinstance(report, orders.Report) or report.task_id != leftover.task.id:
         return context
@@ -53,7 +54,8 @@ def handle_leftover_report(context: Context) -> Context:
     context = update_leftover_view(context, leftover, report=report)
     etcd_is_stopped = stop_confirmation(context.model, leftover) is not None
     if etcd_is_stopped and not etcd_was_stopped:
-        # etcd has just stopped, so the command to measure can be sent at once.
+        # The command to stop etcd (a hold) is now confirmed.  Clear its retry count and its resend
+        # timer, so that the next command, which asks for a snapshot, is sent at once.
         return update_leftover_view(context, leftover, unconfirmed_holds=0, sent_at=None)
     return context
 
@@ -75,27 +77,41 @@ def stop_etcd_and_read_revision(context: Context, leftover: Leftover) -> Context
     if not leftover.cluster_id:
         # The record did not know this data, so only the report shows which cluster wrote it.
         if not assess(model, context.now).serving:
-            return context
-        # If the current cluster wrote the data, its quorum already has all committed writes in it.
-        # Data from another cluster shares no revision with the current one.
+            return context  # only a serving quorum is sure to have all of its cluster's writes
+        # So the current cluster's data is shared entirely, and another cluster's not at all.
         shared_up_to = snapshot.revision if stopped_report.cluster_id == record.cluster_id else 0
         leftover = evolve(leftover, cluster_id=stopped_report.cluster_id, base=shared_up_to)
-    # A leader of a later term may have replaced uncommitted writes, so less may be shared.
-    last_term = stopped_report.last_term or stopped_report.term
-    shared_up_to = shared_revision(leftover.base, leftover.tail, last_term)
     measured = evolve(
-        leftover, base=shared_up_to, revision=snapshot.revision, failure="", launches=0
+        leftover,
+        base=_certainly_shared_revision(leftover, stopped_report),
+        revision=snapshot.revision,
+        failure="",
+        launches=0,  # this counts the tasks launched since the revision was last read
     )
     return with_leftovers(context, measured)
+
+
+def _certainly_shared_revision(leftover: Leftover, report: orders.Report) -> int:
+    """Return up to which revision a former member's data certainly equals the cluster's.
+
+    The cluster was reseeded at revision `base`, whose last writes (`tail`) were perhaps not
+    committed.  If the former member saw a later raft term, it may have other writes in their place.
+    """
+    # The last log entry's term is 0 if the executor could not read it.  Then use the current term.
+    last_term = report.last_term or report.term
+    return shared_revision(leftover.base, leftover.tail, last_term)
 
 
 def _ask_for_snapshot(
     context: Context, leftover: Leftover, stopped_report: orders.Report
 ) -> Context:
-    """Ask for a snapshot of a former member's stopped etcd, and save why the last try failed."""
+    """Ask for a snapshot of a former member's stopped etcd, and save why the last try failed.
+
+    The command `MeasureCopy` makes the executor save that snapshot and report its revision.
+    """
     model = context.model
     record = model.record
-    resend_after = model.settings.order_again
+    resend_after = model.settings.order_again  # the usual seconds to wait for an executor's answer
     if failure := command_failure(stopped_report, orders.MeasureCopy):
         context = with_leftovers(context, evolve(leftover, failure=failure))
         resend_after = MEASURE_RETRY_SECONDS

@@ -63,8 +63,9 @@ def _if_kept_and_reachable(step: LeftoverStep) -> LeftoverStep:
         model = context.model
         if leftover.released or leftover.removed_as_corrupt:
             return context
-        if gate.allows(model, DropLeftover(leftover), context.now):
-            return context  # its etcd is stopped, and this step may remove it from the record
+        about_to_be_discarded = gate.allows(model, DropLeftover(leftover), context.now)
+        if about_to_be_discarded:
+            return context
         return step(context, leftover) if accepts_commands(model, leftover) else context
 
     return guarded

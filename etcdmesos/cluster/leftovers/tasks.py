@@ -75,15 +75,15 @@ def handle_leftover_status(context: Context) -> Context:
 
 def _save_live_task(context: Context, leftover: Leftover, status: TaskStatus) -> Context:
     """Save that the task with a former member's data is alive, and where its sandbox is."""
-    member = leftover.member
-    if member.data_gone and status.state in EXECUTOR_RUNNING_STATES:
-        # The missing data has turned up, so its retention period starts again.
-        member = evolve(member, data_gone=False)
-        leftover = evolve(leftover, member=member, returned=False)
-    task = evolve(leftover.task, ended="")  # It is running, so clear any saved exit.
-    sandbox = parse_update_data(status.data).get("sandbox", member.sandbox)
-    member = evolve(member, tasks=(task,), sandbox=sandbox)
+    missing_data_found = leftover.member.data_gone and status.state in EXECUTOR_RUNNING_STATES
+    if missing_data_found:
+        # `mark_returned` starts the retention period only if `returned` is False.  Clear it, so
+        # that the period starts again.
+        leftover = evolve(leftover, member=evolve(leftover.member, data_gone=False), returned=False)
     leftover = mark_returned(context.model, leftover, context.now)
+    task = evolve(leftover.task, ended="")  # It is running, so clear any saved exit.
+    sandbox = parse_update_data(status.data).get("sandbox", leftover.member.sandbox)
+    member = evolve(leftover.member, tasks=(task,), sandbox=sandbox)
     return with_leftovers(context, evolve(leftover, member=member))
 
 
@@ -93,23 +93,21 @@ def _save_exited_task(context: Context, leftover: Leftover, status: TaskStatus) 
     member = leftover.member
     status_data = parse_update_data(status.data)
     task = evolve(leftover.task, ended=status.state.value)
-    member = evolve(
-        member,
-        tasks=(task,),
-        sandbox=absolute_sandbox_path(member.sandbox, status_data.get("sandbox", "")),
-        # A task placed by hostname alone may have searched another machine of that name.
-        data_gone=found_no_data(status) and not found_by_name_only(member),
-    )
-    if member.data_gone:
-        context = record_data_not_found(context, leftover.member)
+    sandbox = absolute_sandbox_path(member.sandbox, status_data.get("sandbox", ""))
+    data_was_missing = member.data_gone
+    # A task placed by hostname alone may have searched another machine of that name.
+    data_is_missing = found_no_data(status) and not found_by_name_only(member)
+    exited_member = evolve(member, tasks=(task,), sandbox=sandbox, data_gone=data_is_missing)
+    if data_is_missing:
+        context = record_data_not_found(context, member)
         leftover = evolve(leftover, launches=0)  # MAX_LAUNCHES must not end the search for it.
-        if not leftover.member.data_gone:
+        if not data_was_missing:
             # The data has just gone missing.  Keep looking for it for one retention period.
             until = model.unix_time(context.now) + model.settings.keep_for
             leftover = evolve(leftover, until=until)
     failure = status.explanation if leftover.launches >= MAX_LAUNCHES else leftover.failure
     context = update_leftover_view(context, leftover, report=None, ended_at=context.now)
-    return with_leftovers(context, evolve(leftover, member=member, failure=failure))
+    return with_leftovers(context, evolve(leftover, member=exited_member, failure=failure))
 
 
 def needs_task(model: Model, leftover: Leftover, now: float) -> bool:
@@ -133,31 +131,36 @@ def leftovers_need_offers(model: Model, now: float) -> bool:
 def _should_search_for(model: Model, leftover: Leftover, now: float) -> bool:
     """Return whether to request offers now, in order to find the machine of a former member.
 
-    An offer is the only sign that the machine has returned.  Offers are requested for a while after
-    a change, throughout a rebuild of the record, and otherwise in short periodic windows.
+    Its data needs a task there, or Mesos may delete it.  An offer is the only sign that the machine
+    has returned, so offers are requested after certain events, and in short periodic windows.
     """
     if not needs_task(model, leftover, now) or model.record.uninstalling:
         return False
     unix_now = model.unix_time(now)
-    # A change is a subscription, a task's exit, a retry falling due, or the member's leaving.
-    changed_at = max(model.mesos.subscribed_at, leftover_view_of(model, leftover).ended_at)
-    if leftover.member.data_gone:
-        changed_at = max(changed_at, data_search_of(model, leftover.member).due_at)
-    changed_recently = (
-        now < changed_at + OFFER_SEARCH_SECONDS or unix_now < leftover.since + OFFER_SEARCH_SECONDS
-    )
+    task_exited_at = leftover_view_of(model, leftover).ended_at
+    search_from = max(model.mesos.subscribed_at, task_exited_at)
+    if leftover.member.data_gone:  # the last task found no data, and another try was scheduled
+        search_from = max(search_from, data_search_of(model, leftover.member).due_at)
+    search_is_recent = now < search_from + OFFER_SEARCH_SECONDS
+    # `since` is saved in the record, so it is a Unix time, whereas `now` is monotonic.
+    left_recently = unix_now < leftover.since + OFFER_SEARCH_SECONDS
+    rebuilding_lost_record = is_half_rebuilt(model.record)  # the rebuild must read this data
     in_periodic_window = unix_now % SEARCH_PERIOD_SECONDS < SEARCH_WINDOW_SECONDS
-    return changed_recently or is_half_rebuilt(model.record) or in_periodic_window
+    return search_is_recent or left_recently or rebuilding_lost_record or in_periodic_window
 
 
 def launch_leftover_task(context: Context, leftover: Leftover) -> Context:
-    """Launch a task that keeps a former member's data, once its machine offers room for one."""
+    """Launch a task that keeps a former member's data, once its machine offers room for one.
+
+    Mesos deletes the sandboxes of exited tasks, and only a running executor can read the data.
+    """
     model = context.model
     if not needs_task(model, leftover, context.now):
         return context
     # Data of an unidentified cluster can wait, unless a lost record is being rebuilt from it.
-    is_unknown_data = not leftover.cluster_id and not is_half_rebuilt(model.record)
-    if is_unknown_data and not assess(model, context.now).serving:
+    rebuilding_lost_record = is_half_rebuilt(model.record)
+    can_wait = not leftover.cluster_id and not rebuilding_lost_record
+    if can_wait and not assess(model, context.now).serving:
         return context  # the members may need this capacity to restart
     free_offers = [
         held.offer
@@ -166,6 +169,7 @@ def launch_leftover_task(context: Context, leftover: Leftover) -> Context:
     ]
     offers = places.offers_of_members_machine(free_offers, leftover.member, model.record)
     if not offers or not _last_task_exited(model, leftover, offers):
+        # The last task may still run and hold the machine's resources, so ask the master about it.
         return _reconcile_task(context, leftover)
     leftover = mark_returned(model, leftover, context.now)
     settings = _task_settings(model, leftover)
@@ -248,6 +252,8 @@ def _task_settings(model: Model, leftover: Leftover) -> Settings:
     """
     settings = model.settings
     member = leftover.member
+    # The first task tries little memory and the member's last image.  In case either made it fail,
+    # later tasks get a member's full memory and the configured image.
     is_first_task = leftover.launches == 0
     memory = min(settings.memory, FIRST_TASK_MAX_MEMORY_MIB) if is_first_task else settings.memory
     return evolve(
@@ -255,8 +261,9 @@ def _task_settings(model: Model, leftover: Leftover) -> Settings:
         cpus=min(settings.cpus, MAX_CPUS),
         memory=memory,
         volumes=None,  # No new volume is created: the task uses the existing one, if any.
-        plain_metrics=False,
+        plain_metrics=False,  # The task needs no extra port for metrics without TLS.
         constraints=(),
+        # As for a restart without quorum, prefer the etcd version that the member last ran.
         artifacts=artifacts_without_quorum(model, member) or settings.artifacts,
         task_user=known_launch_config(model, member).get("user", settings.task_user),
         container_image=restart_image(model, member, leftover.launches),

@@ -123,6 +123,8 @@ def build_record(
     record = empty_record(model, inventory)
     data_by_member = possible_data_copies(model, inventory, record, now)
     if is_half_rebuilt(model.record):
+        # Earlier steps of this rebuild saved the data directories that they found as `leftovers`.
+        # Prefer those entries, which include the tasks that were launched to read the data.
         data_by_member |= {copy.name: copy for copy in model.record.leftovers}
     members = sorted(
         filter(None, _listed_members(inventory, listing, data_by_member, record)),
@@ -132,6 +134,7 @@ def build_record(
     if any(member.outside is not None for member in members):
         # External members show that a migration was in progress, but not in which direction.
         # Assume a move out of Mesos: it removes no member until the operator starts a replacement.
+        # Its start time is lost too, so use the time at which the scheduler's current phase began.
         move = Move(stage=MoveStage.OUT, began=model.unix_time(model.phase_since))
     record = evolve(
         record,
@@ -146,6 +149,7 @@ def build_record(
         return Wait(blocker)
     unlisted = (copy for name, copy in data_by_member.items() if record.member(name) is None)
     record = record.with_leftovers(*_leftovers_to_keep(model, inventory, unlisted, record))
+    # Where a member's TLS is optional, use it only if this scheduler has certificates.
     return with_usable_tls(record, model.settings)
 
 
@@ -155,9 +159,11 @@ def _listed_members(
     """Yield a member for each entry of etcd's list, or None if the entry is too incomplete.
 
     A member is built from its tasks' labels if possible, else from a copy of its data, else from
-    the entry alone.  `inventory` has the tasks that the Mesos master still lists.
+    the entry alone.  `inventory` has the tasks that the Mesos master still lists.  `copies` has the
+    sandboxes and volumes that may hold data, which a rebuild tracks like those of former members.
     """
     name_by_peer_url = {labels.peer_url: labels.member().name for _, labels in inventory.etcd_tasks}
+    # A member whose volume was not found is assumed to have one like the largest that was.
     volume_size = max((copy.member.volume for copy in copies.values()), default=0.0)
     for unique_name, entry in by_unique_name(listing.members).items():
         name = _name_of_entry(entry, name_by_peer_url)
@@ -167,6 +173,7 @@ def _listed_members(
         _, latest_labels = tasks[-1] if tasks else (None, None)
         has_matching_task = latest_labels is not None and latest_labels.peer_url in entry.peer_urls
         if not has_matching_task and _is_external(entry):
+            # Members outside Mesos may share a name, so `unique_name` adds a suffix if needed.
             yield _external_member_from_entry(unique_name, entry, record.generation)
         elif has_matching_task and not _has_reader_task(copies.get(name)):
             assert latest_labels is not None
@@ -174,6 +181,7 @@ def _listed_members(
                 entry, [task for task, _ in tasks], latest_labels, record.framework_id
             )
         elif name in copies:
+            # No etcd task matches, or a later task, launched only to read the data, now holds it.
             launched = None if latest_labels is None else latest_labels.member()
             yield _member_from_copy(entry, copies[name].member, launched, record)
         else:
@@ -294,7 +302,8 @@ def _member_without_task(entry: ListedMember, record: Record, volume_size: float
     """Build a member from etcd's `entry` alone, because Mesos lists no task or volume for it.
 
     The member gets a placeholder task, and is replaced unless its machine returns.  The result is
-    None if the entry has no usable address.
+    None if the entry has no usable address.  `volume_size` is the size of the volume that it is
+    assumed to have there, or 0 if members keep their data in sandboxes.
     """
     if not network_urls(entry.peer_urls):
         return None
@@ -310,10 +319,13 @@ def _member_without_task(entry: ListedMember, record: Record, volume_size: float
         attributes={},
     )
     member = member_from_volume(agent, entry.name, volume_size)
+    # Task IDs are "<member>-<number>".  A restart on the volume takes the next number, so skip
+    # those that forgotten tasks may have had.  Without a volume, assume the member's first task.
     task_id = placeholder_task(member, record).id if volume_size else f"{entry.name}-1"
     task = RecordedTask(
         id=task_id, purpose=Purpose.SERVER, agent_id=placeholder_agent_id, executor_id=task_id
     )
+    # Add the entry's ID, role and ports, just as for a member whose copy of the data was found.
     return _member_from_copy(entry, evolve(member, tasks=(task,)), launched=None, record=record)
 
 

@@ -21,7 +21,11 @@ from etcdmesos.protocol.orders import CopyReport
 
 
 def copy_reports(model: Model) -> dict[str, CopyReport]:
-    """Return the executors' reports on readable etcd data directories, by member name."""
+    """Return the executors' reports on readable etcd data directories, by member name.
+
+    While a lost record is rebuilt, `leftovers` has every data directory (copy) that was found.
+    `model.copies` has the report of each task that has read one.
+    """
     return {
         copy.name: report
         for copy in model.record.leftovers
@@ -33,32 +37,35 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
     """Return the member list in the newest data directory (copy), or why it cannot be used yet.
 
     An unread copy may be newer still.  So rebuilding the lost record waits for it until the reseed
-    timeout is over or, if the reseed policy demands proof, until the operator consents.
+    timeout is over.  If the reseed policy demands proof, the wait has no limit: the operator
+    consents to ending it by relaxing that policy.
     """
     newest = newest_copy(copy_reports(model))
-    missing = members_with_unread_data(model)
+    unread = members_with_unread_data(model)
     if newest is None:
-        return Wait(_no_member_list_reason(model, missing))
+        return Wait(_no_member_list_reason(model, unread))
     if backup := _backup_of_later_cluster(model, newest):
         return Wait(Reason(Code.COPIES_OUTDATED, backup=backup))
-    recovery_settings = effective_protections(model)
-    if recovery_settings.target and model.backups.catalogue is None:
-        # The list of backups has not been read, and may show a later cluster.
-        missing += ("the backup target",)
-    if missing and recovery_settings.proven_reseed:
-        return Wait(Reason(Code.UNREAD_COPIES_NEED_CONSENT, members=missing))
-    rebuild = model.operator_task
-    deadline = max(rebuild.members_read_at, model.mesos.subscribed_at) + reseed_timeout(model)
-    if missing and now < deadline:
-        return Wait(Reason(Code.READING_COPIES, members=missing, left=deadline - now), deadline)
+    protections = effective_protections(model)  # the backup and reseed settings in force
+    if protections.target and model.backups.catalogue is None:
+        # The unread backups may show a later cluster.  The message names them with the members.
+        unread += ("the backup target",)
+    if unread and protections.proven_reseed:
+        return Wait(Reason(Code.UNREAD_COPIES_NEED_CONSENT, members=unread))
+    last_copy_read_at = model.operator_task.members_read_at
+    deadline = max(last_copy_read_at, model.mesos.subscribed_at) + reseed_timeout(model)
+    if unread and now < deadline:
+        return Wait(Reason(Code.READING_COPIES, members=unread, left=deadline - now), deadline)
     return MemberList(cluster_id=newest.cluster_id, members=newest.members)
 
 
 def _no_member_list_reason(model: Model, unread: tuple[str, ...]) -> Reason:
     """Return why no data directory has given a member list: none is readable, or none read yet."""
-    if all(copy.member.data_gone or copy.failure for copy in model.record.leftovers):
+    directories = model.record.leftovers  # a rebuild saves every data directory that it finds here
+    if all(directory.member.data_gone or directory.failure for directory in directories):
+        # Nothing is left to rebuild from, just as if Mesos listed no tasks or volumes at all.
         return Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=model.settings.cluster_name)
-    # Suggest -restore-from=latest only if there is a backup to restore.
+    # Suggest -restore-from=latest only if there is a backup that was taken with a quorum.
     source = LATEST if newest_quorum_backup(model) else ""
     return Reason(Code.READING_COPIES, members=unread, source=source)
 
@@ -82,31 +89,38 @@ def members_with_unread_data(model: Model) -> tuple[str, ...]:
 def newest_copy(reports: Mapping[str, CopyReport]) -> CopyReport | None:
     """Return the report on the newest data directory of the latest cluster, or None.
 
-    Revisions cannot order clusters, because some restore tools do not raise them.  But member
-    numbers only grow, so the latest cluster has the highest one.  A reseeded cluster starts with
-    one old member, whose number may be low.  So it inherits the highest number of its predecessors,
-    and wins a tie with them.  Reports without a member list are never chosen.
+    Reports without a member list are never chosen.
     """
-
-    def cluster_order(report: CopyReport) -> tuple[int, int]:
-        predecessors = _predecessors(reports, report.cluster_id)
-        lineage = (
-            other
-            for other in reports.values()
-            if other.cluster_id in {report.cluster_id, *predecessors}
-        )
-        return max(map(_highest_member_number, lineage)), len(predecessors)
-
-    def copy_order(report: CopyReport) -> tuple[int, ...]:
-        # Membership changes do not raise the revision.  At equal revisions, prefer the list after
-        # an addition (a higher number), a removal (fewer members), or a promotion (more voters).
-        voters = sum(not entry.learner for entry in report.members)
-        return report.revision, _highest_member_number(report), -len(report.members), voters
-
     with_list = (report for report in reports.values() if report.members)
     return max(
-        with_list, key=lambda report: (cluster_order(report), copy_order(report)), default=None
+        with_list,
+        key=lambda report: (_cluster_order(reports, report.cluster_id), _copy_order(report)),
+        default=None,
     )
+
+
+def _cluster_order(reports: Mapping[str, CopyReport], cluster_id: str) -> tuple[int, int]:
+    """Return a sort key that is higher for a later cluster.
+
+    Revisions cannot order clusters, because some restore tools do not raise them.  But the number
+    in a member's name, "etcd-N", grows with each new member.
+    """
+    # A reseeded cluster starts with one old member, whose number may be low.  So also count the
+    # members of the clusters that it was reseeded from.
+    predecessors = _predecessors(reports, cluster_id)
+    lineage = (
+        report for report in reports.values() if report.cluster_id in {cluster_id, *predecessors}
+    )
+    highest_number = max(map(_highest_member_number, lineage))
+    return highest_number, len(predecessors)  # at equal numbers, the reseeded cluster is later
+
+
+def _copy_order(report: CopyReport) -> tuple[int, ...]:
+    """Return a sort key that is higher for a newer data directory of the same cluster."""
+    # Membership changes do not raise the revision.  At equal revisions, prefer the list after an
+    # addition (a higher N in "etcd-N"), a removal (fewer members), or a promotion (more voters).
+    voters = sum(not entry.learner for entry in report.members)
+    return report.revision, _highest_member_number(report), -len(report.members), voters
 
 
 def _predecessors(reports: Mapping[str, CopyReport], cluster_id: str) -> set[str]:
@@ -134,7 +148,8 @@ def _predecessors(reports: Mapping[str, CopyReport], cluster_id: str) -> set[str
 def _backup_of_later_cluster(model: Model, copy: CopyReport) -> str:
     """Return the name of a backup that proves the data directory `copy` outdated, or "".
 
-    Such a backup is of a later cluster than the one that wrote this data.
+    Each reseed or restore starts a new cluster.  The newest backup is such proof if its cluster
+    came after the one that wrote this data.
     """
     backups = backup_index(model)
     # Consider only backups that were taken with a quorum, and not from a lone survivor.
@@ -142,11 +157,11 @@ def _backup_of_later_cluster(model: Model, copy: CopyReport) -> str:
     same_or_earlier = {copy.cluster_id, *_predecessors(copy_reports(model), copy.cluster_id)}
     if newest is None or newest.cluster_id in same_or_earlier:
         return ""
-    leftover = model.record.leftover_of_task(copy.task_id)
-    if leftover is not None and newest.generation <= leftover.generation:
-        return ""  # the member was launched after that cluster began
-    # The newest backup is of another cluster.  That cluster came later if the copy's cluster has
-    # only older backups, or if the backup's revision is above the copy's.
+    copy_in_record = model.record.leftover_of_task(copy.task_id)
+    if copy_in_record is not None and newest.generation <= copy_in_record.generation:
+        return ""  # a later cluster would have a higher generation
+    # Nothing rules out that the backup's cluster came later, so look for evidence that it did.  Any
+    # backup of the copy's cluster is evidence, because the newest one is another cluster's.
     has_older_backups = bool(backups.backups_of_cluster(copy.cluster_id))
     return newest.name if has_older_backups or newest.revision > copy.revision else ""
 

@@ -69,14 +69,17 @@ def _rebuild_from(context: Context, inventory: MesosInventory, *, reading_copies
     If no quorum confirms that list, it is read from the members' disks (the copies).
     """
     if reading_copies:
+        # First save what has been learned.  Backups matter because they can prove a copy outdated.
         context = save_backup_notes(context)
         context = save_found_copies(context, inventory)
-        context = reset_timeout_on_progress(context)
+        context = reset_timeout_on_progress(context)  # the limit on waiting for unread copies
     record_or_wait = _new_record(context.model, inventory, context.now)
     if isinstance(record_or_wait, Record):
         return _switch_to_record(context, record_or_wait)
+    # The record is not ready, so ask for what is still missing.
     if reading_copies:
-        context = plan_catalogue_read(read_copies(context))
+        context = read_copies(context)
+        context = plan_catalogue_read(context)  # the list of backups
     elif _no_quorum_confirms(context.model, inventory, record_or_wait.reason):
         context = _begin_reading_copies(context, inventory)
     context = _ask_for_member_list(context, inventory)
@@ -99,11 +102,14 @@ def _stop_using_stale_record(context: Context) -> Context:
     """Stop using a record that is empty or outdated, if the operator has allowed a rebuild."""
     model = context.model
     allowed = model.settings.run_mode is RunMode.REBUILD and model.may_change_record
-    if not allowed or is_half_rebuilt(model.record):
+    has_rebuild_progress = is_half_rebuilt(model.record)  # such a record must stay in use
+    if not allowed or has_rebuild_progress:
         return context
     not_loaded = StoreLink(loaded=False, rebuilding=True)  # nothing is saved in this state
-    if model.store.rebuilding:
-        # The step that loads an empty record must still save it, to note that a cluster existed.
+    record_is_empty = model.store.rebuilding  # set when a record without a cluster is loaded
+    if record_is_empty:
+        # Loading has marked the record as belonging to an existing cluster.  Let that step save the
+        # mark, which keeps a later scheduler from bootstrapping an empty cluster.
         just_loaded = isinstance(context.event, RecordLoaded)
         return context if just_loaded else context.update(store=not_loaded)
     if not newer_than_record(model):

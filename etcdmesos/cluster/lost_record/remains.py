@@ -75,9 +75,9 @@ def find_mesos_inventory(model: Model) -> MesosInventory | Reason:
     if is_half_rebuilt(model.record):
         return own_inventory  # The rebuild has already chosen its framework.
     candidates = _likeliest_inventories(model, own_inventory)
-    # A new master waits ten minutes for agents that have returned with other IDs.  The disks of a
-    # stopped cluster can be read meanwhile, because their member lists show which ones are missing.
-    if state.outstanding_agents and (not candidates or candidates[0].running_tasks):
+    # A new master's lists are incomplete until its agents have registered again.  A stopped cluster
+    # need not wait for that, because the member lists on its disks show which members are missing.
+    if state.outstanding_agents and not _is_stopped_cluster(candidates):
         return Reason(Code.WAITING_FOR_AGENTS, count=state.outstanding_agents)
     if len(candidates) > 1:
         ids = tuple(sorted(inventory.framework.id for inventory in candidates))
@@ -85,6 +85,12 @@ def find_mesos_inventory(model: Model) -> MesosInventory | Reason:
     if not candidates:
         return Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=cluster_name)
     return candidates[0]
+
+
+def _is_stopped_cluster(candidates: list[MesosInventory]) -> bool:
+    """Return whether frameworks that may own the cluster were found, and none of them runs etcd."""
+    # Either all candidates have running tasks or none has, so the first one decides.
+    return bool(candidates) and not candidates[0].running_tasks
 
 
 def _likeliest_inventories(model: Model, own_inventory: MesosInventory) -> list[MesosInventory]:
@@ -168,11 +174,12 @@ def possible_data_copies(
     """Return an entry for each sandbox or volume that may have a member's data, by member name.
 
     `inventory` has the tasks and the unused volumes that the Mesos master lists.  Each entry is a
-    leftover (the kept data of a former member), so that it is read before etcd starts on it.
+    `Leftover`, as for a former member, because a leftover's task only reads the data.  A member's
+    task would start etcd on it.
     """
     members = _members_from_latest_tasks(inventory)
     destroyed = _names_with_destroyed_volume(model, inventory, members)
-    for volume in inventory.volumes:
+    for volume in inventory.volumes:  # each is a `Member` of which only the volume is known
         member = members.get(volume.name)
         if member is None:  # The master has forgotten its tasks.
             member = evolve(volume, tasks=(placeholder_task(volume, record),))

@@ -66,8 +66,9 @@ def plan_bootstrap(context: Context) -> Context:
     if reason:
         return _abandon_once_certain(context, reason, deadline)
     all_exited_unobserved = all(_exited_unobserved(context.model, member) for member in members)
-    outcome_is_known = all_exited_unobserved and _quorum_may_have_served(context.model)
-    if context.now < deadline and not outcome_is_known:
+    # If all members died unseen, as in a power cut, none is left to report whether they served.
+    waiting_is_futile = all_exited_unobserved and _quorum_may_have_served(context.model)
+    if context.now < deadline and not waiting_is_futile:
         return context.wake_by(deadline)
     if _has_quorum_left(context.model):
         return context
@@ -318,16 +319,18 @@ def _may_have_served_unobserved(model: Model, member: Member) -> bool:
     """Return whether `member` may have served clients without this scheduler seeing it."""
     # A status without a UUID comes from the master, which does not know what etcd has done.
     master_states = {status.state for status in statuses(model, member) if not status.uuid}
+    out_of_contact = not master_states.isdisjoint(MAY_RUN)
     has_started = member.step is not Step.LAUNCHING
     if has_started:
-        may_have_kept_running = not master_states.isdisjoint({*MAY_RUN, TaskState.GONE})
-        return may_have_kept_running or _exited_unobserved(model, member)
+        # The task certainly ran, so it may have served before Mesos lost or forgot it.
+        forgotten = TaskState.GONE in master_states
+        return out_of_contact or forgotten or _exited_unobserved(model, member)
     if _exited_unobserved(model, member) and _may_have_left_data(model, member):
-        # A record that was rolled back does not show that the member started.  Only its disk can.
-        return True
-    # An earlier scheduler may have died before it saved the start.  But if the agent is reachable
-    # and does not know the task, the task was never launched.
-    return model.start_attempt_inherited and not master_states.isdisjoint(MAY_RUN)
+        return True  # The record may be an old copy, from before the member started.
+    # An earlier scheduler may have died before it saved the start.  GONE does not count here,
+    # because a task that was never launched gets that state too.
+    begun_by_earlier_scheduler = model.start_attempt_inherited
+    return begun_by_earlier_scheduler and out_of_contact
 
 
 def _exited_unobserved(model: Model, member: Member) -> bool:
@@ -345,15 +348,14 @@ def _exited_unobserved(model: Model, member: Member) -> bool:
 
 
 def _may_have_left_data(model: Model, member: Member) -> bool:
-    """Return whether the exited `member` may have data, although the record never saw it start.
-
-    It may if Mesos has forgotten tasks that did start, if it has a volume, or if its executor ran.
-    """
+    """Return whether the exited `member` may have data, although the record never saw it start."""
     if _started_task_is_gone(model):
-        return True
+        return True  # Mesos forgot some member's task that ran, so it may have forgotten this one.
     task_statuses = tuple(statuses(model, member))
     if any(s.state is TaskState.GONE for s in task_statuses):
-        return _volume_exists(model, member)  # A launch that was lost is also reported as gone.
+        # Mesos may never have received the launch.  Only a volume on an agent shows that it did.
+        return _volume_exists(model, member)
+    # Mesos received the launch, so assume that it created the volume that the record names.
     executor_ran = any(s.reason == "REASON_EXECUTOR_TERMINATED" for s in task_statuses)
     return bool(member.volume) or executor_ran
 

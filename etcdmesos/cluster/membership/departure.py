@@ -58,8 +58,8 @@ def max_members(record: Record) -> int:
 
     While the cluster moves out of Mesos, the additional member is an external one.
     """
-    # `outside` is set for an external member, which runs outside Mesos.  A member that leaves
-    # because the whole cluster moves out of Mesos needs no replacement on Mesos.
+    # `outside` is set for an external member, which runs outside Mesos.  A new member on Mesos
+    # replaces one that leaves individually, and each external one during a move into Mesos.
     replacing = any(m.leaves_individually or m.outside is not None for m in leaving_voters(record))
     external_joining = any(m.outside is not None and m.role is Role.LEARNER for m in record.members)
     extra_members = 1 if replacing or external_joining else 0

@@ -25,22 +25,23 @@ _CHECKED_BY_EXECUTORS = (Code.ETCD_V2_KEYS, Code.ETCD_LOG_OLD, Code.ETCD_LOG_UNK
 def plan_log_checks(context: Context) -> Context:
     """Ask the executors, before an upgrade, whether the new etcd can read their members' data.
 
-    Each is asked every `check_log_again` seconds until it confirms.  For 3.7, asking waits until no
-    etcd older than 3.6 runs, because such an etcd could still write old raft log entries.
+    Each is asked every `check_log_again` seconds until it confirms.  etcd 3.6 rejects keys in the
+    v2 store, so older members are checked for those.  3.7 rejects v2 requests in the raft log.
     """
     model = context.model
-    configured = model
+    with_new_etcd = model  # differs from `model` at most in its settings
     if model.flag_settings is not None:
         # A rollout is being undone, so `settings` are the earlier ones.  The new etcd is the one in
         # `flag_settings`, which come from the command line.
-        configured = with_fields(model, {"settings": model.flag_settings})
-    blocker = version_blocker(configured)
+        with_new_etcd = with_fields(model, {"settings": model.flag_settings})
+    blocker = version_blocker(with_new_etcd)
     if blocker is None or blocker.code not in _CHECKED_BY_EXECUTORS:
+        # Other blockers come first: a member that is too old could write v2 requests after a check.
         return context
     versions = running_versions(model)
     check_at = {}
     for member in reachable_members(model):
-        if raft_log_blocker(configured, member, versions.get(member.name)) is None:
+        if raft_log_blocker(with_new_etcd, member, versions.get(member.name)) is None:
             continue
         task_id = member.tasks[-1].id
         check_at[task_id] = model.check_raft_log_at.get(task_id, 0.0)  # a new task is due at once

@@ -96,18 +96,20 @@ def plan_maintenance(context: Context) -> Context:
     model = context.model
     view = context.model.maintenance
     unix_time = model.unix_time(context.now)
-    # ACLs may hide the schedule, and Mesos takes a while to resend inverse offers.  Until then, a
-    # machine without a known maintenance window may still have one.
-    schedule_is_reliable = (
+    # ACLs may hide the schedule, so some windows are known only from inverse offers.  Those become
+    # void when they are rescinded or the subscription ends, and Mesos takes a while to resend them.
+    all_windows_known = (
         view.schedule_read_at >= view.inverse_offers_voided_at + INVERSE_OFFER_DELAY_SECONDS
     )
     for member in model.record.members:
         windows = tuple(_maintenance_windows(model, member))
         runs_on_mesos = member.outside is None
         if runs_on_mesos and any(maintenance_is_near(model, w, unix_time) for w in windows):
-            if not member.leaves_individually:
+            already_marked_for_replacement = member.leaves_individually
+            if not already_marked_for_replacement:
                 context = context.update_member(evolve(member, leaving=BY_MAINTENANCE))
-        elif member.leaving == BY_MAINTENANCE and (windows or schedule_is_reliable):
+        elif member.leaving == BY_MAINTENANCE and (windows or all_windows_known):
+            # The machine's windows are no longer near, or it certainly has none.
             context = context.update_member(evolve(member, leaving=""))
     return _accept_vacated_inverse_offers(context)
 

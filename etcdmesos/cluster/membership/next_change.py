@@ -79,10 +79,11 @@ def _next_addition(model: Model, state: Assessment, now: float) -> NextChange:
         why, until = describe_restart_wait(model, awaited, now)
         return Blocked(why=why, until=until)
     if (invitation := _external_member_to_add(model, state)) is not None:
-        return invitation
-    below_limit = len(model.record.members) < max_members(model.record)
-    if not below_limit or learner(model.record) is not None:
-        return None
+        return invitation  # to add a member that the operator will start outside Mesos
+    lacks_member = len(model.record.members) < max_members(model.record)
+    if not lacks_member or learner(model.record) is not None:
+        return None  # The cluster is complete, or a new member is already joining.
+    # A learner is needed but was refused above, for example because another member does not serve.
     return Blocked(why=_missing_member_reason(model, state))
 
 
@@ -121,12 +122,15 @@ def membership_change_blocker(model: Model, now: float) -> Reason | None:
     if leader_ended(model, state.leader):
         return Reason(Code.WAITING_FOR_NEW_LEADER)
     change = next_change(model, state, now)
-    # A `Placement` is a place for a new member.  A planned `Repair` removes a healthy member.
-    if isinstance(change, Placement):
+    if isinstance(change, Placement):  # a place for a new member
         return Reason(Code.ADDING_MEMBER_SOON)
     if isinstance(change, Repair) and change.planned:
+        # This removes a healthy member, which first waits for its clients to move to the others.
         return drain_blocker(model, now)
-    return change.why if isinstance(change, Blocked) else removal_backup_blocker(model, now)
+    if isinstance(change, Blocked):
+        return change.why
+    # The only other wait is for a backup before a member's removal.  Without one, this is None.
+    return removal_backup_blocker(model, now)
 
 
 def _place_new_learner(model: Model, now: float) -> Placement | Blocked:

@@ -148,21 +148,29 @@ def _plan_membership_step(context: Context, state: Assessment) -> Context:
 
 
 def _start_next_change(context: Context, state: Assessment) -> Context:
-    """Prepare and start the membership change that is due, or else a planned restart."""
+    """Prepare and start the membership change that is due, or else a planned restart.
+
+    A `Repair` removes or promotes a member.  A `Placement` adds one on Mesos, and an `Invitation`
+    one outside Mesos.  Each preparation below may postpone the change to a later step.
+    """
     model = context.model
     upcoming = next_change(model, state, context.now)
-    if isinstance(upcoming, Repair):  # a removal or promotion
+    if isinstance(upcoming, Repair):
+        # Move the leadership and the clients away from a member that is to be removed.
         context, must_wait = _wait_for_handover(context, upcoming, state)
         if must_wait:
             return context
+
+    # Take a backup before discarding the data of a voter that may still run.
     if isinstance(upcoming, Repair) and _removes_possibly_live_voter(model, upcoming):
         assert upcoming.member is not None
         context, must_wait = wait_for_backup(context, upcoming.member, state)
         if must_wait:
             return context
     elif model.record.rollout is None:
-        # Neither this change nor a rollout needs a backup first, so stop waiting for one.
+        # This change needs no backup.  Clear the wait for one, unless a rollout may be using it.
         context = reset_backup_wait(context)
+
     if isinstance(upcoming, Placement | Invitation):
         # A new member copies the leader's data, so first check that the members' data is equal.
         context, must_wait = compare_before_adding(context)
@@ -237,14 +245,15 @@ def _removes_possibly_live_voter(model: Model, repair: Repair) -> bool:
 def _list_may_be_shorter(model: Model, state: Assessment, now: float) -> bool:
     """Return whether etcd's member list may have fewer voters than the record.
 
-    That happens when the answer to a removal is lost.  The sign is that etcd still commits writes,
-    although so many of the record's voters are dead or silent that the rest are no quorum.
+    That happens when the answer to a removal is lost.  The caller has found that no quorum of the
+    record's voters serves.  If the others are down and etcd still commits, its quorum is smaller.
     """
-    other_voters = [m for m in voters(model.record) if m.name not in state.agreeing]
+    serving_voters = state.agreeing  # they agree on the leader and the term
+    other_voters = [m for m in voters(model.record) if m.name not in serving_voters]
     others_are_down = all(
         model.has_exited(m) or seconds_silent(model, m, now) for m in other_voters
     )
-    return bool(state.agreeing) and others_are_down and progressing(model, now)
+    return bool(serving_voters) and others_are_down and progressing(model, now)
 
 
 def _forget_unlisted_members(
@@ -252,11 +261,12 @@ def _forget_unlisted_members(
 ) -> Context:
     """Remove from the record the members that etcd does not list, while no quorum seems to serve.
 
-    Such members still count towards the quorum that the scheduler expects.  The only request sent
-    to etcd is to complete a pending promotion, because no removal can start during another change.
+    Such members still count towards the quorum that the scheduler expects.  Only one membership
+    change runs at a time, so a pending `change` must be given up or completed first.
     """
     record = context.model.record
     if change is None:
+        # etcd already lacks the member, so this removal sends it no request.
         repair = unlisted_member_removal(record, listing)
         return context if repair is None else _start_repair(context, repair)
     if change.kind is ChangeKind.ADD:
@@ -267,6 +277,7 @@ def _forget_unlisted_members(
     if change.kind is ChangeKind.REMOVE and listing.by_id(change.id) is None:
         return continue_change(context, change, listing, state)  # etcd has applied the removal
     if change.kind is ChangeKind.PROMOTE and unlisted_member_removal(record, listing):
+        # The promotion holds up a removal, so ask etcd to complete it.
         return continue_change(context, change, listing, state)
     return context
 
