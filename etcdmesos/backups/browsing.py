@@ -102,51 +102,59 @@ def excerpts_for_period(repository: RepositoryView, origin: str, period: Period)
 
 def _listing_for(log: Log, period: Period) -> LogListing:
     """List the backups and segments that `period` needs, by revision or else by time."""
-    since = period.since
+    since = period.since  # None means the start of the log
     until = period.until or END
-    # A moment's `revision` or `time` is 0 if it was not given.
-    given_in_revisions = (since or until).revision
-    if given_in_revisions:
-        after_revision = since.revision - 1 if since else 0
-        return log.list_by_revision(after_revision, until.revision or math.inf)
-    # A moment with neither a revision nor a time means the end of the log.
-    start_time = -math.inf if since is None else (since.time or math.inf)
-    return log.list_by_time(start_time, max(start_time, until.time or math.inf))
+    # A bound has a revision or a time, and 0 for the other.  With neither, it means the log's end.
+    end_of_log = math.inf
+    first_bound = until if since is None else since
+    if first_bound.revision:
+        after_revision = 0 if since is None else since.revision - 1
+        return log.list_by_revision(after_revision, until.revision or end_of_log)
+    start_time = -math.inf if since is None else (since.time or end_of_log)
+    end_time = until.time or end_of_log
+    return log.list_by_time(start_time, max(start_time, end_time))
 
 
 def read_excerpt(
     excerpt: Excerpt, period: Period, *, is_oldest: bool
 ) -> Iterator[Revision | Gap | LogStart]:
-    """Yield the revisions that `excerpt` has in `period`, with the log's start and its gaps.
+    """Yield the revisions in `period`, with markers for the change log's start and its gaps.
 
-    `is_oldest` says whether this is the oldest excerpt.  A damaged segment is reported as a gap,
-    unless an overlapping segment has its revisions.  Raises TargetFailed and NoKey.
+    `excerpt` lists the log files (segments) of one etcd cluster, and `is_oldest` says that no
+    excerpt precedes it.  A damaged segment is reported as a gap, unless an overlapping segment has
+    its revisions.  Raises TargetFailed and NoKey.
     """
     if period.contains(excerpt.start.revision, excerpt.start.at):
         yield LogStart(mark=excerpt.start, is_oldest=is_oldest)
     read_up_to = excerpt.start
     damage = ""  # the first read error since the last progress, which explains the next gap
     for ref in sorted(excerpt.segments, key=lambda ref: extent_order(ref.extent)):
-        extent = ref.extent
-        start = LogPoint(revision=extent.after, at=extent.since)
-        end = LogPoint(revision=extent.last, at=extent.until)
-        has_unread_revisions = end.revision > max(start.revision, read_up_to.revision)
+        start, end = _segment_bounds(ref)
+        has_writes = end.revision > start.revision
+        makes_progress = end.revision > read_up_to.revision  # segments may overlap
         revisions: Iterator[Revision] = iter(())
-        if has_unread_revisions and _overlaps(period, start, end):
+        if has_writes and makes_progress and _overlaps(period, start, end):
             try:
                 revisions = iter(excerpt.log.read(ref).revisions)
             except BadSegment as error:
-                damage = damage or f"{segment_path(ref.folder, extent)} {error}"
+                damage = damage or f"{segment_path(ref.folder, ref.extent)} {error}"
                 continue
         yield from _gap_between(read_up_to, start, damage, period)
         for revision in revisions:
             unread = revision.number > read_up_to.revision
             if unread and period.contains(revision.number, revision.at):
                 yield revision
-        if end.revision > read_up_to.revision:
+        if makes_progress:
             damage = ""
         read_up_to = max(read_up_to, end)
     yield from _gap_between(read_up_to, excerpt.end, damage, period)
+
+
+def _segment_bounds(ref: SegmentRef) -> tuple[LogPoint, LogPoint]:
+    """Return the points at which a log segment starts (exclusive) and ends (inclusive)."""
+    start = LogPoint(revision=ref.extent.after, at=ref.extent.since)
+    end = LogPoint(revision=ref.extent.last, at=ref.extent.until)
+    return start, end
 
 
 def _gap_between(after: LogPoint, last: LogPoint, damage: str, period: Period) -> Iterator[Gap]:

@@ -84,18 +84,20 @@ def _make_candidate(repository: RepositoryView, origin: str) -> _Candidate:
 
 
 def _is_empty(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
-    """Return whether the cluster `candidate` never had a key: no restore, and no write.
+    """Return whether to rule out `candidate` for a restore, because it never had a key.
 
-    `candidates` are the clusters that may have the latest backup.  If all are empty, the one that
-    ran last does not count as empty, so that one remains.
+    It is one of `candidates`, the clusters that may have the latest backup.  If all are empty, the
+    one that ran last is kept.
     """
 
-    def may_have_keys(installation: _Candidate) -> bool:
-        was_restored = installation.branch is not None
-        return installation.has_own_writes or was_restored
+    def may_have_keys(cluster: _Candidate) -> bool:
+        began_with_restore = cluster.branch is not None
+        return cluster.has_own_writes or began_with_restore
 
-    best = max(candidates, key=lambda other: (may_have_keys(other), other.end.at))
-    return not may_have_keys(candidate) and candidate is not best
+    if any(may_have_keys(cluster) for cluster in candidates):
+        return not may_have_keys(candidate)
+    ran_last = max(candidates, key=lambda cluster: cluster.end.at)
+    return candidate is not ran_last
 
 
 def _is_unused_copy(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
@@ -119,16 +121,15 @@ def _was_replaced_by_restore(candidate: _Candidate, candidates: Sequence[_Candid
 
 
 def _took_over_from(successor: _Candidate, source: _Candidate) -> bool:
-    """Return whether the cluster `successor` was restored from `source`, and has replaced it.
-
-    The successor must have all of the data, or else have writes of its own and still be installed.
-    """
-    restore = successor.branch
+    """Return whether the cluster `successor` was restored from `source`, and has replaced it."""
+    restore = successor.branch  # the restore that it began with, if any
     if restore is None or not successor.was_restored_from(source):
         return False
     stopped_before_restore = source.end.at <= restore.at
     if _restored_everything(restore, source):
+        # A source that kept accepting writes was only copied, and may still be the one in use.
         return stopped_before_restore or source.closed_to_writes or source.uninstalled
+    # The successor lacks some data, so it counts only if it is clearly in use instead.
     return stopped_before_restore and successor.has_own_writes and not successor.uninstalled
 
 

@@ -209,9 +209,15 @@ class Log:
         return [ref for ref in segments if ref.extent.last == revision]
 
     def is_closed_at(self, revision: int) -> bool:
-        """Return whether the stored log says that writes were stopped for a move at `revision`."""
-        stored = [extent for extent, folder in self.segments_ending_at(revision) if folder]
-        return bool(stored) and max(stored, key=lambda extent: extent.until).closed
+        """Return whether the stored log says that the cluster was closed to writes at `revision`.
+
+        A cluster is closed before it moves to another data centre.  It can be reopened at the same
+        revision, so the newest segment decides.
+        """
+        # A segment without a folder is only in memory.
+        stored = [ref.extent for ref in self.segments_ending_at(revision) if ref.folder]
+        newest = max(stored, key=lambda extent: extent.until, default=None)
+        return newest is not None and newest.closed
 
     def gap_error(self, after: int, until: int, fault: str = "is missing") -> LogBroken:
         """Return the error for the missing segments between the revisions `after` and `until`.
@@ -286,22 +292,21 @@ class Log:
     def _late_ttls(self, segment: Segment, segments: list[SegmentRef]) -> Iterator[Ttl]:
         """Yield the lease TTLs that `segment` lacks, from the later ones among `segments`.
 
-        A revision may be stored before etcd has reported the TTLs of its leases.  The search
-        includes segments after the moment to restore, and stops once no such TTL is outstanding.
+        A revision may be stored before etcd has reported the TTLs of its leases.  They then go into
+        the header of a later segment.  A header is a Segment without its revisions.
         """
-        extent = segment.extent
+        own_revisions = range(segment.extent.after + 1, segment.extent.last + 1)
+        end = LogPoint(revision=segment.extent.last, at=segment.extent.until)
 
         def ttls_outstanding_after(stored: Segment) -> bool:
             oldest_revision_without_ttl = stored.awaits_ttls  # 0 if there is none
-            return 0 < oldest_revision_without_ttl <= extent.last
+            return 0 < oldest_revision_without_ttl <= end.revision
 
         if not ttls_outstanding_after(segment):
             return
-        later = (ref for ref in segments if _end_point(ref) > (extent.last, extent.until))
+        later = (ref for ref in segments if _end_point(ref) > end)
         for header in self._headers_of(sorted(later, key=_end_point)):
-            yield from (
-                ttl for ttl in header.late_ttls if extent.after < ttl.revision <= extent.last
-            )
+            yield from (ttl for ttl in header.late_ttls if ttl.revision in own_revisions)
             if not ttls_outstanding_after(header):
                 return
 
@@ -349,6 +354,7 @@ class Log:
         backups, segments = self.list_by_time(at, at)
         if not any(window.since <= at <= window.until for window in _windows(backups, segments)):
             return None
+        # A segment covers the times from `since` to `until`, and ends at the revision `last`.
         started = [ref for ref in segments if ref.extent.since <= at]
         # Begin with the segments that had ended by `at`, and then look into those that span it.
         ends = (_end_point(ref) for ref in started if ref.extent.until <= at)
@@ -356,16 +362,25 @@ class Log:
         spanning = [
             ref for ref in started if ref.extent.until > at and ref.extent.last >= point.revision
         ]
+        return self._advance_to_time(point, spanning, at)
+
+    def _advance_to_time(self, point: LogPoint, spanning: list[SegmentRef], at: float) -> LogPoint:
+        """Advance `point` to the revision at the Unix time `at`, using the segments that span `at`.
+
+        Raises LogBroken if all of them are damaged.
+        """
+        # A segment has the revisions above `after`, up to `last`.  An empty one need not be read.
         with_writes = (ref for ref in spanning if ref.extent.after < ref.extent.last)
+        empty = (ref for ref in spanning if ref.extent.after == ref.extent.last)
         intact = list(self._read_intact(with_writes))
         for segment in intact:
             point = max(point, _point_in_segment(segment, at))
-        for extent, _ in spanning:
-            if extent.after == extent.last:  # an empty segment: nothing was written
-                point = max(point, LogPoint(extent.last, at))
+        for ref in empty:
+            point = max(point, LogPoint(ref.extent.last, at))
         if spanning and not intact and point.at < at:
-            # All segments that cover the moment are damaged, so this raises LogBroken.
-            self._read_first_intact(spanning, min(spanning).extent.after)
+            # `_read_intact` hid the errors, so read again to raise one that names the damaged file.
+            last_good_revision = min(ref.extent.after for ref in spanning)
+            self._read_first_intact(spanning, last_good_revision)
         return point
 
     def is_ambiguous(self, at: float, point: LogPoint) -> bool:
@@ -416,16 +431,21 @@ class Log:
     def _segments_near(self, point: LogPoint) -> list[SegmentRef]:
         """Return the segments around both the time and the revision of `point`.
 
-        The revision is not enough, because an idle cluster has the same one in many folders.
+        Each backup has a folder of segments, and a lookup by revision lists only a few folders.  An
+        idle cluster has many backups at one revision, so only the time finds the right folder.
         """
         by_time = self.list_by_time(point.at, point.at).segments if point.at else []
         return by_time + self.list_by_revision(point.revision, point.revision).segments
 
     def _final_headers(self, segments: Iterable[SegmentRef]) -> Iterator[Segment]:
-        """Return the headers of the `segments` without a successor, to check for clock jumps."""
-        folders = dict(segments)
-        final = sorted(times.extents_without_successor(folders))
-        return self._headers_of(SegmentRef(extent, folders[extent]) for extent in final)
+        """Return the headers of the log `segments` that no other segment continues.
+
+        A header reports any jump of the system clock that is still in effect.  So these last
+        headers have the jumps that are not known to have been undone.
+        """
+        by_range = {ref.extent: ref for ref in segments}  # by range of revisions and times
+        final_ranges = sorted(times.extents_without_successor(by_range))
+        return self._headers_of(by_range[final_range] for final_range in final_ranges)
 
 
 def _point_in_segment(segment: Segment, at: float) -> LogPoint:

@@ -125,24 +125,26 @@ class LogFolders:
 def _folders_by_backup(backups: Sequence[Manifest], orphans: Iterable[str]) -> list[list[str]]:
     """Return the log folders of each backup: its own, and the orphans that follow it.
 
-    An orphan is a folder whose backup is missing or damaged.  Of the orphans before the first
-    backup, only the last few are kept, because a store may have archived thousands of backups.
+    `backups` and the result are in order of revision.  An orphan is a folder whose backup is
+    missing or damaged.  The first backup also gets the last few orphans before it.
     """
     # A backup that was taken without quorum has no folder of its own.
     folders = [[] if backup.survivor else [backup.name] for backup in backups]
     if not folders:
         folders = [[]]  # the orphans need a list even without a backup
-    by_sequence = sorted(
-        (backup_name_order(backup.name), index) for index, backup in enumerate(backups)
-    )
-    name_orders = [name_order for name_order, _ in by_sequence]
+    # An orphan's revision is unknown, so find the backup before it by name.
+    names = [backup_name_order(backup.name) for backup in backups]
+    indexes_by_name = sorted(range(len(backups)), key=lambda index: names[index])
+    sorted_names = sorted(names)
     before_first: list[str] = []
     for orphan in sorted(orphans, key=backup_name_order):
-        earlier_count = bisect_left(name_orders, backup_name_order(orphan))
+        earlier_count = bisect_left(sorted_names, backup_name_order(orphan))
         if earlier_count:
-            _, previous_backup_index = by_sequence[earlier_count - 1]
+            previous_backup_index = indexes_by_name[earlier_count - 1]
             folders[previous_backup_index].append(orphan)
         else:
             before_first.append(orphan)
+    # A store may have archived thousands of older backups, so look back only as far as a search
+    # through empty folders would.
     folders[0] += before_first[-MAX_EMPTY_FOLDERS:]
     return folders

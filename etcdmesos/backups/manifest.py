@@ -292,6 +292,8 @@ def newest_first(backups: Iterable[Manifest]) -> tuple[Manifest, ...]:
             of_former_members.append(manifest)
         else:
             by_framework.setdefault(origin_in(manifest.name), []).append(manifest)
+    # A backup without writes since a reseed sorts with the preceding generation in the given set,
+    # whose data it has.  The empty set turns that off for former members.
     no_generations: set[int] = set()
     of_former_members.sort(key=partial(_data_order, no_generations), reverse=True)
     for group in by_framework.values():

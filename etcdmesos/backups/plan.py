@@ -123,11 +123,14 @@ def _candidate_origins(repository: RepositoryView, request: Request) -> list[str
     A framework gets a new ID each time it is installed, so one framework name can have several.
     Raises NoSuchBackup if the eligible backups belong to frameworks with different names.
     """
-    if request.origin:
-        return [request.origin]  # a framework that has a cluster uses only its own backups
+    requester_origin = request.origin  # set if the requesting framework already has a cluster
+    if requester_origin:
+        return [requester_origin]  # it uses only its own backups
+    # A timeline is one etcd cluster's series of backups.  An owner is a framework's name.
     framework_name = request.owner
     timelines = repository.timelines
     has_own_backups = any(timeline.owner == framework_name for timeline in timelines)
+    # `any_owner` is set if the operator named this folder of backups explicitly.
     may_use_other_frameworks = request.any_owner and not has_own_backups
     if not may_use_other_frameworks:
         timelines = tuple(
@@ -155,14 +158,15 @@ def _backup_by_name(repository: RepositoryView, name: str) -> Manifest:
 
 
 def _newest_backup(repository: RepositoryView, request: Request, with_log: bool) -> Manifest:
-    """Return the backup that `latest` means.  Raises NoSuchBackup if there is none.
+    """Return the newest backup that is not in `request.refused`, or raise NoSuchBackup.
 
-    Raises DamagedBackup if that backup failed its drill, or if a damaged one may be newer.
-    Skipping it silently would lose writes, so the request must list it in `refused`.
+    Raises DamagedBackup if that backup failed its trial restore (drill), or if a damaged one may be
+    newer.  Skipping either would lose writes, so the request must refuse it explicitly.
     """
-    origin = latest_origin(repository, request)
+    origin = latest_origin(repository, request)  # the hash of the framework ID to restore
     base = _newest_backup_of_origin(repository, request, origin, with_log)
-    if base is None and not request.origin:
+    limited_to_own_id = bool(request.origin)
+    if base is None and not limited_to_own_id:
         # Fall back on the earlier framework IDs that this one was restored from.
         for timeline in repository.lineage(origin):
             base = _newest_backup_of_origin(repository, request, timeline.origin, with_log)
@@ -180,13 +184,19 @@ def _newest_backup(repository: RepositoryView, request: Request, with_log: bool)
 
 
 def _own_broken_backups(repository: RepositoryView, request: Request, origin: str) -> list[str]:
-    """Name the damaged backups that `latest` may mean.  `origin` is its framework ID's hash."""
+    """Name the damaged backups that may belong to the cluster that is to be restored.
+
+    `origin` is the hash of the framework ID that was chosen for the restore.
+    """
     broken = sorted(repository.catalogue.broken, reverse=True)
-    if request.origin:
+    limited_to_own_id = bool(request.origin)
+    if limited_to_own_id:
         return [name for name in broken if origin_in(name) == origin]
-    # A framework ID without a readable manifest may be the one that `latest` should mean.
-    other_origins = {timeline.origin for timeline in repository.timelines} - {origin}
-    return [name for name in broken if origin_in(name) not in other_origins]
+    # A framework ID without any readable backup could not be chosen, but may have newer data.
+    readable_origins = {timeline.origin for timeline in repository.timelines}
+    unreadable_origins = {origin_in(name) for name in broken} - readable_origins
+    possible_origins = {origin, *unreadable_origins}
+    return [name for name in broken if origin_in(name) in possible_origins]
 
 
 def _newest_backup_of_origin(
@@ -225,15 +235,16 @@ def _usable_backups(timeline: Timeline, request: Request, with_log: bool) -> lis
 def _with_log_end_revision(
     repository: RepositoryView, timeline: Timeline, backup: Manifest
 ) -> Manifest:
-    """Return a manifest to sort in place of `backup`, so that its change log counts too.
+    """Return a manifest for `newest_first` to rank in place of `backup`, counting its change log.
 
-    A backup from before a new cluster's first write sorts as old data.  If its log has writes,
-    return a copy with the log's last revision.  Otherwise return `backup` itself.
+    A backup from before a new cluster's first write ranks only as high as the data that the cluster
+    began with.  If its log has writes, return a copy with the log's last revision.
     """
     if not precedes_first_write(backup):
         return backup
     last_logged_revision = repository.log(timeline).last_revision_to_replay(backup.revision)
     if last_logged_revision > backup.revision:
+        # A nonzero `unchanged_from` would still say that nothing was written since the reseed.
         return evolve(backup, revision=last_logged_revision, unchanged_from=0)
     return backup
 
@@ -306,9 +317,11 @@ class _SearchScope(NamedTuple):
 def _plan_to_moment(repository: RepositoryView, request: Request, moment: Moment) -> Plan:
     """Plan a restore to a time or revision.
 
-    Raises LogBroken if a lost segment prevents that.  Otherwise, if no timeline has the moment,
+    Raises LogBroken if a lost segment prevents that.  Otherwise, if no change log has the moment,
     raises NoSuchBackup with the periods and backups that could be restored instead.
     """
+    # Choose where to search.  An origin is the hash of a framework ID.  A scope has the change log
+    # and the usable backups of one etcd cluster (a timeline).
     if request.source.name:
         base = _backup_by_name(repository, request.source.name)
         origins = [origin_in(base.name)]
@@ -321,8 +334,8 @@ def _plan_to_moment(repository: RepositoryView, request: Request, moment: Moment
     if plan is not None:
         return plan
     if len(origins) > 1:
-        # `latest` may mean several framework IDs, and their common history lacks the moment.  Any
-        # ID of this framework name may have it, so suggest a backup of each.
+        # Only the past that these framework IDs share was searched.  Any ID of this framework name
+        # may have the moment, so suggest a backup of each.
         origins_of_framework = (
             timeline.origin
             for timeline in repository.timelines
@@ -354,22 +367,23 @@ def _other_timelines_advice(
 def _scopes_of_common_history(
     repository: RepositoryView, origins: list[str], unusable: set[str]
 ) -> list[_SearchScope]:
-    """Return the timelines to search for a moment, newest first, each with its usable backups.
+    """Return the change logs and backups of the past that some framework IDs share, newest first.
 
-    `origins` are the hashes of the framework IDs that `latest` may mean.  Only their common history
-    is searched, because there the choice of ID makes no difference.  For example, if B was restored
-    from A at noon, that is A's history until noon.  Backups named in `unusable` are left out.
+    `origins` are the hashes of those IDs.  For example, if B was restored from A at noon, they
+    share A's history until noon, and a restore to that period is the same for both.  Backups named
+    in `unusable` are left out.
     """
     if not origins:
         return []
-    # A lineage maps each timeline that a cluster descends from to the point where it left it.
+    # A timeline is one etcd cluster.  An ID's lineage maps each timeline that its data came through
+    # to the Unix time until which that timeline is part of its past.
     lineages = [repository.lineage(origin) for origin in origins]
     scopes: list[_SearchScope] = []
     for timeline in lineages[0]:
-        bases = [backup for backup in timeline.backups if backup.name not in unusable]
-        if bases and all(timeline in lineage for lineage in lineages):
-            until = min(lineage[timeline] for lineage in lineages)
-            scopes.append(_SearchScope(repository.log(timeline), bases, until))
+        usable_backups = [backup for backup in timeline.backups if backup.name not in unusable]
+        if usable_backups and all(timeline in lineage for lineage in lineages):
+            shared_until = min(lineage[timeline] for lineage in lineages)
+            scopes.append(_SearchScope(repository.log(timeline), usable_backups, shared_until))
     return scopes
 
 
@@ -486,9 +500,11 @@ def _require_no_gap(scopes: Sequence[_SearchScope], at: float, refusal: str) -> 
 
 def _require_log_reaches(log: Log, backup: Manifest, at: float, refusal: str) -> None:
     """Raise LogBroken, ending with `refusal`, at a gap between `backup` and the Unix time `at`."""
-    later = [extent for extent, _ in log.list_by_time(at, at).segments if extent.until >= at]
-    # To join those later segments, the log must lead from the backup to this revision.
-    needed_revision = max((extent.after for extent in later), default=0)
+    nearby = log.list_by_time(since=at, until=at).segments  # includes the neighbouring segments
+    # A segment continues from the revision `after`, and ends at the time `until`.  Without a gap, a
+    # replay from the backup reaches the start of every segment that ends at `at` or later.
+    start_revisions = [ref.extent.after for ref in nearby if ref.extent.until >= at]
+    needed_revision = max(start_revisions, default=0)
     reachable_revision = log.last_reachable_revision(backup.revision, needed_revision)
     if reachable_revision < needed_revision:
         fault = f"is missing, so {refusal}"

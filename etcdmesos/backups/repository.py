@@ -120,10 +120,12 @@ class RepositoryView:
         return Log(cluster_id, (), orphans, self._segments, self._memory_segment, self._suspect)
 
     def _log_folders_without_backups(self, cluster_id: str) -> list[str]:
-        """Find an etcd cluster's log folders among those of the generations without backups."""
-        with_backups = {(timeline.origin, timeline.generation) for timeline in self.timelines}
-        for generation, folders in self._orphaned_log_folders.items():
-            if generation not in with_backups and self._belong_to_cluster(folders, cluster_id):
+        """Return the change log folders of an etcd cluster that has no backup left, or []."""
+        # A folder's name lacks the cluster ID.  It identifies a cluster by a key of two parts: the
+        # framework ID's hash (origin), and the generation, which reseeds and restores raise.
+        keys_with_backups = {(cluster.origin, cluster.generation) for cluster in self.timelines}
+        for key, folders in self._orphaned_log_folders.items():
+            if key not in keys_with_backups and self._belong_to_cluster(folders, cluster_id):
                 return folders
         return []
 

@@ -136,11 +136,6 @@ def expired_backup_names(
     `origin` is the hash of the framework ID.  `interval` is the number of seconds between scheduled
     backups.  A gap between two backups adds at most `max_gap` seconds to their age, because a
     longer one means that a clock jumped or that no backups were taken.
-
-    Regardless of `keep`, each recent generation keeps its newest backup, and its newest one that
-    was taken with a quorum.  If one of these failed its drill, the next older one is kept too.  So
-    is the last backup that passed a drill, and everything younger than an hour.  A snapshot without
-    a manifest is deleted only if it is older than the restorable period, which may need its log.
     """
     including_former_members = newest_first(
         backup for backup in catalogue.backups if origin_in(backup.name) == origin
@@ -148,9 +143,11 @@ def expired_backup_names(
     backups = tuple(manifest for manifest in including_former_members if not manifest.leftover)
     if not backups:
         return ()
+    # Some backups stay at any age, such as the last one before each recent reseed or restore.
     kept = _protected_names(backups, catalogue, keep)
-    period = _needed_for_period(backups, catalogue, keep, max_gap, interval)
-    kept.update(backup.name for backup in period)
+    # Others are needed to restore every moment of the period that `keep` promises.
+    needed = _needed_for_period(backups, catalogue, keep, max_gap, interval)
+    kept.update(backup.name for backup in needed)
     ages = _ages(backups, catalogue.read_at, max_gap)
     deletable = []
     newer_count = 0
@@ -161,7 +158,7 @@ def expired_backup_names(
         # or it could make the backup that is being restored expire.
         if not backup.before_restore:
             newer_count += 1
-    deletable += _expired_unfinished(catalogue, origin, backups, period)
+    deletable += _expired_unfinished(catalogue, origin, backups, needed)
     deletable += [
         (backup.taken_at, backup.name)
         for backup in _expired_of_former_members(including_former_members, catalogue.read_at)
@@ -170,7 +167,11 @@ def expired_backup_names(
 
 
 def _protected_names(backups: tuple[Manifest, ...], catalogue: Catalogue, keep: Keep) -> set[str]:
-    """Name the `backups` (newest first) that are kept for their generation, drill or tier."""
+    """Name the `backups` (newest first) that are kept for their generation, drill or tier.
+
+    Each recent generation keeps its newest backup.  If that failed its trial restore (drill), the
+    newest one that did not is kept too.
+    """
     drills = catalogue.drills
     usable = tuple(
         backup for backup in backups if backup.name not in drills or drills[backup.name].passed
@@ -193,14 +194,16 @@ def _expired_unfinished(
     the folder of an unfinished snapshot.
     """
     period_start = min(backup.taken_at for backup in period)
-    # Segments that were stored during the period's first backup may be only in the folder before.
+    # While the oldest needed backup was being taken, the log still went to the preceding snapshot's
+    # folder.  So keep the snapshots since the complete backup before it.
     previous_start = max(
         (backup.taken_at for backup in backups if backup.taken_at < period_start), default=0.0
     )
     deletable = []
     for name, begun_at in catalogue.unfinished:
-        in_first_generation = generation_in(name) == period[-1].generation
-        needed_since = previous_start if in_first_generation else period_start
+        # Another generation is another etcd cluster, whose log cannot continue that backup.
+        same_generation = generation_in(name) == period[-1].generation
+        needed_since = previous_start if same_generation else period_start
         old_enough = catalogue.read_at - begun_at > MIN_AGE_SECONDS
         if origin_in(name) == origin and old_enough and begun_at < needed_since:
             deletable.append((begun_at, name))
@@ -214,7 +217,8 @@ def _needed_for_period(
 
     The last is the newest usable snapshot that satisfies both the age and the count of `keep`.  The
     count is measured in scheduled intervals: a backup half an `interval` before the next counts as
-    one half.  So extra backups never shorten the period.
+    one half.  So extra backups never shorten the period.  In case a clock has jumped, the time
+    between two backups adds at most `max_gap` seconds to an age.
     """
     backups = tuple(
         sorted(
@@ -225,21 +229,23 @@ def _needed_for_period(
     )
     ages = _ages(backups, catalogue.read_at, max_gap)
     intervals_covered = 0.0
-    previous_age = -math.inf
+    previous_age: float | None = None
     for index, backup in enumerate(backups):
         age = ages[backup.name]
-        drill = catalogue.drills.get(backup.name)
+        trial_restore = catalogue.drills.get(backup.name)
         dated_in_future = age < 0
         taken_without_quorum = backup.survivor
+        # The backup before a restore of some keys must not make that restore's source expire.
         if dated_in_future or taken_without_quorum or backup.before_restore:
             continue
-        gap = age - previous_age
+        gap = interval if previous_age is None else age - previous_age  # the newest counts as one
         previous_age = age
         intervals_covered += gap / interval if gap < interval else 1
+        # A snapshot's data can be slightly newer than its date, so add a margin.
         covers_age = keep.seconds is None or age >= keep.seconds + _SNAPSHOT_DELAY_SECONDS
         covers_count = intervals_covered >= (keep.count or 1)
-        failed_drill = drill is not None and not drill.passed
-        if covers_age and covers_count and not failed_drill:
+        unusable = trial_restore is not None and not trial_restore.passed
+        if covers_age and covers_count and not unusable:
             return backups[: index + 1]
     return backups
 

@@ -20,10 +20,10 @@ class SuspectLog:
     """The member that the log may have been read from; "" if a drill found the difference."""
 
     def covers(self, cluster_id: str, extent: Extent) -> bool:
-        """Return whether a cluster's log segment lies in this range, and so may be corrupt.
-
-        An empty segment counts too, because a corrupt member may have missed a write.
-        """
-        later_at_same_revision = extent.after == self.after and extent.until > self.since
-        has_later_revisions = extent.last > self.after
-        return cluster_id == self.cluster_id and (has_later_revisions or later_at_same_revision)
+        """Return whether a log segment goes beyond the last point that is known to be correct."""
+        good_revision, good_time = self.after, self.since
+        start_revision, end_revision, end_time = extent.after, extent.last, extent.until
+        has_later_writes = end_revision > good_revision
+        # Even a segment without writes is suspect, because a corrupt member may have missed one.
+        covers_later_time = start_revision == good_revision and end_time > good_time
+        return cluster_id == self.cluster_id and (has_later_writes or covers_later_time)

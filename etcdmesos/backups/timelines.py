@@ -145,14 +145,16 @@ def _installation_timelines(origin: str, clusters: Iterable[list[Manifest]]) -> 
 def _find_branch_point(backups: Sequence[Manifest], *, oldest: bool) -> Branch | None:
     """Return the reseed or restore that created the etcd cluster with these backups, if any.
 
-    `oldest` says whether this is its framework ID's oldest cluster that still has backups.  If the
-    data once came from another framework's backup, that cluster reports it as its source.  So the
-    link survives when the backups of the cluster that was actually restored are deleted.
+    `oldest` says whether this is its framework ID's oldest cluster that still has backups.
     """
+    # A manifest's `branch` says how its own cluster began.  `restored_from` names the backup of
+    # another framework that the data once came from, and is inherited across reseeds.
     branch = next((backup.branch for backup in backups if backup.branch), None)
     source = next((backup.restored_from for backup in backups if backup.restored_from), "")
     branch_names_source = branch is not None and branch.backup == source
     if oldest and source and not branch_names_source:
+        # The cluster that was restored from `source` may have no backups left.  Treat this one as
+        # restored from it, to keep the link between the two frameworks.
         return Branch(backup=source, at=backups[-1].taken_at)
     return branch
 

@@ -25,15 +25,17 @@ def extents_without_successor(extents: Collection[Extent]) -> set[Extent]:
 
 
 def is_after_clock_jump(final_segments: Iterable[Segment], *times: float) -> bool:
-    """Return whether any of `times` lies after a jump of the system clock that was never undone.
+    """Return whether any of `times` lies between a jump of the system clock and the log's end.
 
-    `final_segments` are those that no other segment continues.  The log's timestamps ignore a jump,
-    so each time is tried both as the log's time and as the system clock's time.
+    `final_segments` each end a stretch of the change log.  A segment reports a jump while it is in
+    effect, so a jump that these report is not known to have been undone.
     """
     for segment in final_segments:
         jump = segment.clock_step
         if jump is None:
             continue
+        # The log's own clock runs on steadily when the system clock jumps.  `times` may be from
+        # either clock, so also try them with the jump subtracted.
         log_times = [*times, *(at - jump.seconds for at in times)]
         if any(jump.since - MAX_SKEW_SECONDS <= at <= segment.extent.until for at in log_times):
             return True

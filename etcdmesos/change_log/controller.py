@@ -55,26 +55,30 @@ MIN_REQUEST_DELAY_SECONDS, MAX_REQUEST_DELAY_SECONDS = 5.0, 300.0
 def new_backup_reason(follower: Follower, *, closing: bool = False) -> str:
     """Return why the change log needs a new backup to continue from, or "" if it does not.
 
-    With `closing`, answer as if writes had been stopped for a move to another data centre.  Then
-    the backup's etcd users must be known, and the length of the log does not matter.
+    `follower` is the state of the log's writer.  With `closing`, answer as if writes had been
+    stopped for a move to another data centre.  Then the backup's etcd users must be known, and the
+    length of the log does not matter.
     """
-    tail = follower.tail
-    if tail is None or follower.base is None:
+    tail = follower.tail  # the part of the log in memory
+    backup = follower.base  # the backup that the log continues
+    if tail is None or backup is None:
         return ""
     if follower.needs_new_base:
         return "a part of it is suspect"
     if tail.stored > follower.restorable_revision:  # the next segment would begin after a gap
         return f"the revisions after {follower.restorable_revision} could not be stored"
     # The log has only keys, so a change of etcd's users can be restored only from a new backup.
-    base_users = follower.base_users
+    base_users = follower.base_users  # from the manifest, or else the first that were read
     users = tail.users
     if base_users is not None and users is not None and users.differs_from(base_users):
         return "users or roles have changed"
     closing = closing or bool(follower.cluster.closed_revision)
+    # Users are None until they are first read, and not `is_known` if etcd did not reveal them.
     users_became_known = (
         base_users is not None and users is not None and users.is_known and not base_users.is_known
     )
-    if users_became_known or (closing and follower.base.users is None):
+    manifest_lacks_users = backup.users is None
+    if users_became_known or (closing and manifest_lacks_users):
         return "the users in the last backup are not known"
     if follower.segments >= MAX_SEGMENTS_PER_BACKUP and not closing:
         return "the log is too long"
@@ -84,8 +88,8 @@ def new_backup_reason(follower: Follower, *, closing: bool = False) -> str:
 def is_marked_closed(follower: Follower, revision: int) -> bool:
     """Return whether the stored log is complete, and says that writes stopped at `revision`.
 
-    A cluster is closed to writes before it moves to another data centre.  The newest backup and its
-    log then restore it exactly, including its users.
+    `follower` is the state of the log's writer.  A cluster is closed to writes before it moves to
+    another data centre.  The newest backup and its log then restore it exactly, with its users.
     """
     stored_segments = follower.gapless_extent
     tail = follower.tail
@@ -98,7 +102,9 @@ def is_marked_closed(follower: Follower, revision: int) -> bool:
         and stored_segments.closed
         and stored_segments.last == revision
     )
+    # Each read of the watch also reads etcd's users, and notes the revision at which writes ended.
     users_read_after_closing = follower.read_closed_at == revision
+    # A stored mark may no longer be valid: the cluster may have reopened, or its users changed.
     return mark_stored and users_read_after_closing and _should_mark_closed(follower, tail)
 
 
@@ -107,6 +113,8 @@ def require_fresh_users_read(follower: Follower) -> Follower:
 
     Users can still change while writes are stopped, so an earlier read may be out of date.
     """
+    # These fields are for the read in progress and the last successful read.  0 says that the read
+    # began before writes were stopped, so the users that it found are not final.
     return with_fields(follower, {"reading_closed_at": 0, "read_closed_at": 0})
 
 
@@ -138,10 +146,13 @@ def _should_mark_closed(model: Follower, tail: TailState) -> bool:
     member answers this scheduler.
     """
     final_revision = model.cluster.closed_revision  # 0 if the cluster is open
-    if not final_revision or tail.last != final_revision or new_backup_reason(model):
+    if not final_revision or tail.last != final_revision:
         return False
-    read_after_closing = model.read_closed_at == final_revision
-    stored_segments = model.gapless_extent
+    if new_backup_reason(model):
+        return False  # the mark promises an exact restore, which needs that new backup first
+    final_revision_at_last_read = model.read_closed_at
+    read_after_closing = final_revision_at_last_read == final_revision
+    stored_segments = model.gapless_extent  # those that continue the backup without a gap
     already_marked = stored_segments is not None and stored_segments.closed
     return (read_after_closing and not tail.awaits_ttls) or already_marked
 
@@ -227,21 +238,22 @@ def _has_unstored_changes(model: Follower) -> bool:
 
 
 def start_following(context: Context) -> Context:
-    """Reset the model, to write the change log of the scheduler's current cluster.
+    """Reset the change log's writer (the follower), to log the scheduler's current cluster.
 
     The lists of stored segments are kept, unless a part of the log is suspect, which means that it
     may come from a corrupt member.  In that case the log also needs a new backup.
     """
     old = context.model
+    suspect_ranges = old.cluster.suspect
     fresh = Follower(
         phase=old.phase,
         commands_asked=old.commands_asked,
         cluster=old.cluster,
         cluster_id=old.cluster.cluster_id,
-        older={} if old.cluster.suspect else old.logs,
-        discarded=old.cluster.suspect,
-        needs_new_base=bool(old.cluster.suspect),
-        complete_at=context.now,
+        older={} if suspect_ranges else old.logs,  # the stored segments, by backup name
+        discarded=suspect_ranges,  # none of their revisions is in memory any more
+        needs_new_base=bool(suspect_ranges),
+        complete_at=context.now,  # the log's lag is measured from this time
     )
     return context.update(**vars(fresh))
 
@@ -249,7 +261,9 @@ def start_following(context: Context) -> Context:
 def handle_changes_read(context: Context) -> Context:
     """Record how far the watch has got, and clear any earlier read failure."""
     context = _with_tail(context, event_of(context, ChangesRead).tail)
-    # If writes are stopped for a move, only a read that began afterwards has the final users.
+    # Once the cluster is closed to writes, only a read that began afterwards has its final users.
+    # So each read carries the revision at which the cluster was closed, or 0.  Pass that on from
+    # the read in progress (`reading_closed_at`) to the last successful one (`read_closed_at`).
     closed_revision_at_start = context.model.reading_closed_at
     return context.update(
         read_at=context.now,
@@ -300,25 +314,26 @@ def _with_tail(context: Context, tail: TailState) -> Context:
 def handle_log_opened(context: Context) -> Context:
     """Switch to the log folder that was just opened, and note which revisions it already has.
 
-    Each backup has its own folder of log segments.  New segments go to that of the `base` backup.
+    Each backup has its own folder of log segments.  New segments go to that of `model.base`.
     """
     event = event_of(context, LogOpened)
     model = context.model
     assert isinstance(context.ended, OpenLog)
-    base = context.ended.base
+    backup = context.ended.base
     ranges_by_backup = {**model.logs, **event.logs}
-    stored_ranges = ranges_by_backup.pop(base.name, ())
+    stored_ranges = ranges_by_backup.pop(backup.name, ())
     watched_users = model.tail.users if model.tail is not None else None
-    # A log that may be corrupt needs a new backup.  The first folder opened after the reset (`base`
-    # is None) may be an old backup's, so only the second one clears that need.
-    still_needs_backup = model.needs_new_base and model.base is None
+    # After a part of the log is discarded as corrupt, a new backup is needed.  The first folder
+    # that is opened then may be an old backup's, so only the second one clears that need.
+    is_first_folder = model.base is None
+    still_needs_backup = model.needs_new_base and is_first_folder
     return context.update(
-        base=base,
+        base=backup,
         runs=stored_ranges,
-        older=ranges_by_backup,
+        older=ranges_by_backup,  # the stored ranges of all other backups
         segments=event.segments,
-        base_users=base.users or watched_users,
-        refill_tried=False,
+        base_users=backup.users or watched_users,
+        refill_tried=False,  # allow another attempt to read missing revisions from etcd
         needs_new_base=still_needs_backup,
         store_failure="",
     )
@@ -328,23 +343,27 @@ def handle_segment_stored(context: Context) -> Context:
     """Add the stored segment to the known ones, and record how far the log is complete."""
     event = event_of(context, SegmentStored)
     model = context.model
+    stored_ranges = merge_extents((*model.runs, event.extent))
+    in_memory = event.tail  # the revisions that the watch has read
     context = context.update(
-        runs=merge_extents((*model.runs, event.extent)),
+        runs=stored_ranges,
         segments=model.segments + 1,
         store_failure="",
         # Any remaining changes count from this upload's start.  If none, `_with_tail` clears it.
         unstored_since=model.store_requested_at,
-        stored_users=event.tail.users,
+        stored_users=in_memory.users,
         stored_until=event.extent.until,
         closed_mark_stored=event.extent.closed,
     )
+    # A restore stops at the first gap, so check whether it now reaches the new segment's end.
     no_gap_before_segment = event.extent.last <= context.model.restorable_revision
-    has_backlog = event.tail.unstored_bytes >= SEGMENT_BYTES
+    has_backlog = in_memory.unstored_bytes >= SEGMENT_BYTES
     if no_gap_before_segment and not has_backlog:
         context = context.update(
-            complete_at=model.store_requested_at, complete_until=event.extent.until
+            complete_at=model.store_requested_at,  # when the log was last known to be complete
+            complete_until=event.extent.until,  # the Unix time up to which it can be restored
         )
-    return _with_tail(context, event.tail)
+    return _with_tail(context, in_memory)
 
 
 def handle_store_failure(context: Context) -> Context:
@@ -386,10 +405,12 @@ def read_changes(context: Context) -> Context:
 def _note_watched_member(context: Context, name: str, member_revision: int) -> Context:
     """Remember which revisions may come from the member `name`, in case it proves to be corrupt."""
     model = context.model
-    if model.tail is None:
+    in_memory = model.tail  # the revisions that the watch has read; None before its first read
+    if in_memory is None:
         context = context.update(first_watched_revision=member_revision)
-    last_read_revision = model.tail.last if model.tail else 0
-    return context.update(sources={**model.sources, name: max(member_revision, last_read_revision)})
+    # The watch may be ahead of the revision that the member last reported.
+    last_watched_revision = max(member_revision, in_memory.last if in_memory else 0)
+    return context.update(sources={**model.sources, name: last_watched_revision})
 
 
 def _restart_revision(model: Follower, member_revision: int) -> int:
@@ -468,13 +489,15 @@ def open_log(context: Context) -> Context:
 def store_segment(context: Context) -> Context:
     """Store the next segment if it is due, or else set a timer for when it will be."""
     model = context.model
-    tail = context.model.tail
-    if tail is None or model.base is None or model.under_way(OpenLog, StoreSegment):
+    tail = model.tail  # the part of the log in memory
+    backup = model.base  # the backup whose folder receives the segments
+    if tail is None or backup is None or model.under_way(OpenLog, StoreSegment):
         return context
     # A restart of the watch replaces the revisions in memory, so wait for it.  In the phase
     # "finishing", a reseed or restore has replaced the cluster, and its watch never restarts.
     if model.phase != "finishing" and _watch_is_restarting(model):
         return context
+    # Before a cluster moves to another data centre, a segment marks it as closed to writes.
     closed = _should_mark_closed(model, tail)
     due_at = _segment_due_at(model, tail, closed, context.now)
     if due_at is None:
@@ -483,10 +506,10 @@ def store_segment(context: Context) -> Context:
         due_at = max(due_at, model.store_requested_at + STORE_RETRY_SECONDS)
     if context.now < due_at:
         return context.wake_by(due_at)
-    command = StoreSegment(cluster_id=model.cluster_id, backup=model.base.name, closed=closed)
-    # The stored log can have the mark "closed to writes for a move".  A failed upload may still
-    # arrive, so a change of the mark is unknown (None) until an upload succeeds.
-    mark_during_upload = closed if model.closed_mark_stored is closed else None
+    command = StoreSegment(cluster_id=model.cluster_id, backup=backup.name, closed=closed)
+    # A failed upload may still arrive, so a changed mark is unknown (None) until one succeeds.
+    mark_may_change = model.closed_mark_stored != closed
+    mark_during_upload = None if mark_may_change else closed
     return context.update(
         store_requested_at=context.now, closed_mark_stored=mark_during_upload
     ).ask(command)
@@ -505,13 +528,7 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
     if catching_up and not tail.has_unstored_changes and not stored_as_closed:
         # An empty segment would wrongly say that the cluster is still at this old revision.
         return None
-    folder_is_empty = not stored_ranges
-    clock_jumped = tail.unstored_step
-    if folder_is_empty or tail.users != model.stored_users or clock_jumped:
-        return now
-    # Add or remove the closed mark immediately, also if it is unknown whether the target has it.
-    mark_is_correct = stored_as_closed == closed and model.closed_mark_stored == closed
-    if tail.last >= stored_ranges[-1].last and not mark_is_correct:
+    if _has_unstored_metadata(model, tail, closed):
         return now
     if model.unstored_since is not None:
         urgent = _watch_is_down(model) or tail.unstored_bytes >= SEGMENT_BYTES
@@ -521,6 +538,23 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
     return now if _idle_segment_is_due(model, tail) else None
 
 
+def _has_unstored_metadata(model: Follower, tail: TailState, closed: bool) -> bool:
+    """Return whether the stored log lacks a change of etcd's users, the clock or the closed mark.
+
+    `tail` is the part of the log in memory.  `closed` says whether the log should mark the cluster
+    as closed to writes.  An empty log lacks all of these.
+    """
+    stored_ranges = model.runs
+    clock_jumped = tail.unstored_step
+    if not stored_ranges or tail.users != model.stored_users or clock_jumped:
+        return True
+    newest_stored = stored_ranges[-1]
+    watch_caught_up = tail.last >= newest_stored.last
+    last_uploaded_mark = model.closed_mark_stored  # None if unknown, as after a failed upload
+    mark_is_correct = newest_stored.closed == closed and last_uploaded_mark == closed
+    return watch_caught_up and not mark_is_correct
+
+
 def _watch_is_down(model: Follower) -> bool:
     """Return whether the watch has no member, has failed, or its cluster has been replaced."""
     return model.cluster.member is None or bool(model.read_failure) or model.phase == "finishing"
@@ -528,9 +562,13 @@ def _watch_is_down(model: Follower) -> bool:
 
 def _idle_segment_is_due(model: Follower, tail: TailState) -> bool:
     """Return whether to store an empty segment, to extend an idle cluster's restorable period."""
-    stored_until = model.stored_until or model.runs[-1].until
+    stored_ranges = model.runs
+    # `model.stored_until` is 0 until this scheduler has stored a segment itself.
+    stored_until = model.stored_until or stored_ranges[-1].until
+    known_idle_until = tail.until  # when the watch last confirmed the cluster's revision
+    # Without a watch that time stops advancing, so the usual, long limit might never be reached.
     max_idle_seconds = model.cluster.interval if _watch_is_down(model) else IDLE_SEGMENT_SECONDS
-    return tail.until - stored_until >= max_idle_seconds
+    return known_idle_until - stored_until >= max_idle_seconds
 
 
 def request_backup(context: Context) -> Context:

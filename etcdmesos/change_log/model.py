@@ -302,15 +302,19 @@ class Follower(Stateful):
         A listing of the target should have shown the segments in `stored`, but showed only
         `remains`.  Segments that were stored after the listing began still count.
         """
-        # A run is a range of consecutive segments.  Keep the part of each that follows `stored`.
-        stored_later = [
-            run if run.after > stored.last else evolve(run, after=stored.last, since=stored.until)
-            for run in self.runs
-            if (run.last, run.until) > (stored.last, stored.until)
-        ]
-        return with_fields(
-            self, {"runs": merge_extents((*remains, *stored_later)), "complete_until": 0.0}
-        )
+        # A run of consecutive segments goes from the revision `after` at the time `since` to the
+        # revision `last` at the time `until`.  Keep only the part of each that follows `stored`.
+        stored_later = []
+        for run in self.runs:
+            ends_later = (run.last, run.until) > (stored.last, stored.until)
+            overlaps = run.after <= stored.last
+            if ends_later and overlaps:
+                stored_later.append(evolve(run, after=stored.last, since=stored.until))
+            elif ends_later:
+                stored_later.append(run)
+        runs = merge_extents((*remains, *stored_later))
+        # The log is no longer known to be complete up to any time.
+        return with_fields(self, {"runs": runs, "complete_until": 0.0})
 
     @property
     def gapless_extent(self) -> Extent | None:

@@ -202,10 +202,13 @@ class Client:
     def move_out(self, member: str = "") -> Operation:
         """Move the cluster off Mesos by one step: add the external member NAME=PEER_URL.
 
-        The operation's result is the command line that starts that member.
+        The operation's result is the command line that starts that member.  Without `member`, none
+        is added, and members on Mesos are removed as the existing external members catch up.
         """
         name = member.partition("=")[0]
         outcome = outcomes.move_out_outcome(name) if name else None
+        # Wait for the command line in the status.  The scheduler's history of requests is no help,
+        # because it counts this request as done once it is accepted.
         return self._start("move-out", {"member": member}, outcome, by_history=False)
 
     def close_cluster(self, *, retry_for: float = 30.0) -> closure.Closing:

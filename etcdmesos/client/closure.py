@@ -112,27 +112,30 @@ def _poll_until_done(
     OperationFailed, with `advice`, once a step has failed for `retry_for` seconds.  Time without an
     active scheduler does not count.
     """
+
+    def result_from_status(status: Document) -> str | None:
+        """Return an empty result once the request has succeeded, and None until then."""
+        return "" if done(status) else None
+
     last_text, failing_since = "", None
     while True:
         failure = ""
         report: Callable[[str], None]
         try:
-            # An outcome of None means "not yet", and any text means success.
-            status, outcome = poll_request(
-                connection, request_id, lambda s: "" if done(s) else None
-            )
+            status, get_result = poll_request(connection, request_id, result_from_status)
         except (NoAnswer, Refused) as error:
             text, report = f"{error}: trying again", connection.reporter.warning
         else:
-            text, report = status["why"], connection.reporter.info
             if status["phase"] == "uninstalling":
                 raise OperationFailed("the cluster is being uninstalled")
             # Do not judge by the status of a scheduler that is still taking over.
-            if status["phase"] != "recovering":
-                if outcome(status) is not None:
-                    return dict(status)
-                if closure := status["closure"]:
-                    text, failure = closure["text"], closure["failure"]
+            has_taken_over = status["phase"] != "recovering"
+            if has_taken_over and get_result(status) is not None:
+                return dict(status)
+            progress = status["closure"] if has_taken_over else None
+            text = progress["text"] if progress else status["why"]
+            failure = progress["failure"] if progress else ""
+            report = connection.reporter.info
         now = time.monotonic()
         failing_since = (failing_since or now) if failure else None
         if failing_since is not None and now - failing_since >= retry_for:

@@ -95,10 +95,12 @@ class Journal:
             self._reporter.warning(f"warning: no backup is taken first: {blocker}")
             self._report(without_backup=True)
             return
-        # Each announcement requests a backup.  Retry if that lacks `revision`, as on a lagging
-        # member.
+        # Unless told otherwise, the scheduler takes a backup after each announcement.  Retry if
+        # that lacks `revision`, as on a lagging member.
         for _ in range(ATTEMPTS):
-            if not self._report(consequence="no backup is taken first, and no event is recorded"):
+            warning_on_failure = "no backup is taken first, and no event is recorded"
+            accepted = self._report(warning_on_failure)
+            if not accepted:
                 return
             self._reporter.info("taking a backup before any key is changed")
             status = self._await_backup(status)
@@ -110,14 +112,18 @@ class Journal:
         raise OperationFailed(f"the backup lacks revision {revision}")
 
     def _await_backup(self, before: Document) -> Document:
-        """Return the status once the backup for the last request is complete."""
-        # If the scheduler does not know the request, `fallback` compares its status with `before`.
-        fallback, deadline = backup_outcome(before), time.monotonic() + BACKUP_START_SECONDS
+        """Return the status once the backup for the last request is complete.
+
+        `before` is the scheduler's status from before that request.
+        """
+        # This function finds the result if the scheduler does not know the request's ID.
+        compare_status = backup_outcome(before)
+        deadline = time.monotonic() + BACKUP_START_SECONDS
         while True:
-            status, outcome = poll_request(self._connection, self._request_id, fallback)
+            status, get_result = poll_request(self._connection, self._request_id, compare_status)
             if status["role"] != LEADER:
                 raise OperationFailed("no scheduler is active")
-            if outcome(status) is not None:
+            if get_result(status) is not None:
                 return status
             if status["backups"]["under_way"] is not None:
                 deadline = time.monotonic() + BACKUP_START_SECONDS

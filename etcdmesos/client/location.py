@@ -73,13 +73,15 @@ def with_target(connection: Connection, config: RepositoryConfig) -> RepositoryC
 
 
 def with_folder(connection: Connection, config: RepositoryConfig, url: str) -> RepositoryConfig:
-    """Return `config` for the folder of any cluster at `url`.
+    """Return a copy of `config` that reads the backups at `url`, which is TARGET/CLUSTER_NAME.
 
-    The default S3 server is the one at which the scheduler would look for that URL.
+    The URL may be on another server than the cluster's own backups.  The -restore-* flags describe
+    that server, so they override the -backup-* flags.  Unset S3 settings come from the scheduler.
     """
     target, _, cluster = url.rpartition("/")
     if target.startswith("s3://"):
-        config = _with_s3_defaults(config, connection.get("backups"), "restore_")
+        scheduler_settings = connection.get("backups")
+        config = _with_s3_defaults(config, scheduler_settings, prefix="restore_")
     return evolve(
         config,
         backup_url=target,
@@ -119,9 +121,12 @@ def locate_source(
     if "://" in source:
         folder, name = split_url(source)
         config = with_folder(connection, config, folder)
-    if name != LATEST or not config.backup_url or config.framework_name:
-        return Location(config), name
-    return Location(config, _request_for_latest(connection, config, folder)), name
+    # Several frameworks can share a folder.  If the user gave a folder but no framework, ask the
+    # scheduler whose backups `latest` means.
+    if name == LATEST and config.backup_url and not config.framework_name:
+        framework_filter = _request_for_latest(connection, config, folder)
+        return Location(config, framework_filter), name
+    return Location(config), name
 
 
 def _request_for_latest(connection: Connection, config: RepositoryConfig, folder: str) -> Request:

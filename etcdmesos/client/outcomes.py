@@ -235,13 +235,12 @@ def restore_outcome(before: Document) -> Outcome:
 
     def outcome(status: Document) -> str | None:
         nonlocal seen_in_progress
-        if status["restores"][-1:] != before["restores"][-1:]:
-            return str(status["restores"][-1]["text"])
-        reasons = status["reasons"]
-        abandon_reasons.extend(
-            entry["about"]["said"] for entry in reasons if entry["reason"] == "reseed_abandoned"
-        )
-        restore = status["restore"]
+        completed = status["restores"]
+        if completed[-1:] != before["restores"][-1:]:
+            return str(completed[-1]["text"])
+        # Collect these now, because they vanish from the status together with the restore.
+        abandon_reasons.extend(_abandon_reasons(status))
+        restore = status["restore"]  # the one that is in progress or has failed
         # Ignore an old, failed restore that the status `before` already showed.
         if restore is not None and (seen_in_progress or restore != before["restore"]):
             seen_in_progress = True
@@ -256,6 +255,16 @@ def restore_outcome(before: Document) -> Outcome:
         return None
 
     return outcome
+
+
+def _abandon_reasons(status: Document) -> list[str]:
+    """Return why a restore over a running cluster is being abandoned, if it is.
+
+    The scheduler runs such a restore as a reseed, and reports it as one.
+    """
+    entries = (entry for entry in status["reasons"] if entry["reason"] == "reseed_abandoned")
+    # "about" has the values in the entry's message, of which "said" is the cause.
+    return [entry["about"]["said"] for entry in entries]
 
 
 def move_in_outcome(status: Document) -> str | None:

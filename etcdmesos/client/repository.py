@@ -110,23 +110,29 @@ def open_folder(connection: Connection, location: Location, at: Moment | None) -
     Without a backup URL, ask the scheduler, and wait for its change log to reach `at`.  Only the
     scheduler knows whether anything was written since the last stored segment.
     """
-    config, now = with_target(connection, location.config), time.time()  # noqa: TID251
+    uses_scheduler_target = not location.config.backup_url
+    config = with_target(connection, location.config)  # fills in the scheduler's URL in that case
+    now = time.time()  # noqa: TID251
     status: Document = {}
-    request = location.request or Request(owner=config.framework_name)
-    if not location.config.backup_url:
+    # Several frameworks can share a folder, so select whose backups to use.
+    owner_filter = location.request or Request(owner=config.framework_name)
+    if uses_scheduler_target:
         status = connection.get("status") if at is None else await_log(connection, at)
-        request = own_backups_request(status)
+        owner_filter = own_backups_request(status)
     repository = open_repository(config)
     view = RepositoryView(repository.catalogue(), repository.log)
     if not (view.catalogue.backups or view.catalogue.broken):
         raise NoBackup(f"there is no backup of {config.cluster_name} at {config.backup_url}")
     behind = False
     if at is not None and (log := change_log_status(status)) is not None:
+        # Update `view` in place with the idle time since the last stored segment.
         _extend_to_scheduler_log_end(view, log)
         behind = log["unstored_seconds"] > 0 and at.time <= now and not log_reaches(log, at, now)
         if behind:
             connection.reporter.caveat(_unstored_writes_warning(log))
-    return Folder(repository=repository, view=view, request=request, has_unstored_writes=behind)
+    return Folder(
+        repository=repository, view=view, request=owner_filter, has_unstored_writes=behind
+    )
 
 
 def _extend_to_scheduler_log_end(view: RepositoryView, log_status: Document) -> None:

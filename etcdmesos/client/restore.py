@@ -138,6 +138,7 @@ def start(connection: Connection, request: RestoreRequest) -> Restore:
     require_support(connection, request)
     connection.require_token()
     at = request.at.moment if request.at else None
+    # A URL may name another cluster's backups, whose log this scheduler does not write.
     if at and at.time > time.time() - RECENT_SECONDS and "://" not in request.source:  # noqa: TID251
         await_log(connection, at)
     before = connection.get("status")

@@ -57,6 +57,8 @@ def _fetch(
 ) -> Path:
     """Download the backup `source`, as of `at` if set, to a file that `cleanup` deletes."""
     location, name = locate_source(connection, config, source)
+    # `snapshot_alone` skips the change log, but only if `at` is None.  With `into_running`,
+    # `latest` avoids a backup from just before a key restore, which has the mistake to repair.
     selection = select(connection, location, name, at, snapshot_alone=True, into_running=True)
     plan = selection.plan
     with backup_errors(), scratch_file(config, cleanup) as path:

@@ -73,24 +73,24 @@ def take_over(old_data: OwnData, sandbox: Path, target: Path) -> None:
 
 def _move_from_old_sandbox(old_data: OwnData, sandbox: Path, target: Path) -> None:
     """Find the member's data in an earlier task's sandbox, and move it to `target` in `sandbox`."""
-    new_sandbox = _sandbox_path_on_agent(old_data, sandbox)
-    source = find_member_data(old_data, new_sandbox, target.name)
-    target = new_sandbox / target.relative_to(sandbox)
+    # A rename cannot cross mounts, so reach this sandbox through the agent's work directory.
+    sandbox_via_work_dir = _sandbox_path_on_agent(old_data, sandbox)
+    source = find_member_data(old_data, sandbox_via_work_dir, target.name)
+    destination = sandbox_via_work_dir / target.relative_to(sandbox)
     old_sandbox = source.parents[1]  # `source` is SANDBOX/FOLDER/NAME
     _wait_until_unused(source, old_sandbox)
     # First note the new location in the old sandbox, in case this task dies.  That is safe, because
     # `find_member_data` looks for the data before it follows the note.
-    write_atomically(
-        old_sandbox / MOVED_FILE, [f"{old_data.new_sandbox or sandbox}\n".encode()], mode=0o644
-    )
-    if target.exists():
-        target.rmdir()
+    path_outside_container = old_data.new_sandbox or sandbox
+    write_atomically(old_sandbox / MOVED_FILE, [f"{path_outside_container}\n".encode()], mode=0o644)
+    if destination.exists():
+        destination.rmdir()
     try:
-        move(source, target)
+        move(source, destination)
     except OSError as error:
         if error.errno != errno.EXDEV:
             raise
-        _move_by_copying(source, target)
+        _move_by_copying(source, destination)
 
 
 def _sandbox_path_on_agent(old_data: OwnData, sandbox: Path) -> Path:
@@ -98,9 +98,10 @@ def _sandbox_path_on_agent(old_data: OwnData, sandbox: Path) -> Path:
 
     In a container with an image, `sandbox` is a separate mount, and a rename cannot cross mounts.
     """
-    path = _in_current_work_dir(
-        Path(old_data.new_sandbox or sandbox), _sandboxes_root(Path(old_data.sandbox))
-    )
+    path_outside_container = Path(old_data.new_sandbox or sandbox)
+    # If that path does not exist here, try the work directory that has the earlier task's sandbox.
+    earlier_task_root = _sandboxes_root(Path(old_data.sandbox))
+    path = _in_current_work_dir(path_outside_container, earlier_task_root)
     return path if os.path.exists(path) and path.samefile(sandbox) else sandbox
 
 
@@ -147,6 +148,7 @@ def find_member_data(old_data: OwnData, new_sandbox: Path, name: str) -> Path:
 
 def _require_old_sandbox_visible(old_data: OwnData, old_sandbox: Path, new_sandbox: Path) -> None:
     """Raise DataInaccessible if a changed --work_dir or a container image hides `old_sandbox`."""
+    # A root is WORK_DIR/slaves.  It is None for a path outside it, as in a container image.
     current_root = _sandboxes_root(new_sandbox)
     old_root = _sandboxes_root(old_sandbox)
     if old_root is not None and current_root is not None and not old_root.exists():
@@ -155,6 +157,7 @@ def _require_old_sandbox_visible(old_data: OwnData, old_sandbox: Path, new_sandb
             f"and is not under the agent's current --work_dir, {current_root.parent}: "
             "move the contents of the previous work directory there"
         )
+    # With a persistent volume, the data folder links to it, and the old sandbox is not needed.
     on_volume = (new_sandbox / DATA).is_symlink()
     if old_root is not None and current_root is None and not on_volume:
         raise DataInaccessible(

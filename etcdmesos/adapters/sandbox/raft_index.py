@@ -83,6 +83,7 @@ def _frames_to_append(data: Path, index: int) -> tuple[str, int, bytes]:
 def _replace_raft_snapshot(path: Path, index: int) -> None:
     """Replace the file of a raft snapshot by one with the same members at `index`."""
     old = Message(Message(path.read_bytes()).get_bytes(_FILE_SNAPSHOT))
+    # In protobuf a field's last value wins, so appending the index overrides the old one.
     metadata = old.get_bytes(_SNAPSHOT_METADATA) + encode_message({_METADATA_INDEX: index})
     snapshot = encode_message(
         {_SNAPSHOT_DATA: old.get_bytes(_SNAPSHOT_DATA), _SNAPSHOT_METADATA: metadata}

@@ -133,10 +133,12 @@ class ContainerDisk:
         return self._bytes_to_free(size, room.limit) <= 0
 
     def free_space(self, size: int, room: Room, *, all_or_nothing: bool = False) -> int:
-        """Delete files in `room` until `size` more bytes fit.  Return the bytes over its limit.
+        """Delete files until `size` more bytes fit.  Return the bytes still over the disk limit.
 
-        Spare snapshots go first.  Data directories from before a reseed (`set_aside`) are deleted
-        only if the agent enforces the limit, and with `all_or_nothing` only if that frees enough.
+        `room` has the container's disk limit, and two lists of files that may be deleted.  Spare
+        snapshots go first, if either the physical disk or the limit is too small.  Data directories
+        from before a reseed (`set_aside`) go only to meet a limit that the agent enforces, and with
+        `all_or_nothing` only if that frees enough.
         """
         removed = []
         with self._lock:
@@ -394,12 +396,13 @@ class Reseed(Port):
         # Imported here because it loads SQLite, which would slow down every member's start.
         from etcdmesos.adapters.sandbox.extension import bytes_needed, write_extended
 
-        if not self._container_disk.try_to_make_space(bytes_needed(command), command.room):
-            # A result above `largest` bytes is compacted into a second file.  Space is short, so
-            # raise that limit to etcd's quota.
-            largest = max(command.order.largest, command.quota)
-            command = evolve(command, order=evolve(command.order, largest=largest))
-        self._container_disk.require_space(bytes_needed(command), command.room)
+        disk_budget = command.room
+        if not self._container_disk.try_to_make_space(bytes_needed(command), disk_budget):
+            # A result above `largest` bytes is compacted into a second file, which needs more
+            # space.  Avoid that file, unless the result would exceed etcd's database quota.
+            compact_above = max(command.order.largest, command.quota)
+            command = evolve(command, order=evolve(command.order, largest=compact_above))
+        self._container_disk.require_space(bytes_needed(command), disk_budget)
         saved = write_extended(command, self._sandbox, self._programs.raise_if_cancelled)
         return SnapshotExtended(snapshot=saved)
 
@@ -415,6 +418,7 @@ class Reseed(Port):
         if (actual := sha256_of(snapshot)) != command.sha256:
             raise SandboxError(f"{command.snapshot} is damaged: its SHA-256 is now {actual}")
         size = snapshot.stat().st_size
+        # The data must fit both the container's disk limit and the physical disk.
         self._container_disk.require_space(disk_needed_to_run(size), command.room)
         require_free_space(data.parent, disk_needed_to_run(size))
         if aside.exists():
@@ -424,7 +428,8 @@ class Reseed(Port):
         timeout = RESTORE_TIMEOUT + size / COPY_BYTES_PER_SECOND
         self._programs.run(tool, restore_arguments(command), timeout)
         unix_time = time.time()  # noqa: TID251 - it orders the seeds of different agents
-        # Raise the raft index above the old cluster's, or its clients may need a restart.
+        # Raise the raft index above every earlier cluster's, or their clients may need a restart.
+        # Not all of those indexes are known, so the new one is also derived from the clock.
         try:
             raise_index(data, seed_index(unix_time, known_indexes(snapshot, aside)))
         except (EtcdMesosError, OSError) as error:

@@ -201,12 +201,18 @@ def _first_torn(log: Content, offsets: Sequence[int]) -> int:
     etcd syncs after each batch of entries and its hard state.  So only the last batch can be torn,
     and the hard states around it.
     """
+
+    def is_entry(position: int) -> bool:
+        return log[offsets[position] + 1] == ENTRY  # a record's second byte is its type
+
+    # Step back, but never to record 0: checking a record needs the previous record's CRC.
     first = len(offsets)
-    # Step back over the trailing non-entries, the last batch of entries, and the non-entries before
-    # it.  A record's second byte is its type.
-    for is_entry in (False, True, False):
-        while first > 1 and (log[offsets[first - 1] + 1] == ENTRY) == is_entry:
-            first -= 1
+    while first > 1 and not is_entry(first - 1):  # the records after the last batch
+        first -= 1
+    while first > 1 and is_entry(first - 1):  # the last batch
+        first -= 1
+    while first > 1 and not is_entry(first - 1):  # the records between it and the previous batch
+        first -= 1
     torn = (n for n in range(first, len(offsets)) if _is_torn(log, offsets[n], offsets[n - 1]))
     return next(torn, len(offsets))
 

@@ -97,6 +97,7 @@ class ZooKeeperStore:
         self._record_path = f"{self._folder}/record"
         self._framework_id_path = f"{self._folder}/framework_id"
         self._pin_path = f"{self._record_path}/pin-{uuid.uuid4().hex}"
+        """This writer's temporary child znode, whose loss shows that the record was deleted."""
         self._last_valid_stat: ZnodeStat | None = None
         """The stat that `save` and `delete` expect: that of the last record loaded or saved."""
         self._last_seen_stat: ZnodeStat | None = None
@@ -224,9 +225,8 @@ class ZooKeeperStore:
         data, stat = self._before_write(
             lambda: self._session.send_request(lambda client: client.get_async(self._record_path))
         )
-        if self._last_seen_stat is not None and _last_change(stat) != _last_change(
-            self._last_seen_stat
-        ):
+        expected = self._last_seen_stat  # set even by an unreadable record, which may be archived
+        if expected is not None and _last_change(stat) != _last_change(expected):
             raise self._conflict()
 
         def move(transaction: TransactionRequest) -> None:
@@ -235,7 +235,7 @@ class ZooKeeperStore:
             transaction.delete(self._record_path, version=stat.version)
 
         results = self._commit_if_unchanged(stat, move, removes=True)
-        self._last_valid_stat = None
+        self._last_valid_stat = None  # the next save must create the record
         return str(results[0])
 
     def close(self) -> None:
@@ -277,8 +277,9 @@ class ZooKeeperStore:
                 lambda client: client.get_children_async(self._record_path, include_data=True)
             )
             if _last_change(stat) != _last_change(expected):
-                if not own_pins:
-                    self.try_writing()  # a missing permission is the more useful error
+                acl_forbade_pin = not own_pins  # otherwise the set has this writer's one pin
+                if acl_forbade_pin:
+                    self.try_writing()  # if writes are forbidden too, that is the better error
                 raise self._conflict()
             # Delete the other writers' pins too, so that a hung writer cannot block the removal.
             all_pins = {f"{self._record_path}/{child}" for child in children}
@@ -296,8 +297,11 @@ class ZooKeeperStore:
     def _pin_record(self) -> Iterator[set[str]]:
         """Create an ephemeral child, the pin, to detect a deletion of the record during a write.
 
-        Yields its path in a set, and deletes it if the write is rejected.  After a lost response,
-        the pin stays until the next write or the end of the session.
+        Nobody can delete the record without deleting its children, so a write that deletes the pin
+        then fails.  Yields the paths for the write to delete: the pin, or none if it is forbidden.
+
+        A rejected write's pin is deleted here.  After a lost response, the pin stays until the next
+        write or the end of the session.
         """
         create = partial(KazooClient.create_async, acl=self._session.acl, ephemeral=True)
         pins = {self._pin_path}

@@ -46,7 +46,9 @@ def plan_change_log(context: Context) -> Context:
         # Segments go into the newest backup's folder, so list the backups even during recovery.
         context = plan_catalogue_read(context)
     context = _plan_follower(context)
+    # Store the members' hash of their keys beside the log, for trial restores to compare with.
     context = _plan_saving_hash(context)
+    # Mark the stored segments that may come from a corrupt member, so that restores skip them.
     return plan_marking_suspect_log(context)
 
 
@@ -94,12 +96,17 @@ def handle_save_hash_outcome(context: Context, command: Command) -> Context:
 
 
 def forward_to_follower(context: Context, _command: Command | None = None) -> Context:
-    """Pass the outcome of a command to the change log's state machine, which sent that command."""
-    if not context.model.follower.cluster_id:
+    """Pass a command's outcome to the change log's state machine (the follower), which sent it.
+
+    `_command` is unused, but every handler of a command's outcome is called with it.
+    """
+    follower_has_started = bool(context.model.follower.cluster_id)
+    if not follower_has_started:
         return context
-    situation = _cluster_facts_for_follower(context.model, context.now)
-    context = context.update(follower=with_fields(context.model.follower, {"cluster": situation}))
-    return _note_caught_up(_step_follower(context, context.event))
+    facts = _cluster_facts_for_follower(context.model, context.now)
+    context = context.update(follower=with_fields(context.model.follower, {"cluster": facts}))
+    context = _step_follower(context, context.event)
+    return _note_caught_up(context)  # the log may now have reached etcd's newest revision
 
 
 def _note_caught_up(context: Context) -> Context:
@@ -141,10 +148,12 @@ def _step_follower(context: Context, event: Event) -> Context:
 
 
 def _cluster_facts_for_follower(model: Model, now: float) -> ClusterFacts:
-    """Return the facts about the cluster and its backups for the change log's follower."""
+    """Return what the change log's writer (the follower) must know of the cluster and backups."""
     newest_first = backups_with_quorum(model)
     state = assess(model, now)
     backups = model.backups
+    will_retry_backup = backups.failures > 0
+    # These parts of the log may have been read from a corrupt member.
     suspect_logs = tuple(
         s for s in model.record.suspect_logs if s.cluster_id == model.record.cluster_id
     )
@@ -155,10 +164,10 @@ def _cluster_facts_for_follower(model: Model, now: float) -> ClusterFacts:
         serving=state.serving,
         public_keys=effective_protections(model).public_keys,
         suspect=suspect_logs,
-        # No backup receives segments while a part of the log may come from a corrupt member.
+        # The log is written to the newest backup's folder, so None pauses it while it is suspect.
         newest_backup=None if suspect_logs else next(newest_first, None),
         previous_backup=None if suspect_logs else next(newest_first, None),
-        backing_up=backups.requested or backups.run is not None or backups.failures > 0,
+        backing_up=backups.requested or backups.run is not None or will_retry_backup,
         closed_revision=0 if model.record.closure is None else model.record.closure.closed_revision,
     )
 

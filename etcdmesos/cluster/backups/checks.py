@@ -51,21 +51,22 @@ MAX_REPAIR_BACKUPS = 2
 
 def plan_checks(context: Context) -> Context:
     """Check that the newest backup and one older backup are still restorable, when that is due."""
-    model, follower = context.model, context.model.follower
+    model, log_writer = context.model, context.model.follower
     if model.backups.catalogue is None:
         return context
     if context.now < model.checks.due_at:
         return context.wake_by(model.checks.due_at)
     newest = next(backups_with_quorum(model), None)
+    # A check that finds no backup requests one.  Leave the first backup to the schedule, unless
+    # a backup has been lost, or the cluster is closed to writes, which stops the schedule.
     if newest is None and model.phase != "closed" and not model.checks.lost:
-        # The first backup is due anyway.  A check must request it only if the cluster is closed
-        # for a move, which stops scheduled backups, or if the target has lost the newest backup.
         return context
     if _check_must_wait(model, context.now):
         return context
     older_backups = backup_index(model).names_with_logs[1:]
-    # The check must find the segments that this scheduler has stored for the newest backup.
-    stored_segments = follower.gapless_extent if follower.base == newest else None
+    # The check must find the unbroken series of log segments that follows the newest backup.
+    log_continues_newest = log_writer.base == newest
+    stored_segments = log_writer.gapless_extent if log_continues_newest else None
     check = CheckRestorable(
         origin=origin_of(model.record.framework_id),
         newest=newest.name if newest else "",
@@ -103,6 +104,7 @@ def handle_restorable_checked(context: Context) -> Context:
     known_catalogue = model.backups.catalogue
     if not isinstance(check, CheckRestorable) or known_catalogue is None or model.checks.outdated:
         return context
+    # Tell the change log's writer which of its segments the check found.
     context = _update_follower_logs(context, check, event)
     backups_changed = evolve(event.catalogue, read_at=known_catalogue.read_at) != known_catalogue
     if backups_changed:
@@ -112,6 +114,7 @@ def handle_restorable_checked(context: Context) -> Context:
     )
     if context.model.checks.lost:
         return context  # the loss of the newest backup is already reported as the fault
+    # Even an intact backup is useless if its size or etcd version keeps new members from starting.
     fault = event.fault or _launch_fault(context.model, context.now)
     if fault:
         return _report_fault(context, fault)
@@ -127,22 +130,22 @@ def _update_follower_logs(
 ) -> Context:
     """Pass the result of a backup check to the change log's writer (the follower).
 
-    It learns which log files are stored, and whether any that it wrote have disappeared.
+    It caches which ranges of revisions are stored, and learns if any that it wrote have vanished.
     """
     follower = context.model.follower
-    # The stored ranges of revisions in older backups' log folders, by backup name.
-    known_logs = follower.older
-    if any(
-        name in known_logs and known_logs[name] != ranges for name, ranges in event.logs.items()
-    ):
-        # One folder has changed since it was listed.  Others may have too, so list all again.
-        follower = follower.without_older_logs(known_logs)
-    follower = follower.with_older_logs(event.logs)
-    open_backup = follower.base  # its folder receives new segments
-    if open_backup and open_backup.name == check.newest and check.stored:
-        found_segments = event.logs.get(check.newest, ())
-        if has_lost_segments(found_segments, open_backup, check.stored):
-            follower = follower.with_lost_segments(check.stored, found_segments)
+    # Both map a backup's name to the ranges of revisions in its log folder.
+    cached, found = follower.older, event.logs
+    if any(name in cached and cached[name] != ranges for name, ranges in found.items()):
+        # One folder has changed since it was cached.  Others may have too, so empty the cache.
+        follower = follower.without_older_logs(cached)
+    follower = follower.with_older_logs(found)
+    open_backup = follower.base  # the log is being written to its folder
+    checked_name = check.newest
+    expected_range = check.stored  # what had been written for that backup when the check began
+    if open_backup and open_backup.name == checked_name and expected_range:
+        found_ranges = found.get(checked_name, ())
+        if has_lost_segments(found_ranges, open_backup, expected_range):
+            follower = follower.with_lost_segments(expected_range, found_ranges)
     return context.update(follower=follower, follower_wakes_at=context.now)
 
 
@@ -152,8 +155,10 @@ def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
     context = with_catalogue(context, catalogue)
     # The backups' manifests may have safer backup and reseed settings than the record.
     context = context.update(record=with_protections(context.model.record, context.model))
-    if describe_missing_backup(context.model):
+    target_may_be_unmounted = bool(describe_missing_backup(context.model))
+    if target_may_be_unmounted:
         context = reread_catalogue_soon(context)
+    # Only a backup that was taken while etcd had a quorum is sure to have a lost one's writes.
     newest_listed = next(backups_with_quorum(context.model), None)
     superseded = newest_listed is not None and is_newer(newest_listed.name, expected_name)
     if not expected_name or superseded or expected_name in backup_index(context.model).by_name:
@@ -167,7 +172,10 @@ def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
 
 def _expected_newest_backup(model: Model, catalogue: Catalogue) -> str:
     """Return the name of the backup that the freshly read `catalogue` should have, or ""."""
+    # Normally it is the previous listing's newest backup that was taken while etcd had a quorum.
     previous_newest = next(backups_with_quorum(model), None)
+    # But that listing may have lacked a backup too, so one that is known to be lost comes first.
+    # The saved record reveals such a loss even after a failover.
     newest_in_record = backup_notes_of(model.record).newest_backup
     if catalogue.is_missing(newest_in_record):
         return newest_in_record
@@ -215,12 +223,13 @@ def _report_fault(context: Context, fault: Fault) -> Context:
 
 def recheck_after_new_backup(context: Context) -> Context:
     """If the previous backup had a fault, clear it, and check that backup and the new one now."""
-    view = context.model.checks
-    if not view.fault:
+    checks = context.model.checks
+    if not checks.fault:
         return context
-    # Besides the newest backup, a check reads one older backup.  Turn 0 selects the previous one.
+    # Besides the newest backup, a check reads one older backup.  Index 0 is the previous one.  The
+    # new backup counts as an attempt at repair, because only a few are made in a row.
     return _update_checks(
-        context, fault="", lost="", repairs=view.repairs + 1, due_at=context.now, turn=0
+        context, fault="", lost="", repairs=checks.repairs + 1, due_at=context.now, turn=0
     )
 
 
@@ -235,12 +244,16 @@ def handle_check_failure(context: Context, _command: Command) -> Context:
 
 def backup_check_problem(model: Model) -> Reason | None:
     """Return a reason if the stored backups have a fault or cannot be checked, or else None."""
-    view = model.checks
-    if view.fault:
-        return Reason(Code.BACKUP_CHECK_FAILED, said=view.fault)
-    already_reported = model.backups.failures or model.follower.store_failure
-    if view.failures >= REPORT_AFTER_FAILURES and not already_reported:
-        return Reason(Code.BACKUPS_NOT_CHECKED, said=view.failure)
+    checks = model.checks
+    if checks.fault:  # a check ran, and found something wrong with the backups
+        return Reason(Code.BACKUP_CHECK_FAILED, said=checks.fault)
+    checks_cannot_run = checks.failures >= REPORT_AFTER_FAILURES
+    last_error = checks.failure
+    # Failures to store a backup or the change log at the same target are reported separately.
+    log_writer = model.follower
+    already_reported = model.backups.failures or log_writer.store_failure
+    if checks_cannot_run and not already_reported:
+        return Reason(Code.BACKUPS_NOT_CHECKED, said=last_error)
     return None
 
 
