@@ -195,12 +195,16 @@ class Options(FaultPlan):
         return self.config or _test_config(self)
 
     def settings(self) -> Settings:
-        """Return the controller's settings in this world."""
+        """Return the controller's settings in this world.
+
+        A caller's own scheduler `config` keeps its real timeouts.  Otherwise they are shortened.
+        """
         settings = simulated_settings(self.scheduler_config(), self.etcd_version)
+        latest_backup = Source()
         settings = evolve(
             settings,
             adopt=tuple(f"http://outside-{n}:2379" for n in range(1, self.outsiders + 1)),
-            restore=evolve(settings.restore, source=Source() if self.restore_from else None),
+            restore=evolve(settings.restore, source=latest_backup if self.restore_from else None),
         )
         return settings if self.config else _test_settings(self, settings)
 

@@ -108,10 +108,11 @@ class GrayWatch:
     def _measure_disks(self, leader: EtcdProcess, voters: list[EtcdProcess]) -> None:
         """Count for how long no voter has had a fault, except for a delay that all disks share."""
         delay = leader.host.disk.delay
-        # Each disk must have the leader's delay.  If that is 0, it must not be impaired at all.
+        # `starved` means short of CPU time.  A disk is `impaired` by a delay or any other slowdown.
         alike = all(
             not voter.host.starved
-            and (voter.host.disk.delay, voter.host.disk.impaired) == (delay, delay > 0.0)
+            and voter.host.disk.delay == delay
+            and (delay > 0.0 or not voter.host.disk.impaired)
             for voter in voters
         )
         intact = alike and delay < math.inf and len(voters) == len(leader.raft.state.voters)
@@ -137,6 +138,7 @@ class GrayWatch:
         for name in (*_demoted_for_slowness(fact), *_marked_for_slowness(fact)):
             world.see(f.SlownessBlamed(member=name, fast_for=self._fast_for[name]))
         for repair in _repairs(fact):
+            # A voter that has stopped since the last poll is a fault that is not counted yet.
             all_run = all(voter.running for voter in self._voters)
             intact_for = self._intact_for if all_run else 0.0
             world.see(
@@ -145,13 +147,13 @@ class GrayWatch:
 
 
 def _planned_stops(fact: f.Stepped) -> Iterator[str]:
-    """Yield the members that the step defragments, or first kills for a restart."""
+    """Yield the members that the step defragments, or begins to stop for a planned restart."""
     for command in fact.step.commands:
         if isinstance(command, Defragment):
             yield command.member
         elif isinstance(command, Kill) and command.task_id not in fact.before.pending_kills:
             member = fact.step.model.record.member_of_task(command.task_id)
-            if member is not None and member.renewal:
+            if member is not None and member.renewal:  # the reason for its restart, if any
                 yield member.name
 
 

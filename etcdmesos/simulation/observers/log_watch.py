@@ -57,21 +57,24 @@ class LogWatch:
     def __init__(self, world: World) -> None:
         self._world = world
         self.random = world.apart("change log")
+        """A separate generator, whose draws do not affect the run's other random choices."""
         self.watches: list[Watch] = []
         self.corrupt_writes: set[tuple[int, str]] = set()
-        """Revisions and keys from a member with another history.  No scheduler can know that when
-        it stores them, but they must not be restored once the member is found."""
+        """The (revision, key) pairs that a watch got from a corrupt member.  A scheduler may store
+        them unknowingly, but must not restore them once it has detected the corruption."""
         self._history: defaultdict[str, dict[int, str]] = defaultdict(dict)
         """The written keys, by cluster and revision."""
         self._first_revision: dict[str, int] = {}
         """The first revision of each cluster."""
         self._committed_at: dict[str, float] = {}
         self._late_keys: set[str] = set()
+        """The keys that a watched member still lacked `MAX_LAG_SECONDS` after their commit."""
         self._delivered_at: dict[str, float] = {}
         """The time at which a watch last delivered each key to a scheduler."""
         self._only_in_memory: dict[str, int] = {}
         """The delivered keys that no segment has yet, each with that scheduler's process."""
         self._disturbed_at = 0.0
+        """The time of the last event that justifies an early segment or an extra backup."""
         self._fault_count = 0
         self._stored_segments: list[Segment] = []
         self._suspect_logs: list[SuspectLog] = []
@@ -93,12 +96,14 @@ class LogWatch:
         if hex_id(process.cluster_id) not in self._first_revision:
             self._first_revision[hex_id(process.cluster_id)] = state.revision
             history.update(state.written_after(0))
+        # Ignore a corrupt member that has lost a write: its revisions differ from the cluster's.
         if entry.kind is Kind.PUT and entry.data[0] in state.keys and not state.lacks_writes:
             key = entry.data[0]
             # `state.keys` maps each key to its revision.
             history[state.keys[key]] = key
             self._committed_at.setdefault(key, self._world.clock.now)
         elif entry.kind in (Kind.USERS, Kind.PASSWORD):
+            # The log has only keys, so a change to etcd's users justifies an extra backup.
             self.note_disturbance()
         for watch in self.watches:
             watch.on_entry_applied(process)
@@ -121,8 +126,8 @@ class LogWatch:
     def _known_delivery_times(self) -> dict[str, float]:
         """Return when each key reached a scheduler, omitting keys lost with a former one."""
         active = self._world.scheduler.process
-        unstored = self._only_in_memory
-        return {k: at for k, at in self._delivered_at.items() if unstored.get(k, active) == active}
+        lost = {key for key, process in self._only_in_memory.items() if process != active}
+        return {key: at for key, at in self._delivered_at.items() if key not in lost}
 
     def on_suspect_logs(self, parts: Iterable[SuspectLog]) -> None:
         """Note the parts of the change log that the scheduler suspects of corruption.
@@ -272,10 +277,11 @@ class LogWatch:
         snapshot = built or base_snapshot
         history = self._history[base.cluster_id]
         sent_at = self._world.workload.sent_at
-        wants_whole_log = source.at == END or (
-            source.at is None and source.is_latest and command.with_log
+        moment = source.at  # the requested revision or time, if any
+        wants_whole_log = moment == END or (
+            moment is None and source.is_latest and command.with_log
         )
-        # If the whole log was requested, collect the logged writes that follow the backup.
+        # Collect the logged writes after the backup.  A former member's (`leftover`) has no log.
         logged: dict[int, str] = {}
         if wants_whole_log and not base.leftover:
             segments = self._readable_segments()
@@ -287,13 +293,16 @@ class LogWatch:
                 sha256=snapshot.sha256,
                 revision=snapshot.revision,
                 keys=frozenset(snapshot.state.keys),
-                committed=frozenset(key for at, key in history.items() if at <= snapshot.revision),
-                asked_revision=source.at.revision if source.at is not None else 0,
-                asked_time=_to_world_time(source.at.time) if source.at is not None else None,
+                committed=frozenset(
+                    key for revision, key in history.items() if revision <= snapshot.revision
+                ),
+                asked_revision=moment.revision if moment is not None else 0,
+                asked_time=_to_world_time(moment.time) if moment is not None else None,
+                # The time that the restore claims to have reached by applying the log.
                 stated_time=_to_world_time(point.taken_at) if point.moment is not None else None,
                 begun_at={key: sent_at[key] for key in snapshot.state.keys if key in sent_at},
                 delivered_at=self._known_delivery_times(),
-                closed=point.closed,
+                closed=point.closed,  # the cluster was made read-only at this revision
                 late=frozenset(self._late_keys),
                 logged=logged,
             )

@@ -177,14 +177,16 @@ class Observer:
         update = command.update
         self._world.say(f"executor {task_id}", f"says {update.state} {update.message}")
         down_reason = json.loads(update.data or "{}").get(DOWN)
+        # A failing task may be killed, because a new one may fix a crash, but not a full disk.
+        failing = down_reason not in (None, Down.DISK_FULL.value)
         self._world.see(
             f.UpdateSent(
                 executor=task_id,
                 task_id=update.task_id,
                 state=update.state,
-                terminal=update.last,
+                terminal=update.last,  # the task ends with this update
                 serving=view.served,
-                failing=down_reason not in (None, Down.DISK_FULL.value),
+                failing=failing,
             )
         )
 
@@ -278,13 +280,14 @@ class Observer:
                 member=process.options.name,
                 token=process.options.token,
                 generation=spec.generation,
-                epoch=spec.epoch,
-                epoch_seen=view.model.record.epoch,
+                epoch=spec.epoch,  # of the scheduler that launched the task
+                epoch_seen=view.model.record.epoch,  # the highest that the executor has seen
                 directory=directory,
+                # A volume is laid out like a sandbox, so `sandbox_of` finds its root too.
                 volume=sandbox_of(directory) if on_volume else "",
                 removed=view.removed,
                 again=restarted,
-                held=view.held,
+                held=view.held,  # the executor was under orders to keep etcd stopped
                 forced=process.options.force_new_cluster,
                 founds=data is None and process.options.initial_cluster_state == "new",
                 cluster_id=hex_id(data.cluster_id) if data is not None else "",
@@ -293,13 +296,16 @@ class Observer:
         )
 
     def _on_entry_applied(self, process: EtcdProcess, index: int, entry: Entry) -> None:
-        """Pass an applied Raft entry to the observers, and report commits by an older cluster."""
+        """Pass an applied Raft entry to the observers, and report commits by an older cluster.
+
+        Such a commit may be a split brain, because a newer cluster has already started.
+        """
         token = self._token_of(process)
         self.copies.on_entry_applied(process)
         self.log.on_entry_applied(process, entry)
         if entry.kind is Kind.PUT and (key := entry.data[0]) not in self._committed_writes:
             cluster = hex_id(process.cluster_id)
-            # Only remember where the write was first committed.  It is not acknowledged yet.
+            # Prepare the fact that `on_write_acknowledged` reports if the client gets its response.
             write = f.WriteAcknowledged(key=key, token=token, index=index, cluster=cluster)
             self._committed_writes[key] = write
         self._members.on_entry_applied(process, index, entry)
@@ -307,6 +313,7 @@ class Observer:
         is_leader = process.raft.leadership is not None
         generation = self._generations.get(token, self._newest_generation)
         if is_leader and generation < self._newest_generation:
+            # Any manual change to a member list voids a reseed's proof that the old quorum is gone.
             by_hand = bool(self._world.operator.manual_changes)
             self._world.see(f.Committed(token=token, by_hand=by_hand))
 
@@ -316,12 +323,14 @@ class Observer:
         return external is not None and external.has_host(process.host.name)
 
     def _token_of(self, process: EtcdProcess) -> str:
-        """Return the token of the process's cluster.
+        """Return the `--initial-cluster-token` by which oracles identify the process's cluster.
 
-        An external member was started with a foreign token, so the record supplies it.
+        A member outside Mesos was started with a token that the scheduler did not choose.  It gets
+        the record's token, so that it counts as one cluster with the members on Mesos.
         """
         record = self._world.ledger.saved_record
         if record is not None and self._is_external(process):
+            # The record's generation is 0 until it adopts the cluster as generation 1.
             return record.cluster_token_for(max(record.generation, 1))
         return self._tokens.setdefault(process.cluster_id, process.options.token)
 
@@ -449,25 +458,31 @@ class Observer:
             # Whether another framework has the same name.
             namesake=world.neighbour is not None,
             rebuildable=self.copies.can_rebuild(),
-            # Whether any cluster has a leader.  Otherwise its keys, the second item, are None.
-            commits=self.copies.serving_cluster()[1] is not None,
+            commits=self._any_cluster_has_leader(),
             voters=sum(not member.learner for member in listed) if listed else None,
             listed=len(listed) if listed else None,
             leaders=sum(
                 self._considers_itself_active(scheduler, record) for scheduler in world.schedulers
             ),
+            # Status updates that an executor has sent, but that its agent lacks.
             unsaid=self._undelivered_updates(),
             data=self._data_fingerprints(),
             # Whether enough data survives: a majority, or else one member to reseed from.
             sound=not lost_majority or self._has_usable_survivor(record, alive_tasks),
             operator=world.options.operator,
             restorable=world.operator.can_restore(),
+            # Whether the simulated operator requests a restore when the status asks for one.
             restored_on_demand=world.options.restore_answered,
             never_joined=self._never_joined(record),
             damaged=self.damage.detectably_corrupt_voters(),
             split=self.damage.has_no_agreeing_majority(),
             corrupt_alarm=self.damage.alarm_raised(),
         )
+
+    def _any_cluster_has_leader(self) -> bool:
+        """Return whether any cluster has a leader, even one that the record does not describe."""
+        _cluster, leader_keys = self.copies.serving_cluster()
+        return leader_keys is not None
 
     def _never_joined(self, record: Record | None) -> frozenset[str]:
         """Return the recorded members outside Mesos that never joined the cluster."""

@@ -195,7 +195,11 @@ class Ledger:
         return task_id in self.unconfirmed_holds | self.failing | self.readers
 
     def hear(self, fact: f.Fact) -> None:
-        """Record what a scheduler has learned from the event `fact`, before oracles check it."""
+        """Update the parts of the ledger that must be current before oracles check `fact`.
+
+        For a step, these are what the scheduler has learned, and the count of phases entered.  For
+        a save, the history is adjusted if an earlier record was lost or rolled back.
+        """
         if isinstance(fact, f.Stepped):
             learn_from_step(self.knowledge_of(fact.process), fact, self.settings)
             if isinstance(fact.event, RESTORE_EVENTS):
@@ -204,6 +208,7 @@ class Ledger:
                 self.agents |= {offer.agent_id: offer for offer in fact.event.offers}
             if any(isinstance(command, ReadCatalogue) for command in fact.step.commands):
                 knowledge = self.knowledge_of(fact.process)
+                # The wait for the list of backups counts from the first request.
                 knowledge.catalogue_requested_at = min(knowledge.catalogue_requested_at, fact.now)
             if fact.step.model.phase != fact.before.phase:
                 phase = fact.step.model.phase
@@ -213,6 +218,8 @@ class Ledger:
 
     def _last_acknowledged_revision(self) -> int:
         """Return the highest revision that the current cluster has acknowledged to a client."""
+        # A write names its cluster by etcd's cluster token, which maps to the generation in which
+        # the cluster began.  A record that was lost and rebuilt has a new number for that cluster.
         current = (
             self.original_generation(self.saved_record.generation)
             if self.saved_record is not None
@@ -275,25 +282,38 @@ def _note_save(ledger: Ledger, fact: f.Stored) -> None:
     ledger.proxy.note_save(fact.record.cluster_id, rebuilt=ledger.is_rebuild(fact))
     before = ledger.saved_record
     if before is not None:
-        kept = {m.name for m in (*fact.record.members, *fact.record.lost_members)}
-        removed = {m.name for m in before.members} - kept
-        ledger.removed_members |= removed
-        if before.served and before.generation != fact.record.generation:
-            ledger.members_of_replaced_cluster[before.cluster_id] = removed
+        _note_removed_members(ledger, before, fact.record)
+    # An addition may reach etcd much later, so it is judged by the largest size ever allowed.
     ledger.highest_member_limit = max(ledger.highest_member_limit, member_limit(fact.record))
     ledger.saved_record = fact.record
     ledger.writer = fact.process
     ledger.last_record_by_process[fact.process] = fact.record
     ledger.knowledge_of(fact.process).change_sent_since_save = False
-    ledger.generation_of_cluster.setdefault(fact.record.cluster_id, fact.record.generation)
     ledger.writer_of_epoch.setdefault(fact.record.epoch, fact.process)
-    for member in fact.record.members:
-        ledger.generation_of[member.name] = member.generation
-    if fact.record.move is not None:
-        ledger.generation_of_token.setdefault(fact.record.cluster_token, fact.record.generation)
+    _note_generations(ledger, fact.record)
     ledger.damage.note_save(fact.record)
     _note_reseed(ledger, before, fact.record)
     _note_restore(ledger, before, fact.record)
+
+
+def _note_removed_members(ledger: Ledger, before: Record, after: Record) -> None:
+    """Note the members that a save drops, and whether a new cluster has replaced theirs."""
+    kept = {m.name for m in (*after.members, *after.lost_members)}
+    removed = {m.name for m in before.members} - kept
+    ledger.removed_members |= removed
+    if before.served and before.generation != after.generation:
+        ledger.members_of_replaced_cluster[before.cluster_id] = removed
+
+
+def _note_generations(ledger: Ledger, record: Record) -> None:
+    """Note the generation of the record's cluster ID, members and cluster token."""
+    ledger.generation_of_cluster.setdefault(record.cluster_id, record.generation)
+    for member in record.members:
+        ledger.generation_of[member.name] = member.generation
+    # A token is normally noted when an executor starts etcd, but a cluster that moves into Mesos
+    # is running before that.
+    if record.move is not None:
+        ledger.generation_of_token.setdefault(record.cluster_token, record.generation)
 
 
 def _note_reseed(ledger: Ledger, before: Record | None, after: Record) -> None:
@@ -305,11 +325,13 @@ def _note_reseed(ledger: Ledger, before: Record | None, after: Record) -> None:
         return
     if reseed.stage is ReseedStage.SEEDING:  # the new cluster's first member is being started
         if reseed.generation not in ledger.seeds:
+            # Only commits that the saving scheduler sees from now on verify the new cluster.
             writer = ledger.knowledge_of(ledger.writer)
             writer.seeding_at = writer.now
         ledger.seeds[reseed.generation] = reseed
+    # Oracles allow killing a `disobedient` member, which has not confirmed that its etcd stopped.
     for member in after.members:
-        if member.name in reseed.disobedient:  # it has not confirmed that its etcd is stopped
+        if member.name in reseed.disobedient:
             ledger.unconfirmed_holds |= {task.executor_id for task in member.tasks}
 
 

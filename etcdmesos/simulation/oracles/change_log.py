@@ -53,9 +53,8 @@ def segments_hold_the_history(_ledger: Ledger, fact: SegmentArrived) -> Iterator
 def moments_are_exact(ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
     """Check that a point-in-time restore has exactly the writes up to its revision.
 
-    It has none that was sent after the requested time, and all that were acknowledged well before
-    the time that the restore states.  The stated time may be earlier than requested only for writes
-    that no watch had delivered.  It cannot account for a watched member that lags.
+    It must also reach the revision or time that was requested.  The keys are not compared for a
+    cluster from before the simulation, whose commits are unknown.
     """
     if fact.committed and fact.keys != fact.committed:
         keys = format_keys(sorted(fact.keys ^ fact.committed))
@@ -67,7 +66,11 @@ def moments_are_exact(ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
 
 
 def _check_restore_time(ledger: Ledger, fact: SnapshotBuilt, requested: float) -> Iterator[str]:
-    """Report a snapshot's writes from after the `requested` time, and earlier ones it lacks."""
+    """Report a snapshot's writes from after the `requested` time, and earlier ones it lacks.
+
+    It needs each write that the scheduler's etcd watch had delivered by then.  It also needs each
+    that was acknowledged well before the `stated` time, which the restore claims to have reached.
+    """
     stated = fact.stated_time
     later = sorted(key for key, at in fact.begun_at.items() if at > requested + ROUNDING_SECONDS)
     if later:
@@ -77,7 +80,7 @@ def _check_restore_time(ledger: Ledger, fact: SnapshotBuilt, requested: float) -
             continue
         lacks = f"lacks {write.key}, acknowledged at {write.at:.3f}"
         well_before_stated = stated is not None and write.at < stated - MAX_DELIVERY_SECONDS
-        # `late` has the keys that were slow to reach the watched member.
+        # A write is excused if it was late in reaching the member that the scheduler watches.
         if well_before_stated and write.key not in fact.late:
             yield f"the snapshot's stated time is {stated:.3f}, but it {lacks}"
         if fact.delivered_at.get(write.key, requested) < requested - ROUNDING_SECONDS:

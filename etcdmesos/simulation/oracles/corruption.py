@@ -134,6 +134,7 @@ def damage_is_not_backed_up(ledger: Ledger, fact: BackupCompleted) -> Iterator[s
     problem = f"{fact.manifest.name} is accepted with a wrong value from {fact.manifest.member}"
     if fact.damaged in ledger.damage.marked_before_upload:
         yield f"{problem}, which was marked as corrupt"
+    # A `survivor` backup is taken after quorum is lost, when there is no majority to compare with.
     elif fact.comparable and not fact.manifest.survivor:
         yield f"{problem}, although an intact majority was available for comparison"
 

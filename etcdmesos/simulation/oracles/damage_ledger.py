@@ -66,19 +66,22 @@ class DamageLedger:
             self.requested_seeds.add(fact.event.member)
 
     def note_command(self, fact: f.CommandSent, knowledge: SchedulerKnowledge) -> None:
-        """Note who is damaged or marked corrupt when a comparison, backup or removal starts.
+        """Note what a scheduler could know when it starts a hash comparison, backup or removal.
 
-        "Damaged" members really have had wrong data.  "Marked" ones were saved as corrupt.  For
-        each scheduler, only its last hash comparison counts, and only during a CORRUPT alarm.
+        "Damaged" members really have had wrong data.  "Marked" ones were saved as corrupt.
         """
         command = fact.command
         if isinstance(command, HashMembers) and knowledge.ids_in_corrupt_alarms():
+            # It has checked the alarm, so it is not to blame for missing any later damage.
             self.damaged_at_comparison[fact.process] = set(self.ever_damaged)
         elif isinstance(command, HashMembers):
+            # A comparison from before an alarm is no such excuse.
             self.damaged_at_comparison.pop(fact.process, None)
         elif isinstance(command, PrepareUpload):
+            # The backup must not come from one of these members.
             self.marked_before_upload = set(self.marked_corrupt)
         elif isinstance(command, RemoveMember) and command.id in self.marked_corrupt:
+            # The time for which the member's data must be kept counts from here.
             self.removed_at.setdefault(command.id, fact.now)
 
     def keep_marks_of(self, members: Iterable[Member]) -> None:

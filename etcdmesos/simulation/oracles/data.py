@@ -64,28 +64,29 @@ def acknowledged_writes_are_kept(
 
 def _check_initial_data(ledger: Ledger, cluster: str) -> Iterator[str]:
     """Report the writes that a new cluster lacks, although a usable disk or backup had them."""
-    beginning = ledger.data.clusters.get(cluster)
-    if beginning is None:
+    start = ledger.data.clusters.get(cluster)
+    if start is None:
         return
-    began = beginning.fact
-    timeout = ledger.settings.reseed_timeout
-    auto_restore = began.from_backup and ledger.settings.restore.automatic
+    census = start.fact.census  # the disks and backups when the scheduler started the cluster
+    auto_restore = start.fact.from_backup and ledger.settings.restore.automatic
 
-    def usable(copy: Copy, write: WriteAcknowledged) -> bool:
+    def is_avoidable(copy: Copy, write: WriteAcknowledged) -> bool:
         """Return whether the scheduler should have recovered `write` from this disk or backup."""
         if any(
-            _consent_covers(ledger, consent, began, copy, write) for consent in beginning.consents
+            _consent_covers(ledger, consent, start.fact, copy, write) for consent in start.consents
         ):
-            return False
-        # `destroyed` means by etcd-mesos, which is no excuse.  `away` is seconds unreachable.
-        # A reseed must wait `timeout` for an unreachable copy.  An automatic restore need not.
-        return copy.destroyed or (copy.away < timeout and (copy.reachable or not auto_restore))
+            return False  # the operator has accepted the loss
+        if copy.destroyed:
+            return True  # etcd-mesos itself destroyed it
+        if auto_restore and not copy.reachable:
+            return False  # unlike a reseed, an automatic restore need not wait for it
+        return copy.away < ledger.settings.reseed_timeout
 
     lost = [
-        w for w in _required_writes(ledger) if w.at <= began.census.now and w.key not in began.keys
+        w for w in _required_writes(ledger) if w.at <= census.now and w.key not in start.fact.keys
     ]
     yield from _report_avoidable_loss(
-        ledger, f"cluster {cluster} started without", lost, began.census.copies, usable
+        ledger, f"cluster {cluster} started without", lost, census.copies, is_avoidable
     )
 
 
@@ -94,19 +95,20 @@ def _consent_covers(
 ) -> bool:
     """Return whether the operator's request, `consent`, excuses a new cluster's loss of `write`,
     although `copy` (a data directory or backup) had it."""
-    request = consent.fact
-    if ledger.data.position(write.cluster) >= consent.cluster_count:
-        # The write's cluster started only after the request.
+    command, chosen_member = consent.fact.request, consent.fact.member
+    if not ledger.data.started_before(write.cluster, consent):
         return False
-    if request.request == "restore -over-living":
-        # A rollback must keep the write in its undo backup, unless a fault prevented that.
-        return write.key in began.census.undo or write.key in began.census.uncopyable
-    if request.request != "reseed":
+    if command == "restore -over-living":
+        # A rollback first backs up the running cluster, so that it can be undone.
+        in_undo_backup = write.key in began.census.undo
+        fault_prevented_backup = write.key in began.census.uncopyable
+        return in_undo_backup or fault_prevented_backup
+    if command != "reseed":
         # An uninstall gives up everything.  A restore excuses only a cluster made from a backup.
-        return request.request == "uninstall" or began.from_backup
-    if request.member:
+        return command == "uninstall" or began.from_backup
+    if chosen_member:
         # A reseed from a named member gives up the data of all others.
-        return copy.member != request.member
+        return copy.member != chosen_member
     # A plain reseed gives up only unreachable data, and an unfinished reseed's writes.
     return copy.away > 0 or _went_to_abandoned_reseed(ledger, consent, write)
 
@@ -114,9 +116,10 @@ def _consent_covers(
 def _went_to_abandoned_reseed(ledger: Ledger, consent: Consent, write: WriteAcknowledged) -> bool:
     """Return whether `write` went to a new cluster that was never announced to clients, and that
     the operator gave up by requesting another reseed."""
-    position = ledger.data.position(write.cluster)
-    unannounced_at_request = consent.announced_position < position < consent.cluster_count
-    return consent.fact.request == "reseed" and unannounced_at_request
+    # `consent` is the operator's request.  Positions number the clusters in order of their start.
+    newer_than_announced = ledger.data.position(write.cluster) > consent.announced_position
+    existed_at_request = ledger.data.started_before(write.cluster, consent)
+    return consent.fact.request == "reseed" and newer_than_announced and existed_at_request
 
 
 def _check_destroyed_copy(ledger: Ledger, fact: CopyDestroyed) -> Iterator[str]:
@@ -168,7 +171,11 @@ def _check_last_copies(ledger: Ledger, copies: Sequence[Copy]) -> Iterator[str]:
     kept = {key for copy in copies if not copy.destroyed for key in copy.keys}
     gone = [write for write in _required_writes(ledger) if write.key not in kept]
     yield from _report_avoidable_loss(
-        ledger, "no copy is left of", gone, copies, lambda copy, _: copy.destroyed
+        ledger,
+        prefix="no copy is left of",
+        lost=gone,
+        copies=copies,
+        usable=lambda copy, _write: copy.destroyed,
     )
 
 
@@ -191,15 +198,17 @@ def _check_discarded_clusters(
     missing = [write for write in _required_writes(ledger) if write.key not in final_keys]
     gone = [write for write in missing if data.position(write.cluster) > position]
 
-    def usable(copy: Copy, write: WriteAcknowledged) -> bool:
+    def is_avoidable(copy: Copy, write: WriteAcknowledged) -> bool:
         """Return whether the scheduler should have recovered `write` from this disk or backup."""
         if any(_went_to_abandoned_reseed(ledger, consent, write) for consent in data.consents):
-            return False
-        # It is to blame if it destroyed the copy, or if the copy was only briefly unreachable.
+            return False  # the operator gave that cluster up by requesting another reseed
+        # The scheduler is to blame if it destroyed the copy, or did not wait long enough for it.
         return copy.destroyed or copy.longest_away < ledger.settings.reseed_timeout
 
-    copies = fact.census.copies
-    yield from _report_avoidable_loss(ledger, "a seed was discarded with", gone, copies, usable)
+    message_prefix = "a seed was discarded with"  # a seed is the new cluster's first member
+    yield from _report_avoidable_loss(
+        ledger, message_prefix, gone, fact.census.copies, is_avoidable
+    )
 
 
 def _required_writes(ledger: Ledger) -> list[WriteAcknowledged]:
@@ -216,7 +225,7 @@ def _report_avoidable_loss(
     copies: Iterable[Copy],
     usable: Callable[[Copy, WriteAcknowledged], bool],
 ) -> Iterator[str]:
-    """Report the usable data directory or backup that has most of the `lost` writes, if any."""
+    """Report the data directory or backup that could have saved most `lost` writes, if any."""
     keys_per_copy = [
         ([write.key for write in lost if write.key in copy.keys and usable(copy, write)], copy)
         for copy in copies
@@ -274,10 +283,14 @@ def revisions_never_go_back(ledger: Ledger, fact: WriteAcknowledged) -> Iterator
 
 @oracle(Invariant.VOLUMES, CopyDestroyed)
 def volumes_of_members_stay(ledger: Ledger, fact: CopyDestroyed) -> Iterator[str]:
-    """Check that no volume is destroyed that holds the data of a listed member, unless an operator
-    has released it or uninstalls the cluster."""
+    """Check that only an uninstall destroys a volume that holds the data of a listed member.
+
+    Data that an operator has released is exempt, because the observer does not report it.
+    """
     data = ledger.data
-    if fact.volume and fact.in_use and data.last_announcement and not data.has_consent("uninstall"):
+    if data.last_announcement is None:
+        return  # no cluster has been announced to clients, so a bootstrap may still start over
+    if fact.volume and fact.in_use and not data.has_consent("uninstall"):
         yield f"the volume with {fact.copy.name} is destroyed, but holds a member's data"
 
 

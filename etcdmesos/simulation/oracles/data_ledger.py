@@ -52,6 +52,10 @@ class DataLedger:
         start = self.clusters.get(cluster)
         return start.position if start is not None else 0
 
+    def started_before(self, cluster: str, consent: Consent) -> bool:
+        """Return whether `cluster` was among those that had started when the operator consented."""
+        return self.position(cluster) < consent.cluster_count
+
     def note_cluster(self, fact: f.ClusterBegan) -> None:
         """Note a new cluster.  Revisions start over unless it comes from a reseed or restore."""
         self.clusters[fact.cluster] = ClusterStart(fact, len(self.clusters), self.consents)
@@ -63,17 +67,16 @@ class DataLedger:
 
         The operator's permissions to lose writes expire if they were given before it started.
         """
-        census = self.clusters[fact.cluster].fact.census
+        start: f.ClusterBegan = self.clusters[fact.cluster].fact
         # Keys that the new cluster has are no longer rolled back.
-        self.rolled_back_keys -= self.clusters[fact.cluster].fact.keys
+        self.rolled_back_keys -= start.keys
         if self.has_consent("restore -over-living"):
-            # A requested rollback may drop the keys that its undo backup has, and those that a
-            # fault kept out of that backup.
-            self.rolled_back_keys |= census.undo | census.uncopyable
+            # A rollback first backs up the running cluster.  It may drop the keys in that backup
+            # (`undo`), and those that a fault kept out of it (`uncopyable`).
+            self.rolled_back_keys |= start.census.undo | start.census.uncopyable
         self.last_announcement = fact
-        position = self.position(fact.cluster)
         self.consents = tuple(
-            consent for consent in self.consents if consent.cluster_count > position
+            consent for consent in self.consents if self.started_before(fact.cluster, consent)
         )
 
     def note_consent(self, fact: f.LossAccepted) -> None:
@@ -83,8 +86,11 @@ class DataLedger:
                 consent for consent in self.consents if consent.fact.request != "restore"
             )
             return
+        # Clusters are numbered from 0 in order of their start.  -1 means that clients have none.
         announced = self.position(self.last_announcement.cluster) if self.last_announcement else -1
-        self.consents += (Consent(fact, len(self.clusters), announced),)
+        self.consents += (
+            Consent(fact, cluster_count=len(self.clusters), announced_position=announced),
+        )
 
     def has_consent(self, request: str) -> bool:
         """Return whether the operator's consent to data loss by `request` still applies."""

@@ -212,10 +212,13 @@ def _on_task_dead(knowledge: SchedulerKnowledge, record: Record, task_id: str) -
 
 
 def _forget_commit_of_stopped_cluster(knowledge: SchedulerKnowledge, record: Record) -> None:
-    """Forget the last test write if its member has stopped, and the rest cannot form a quorum."""
+    """Forget the last test write if its member has stopped, and the rest cannot form a quorum.
+
+    That write no longer shows that the cluster works.
+    """
     stopped = _stopped_members(record, knowledge.proven_dead | _held_tasks(knowledge, record))
     if knowledge.progress_member in stopped and lacks_quorum_without(record, stopped):
-        knowledge.progress_at = None  # a later commit through this member is a seed's
+        knowledge.progress_at = None
 
 
 def _request_accepted(fact: f.Stepped) -> bool:
@@ -501,6 +504,8 @@ def dead_members(knowledge: SchedulerKnowledge, record: Record) -> set[str]:
 
 def readdressed_members(record: Record) -> set[str]:
     """Return the members that now run at another address than the one that their peers know."""
+    # Peers know `host`, and the newest task has `address`.  A member keeps earlier tasks only while
+    # they may still be running, which could be at the old address.
     return {m.name for m in record.members if len(m.tasks) == 1 and m.address != m.host}
 
 

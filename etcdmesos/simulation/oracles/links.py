@@ -119,15 +119,17 @@ def subscribes_after_takeover(ledger: Ledger, fact: CommandSent) -> Iterator[str
 def executors_obey_the_highest_epoch(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that no executor starts etcd for a deposed scheduler, which has a lower epoch.
 
-    The epoch is that of the launch, or of the TLS certificate that the executor waited for.  The
-    first member of a reseed or restore, and members that have run before, start on a command
-    instead, which `the_deposed_order_nothing` checks.
+    This covers starts that a task's launch causes.  The first member of a reseed or restore, and
+    members that have run before, start on a later message from the scheduler instead, which
+    `the_deposed_order_nothing` checks.
     """
-    reseed = ledger.seeds.get(fact.generation)
+    reseed = ledger.seeds.get(fact.generation)  # the reseed that created this generation, if any
     is_seed = reseed is not None and reseed.seed == fact.member
     on_command = (
         is_seed or fact.generation in ledger.restores.attempts or fact.executor in ledger.started
     )
+    # `fact.epoch` is the launching scheduler's.  With TLS, etcd waits for a certificate, so a newer
+    # scheduler that sends one has approved the start too.
     epoch = max(fact.epoch, ledger.certificate_epochs.get(fact.executor, 0))
     if not on_command and epoch < fact.epoch_seen:
         yield f"{fact.executor} accepts epoch {epoch} after it has seen {fact.epoch_seen}"
@@ -168,6 +170,7 @@ def _stays_paused(fact: Stepped) -> bool:
 
 def _change_in_progress(record: Record) -> bool:
     """Return whether a change to a member, or to the whole cluster, is unfinished."""
+    # `renewal` is the reason for a member's planned restart, if one is in progress.
     if any(member.step is not Step.VOTER or member.renewal for member in record.members):
         return True
     return bool(record.change or record.reseed or record.restore or record.uninstalling)

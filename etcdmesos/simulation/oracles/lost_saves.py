@@ -65,9 +65,12 @@ def _note_record_rebuilt(ledger: Ledger, record: Record) -> None:
         return
     # If it describes a cluster that had been replaced, that cluster's members are current again.
     ledger.removed_members -= ledger.members_of_replaced_cluster.pop(record.cluster_id, set())
+    # Oracles know a cluster by the generation in which it began, so map the new one back to that.
     original_generation = ledger.generation_of_cluster.get(record.cluster_id, record.generation)
     ledger.renumbered[record.generation] = original_generation
+    # Members are launched with the new generation's token, which must not look like a new cluster.
     ledger.generation_of_token.setdefault(record.cluster_token, record.generation)
+    # If an unfinished reseed or restore had created the cluster, that has now taken effect.
     ledger.restores.ever_current.add(original_generation)
 
 
@@ -92,13 +95,17 @@ def _current_and_former_members(record: Record) -> tuple[Member, ...]:
 def _names_newer_than(ledger: Ledger, record: Record) -> Iterator[str]:
     """Yield the used member names and task IDs that are too new for `record` to know of."""
     # Both end in a counter, which `task_number` reads: etcd-3-2 is the second task of etcd-3.
-    members = filter(OWN_MEMBER_NAME.fullmatch, ledger.generation_of)
-    yield from (name for name in members if task_number(name) >= record.next_member)
+    ever_saved_members = ledger.generation_of.keys()
+    for name in filter(OWN_MEMBER_NAME.fullmatch, ever_saved_members):
+        member_number = task_number(name)
+        if member_number >= record.next_member:  # the first number that `record` considers unused
+            yield name
     last_task_number = {
         m.name: task_number(m.tasks[-1].id) for m in _current_and_former_members(record) if m.tasks
     }
     for task_id in ledger.launched:
-        if task_number(task_id) > last_task_number.get(task_id.rpartition("-")[0], 0):
+        member_name = task_id.rpartition("-")[0]
+        if task_number(task_id) > last_task_number.get(member_name, 0):
             yield task_id
 
 
@@ -143,21 +150,23 @@ def _seed_generation(record: Record) -> int:
 
 
 def _switch_framework_history(ledger: Ledger, record: Record) -> None:
-    """Swap in the ledger's history of the record's Mesos framework, if that has changed.
+    """Note a change of framework ID, and switch histories if a fault has replaced the record.
 
-    Each framework numbers its members and generations from 1.  A record without members is ignored.
+    Each Mesos framework then needs its own history, because it numbers its members and generations
+    from 1.  A record without members is ignored.
     """
     if not _current_and_former_members(record) or record.framework_id == ledger.framework_id:
         return
     if ledger.record_replaced:  # a fault has rolled back or deleted the record
-        restores = ledger.restores
+        previous_restores = ledger.restores
         ledger.other_frameworks[ledger.framework_id] = _framework_fields(ledger)
         saved_fields = ledger.other_frameworks.pop(record.framework_id, None)
         # A new framework starts with the fields of an empty ledger.
         fields = saved_fields or _framework_fields(type(ledger)(ledger.settings))
         for name, value in fields.items():
             setattr(ledger, name, value)
-        ledger.restores.inherit(restores)
+        # The loop has replaced `restores` too, but its backups and requests outlive a framework.
+        ledger.restores.inherit(previous_restores)
     ledger.framework_id = record.framework_id
 
 

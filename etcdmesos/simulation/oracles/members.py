@@ -151,7 +151,8 @@ def _is_listed(ledger: Ledger, member_list: MemberList, member: Member) -> bool:
     if member_list.by_id(member.id):
         return True
     at_address = member_list.by_peer_url(member.peer_url)
-    # An outdated record can have a removed member whose address a later member has taken.
+    # `forgotten_names` has the members that were added after the save to which a fault rolled the
+    # record back.  Such an entry is a later member that has reused the address.
     return at_address is not None and at_address.name not in ledger.forgotten_names
 
 
@@ -182,14 +183,16 @@ def launches_stay_within_the_size(ledger: Ledger, fact: CommandSent) -> Iterator
     if not isinstance(fact.command, Launch) or record is None:
         return
     specs = [MemberSpec.from_json(task.data) for task in fact.command.tasks]
+    # `restores` keeps etcd from starting at launch, and `data_from` takes over an old sandbox.
     if all(spec.restores and spec.data_from for spec in specs):
-        return  # they keep the data of former members, and never start etcd on it
+        return  # such tasks only preserve the data of former members
     dead = ledger.knowledge_of(fact.process).reported_dead
     recorded = {task.id for member in record.members for task in member.tasks}
     pending = {task.id for task in fact.command.tasks}
     alive = {task_id for task_id in recorded - dead if task_id in ledger.launched}
     may_run = alive | pending
-    limit = member_limit(record, record)
+    # Passing `before` also allows the record's current size, which exceeds the target in a shrink.
+    limit = member_limit(record, before=record)
     # A task's ID is its member's name, a hyphen and a number.
     member_names = {task_id.rpartition("-")[0] for task_id in may_run}
     if len(member_names) > limit:
@@ -267,20 +270,21 @@ def serving_is_noted(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
 def nothing_grows_beside_written_data(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that, once a write was acknowledged, another cluster starts only through a saved reseed
     or restore, and never through a bootstrap."""
-    if fact.member == NAMESAKE:  # the member of another framework with the same name
-        return  # it may restart once more after its teardown
-    known_cluster = (
+    if fact.member == NAMESAKE:
+        return  # it belongs to another framework with the same name
+    from_saved_reseed_or_restore = (
         fact.generation in ledger.seeds
         or fact.generation in ledger.committed_reseeds
         or fact.generation in ledger.restores.attempts
-        or fact.token in ledger.generation_of_token
     )
-    if known_cluster and not fact.founds:  # `founds`: this etcd bootstraps without data
+    # etcd's `--initial-cluster-token` identifies a cluster.
+    cluster_ran_before = fact.token in ledger.generation_of_token
+    if (from_saved_reseed_or_restore or cluster_ran_before) and not fact.founds:
         return
     for key, write in ledger.acknowledged.items():
         if ledger.record_replaced and write.token not in ledger.generation_of_token:
             continue  # an earlier framework's write: see `acknowledged_writes_are_kept`
-        if write.token != fact.token:  # the token identifies a cluster
+        if write.token != fact.token:
             yield f"{fact.member} bootstraps {fact.token}, but {write.token} has acknowledged {key}"
             return
 
@@ -365,14 +369,17 @@ def _describe_new_cluster(ledger: Ledger, fact: Stepped) -> str:
     before = fact.before.record
     record = fact.step.model.record
     if record.served or before.members:
-        return ""
+        return ""  # the cluster exists already
     restore = record.restore
     if restore is None:
         return "an empty cluster is bootstrapped" if _launches_without_data(fact) else ""
-    continued = before.restore is not None and before.restore.began == restore.began
-    if continued or restore.by_operator or not fact.before.store.loaded:
-        return ""
-    # The world's first cluster began with the flags in `ledger.settings`.
+    same_restore = before.restore is not None and before.restore.began == restore.began
+    if same_restore or not fact.before.store.loaded:
+        return ""  # the step only continues a restore, or loads a record that has one
+    if restore.by_operator:
+        return ""  # a request began it, and not the flag
+    # `ledger.settings` has the run's initial flags, so another source is a deliberate new choice.
+    # A first use matches too, but the caller objects only if this framework name has backups.
     return "-restore-from is used again" if restore.source == ledger.settings.restore.source else ""
 
 
@@ -401,15 +408,16 @@ def only_the_hopeless_are_given_up(ledger: Ledger, fact: Stepped) -> Iterator[st
 
 def _abandoned_members(old: Record, new: Record) -> list[Member]:
     """Return the members that `new` drops if it gives up the whole cluster, and otherwise none."""
-    staying = {m.name for m in new.members if m.step is not Step.REMOVING}
-    if any(m.name in staying for m in old.members):
+    active_after = {m.name for m in new.members if m.step is not Step.REMOVING}
+    if any(m.name in active_after for m in old.members):
         return []  # at most a replacement, which the oracles on membership check
     if old.restore is not None:
         return []  # a restore drops its own attempt's member
-    leaving = [m for m in old.members if m.step is not Step.REMOVING]
-    if leaving and leaving[0].name in {m.name for m in new.lost_members}:
-        return []  # a restore begins, and keeps them in `lost_members`
-    return leaving
+    active_before = [m for m in old.members if m.step is not Step.REMOVING]
+    # A restore begins by moving all members to `lost_members` at once, so testing one is enough.
+    if active_before and active_before[0].name in {m.name for m in new.lost_members}:
+        return []
+    return active_before
 
 
 def _count_started_members(

@@ -29,10 +29,15 @@ def a_proxy_serves_only_its_cluster(ledger: Ledger, fact: ProxyServed | Stored) 
 
 
 def _check_abandoned_clusters(ledger: Ledger, saved: str) -> Iterator[str]:
-    """Report proxied writes to a reseeded or restored cluster that was abandoned for `saved`."""
-    for cluster in sorted(ledger.proxy.served_clusters.difference(ledger.proxy.saved_clusters)):
-        beginning = ledger.data.clusters[cluster]
-        if beginning.fact.seeded and beginning.position < ledger.data.position(saved):
+    """Report proxied writes to an abandoned seed, the tentative cluster of a reseed or restore.
+
+    `saved` is the cluster ID that a scheduler has just saved in its record.  That abandons each
+    seed that started earlier and never became the record's cluster.
+    """
+    never_recorded = ledger.proxy.served_clusters.difference(ledger.proxy.saved_clusters)
+    for cluster in sorted(never_recorded):
+        start = ledger.data.clusters[cluster]
+        if start.fact.seeded and start.position < ledger.data.position(saved):
             yield f"the proxy has served the seed {cluster}, which is abandoned for {saved}"
 
 

@@ -388,8 +388,9 @@ def _is_rollout_undone(record: Record | None) -> bool:
 
 
 def _launch_settings(member: Member) -> list[str]:
-    """Return the last task's settings as sorted "name=value" words, as in `Rollout.goal`."""
+    """Return the last task's settings as sorted words, for comparison with a rollout's goal."""
     launch_config = member.tasks[-1].given
+    # The goal is one line of "name=value" pairs.  Values may have spaces, so split both alike.
     return sorted(" ".join(f"{name}={value}" for name, value in launch_config.items()).split())
 
 

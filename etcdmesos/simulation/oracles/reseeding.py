@@ -98,9 +98,9 @@ def _check_no_recent_commit(
     if knowledge.progress_at is None:
         return
     age = knowledge.now - knowledge.progress_at
-    # The reseed timeout is long enough even if it is shorter than the probe interval.
+    # A commit is recent for one probe interval, unless the reseed timeout expires sooner.
     min_age = min(ledger.settings.probe_interval, ledger.settings.reseed_timeout)
-    # An operator need not wait for the timeout, only until later proposals have failed.
+    # An operator need only wait until later proposals have failed for `probe_patience` seconds.
     failed_at = knowledge.progress_failed_at
     failing_for = 0.0 if failed_at is None else knowledge.now - failed_at
     operator_may_proceed = reseed.by_operator and failing_for > ledger.settings.probe_patience
@@ -144,13 +144,15 @@ def reseeds_wait_for_data(ledger: Ledger, fact: Stored) -> Iterator[str]:
     before = ledger.saved_record.reseed if ledger.saved_record is not None else None
     reseed = fact.record.reseed
     knowledge = ledger.knowledge_of(fact.process)
+    # Check only the first save of each automatic reseed.  MEASURING is its first stage.
     if reseed is None or reseed.by_operator or reseed.stage is not ReseedStage.MEASURING:
         return
-    # Check only the first save of each reseed.
     if before is not None and before.generation == reseed.generation:
         return
-    # Allow some slack, because survivors keep reporting a dead leader for a few seconds.
-    waited = knowledge.now - knowledge.quorum_possible_at + ledger.settings.reseed_timeout / 2
+    since_last_sign_of_quorum = knowledge.now - knowledge.quorum_possible_at
+    # That understates the wait, because survivors keep reporting a dead leader for a while.  Half
+    # the timeout is a generous allowance for this.
+    waited = since_last_sign_of_quorum + ledger.settings.reseed_timeout / 2
     for member in fact.record.members:
         directory = _restartable_directory(ledger, member)
         if directory and waited < ledger.settings.reseed_timeout - 0.001:
@@ -306,6 +308,7 @@ def _candidate_reports(
         report = knowledge.reports.get(member.tasks[-1].id if member.tasks else "")
         if report is None or report.generation != reseed.generation:
             continue
+        # etcd is stopped in both states.  In MEASURING, the executor is also preparing a snapshot.
         if report.standing in (orders.ExecutorState.HELD, orders.ExecutorState.MEASURING):
             reports[member.name] = report
     return reports
@@ -348,11 +351,14 @@ def seeds_are_new_clusters(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     of no other attempt may run.
     """
     record = ledger.saved_record
-    if record is None or not record.served or not ledger.is_pending_generation(fact.generation):
+    if record is None or not record.served:
+        return  # no cluster has served clients yet, so there is none to reseed
+    # Each attempt to reseed or restore has its own generation, pending until it takes effect.
+    if not ledger.is_pending_generation(fact.generation):
         return
     if fact.generation in ledger.restores.attempts:
         return  # see `restored_clusters_are_new`
-    reseed = ledger.seeds.get(fact.generation)
+    reseed = ledger.seeds.get(fact.generation)  # the attempt, as saved when its seed was to start
     if reseed is None or reseed.seed != fact.member:
         yield (
             f"{fact.member} starts as a seed, "
@@ -483,9 +489,10 @@ def what_is_set_aside_is_kept(
 def _reseed_advances(before: Reseed | None, after: Reseed) -> bool:
     """Return whether a save begins a reseed, or moves it closer to starting the new cluster."""
     if after.stage is ReseedStage.RELEASING:
-        return False
+        return False  # the attempt is abandoned, and the old members restart
     if before is None or before.stage is ReseedStage.RELEASING:
         return True
+    # SEEDING, the last stage, starts the new cluster.  Leaving it is a step back after a failure.
     return before.stage is not after.stage and before.stage is not ReseedStage.SEEDING
 
 

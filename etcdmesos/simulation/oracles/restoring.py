@@ -148,23 +148,29 @@ def _revision_matches(ledger: Ledger, manifest: Manifest, point: RestorePoint) -
 def older_ones_are_allowed(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that a restore without a named source chooses its framework's newest verified backup.
 
-    It may fall back to an older one only if that was allowed.  It may also skip a survivor's
-    snapshot that has no higher revision.
+    It may fall back to an older one only if that was allowed.  It may also skip a backup that was
+    taken without a quorum (`survivor`) and has no higher revision.
     """
     point = _newly_chosen_point(ledger.saved_record, fact.record)
     restore = fact.record.restore
     record = fact.record
-    if point is None or restore is None or restore.source != Source():
+    latest_backup = Source()
+    if point is None or restore is None or restore.source != latest_backup:
         return
     own_origin = origin_of(record.framework_id) if record.served else ""
-    if own_origin not in ("", origin_in(point.name)):
+
+    def is_eligible(backup_name: str) -> bool:
+        """Accept this framework's backups, or anyone's if its cluster has never served clients."""
+        return not own_origin or origin_in(backup_name) == own_origin
+
+    if not is_eligible(point.name):
         yield f"{point.name} is chosen for a restore, but is another framework's backup"
     newer = []
     for name, backup in ledger.restores.verified_backups.items():
         if name <= point.name or name in restore.refused:
             continue
         may_be_skipped = backup.survivor and backup.revision <= point.revision
-        if own_origin in ("", origin_in(name)) and not may_be_skipped:
+        if is_eligible(name) and not may_be_skipped:
             newer.append(backup.name)
     if newer:
         yield f"{point.name} is chosen for a restore, but {max(newer)} is newer"
@@ -323,8 +329,11 @@ def the_restored_serve_alone(ledger: Ledger, fact: Committed) -> Iterator[str]:
     """Check that no former cluster commits after a restored member has started."""
     generation = ledger.generation_of_token.get(fact.token, 0)
     if generation not in ledger.restores.ever_current:
-        return  # this attempt was never announced to clients
-    newest = max(ledger.restores.restored.keys() & ledger.restores.attempts.keys(), default=0)
+        return  # this is no former cluster, because it never was the record's current one
+    # Executors restore snapshots for reseeds too, so keep only the generations of saved restores.
+    restored_by_executors = ledger.restores.restored.keys()
+    saved_restores = ledger.restores.attempts.keys()
+    newest = max(restored_by_executors & saved_restores, default=0)
     if newest > generation:
         yield f"{fact.token} still commits after generation {newest} was restored from a backup"
 
@@ -446,6 +455,8 @@ def _last_restored_generation(ledger: Ledger) -> int:
     """Follow the reseeds back to the last generation that was made from a backup, or return 0."""
     if ledger.saved_record is None:
         return 0
+    # Rebuilding a lost record renumbers the same cluster, and `original_generation` undoes that.
+    # `source_generation` is the earlier cluster whose data a reseed used.
     generation = ledger.original_generation(ledger.saved_record.generation)
     while generation and not ledger.restores.is_from_backup(generation):
         ancestry = ledger.restores.ancestry.get(generation)

@@ -212,7 +212,7 @@ def the_end_is_told_after_it(ledger: Ledger, fact: UpdateSent) -> Iterator[str]:
 
 @oracle(Invariant.EXECUTOR, UpdateSent)
 def running_means_serving(_ledger: Ledger, fact: UpdateSent) -> Iterator[str]:
-    """Check that the first TASK_RUNNING is sent for a voter that knows a leader."""
+    """Check that an executor reports TASK_RUNNING only once its etcd has served as a voter."""
     if fact.state == "TASK_RUNNING" and not fact.serving:
         yield f"{fact.executor} reports TASK_RUNNING for an etcd that never served"
 

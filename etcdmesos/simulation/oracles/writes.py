@@ -76,18 +76,24 @@ def it_ends_well(_ledger: Ledger, fact: Settled) -> Iterator[str]:
 
 
 def liveness_problem(fact: Settled, model: Model) -> str:
-    """Describe why a run must not end in this state, or return ""."""
+    """Describe why a run must not end in this state, or return "".
+
+    Each branch is one state in which the scheduler can end, with the excuses that apply to it.
+    """
     record = model.record
     if model.phase == "healthy":
         return _healthy_cluster_problem(fact, model)
     if Code.REBUILDING_RECORD in _reason_codes(fact, model):
         # A lost record can be rebuilt if etcd has a leader, or if a member's data still exists.
-        possible = fact.commits or fact.rebuildable
+        has_leader = fact.commits
+        possible = has_leader or fact.rebuildable
         return "the record is not rebuilt, although a member's data is intact" if possible else ""
     if _has_reason_to_wait(fact, model):
         return ""
     if record.is_moving_out and record.uninstalling:
-        serves = fact.keys is not None or fact.lost_majority
+        if fact.lost_majority:
+            return ""  # the cluster has left Mesos, so the scheduler cannot repair it
+        serves = fact.keys is not None
         return "" if serves else "the cluster has moved out, but is not serving"
     if model.phase == "restoring":
         # Only an operator can start a scheduler with a newer etcd.
@@ -118,6 +124,8 @@ def _has_reason_to_wait(fact: Settled, model: Model) -> bool:
         return True  # only the operator knows whose data the other framework had
     if _blocked_by_volumes(fact, model) or _blocked_by_data_mismatch(fact, model):
         return True
+    # The scheduler refuses to start empty beside an earlier cluster's backups, but it cannot
+    # restore one that a newer etcd than its own has written.
     needs_restore = Code.EARLIER_CLUSTER_HAS_BACKUPS in _reason_codes(fact, model)
     return needs_restore and _backup_is_too_new(model)
 
@@ -133,14 +141,13 @@ def _lost_members_problem(fact: Settled, model: Model) -> str:
     # when it is declared dead.
     members = [m for m in record.members if m.step is not Step.ADDING and m.tasks]
     lost = [m for m in members if not any(task.id in fact.alive for task in m.tasks)]
-    # A readdressed member cannot vote, but it is a survivor whose data allows a reseed.
+    # A member whose IP address has changed cannot vote, but its data allows a reseed.
     readdressed = readdressed_members(record)
     if not (lost or readdressed):
-        # External members have no tasks, and only the operator knows whether they will return.
-        codes = _reason_codes(fact, model)
-        if fact.lost_majority and not fact.operator and Code.OUTSIDERS_VOTE in codes:
+        if _blocked_by_external_voters(fact, model):
             return ""
         return f"still {model.phase}, although no member is lost"
+    # A cluster that has served clients must recover if a majority or a usable survivor is left.
     if record.served and not fact.lost_majority:
         return f"still {model.phase}, although a majority of the {fact.voters} voters is left"
     if record.served and len(lost) < len(members) and not _reseed_is_blocked(fact, model):
@@ -148,6 +155,15 @@ def _lost_members_problem(fact: Settled, model: Model) -> str:
     if model.phase not in _waiting_phases(fact, model):
         return f"{model.phase} with {len(lost)} of {len(members)} members lost"
     return _unreported_loss_problem(fact, model, lost, readdressed)
+
+
+def _blocked_by_external_voters(fact: Settled, model: Model) -> bool:
+    """Return whether voters outside Mesos prevent a reseed, in a run without an operator.
+
+    They have no tasks, so only an operator can know whether they will return.
+    """
+    codes = _reason_codes(fact, model)
+    return fact.lost_majority and not fact.operator and Code.OUTSIDERS_VOTE in codes
 
 
 def _unreported_loss_problem(
@@ -161,23 +177,28 @@ def _unreported_loss_problem(
 
 
 def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
-    """Return whether old volumes leave no room for a member, and the status says so.
-
-    They belong to a framework whose record is lost, or to former members that no operator releases.
-    A restore must not wait behind volumes with which the cluster could restart.
-    """
+    """Return whether old volumes leave no room for a member, and the status says so."""
+    # A new cluster may be blocked by the volumes of an earlier framework whose record was lost.
     if model.phase == "bootstrapping":
         waits_for_offers = Code.WAITING_FOR_OFFERS in _reason_codes(fact, model)
-        return waits_for_offers and "has reserved" in why(model, fact.now)
+        return waits_for_offers and _blames_other_framework(fact, model)
     if model.phase == "restoring" and not model.record.served:
-        return not fact.rebuildable and "has reserved" in why(model, fact.now)
-    # `fact.operator` is set if the run has a simulated operator who responds to the scheduler.
+        # So may one that starts from a backup, unless the record could be rebuilt from them.
+        return not fact.rebuildable and _blames_other_framework(fact, model)
+    # An existing cluster may be blocked by its former members' volumes, if the run has no operator
+    # to release them.  Its restore must not wait for that.
     may_stay_blocked = model.phase != "restoring" and not fact.operator
     return may_stay_blocked and Code.DATA_TAKES_ROOM in _reason_codes(fact, model)
 
 
+def _blames_other_framework(fact: Settled, model: Model) -> bool:
+    """Return whether the status says that another framework has reserved what a member needs."""
+    return "has reserved" in why(model, fact.now)
+
+
 def _backup_is_too_new(model: Model) -> bool:
-    """Return whether an earlier cluster's newest backup can be restored only with a newer etcd."""
+    """Return whether any earlier cluster's newest backup can be restored only with a newer etcd."""
+    # `unended` has the newest backup of each cluster that was neither uninstalled nor replaced.
     return any(
         backup_version_blocker(model, backup.name, backup.etcd_version)
         for backup in model.endings.unended
@@ -338,11 +359,11 @@ def old_ones_go_after_newer_ones_count(ledger: Ledger, fact: BackupRemoved) -> I
     """Check that retention deletes only this framework's backups that are over an hour old, and
     only if a newer one is verified and intact.
 
-    It keeps the newest backup that was taken with a quorum.
+    It keeps the newest backup that was taken with a quorum, because one that was taken without (a
+    survivor's snapshot) may lack acknowledged writes.
     """
-    was_verified = fact.counted
-    if fact.abandoned:
-        if was_verified:
+    if fact.abandoned:  # this is not retention: the scheduler has given up an unfinished backup
+        if fact.counted:
             yield f"{fact.name} is abandoned after it was verified"
         return
     own_origin = origin_of(ledger.saved_record.framework_id if ledger.saved_record else "")
@@ -357,7 +378,7 @@ def old_ones_go_after_newer_ones_count(ledger: Ledger, fact: BackupRemoved) -> I
     ]
     if not newer:
         yield f"{fact.name} is deleted, but no newer backup is verified and intact"
-    had_quorum = was_verified and fact.name not in ledger.backups.taken_without_quorum
+    had_quorum = fact.counted and fact.name not in ledger.backups.taken_without_quorum
     if newer and had_quorum and all(backup.survivor for backup in newer):
         yield f"{fact.name} is deleted, but all newer backups are survivors' snapshots"
     if fact.age <= MIN_RETENTION_SECONDS:

@@ -30,6 +30,7 @@ def bootstraps_again_when_all_are_dead() -> Cores:
     original etcd-mesos did, instead of recovering the data."""
 
     def never_served(context: Context) -> bool:
+        """Send a scheduler that starts up and finds all members dead to "bootstrapping"."""
         return CONDITIONS["never_served"](context) or CONDITIONS["all_members_lost"](context)
 
     def plan(context: Context) -> Context:
@@ -38,13 +39,14 @@ def bootstraps_again_when_all_are_dead() -> Cores:
         return ACTIONS["plan_bootstrap"](context)
 
     def all_members_lost(context: Context) -> bool:
+        """Enter "lost" only from a serving phase, so that it cannot cut the bootstrap short."""
         was_serving = context.model.phase in ("healthy", "degraded")
         return was_serving and CONDITIONS["all_members_lost"](context)
 
     def served_but_incomplete(context: Context) -> bool:
-        return CONDITIONS["served_but_incomplete"](context) and not CONDITIONS["all_members_lost"](
-            context
-        )
+        """Keep a dead cluster from leaving "bootstrapping" for "degraded"."""
+        incomplete = CONDITIONS["served_but_incomplete"](context)
+        return incomplete and not CONDITIONS["all_members_lost"](context)
 
     return scheduler_with(
         conditions={

@@ -118,12 +118,14 @@ def forgets_the_marks_without_a_quorum() -> Cores:
 
     def clear_marks(step: Step[Model, Record]) -> Step[Model, Record]:
         record = step.model.record
-        if step.model.quorum_watch is None or not any(member.corrupt for member in record.members):
+        quorum_lost = step.model.quorum_watch is not None
+        if not quorum_lost or not any(member.corrupt for member in record.members):
             return step
         record = evolve(
             record, members=tuple(evolve(member, corrupt=False) for member in record.members)
         )
-        return evolve(step, model=evolve(step.model, record=record), save=step.save and record)
+        record_to_save = None if step.save is None else record
+        return evolve(step, model=evolve(step.model, record=record), save=record_to_save)
 
     return with_step_filter(clear_marks)
 

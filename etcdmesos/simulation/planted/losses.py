@@ -52,6 +52,8 @@ def trusts_an_old_record() -> Cores:
 def discards_a_seed_that_serves() -> Cores:
     """Plant a bug: the first member of a reseeded cluster times out while no scheduler can observe
     it, and is discarded although it has accepted writes."""
+    # The timeout normally restarts after a disconnection (`reset_stage_timers`), and after a pause
+    # longer than `watch_gap`.  Disable both, and the safety rule that would refuse the discard.
     cores = with_safety_rules(
         {acts.DiscardSeed: lambda *_: Granted()}, reset_stage_timers=lambda context: context
     )

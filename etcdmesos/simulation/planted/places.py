@@ -267,6 +267,7 @@ def does_not_hear_of_a_drain() -> Cores:
 def launches_by_the_flags_on_the_way_back() -> Cores:
     """Plant a bug: while a rollout is being undone, members restart with the unwanted new settings
     from the flags instead of the previous ones."""
+    # Launch settings differ from the flags only during an undo, or after the rollout has stopped.
     return _launch_with_flag_settings(lambda rollout: not rollout.stopped)
 
 

@@ -14,7 +14,9 @@ from etcdmesos.simulation.planted.registry import planted, with_patched_module, 
 def rebuilds_only_with_a_quorum() -> Cores:
     """Plant a bug: rebuilding a lost record waits for a quorum, although nothing restarts the
     members without a record."""
-    return with_patched_module(with_safety_rules({}), plan, _no_quorum_confirms=lambda *_: False)
+    real_controllers = with_safety_rules({})  # replaces no rule
+    # Never conclude that quorum is gone, which would make it read the member list from disk.
+    return with_patched_module(real_controllers, plan, _no_quorum_confirms=lambda *_: False)
 
 
 @planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")
@@ -39,4 +41,5 @@ def forgets_the_backups_with_the_record() -> Cores:
             if backup.generation == model.record.generation
         )
 
-    return with_patched_module(with_safety_rules({}), copies, current_backups=same_generation_only)
+    real_controllers = with_safety_rules({})  # replaces no rule
+    return with_patched_module(real_controllers, copies, current_backups=same_generation_only)

@@ -241,10 +241,12 @@ def _with_additions_ignoring(overlooked: Callable[[Context], Collection[Member]]
         members = overlooked(context)
         full = len(model.record.members) >= model.record.target_size
         if not members or model.record.change is not None or full or member_list is None:
-            return ACTIONS["plan_membership"](context)
+            return ACTIONS["plan_membership"](context)  # the bug does not apply now
+        # Plan without the members.  That hides their agents' offers too, so put those back after.
         hidden = _hide_members(context, member_list, members)
         result = ACTIONS["plan_membership"](hidden).update(offers=model.offers)
-        # Hiding the members caused no addition, so discard that plan.
+        # Hiding the members caused no addition, so discard that plan.  Run the real planner only to
+        # refresh etcd's member list, because it would otherwise deal with the overlooked members.
         if not any(isinstance(command, AddLearner) for command in result.commands):
             list_is_due = context.now >= model.membership.next_list_at
             return ACTIONS["plan_membership"](context) if list_is_due else context

@@ -216,12 +216,13 @@ def launches_before_it_is_listed() -> Cores:
             learner=True,
         )
         member_list = evolve(view.member_list, members=(*view.member_list.members, unconfirmed))
-        early = result.update(
+        as_if_listed = result.update(
             membership=evolve(view, member_list=member_list),
             commands_asked=context.model.commands_asked,
-            offers=context.model.offers,
+            offers=context.model.offers,  # the launch needs the offers that the first plan chose
         )
-        launched = ACTIONS["plan_membership"](early)
+        launched = ACTIONS["plan_membership"](as_if_listed)
+        # A launch clears the record's pending change, but the MemberAdd is still to be sent.
         return launched.update_record(change=result.model.record.change)
 
     return with_membership_planner(plan)
