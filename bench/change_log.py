@@ -231,17 +231,23 @@ def back_up(etcd: Path, folder: Path, mebibytes: int, count: int) -> int:
     )
     repository.verify_and_commit(manifest, seconds=TIMEOUT_SECONDS)
     revisions = revisions_after(snapshot_info.revision, count)
-    after, since = snapshot_info.revision, TAKEN_AT
+    last_revision, last_time = snapshot_info.revision, TAKEN_AT
     per_segment = SEGMENT_BYTES // next(revisions_after(snapshot_info.revision, 1)).size
     while batch := tuple(itertools.islice(revisions, per_segment)):
+        # A segment's file name has its times only to the millisecond.
         extent = Extent(
-            after=after, last=batch[-1].number, since=since, until=round(batch[-1].at, 3)
+            after=last_revision,
+            last=batch[-1].number,
+            since=last_time,
+            until=round(batch[-1].at, 3),
         )
-        users = ((TAKEN_AT, snapshot_info.users),)
-        segment = Segment(cluster_id=CLUSTER_ID, extent=extent, revisions=batch, users=users)
+        users_history = ((TAKEN_AT, snapshot_info.users),)  # etcd's users never change
+        segment = Segment(
+            cluster_id=CLUSTER_ID, extent=extent, revisions=batch, users=users_history
+        )
         repository.log.write(BACKUP_NAME, segment)
-        after, since = extent.last, extent.until
-    return after
+        last_revision, last_time = extent.last, extent.until
+    return last_revision
 
 
 def time_fetch(folder: Path, path: Path) -> float:
@@ -268,9 +274,10 @@ def rebuild_latest(folder: Path, path: Path, last: int) -> tuple[float, float, f
 
 
 def restore_once(etcd: Path, folder: Path, last: int) -> tuple[float, ...]:
-    """Measure one restore, and return a row of the table.
+    """Measure one restore up to the log's `last` revision, and return a row of the table.
 
-    Dirty pages are flushed before each step.
+    The fetch is first timed alone, because `rebuild_latest` includes one.  Dirty pages are flushed
+    before each step.
     """
     tool = next(path for name in ("etcdutl", "etcdctl") if (path := etcd.parent / name).exists())
     with tempfile.TemporaryDirectory() as name:
@@ -280,24 +287,25 @@ def restore_once(etcd: Path, folder: Path, last: int) -> tuple[float, ...]:
         path.unlink()
         os.sync()
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
-            elapsed, cpu, memory = process.submit(rebuild_latest, folder, path, last).result()
+            elapsed, cpu_seconds, peak_mib = process.submit(
+                rebuild_latest, folder, path, last
+            ).result()
         os.sync()
         command = (tool, "snapshot", "restore", path, "--data-dir=data")
         began = time.monotonic()
         subprocess.run(command, check=True, capture_output=True, cwd=name, env={"ETCDCTL_API": "3"})
         etcdutl_seconds = time.monotonic() - began
-    return (
-        memory,
-        cpu,
-        fetch_seconds,
-        elapsed - fetch_seconds,
-        elapsed + etcdutl_seconds,
-        etcdutl_seconds,
-    )
+    rebuild_seconds = elapsed - fetch_seconds
+    total_seconds = elapsed + etcdutl_seconds
+    return peak_mib, cpu_seconds, fetch_seconds, rebuild_seconds, total_seconds, etcdutl_seconds
 
 
 def measure_restores(etcd: Path, mebibytes: int, revisions: int, runs: int) -> None:
-    """Print a table for each size, and how time and memory grow."""
+    """Print a table of restores at this size and at ten times that, then the growth factors.
+
+    The column "ours s" is the duration of the whole restore.  Its last step, "etcdutl s", is the
+    baseline ("floor").  "MiB" and "our CPU s" are the peak memory and CPU time of the other steps.
+    """
     medians = []
     for size, count in ((mebibytes, revisions), (10 * mebibytes, 10 * revisions)):
         with tempfile.TemporaryDirectory() as name:
@@ -307,8 +315,9 @@ def measure_restores(etcd: Path, mebibytes: int, revisions: int, runs: int) -> N
         columns = ("MiB", "our CPU s", "fetch s", "rebuild s", "ours s", "etcdutl s")
         stand.print_table(title, columns, rows, "")
         medians.append([statistics.median(column) for column in zip(*rows, strict=True)])
-    # These are the growth factors of the columns "MiB", "ours s" and "etcdutl s".
-    memory, *_, seconds, baseline = (large / small for small, large in zip(*medians, strict=True))
+    factors = (large / small for small, large in zip(*medians, strict=True))
+    growth = dict(zip(columns, factors, strict=True))
+    memory, seconds, baseline = growth["MiB"], growth["ours s"], growth["etcdutl s"]
     print(
         f"At ten times the size: time {seconds:.2f}, memory {memory:.2f}; the floor {baseline:.2f}"
     )

@@ -119,6 +119,8 @@ def _run_in_namespaces(name: str) -> bool:
 def _measure(event: Operation | Failure, etcd: Path, folder: Path, timeout: float) -> None:
     """Apply an operation or failure to plain etcd and to etcd-mesos, and print a row for each."""
     with both_clusters(etcd, folder) as clusters, ThreadPoolExecutor() as pool:
+        # The clusters share one machine.  They take turns for a planned operation, but a failure
+        # hits both at the same time.
         if isinstance(event, Operation):
             plain, managed = map(partial(_measure_operation, event, timeout), clusters)
         else:

@@ -280,7 +280,11 @@ class ManagedCluster(Cluster):
 
 @contextmanager
 def both_clusters(etcd: Path, folder: Path) -> Iterator[tuple[Cluster, Cluster]]:
-    """Start plain etcd and etcd-mesos, and enter the block once both serve."""
+    """Start plain etcd and etcd-mesos, and enter the block once both serve.
+
+    Each host has its own network namespace (`apart`).  `stand_on_master` is the tests' fixture that
+    runs schedulers against a Mesos master, and the module `stand` has the benchmarks' helpers.
+    """
     with (
         machines(folder, HOSTS, apart=True, small_disks=False) as hosts,
         schedulers.stand_on_master(folder, hosts.master) as mesos,

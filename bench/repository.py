@@ -28,8 +28,8 @@ import subprocess
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -75,10 +75,7 @@ Cost = tuple[float, ...]
 
 
 def save_snapshot(etcd: Path, path: Path, first_port: int) -> None:
-    """Save a snapshot of an empty etcd.
-
-    A cluster restored from it starts at a high revision, which leaves room for older backups.
-    """
+    """Save a snapshot of an empty etcd at `path`."""
     [member] = stand.start_bare_cluster(etcd, 1, path.parent, first_port)
     try:
         url = f"http://127.0.0.1:{member.client_port}"
@@ -93,7 +90,8 @@ def save_snapshot(etcd: Path, path: Path, first_port: int) -> None:
 def add_history(bucket: memory_s3.Bucket, taken: int, keep: str) -> int:
     """Fake a history of `taken` backups, by adding older copies of the bucket's real backup.
 
-    The index of backups is removed.  Return how many remain under the retention rule `keep`.
+    Each copy gets a change log, and the index of backups is removed.  Return how many backups
+    remain under the retention rule `keep`.
     """
     files = bucket.folders[FOLDER]
     name = min(
@@ -104,14 +102,14 @@ def add_history(bucket: memory_s3.Bucket, taken: int, keep: str) -> int:
     older = [earlier_manifest(first, age) for age in range(1, taken)]
     catalogue = Catalogue(backups=(first, *older), read_at=time.time())  # noqa: TID251
     expired_names = set(expired_backup_names(catalogue, Keep.parse(keep), manifest.origin_in(name)))
-    content = functools.partial(segment_content, first.cluster_id)
+    # The fake bucket accepts a function as a file's content, and calls it with the file's name.
+    make_segment = functools.partial(segment_content, first.cluster_id)
     for backup in older:
         if backup.name not in expired_names:
             files[backup.name + MANIFEST_SUFFIX] = manifest.encode(backup)
             files[backup.name + SNAPSHOT_SUFFIX] = files[name + SNAPSHOT_SUFFIX]
-            bucket.folders[f"{FOLDER}.logs/{backup.name}{LOG_SUFFIX}"] = dict.fromkeys(
-                segment_names(backup), content
-            )
+            log_folder = f"{FOLDER}.logs/{backup.name}{LOG_SUFFIX}"
+            bucket.folders[log_folder] = dict.fromkeys(segment_names(backup), make_segment)
     return taken - len(expired_names)
 
 
@@ -270,6 +268,8 @@ def measure(history: str, options: argparse.Namespace) -> tuple[int, dict[str, C
         scheduler = functools.partial(
             stand.scheduler, mesos, etcd, MEMBERS, folder, first_port, *flags
         )
+        # Get one real backup with a change log.  Start with a restore, because that raises the
+        # revision by a lot, and the generated older backups need lower revisions.
         with scheduler(f"-restore-from=file://{folder}/first.db") as admin:
             run = Run(bucket, admin, credentials, options.requests)
             member = run.healthy_members()[0]
@@ -278,35 +278,44 @@ def measure(history: str, options: argparse.Namespace) -> tuple[int, dict[str, C
                 "a backup",
                 POLL_SECONDS,
             )
-            run.await_segment(put(member))
+            written_revision = put(member)
+            run.await_segment(written_revision)
         count = add_history(bucket, taken, keep)
-
-        @contextmanager
-        def restarted(step: str) -> Iterator[None]:
-            """Run a new scheduler, and measure its start until it uploads a segment."""
-            put(member)
-            bucket.written.clear()
-            with scheduler():
-                with run.measuring(step, from_start=True):
-                    stand.wait_until(
-                        lambda: any(map(Extent.from_file_name, bucket.written)), "a segment"
-                    )
-                yield
-
-        with restarted("first start"):
-            stand.wait_until(lambda: INDEX in bucket.folders[FOLDER], "the index")
-        with restarted("start"):
-            with run.measuring("afterwards"):
-                run.await_segment(put(member))
-                run.await_s3_idle()
-            with run.measuring("idling"):
-                time.sleep(options.idle)
-            run.measure_commands(member)
-            run.measure_reseed()
+        measure_steps(run, scheduler, member, options.idle)
     return count, {
         step: tuple(map(statistics.median, zip(*costs, strict=True)))
         for step, costs in run.costs.items()
     }
+
+
+def measure_steps(
+    run: Run, scheduler: Callable[[], AbstractContextManager[int]], member: Any, idle_seconds: float
+) -> None:
+    """Start `scheduler` twice, and record the cost of each step in `run`."""
+
+    @contextmanager
+    def restarted(step: str) -> Iterator[None]:
+        """Run a new scheduler, and measure its start until it uploads a segment."""
+        put(member)  # write a key, so that there is a change to upload
+        run.bucket.written.clear()
+        with scheduler():
+            with run.measuring(step, from_start=True):
+                stand.wait_until(
+                    lambda: any(map(Extent.from_file_name, run.bucket.written)), "a segment"
+                )
+            yield
+
+    # The first start finds no index of backups, and writes the one that the second start uses.
+    with restarted("first start"):
+        stand.wait_until(lambda: INDEX in run.bucket.folders[FOLDER], "the index")
+    with restarted("start"):
+        with run.measuring("afterwards"):  # the work that the start left to the background
+            run.await_segment(put(member))
+            run.await_s3_idle()
+        with run.measuring("idling"):
+            time.sleep(idle_seconds)
+        run.measure_commands(member)
+        run.measure_reseed()
 
 
 def main(arguments: Sequence[str] | None = None) -> None:

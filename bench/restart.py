@@ -29,10 +29,12 @@ WRITES = 64
 def main() -> None:
     """Measure and print a table.  The exit status is 1 if a measurement does not finish."""
     stand.run_benchmark(
-        "time until a member serves again on its own data",
-        lambda size: f"one of {size} members started again",
-        ("killed", "ours", "floor"),
-        _measure,
+        description="time until a member serves again on its own data",
+        title=lambda size: f"one of {size} members started again",
+        # The scheduler's restart is timed from the kill ("killed") and from the start of the new
+        # etcd ("ours").  The baseline ("floor") is a restart by hand.
+        columns=("killed", "ours", "floor"),
+        measure_row=_measure,
     )
 
 

@@ -20,10 +20,12 @@ import stand
 def main() -> None:
     """Measure and print a table.  The exit status is 1 if a measurement does not finish."""
     stand.run_benchmark(
-        "time from scheduler start to healthy",
-        lambda size: f"start of {size} members",
-        ("bare etcd", "task", "healthy", "floor"),
-        _measure,
+        description="time from scheduler start to healthy",
+        title=lambda size: f"start of {size} members",
+        # The times to start etcd by hand, a trivial Mesos task, and a managed cluster.  The
+        # baseline ("floor") is the sum of the first two.
+        columns=("bare etcd", "task", "healthy", "floor"),
+        measure_row=_measure,
     )
 
 

@@ -297,6 +297,7 @@ def _from_command_line(flags: Iterable[Flag], parsed: Mapping[str, Any]) -> dict
     settings = {}
     for flag in flags:
         if flag.key in parsed:
+            # A `once` flag is parsed as a list too, so that a second value can be rejected.
             texts = parsed[flag.key] if flag.repeatable or flag.once else [parsed[flag.key]]
             settings[flag.name] = Setting(f"-{flag.name}", tuple(texts))
     return settings
@@ -376,6 +377,7 @@ def positional_name(spec: str) -> str:
 
 def _add_argument(parser: argparse.ArgumentParser, flag: Flag) -> None:
     options: dict[str, Any] = {"dest": flag.key, "default": argparse.SUPPRESS}
+    # Collect all values of a `once` flag too, so that `_parse_setting` can reject a second one.
     if flag.repeatable or flag.once:
         options["action"] = "append"
     elif flag.kind is boolean:

@@ -71,21 +71,25 @@ class FlagValues(dict[str, Any]):
         self.from_file = {name: setting for name, setting in settings.items() if setting.file}
 
     def with_location(self, message: str) -> str:
-        """Add the file, the line and the likely cause to a message that names a flag or a path."""
+        """Add the file, the line and the likely cause to a message that names a flag or a path.
+
+        The message is about the first flag that it names.  If the config file sets that flag,
+        FILE:LINE becomes a prefix.  If it only sets a later one, FILE:LINE follows as a remark.
+        """
         names = self._flags_mentioned(message)
         if not names:
             return message
-        subject = names[0]
-        if subject in self.settings:
-            message = self.settings[subject].with_syntax_hint(message)
-        name = next((name for name in names if name in self.from_file), None)
-        if name is None:
+        main_flag = names[0]
+        if main_flag in self.settings:  # set anywhere: command line, environment or config file
+            message = self.settings[main_flag].with_syntax_hint(message)
+        file_flag = next((name for name in names if name in self.from_file), None)
+        if file_flag is None:
             return message
-        setting = self.from_file[name]
+        setting = self.from_file[file_flag]
         # In a list, point to the line of the longest item that the message quotes.
         quoted = (text for text in setting.texts if text in message)
         location = setting.file_and_line(max(quoted, key=len, default=None))
-        if name == subject:
+        if file_flag == main_flag:
             return f"{location}: {without_logins(message)}"
         return f"{without_logins(message)} ({location} sets {setting.name})"
 

@@ -88,18 +88,20 @@ def _normalized(term: str) -> str:
 
 
 def _entries_for_status(status: Mapping[str, Any], glossary: tuple[Entry, ...]) -> list[Entry]:
-    """Return explanations of the status: its phase, its reasons, and its findings (problems)."""
+    """Return explanations of the status: its phase, its reasons, and its findings (problems).
+
+    Reasons and findings both have a code under the key "reason".  The glossary lists a reason under
+    that code, but a finding under its name.
+    """
     by_kind_and_name = {(entry.kind, entry.name): entry for entry in glossary}
-    finding_names = {item["reason"]: item["name"] for item in status["findings"]}
+    finding_name_by_code = {item["reason"]: item["name"] for item in status["findings"]}
     entries = [by_kind_and_name["phase", status["phase"]]]
     codes = {reason["reason"] for reason in status["reasons"]}
     other_findings = [item for item in status["findings"] if item["reason"] not in codes]
     for reason in (*status["reasons"], *other_findings):
         code = reason["reason"]
-        # Prefer the advice for the finding that has this reason code over that for the code.
-        entry = by_kind_and_name.get(
-            ("finding", finding_names.get(code, "")), by_kind_and_name.get(("reason", code))
-        )
+        finding_entry = by_kind_and_name.get(("finding", finding_name_by_code.get(code, "")))
+        entry = finding_entry or by_kind_and_name.get(("reason", code))
         action_and_steps = (entry.do, entry.steps) if entry else ()
         entries.append(Entry("reason", code, reason["text"], *action_and_steps))
     return entries

@@ -31,11 +31,13 @@ FLAGS = (
 
 
 def read_file(_path: str, overrides: Mapping[str, Setting]) -> Mapping[str, Setting]:
-    """Read no config file, because a new cluster must not inherit another one's secrets.
+    """Stand in for the reader of the config file, and return no settings.
 
-    -config on the command line raises BadUsage, and its environment variable is ignored.
+    A new cluster must not inherit another one's secrets.  So -config on the command line raises
+    BadUsage, and its environment variable is ignored.
     """
-    if overrides[f.CONFIG.name].name != f.CONFIG.variable:
+    set_by = overrides[f.CONFIG.name].name  # "-config", or the environment variable's name
+    if set_by != f.CONFIG.variable:
         raise BadUsage("init reads no -config: pass the settings as flags")
     return {}
 

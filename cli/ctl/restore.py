@@ -147,7 +147,8 @@ def _dry_run(client: Client, request: RestoreRequest, values: Values, output: Ou
 def _confirm(client: Client, request: RestoreRequest, values: Values) -> None:
     """Ask the operator to confirm a restore of the whole cluster.
 
-    If there is no prompt, as with -yes, only warn if the same restore was done before.
+    If there is no prompt, as with -yes, only warn when the same restore is repeated over a running
+    cluster (`over_living`), which would lose the writes made since the first time.
     """
     client.connection.require_token()
     if not must_confirm(values):
@@ -157,8 +158,8 @@ def _confirm(client: Client, request: RestoreRequest, values: Values) -> None:
                 print_stderr(warning)
         return
     preview = client.dry_run.restore(**asdict(request, recurse=False))
-    # If the dry run found no backup, only warn: the real restore lists the backups again and
-    # honours -older, so it may find one.
+    # If the dry run found no backup, only warn.  The real restore lists the backups again, and with
+    # -older it may fall back on an earlier one.
     if preview.refused and preview.document["backup"] is not None:
         raise Refused(preview.refused)
     loss = "This replaces all data: the cluster loses every write after the restored revision."

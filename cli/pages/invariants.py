@@ -26,7 +26,11 @@ def page() -> str:
 
 
 def _row(invariant: Invariant) -> tuple[str, str, str]:
-    """Return the invariant's number, its text, and the simulation's checks (oracles) for it."""
+    """Return the invariant's number, its text, and the simulation's checks (oracles) for it.
+
+    The page numbers invariants by `position`.  `number` is the identifier that programs use, and
+    follows in parentheses if it differs.
+    """
     names = md.code_list(o.name for o in oracles.registered() if o.invariant is invariant)
     label = "" if invariant.number == str(invariant.position) else f" ({invariant.number})"
     return f"{invariant.position}{label}", invariant.quote, names

@@ -98,18 +98,20 @@ class StoredEvents:
     def save(self, *, counts: bool = True) -> None:
         """Write this scheduler's new events.  The first call also loads the stored history.
 
-        If `counts` is false, nothing is written when only the repeat counts of old events have
-        changed.  Raises StoreUnavailable, and the next call then continues where this one failed.
+        The history is stored in pieces, and new events go to the last (open) one.  If `counts` is
+        false, nothing is written when only the repeat counts of old events have changed.  Raises
+        StoreUnavailable, and the next call then continues where this one failed.
         """
         if self._pieces is None:
             self._load()
-        changes, position = self._events.changes_since(self._position)
+        # A position is a value of the event log's counter of changes.  An entry has that of its
+        # first occurrence (`position`), and that of its latest repeat (`last_position`).
+        changes, end_position = self._events.changes_since(self._position)
         own_entries = [entry for entry in changes if entry.origin == self._events.origin]
-        # An entry's `position` is that of its first occurrence, so a repeat does not raise it.
         if counts or any(entry.position > self._position for entry in own_entries):
             for entry in sorted(own_entries, key=lambda entry: entry.last_position):
                 self._append(entry)
-            self._position = position
+            self._position = end_position
         if self._has_unwritten_lines:
             self._write_open_piece()
             self._evict()
@@ -125,25 +127,26 @@ class StoredEvents:
         self._has_unwritten_lines = True
 
     def _load(self) -> None:
-        """Load the stored history into the event log.
+        """Load the stored history into the event log, and start a piece for new events.
 
-        The history is stored in pieces.  New events are appended to a copy of the last piece,
-        unless that piece is full.
+        The history is stored in pieces, and a scheduler appends only to its own.  So if the last
+        piece has room, the new one starts as a copy of it, and later replaces it.
         """
         pieces: dict[str, _Piece] = {}
         entries: list[Entry] = []
-        data = b""
+        last_data = b""
         for name in filter(_PIECE_NAME.fullmatch, self._store.names()):
             data = self._store.read(name)
             piece_entries = list(_decode_entries(data))
             entries += piece_entries
             pieces[name] = _Piece.from_entries(data, piece_entries)
+            last_data = data
         self._pieces = pieces
         self._start_new_piece()
-        if pieces and len(data) < PIECE_BYTES:
+        if pieces and len(last_data) < PIECE_BYTES:
             self._continued_piece = list(pieces)[-1]
-            # The keys are event IDs.  All copied lines go under 0.
-            self._lines = {0: b"".join(line + b"\n" for line in data.splitlines())}
+            # The keys are this scheduler's event IDs, which start at 1, so 0 is free.
+            self._lines = {0: b"".join(line + b"\n" for line in last_data.splitlines())}
         self._events.merge_stored(entries)
 
     def _start_new_piece(self) -> None:
@@ -180,21 +183,22 @@ class StoredEvents:
             self._shrink_oldest(pieces)
 
     def _shrink_oldest(self, pieces: dict[str, _Piece]) -> None:
-        """Free space in the stored history: delete an old piece, or keep only its commands.
+        """Free space in the stored history, whose `pieces` are batches of events, oldest first.
 
-        Operators' commands are spared until they take half of the space.
+        Old pieces are reduced, one per call, to just the operators' commands.  The oldest is
+        deleted once those take half of the space, or only the piece being written is left.
         """
         names = list(pieces)
-        spared = list(itertools.takewhile(lambda name: pieces[name].only_commands, names))
-        oldest = names[len(spared)]  # the open piece is the last, and is never spared
-        spared_bytes = sum(pieces[name].size for name in spared)
-        if oldest == self._open_piece or spared_bytes > MAX_TOTAL_BYTES // 2:
+        reduced = list(itertools.takewhile(lambda name: pieces[name].only_commands, names))
+        next_to_reduce = names[len(reduced)]  # the last piece is never reduced
+        reduced_bytes = sum(pieces[name].size for name in reduced)
+        if next_to_reduce == self._open_piece or reduced_bytes > MAX_TOTAL_BYTES // 2:
             self._remove(names[0])
-        elif spared and pieces[spared[-1]].size < PIECE_BYTES:
-            # Add the oldest piece's commands to the last spared piece, which has room.
-            self._keep_commands(spared[-1], oldest)
+        elif reduced and pieces[reduced[-1]].size < PIECE_BYTES:
+            # The last reduced piece has room, so merge the commands of both into it.
+            self._keep_commands(reduced[-1], next_to_reduce)
         else:
-            self._keep_commands(oldest)
+            self._keep_commands(next_to_reduce)
 
     def _keep_commands(self, *names: str) -> None:
         """Merge these pieces of the stored history into one, keeping only operators' commands."""

@@ -159,7 +159,8 @@ class EventLog:
     def add(self, event: HistoryEntry, now: float, at: datetime | None = None) -> bool:
         """Add `event`, and return whether it should also be written to the scheduler's log.
 
-        A repeated event is counted in the entry that it already has.  `now` is a monotonic time.
+        A series tracks the repeats of one event.  They are counted in its newest entry, but
+        normally get a new entry once another event has superseded it.  `now` is a monotonic time.
         `at` is the time of day, by default the current one.
         """
         at = at or datetime.now(UTC)
@@ -167,7 +168,7 @@ class EventLog:
             self._counts[event.kind] += 1
             self._update_series(event, now)
             key = (event.kind, event.text, event.warning)
-            position = self._next_position()
+            position = self._next_position()  # readers resume from this counter of changes
             # An event with details (`about`) is never merged: the timeline needs its own time.
             series = None if event.about else self._series.pop(key, None)
             if series is not None and series.absorbs_repeats():
@@ -178,7 +179,7 @@ class EventLog:
                 self._series[key] = series
                 return series.note_repeat(now)
             entry = Entry(
-                id=next(self._numbers),
+                id=next(self._numbers),  # together with `origin`, this forms `global_id`
                 origin=self.origin,
                 time=at,
                 event=event,
@@ -192,7 +193,7 @@ class EventLog:
                 self._series[key] = _Series(
                     global_id=entry.global_id, entry_count=entries, seen_at=now, logged_at=now
                 )
-            self._track_order(entry)
+            self._track_order(entry)  # it may start or end an operator's request
             self._evict()
             self._lock.notify_all()
             return True

@@ -201,9 +201,15 @@ class Series:
         `add`.  Raises KeyError, TypeError and ValueError."""
         columns = (stored["writes_per_second"], stored["commit_seconds"], stored["db_bytes"])
         for number, (writes, commit, db_bytes) in enumerate(zip(*columns, strict=True)):
-            if db_bytes is not None:
-                interval = _Interval(1, float(writes), commit and float(commit), int(db_bytes))
-                self._put(int(since // self.interval_seconds) + number, interval)
+            if db_bytes is None:
+                continue  # nothing was measured in this interval
+            interval = _Interval(
+                count=1,  # the stored mean counts as one measurement
+                write_rate=float(writes),
+                commit_seconds=commit and float(commit),  # None stays None
+                db_bytes=int(db_bytes),
+            )
+            self._put(int(since // self.interval_seconds) + number, interval)
 
     def to_json(self) -> dict[str, Any]:
         """Return one list per value, oldest interval first, with null for missing measurements."""

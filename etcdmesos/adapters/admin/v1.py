@@ -59,7 +59,14 @@ def v1_app(
     leased: LeasedKeys | None = None,
     proxies: Callable[[], Sequence[SeenProxy]] = tuple,
 ) -> Starlette:
-    """Return the application for /v1.  It takes the arguments of `admin_app`, and the proxies."""
+    """Return the application for /v1.
+
+    `snapshot` returns the scheduler's current model and the time.  POST requests go to `operator`,
+    and need one of `tokens`.  `phases` lists a cluster's phases for the OpenAPI document.
+    `measured` returns the body of /v1/measurements, and `proxies` the recently seen proxies.
+    `logs` reads members' sandboxes, and `leased` previews a restore's effect on leased keys;
+    without them, their routes answer 404.
+    """
 
     def json_handler(body: Callable[..., Any]) -> Callable[[Request], Response]:
         """Return a request handler that serves `body(model, now)` as JSON."""
@@ -82,13 +89,12 @@ def v1_app(
         return Json(logs.log_as_json(request, snapshot, tokens))
 
     def get_leftover_snapshot(request: Request) -> Response:
-        """Serve the snapshot that an agent still keeps of a former member."""
+        """Serve the etcd snapshot that an agent still keeps of a former member."""
         authenticate(request, tokens, "the data of former members is not shown")
         if logs is None:
             raise Refused(404, "this scheduler does not serve sandboxes")
-        return snapshot_response(
-            logs.sandboxes, snapshot()[0], request.query_params.get("member", "")
-        )
+        model, _now = snapshot()
+        return snapshot_response(logs.sandboxes, model, request.query_params.get("member", ""))
 
     def get_leased_keys(request: Request) -> Response:
         """Serve a preview of how a restore would change the keys that have leases."""
@@ -108,6 +114,41 @@ def v1_app(
         return Json(v1.record(*snapshot()))
 
     watch = Watch(lambda: v1.status(*snapshot(), proxies()), events)
+    openapi_document = cache(lambda: document(phases))
+    return Starlette(
+        routes=[
+            Route("/status", lambda _: Json(v1.status(*snapshot(), proxies()))),
+            Route("/members", json_handler(v1.members)),
+            Route("/findings", lambda _: Json(v1.findings(*snapshot(), proxies()))),
+            Route("/backups", json_handler(v1.backups)),
+            Route("/logs", get_logs),
+            Route("/leftovers/snapshot", get_leftover_snapshot),
+            Route("/events", get_events),
+            Route("/orders/{id}", lambda request: _order_response(request, events, snapshot)),
+            Route("/incidents", get_incidents),
+            Route("/watch", _watch_handler(watch, events)),
+            Route("/whoami", get_whoami),
+            Route("/record", get_record),
+            Route("/targets", json_handler(v1.targets)),
+            Route("/measurements", lambda _: Json(measured())),
+            Route(
+                "/operations",
+                lambda _: Json({"operations": list(map(_describe_operation, OPERATIONS))}),
+            ),
+            *_operation_routes(snapshot, operator, tokens, events),
+            Route("/operations/restore/leased-keys", get_leased_keys),
+            Route("/openapi.json", lambda _: Json(openapi_document())),
+        ],
+        exception_handlers={
+            HTTPException: _handle_http_error,
+            Refused: _handle_refusal,
+            500: _handle_internal_error,
+        },
+    )
+
+
+def _watch_handler(watch: Watch, events: EventLog) -> Callable[[Request], Awaitable[Response]]:
+    """Return the handler of GET /v1/watch."""
 
     async def get_watch(request: Request) -> Response:
         """Stream the status and the events, or just the one that `?only=` names."""
@@ -121,6 +162,14 @@ def v1_app(
                 503, f"{MAX_STREAMS} clients are already watching", {"Retry-After": "10"}
             )
         return watch.stream(missed, status=only != "event", events=only != "status")
+
+    return get_watch
+
+
+def _operation_routes(
+    snapshot: Snapshot, operator: Operator, tokens: Tokens, events: EventLog
+) -> list[Route]:
+    """Return a POST route for each operation, and a GET route for each that has a dry run."""
 
     def operation_handler(operation: Operation) -> Callable[[Request], Awaitable[Response]]:
         async def post_operation(request: Request) -> Response:
@@ -143,45 +192,16 @@ def v1_app(
 
         return get_dry_run
 
-    openapi_document = cache(lambda: document(phases))
-    return Starlette(
-        routes=[
-            Route("/status", lambda _: Json(v1.status(*snapshot(), proxies()))),
-            Route("/members", json_handler(v1.members)),
-            Route("/findings", lambda _: Json(v1.findings(*snapshot(), proxies()))),
-            Route("/backups", json_handler(v1.backups)),
-            Route("/logs", get_logs),
-            Route("/leftovers/snapshot", get_leftover_snapshot),
-            Route("/events", get_events),
-            Route("/orders/{id}", lambda request: _order_response(request, events, snapshot)),
-            Route("/incidents", get_incidents),
-            Route("/watch", get_watch),
-            Route("/whoami", get_whoami),
-            Route("/record", get_record),
-            Route("/targets", json_handler(v1.targets)),
-            Route("/measurements", lambda _: Json(measured())),
-            Route(
-                "/operations",
-                lambda _: Json({"operations": list(map(_describe_operation, OPERATIONS))}),
-            ),
-            *(
-                Route(_path(operation), operation_handler(operation), methods=["POST"])
-                for operation in OPERATIONS
-            ),
-            *(
-                Route(f"{_path(operation)}/dry-run", dry_run_handler(operation))
-                for operation in OPERATIONS
-                if operation.dry_run
-            ),
-            Route("/operations/restore/leased-keys", get_leased_keys),
-            Route("/openapi.json", lambda _: Json(openapi_document())),
-        ],
-        exception_handlers={
-            HTTPException: _handle_http_error,
-            Refused: _handle_refusal,
-            500: _handle_internal_error,
-        },
-    )
+    posts = [
+        Route(_path(operation), operation_handler(operation), methods=["POST"])
+        for operation in OPERATIONS
+    ]
+    dry_runs = [
+        Route(f"{_path(operation)}/dry-run", dry_run_handler(operation))
+        for operation in OPERATIONS
+        if operation.dry_run
+    ]
+    return posts + dry_runs
 
 
 def _accepted_response(answer: AnswerOperator, events: EventLog) -> Response:

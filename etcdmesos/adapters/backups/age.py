@@ -178,7 +178,11 @@ class _Pipe:
         self._send_output(finished=True)
 
     def read(self, size: int) -> bytes:
-        """Return up to `size` bytes.  If none are left, send the output and wait for a block."""
+        """Return up to `size` bytes of input to pyrage, which runs on its own thread.
+
+        When a block is used up, hand what pyrage has written to the consuming thread.  That replies
+        with the next block, or with None to abandon the work, after which reads raise EOFError.
+        """
         if data := self._unread.read(size):
             return data
         self._send_output(finished=False)

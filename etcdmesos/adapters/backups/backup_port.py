@@ -100,8 +100,8 @@ def carry_out(command: Command, target: Target, repository: BackupRepository) ->
                 name + SNAPSHOT_SUFFIX, size=command.size, seconds=command.seconds
             )
             return UploadPrepared(name=name, taken_at=taken_at(name), way=upload_target)
-        case VerifyBackup(manifest=manifest):
-            target.finish(manifest.name + SNAPSHOT_SUFFIX, command.way, command.tags)
+        case VerifyBackup(manifest=manifest, way=upload_target, tags=part_etags):
+            target.finish(manifest.name + SNAPSHOT_SUFFIX, upload_target, part_etags)
             repository.verify_and_commit(manifest, seconds=command.seconds)
             return BackupVerified(manifest=manifest)
         case SaveDrill(drill=drill):
@@ -110,18 +110,18 @@ def carry_out(command: Command, target: Target, repository: BackupRepository) ->
         case MarkUninstalled(origin=origin):
             repository.mark_uninstalled(origin)
             return CommandDone(command=command)
-        case SaveHash():
-            repository.log.write_hash(command.backup, command.agreed)
+        case SaveHash(agreed=majority_hash):
+            repository.log.write_hash(command.backup, majority_hash)
             return CommandDone(command=command)
         case MarkSuspectLog():
             for backup in repository.log.with_later_folders(command.backups):
                 repository.log.mark_suspect(backup, command.suspect)
             return CommandDone(command=command)
-        case AbandonBackup(name=name):
+        case AbandonBackup(name=name, way=upload_target):
             # The verification may have succeeded after the scheduler stopped waiting for it.  A
             # backup with a manifest is complete, so keep it.
             if name + MANIFEST_SUFFIX not in target.files():
-                target.abandon(name + SNAPSHOT_SUFFIX, command.way)
+                target.abandon(name + SNAPSHOT_SUFFIX, upload_target)
             return CommandDone(command=command)
         case _:
             assert isinstance(command, DeleteBackup)

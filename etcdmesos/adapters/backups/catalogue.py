@@ -92,31 +92,37 @@ class CatalogueReader:
     def read(self, now: float, recheck: Recheck | None = None) -> Catalogue:
         """List the target, and return the catalogue of backups.  Raises TargetFailed.
 
-        `recheck` limits which cached files are read again.  A single unreadable manifest makes its
-        backup broken.  If the target denies access to all of them, the credentials are at fault.
+        A backup is complete with both its snapshot and its manifest, unfinished without a manifest,
+        and otherwise broken.  A denial of access (Withheld) is raised if no manifest is readable,
+        as the credentials are then at fault.  `recheck` limits which cached files are read again.
         """
         self.listed_files = listed = frozenset(self._target.files())
-        manifests = _backups_with(MANIFEST_SUFFIX, listed)
-        snapshots = _backups_with(SNAPSHOT_SUFFIX, listed)
-        files, unreadable = self._load(manifests, recheck)
+        with_manifest = _backups_with(MANIFEST_SUFFIX, listed)
+        with_snapshot = _backups_with(SNAPSHOT_SUFFIX, listed)
+        files, unreadable = self._load(with_manifest, recheck)  # manifests and drill results
         unreadable |= self._unreadable_snapshots(recheck)
         # Treat an unreadable snapshot as missing, so that its backup counts as broken.
-        snapshots -= _backups_with(SNAPSHOT_SUFFIX, unreadable) & manifests
+        with_bad_snapshot = _backups_with(SNAPSHOT_SUFFIX, unreadable) & with_manifest
+        with_snapshot -= with_bad_snapshot
         # The listing of an HTTP target may name deleted files.
         deleted = [file for file, error in unreadable.items() if isinstance(error, NotThere)]
-        manifests -= _backups_with(MANIFEST_SUFFIX, deleted)
+        with_manifest -= _backups_with(MANIFEST_SUFFIX, deleted)
         decoded = [file.decoded for file in files.values()]
-        readable = [document for document in decoded if isinstance(document, Manifest)]
+        manifests = [document for document in decoded if isinstance(document, Manifest)]
         access_errors = [error for error in unreadable.values() if isinstance(error, Withheld)]
-        if access_errors and not readable:
+        if access_errors and not manifests:
             raise Withheld(str(access_errors[0]))
         self._update_cache(files, unreadable)
-        complete = {manifest.name: manifest for manifest in readable if manifest.name in snapshots}
+        complete = {
+            manifest.name: manifest for manifest in manifests if manifest.name in with_snapshot
+        }
         return Catalogue(
             backups=newest_first(complete.values()),
             drills={d.backup: d for d in decoded if isinstance(d, Drill) and d.backup in complete},
-            unfinished=tuple((name, taken_at(name)) for name in sorted(snapshots - manifests)),
-            broken=tuple(sorted(manifests - complete.keys())),
+            unfinished=tuple(
+                (name, taken_at(name)) for name in sorted(with_snapshot - with_manifest)
+            ),
+            broken=tuple(sorted(with_manifest - complete.keys())),
             uninstalled=uninstalled.uninstalled_origins(listed),
             read_at=now,
         )
@@ -174,7 +180,8 @@ class CatalogueReader:
     def _files_to_reread(self, in_order: Sequence[str], recheck: Recheck | None) -> set[str]:
         """Return the files that must come from the backup target, even if they are cached.
 
-        `in_order` has the names of all backups, newest first.
+        A normal read never trusts the cache for the newest backups.  A `recheck` is a partial read,
+        which names its own backups instead.  `in_order` names all backups, newest first.
         """
         to_reread = self._files_to_retry(recheck)
         if recheck is None:

@@ -100,7 +100,8 @@ class Checker:
         assert isinstance(command, CheckRestorable)
         newest = (command.newest,) if command.newest else ()
         backups = (*newest, *command.older)
-        # Read these manifests again, and open the snapshots to see that they are available.
+        # Some targets still list deleted files (`_lists_deleted`).  There, only opening a file
+        # proves that it exists, so the older snapshots and some segments are opened too.
         recheck = Recheck(manifests=backups, snapshots=backups if self._lists_deleted else newest)
         catalogue = self._reader.read(self._wall_clock(), recheck)
         folders = backups if command.with_log else ()
@@ -108,7 +109,7 @@ class Checker:
             for folder in folders:
                 self._open_sample_segments(folder, listings)
         fault = self._find_fault(command, catalogue, listings)
-        self._round += 1
+        self._round += 1  # makes the next check sample other segments
         return RestorableChecked(
             catalogue=catalogue, logs=listings.contiguous_ranges(folders), fault=fault
         )
@@ -122,7 +123,11 @@ class Checker:
     def _find_fault(
         self, command: CheckRestorable, catalogue: Catalogue, listings: _SegmentListings
     ) -> Fault | None:
-        """Plan a restore, and return the first problem with its backup, log or keys, or None."""
+        """Plan a restore, and return the first problem with its backup, log or keys, or None.
+
+        `command` says what to expect of the framework `origin`: the name of its `newest` backup,
+        the range of segments `stored` after that one, and the `public_keys` that encrypt both.
+        """
         # Failed restore drills are handled elsewhere.
         catalogue = evolve(catalogue, drills={})
         try:
@@ -130,16 +135,16 @@ class Checker:
         except (NoSuchBackup, DamagedBackup) as error:
             return Fault(str(error))
         backup = plan.base
-        own_keys = self._own_public_keys()
-        # The segments that the scheduler has stored must be found, but only for its newest backup.
+        own_keys = self._own_public_keys()  # those whose private keys this scheduler has
         expected_segments = command.stored if backup.name == command.newest else None
         key_problem = encryption_fault(backup, command.public_keys, own_keys)
+        can_decrypt = bool(own_keys) and not key_problem
         segment_problem = self._check_sample_segments(
             plan,
             listings,
             expected_segments,
             encrypted=bool(command.public_keys),
-            has_key=bool(own_keys) and not key_problem,
+            has_key=can_decrypt,
         )
         log_problem = log_fault(plan, listings.usable_extents(backup.name), expected_segments)
         return log_problem or key_problem or segment_problem

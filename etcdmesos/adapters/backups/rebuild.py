@@ -63,18 +63,11 @@ def rebuild(
         try:
             facts = read_snapshot_facts(fetched)
             alarms = _alarms_of(fetched)
-            users_differ = _needs_other_users(plan, facts)
-            users_snapshot = (
-                _fetch_snapshot_with_users(repository, plan, Path(folder), seconds)
-                if users_differ
-                else None
+            users_snapshot, caveats = _users_and_caveats(
+                repository, plan, facts, Path(folder), seconds
             )
-            caveats = RestoreCaveats(
-                users_changed=users_differ and users_snapshot is None,
-                unknown_users=plan.users is not None and not plan.users.is_known,
-                clock_stepped=plan.time_uncertain,
-            )
-            # Only an `exact` plan moves a snapshot back to an earlier revision.
+            # A plan for an `exact` moment may rewind the snapshot, and always drops its alarms.
+            # Other plans keep an up-to-date backup as it is; a restore strips its alarms later.
             revision = plan.revision if plan.exact else max(plan.revision, facts.revision)
             must_drop_alarms = alarms and plan.exact
             if revision == facts.revision and users_snapshot is None and not must_drop_alarms:
@@ -84,16 +77,16 @@ def rebuild(
                     revision=revision, size=base.size, sha256=base.sha256, doubts=caveats
                 )
             revisions = plan.log.revisions(facts.revision, revision)
+            never_restored = buckets_from(Origin.NOWHERE)  # the bbolt bucket of the alarms
             written = rewrite(
                 fetched,
                 result,
                 revisions,
                 until=revision,
                 users_from=users_snapshot,
-                # Empty the bbolt buckets that are never restored, such as the alarms.
-                emptied=buckets_from(Origin.NOWHERE),
+                emptied=never_restored,
                 max_bytes=max_bytes,
-                verified=True,
+                verified=True,  # `fetch` has checked the hashes
             )
         except NotReadable as error:
             raise Damaged(f"{base.name} cannot be read: {error}") from None
@@ -112,15 +105,35 @@ def rebuild(
     )
 
 
+def _users_and_caveats(
+    repository: BackupRepository, plan: Plan, facts: Facts, folder: Path, seconds: float
+) -> tuple[Path | None, RestoreCaveats]:
+    """Return another snapshot to take etcd's users from, or None, and the plan's caveats.
+
+    The change log cannot replay changes to users.  So if the base snapshot (`facts`) has the wrong
+    ones, a backup with the right ones is fetched into `folder`, if there is one.
+    """
+    users_differ = _needs_other_users(plan, facts)
+    users_snapshot = (
+        _fetch_snapshot_with_users(repository, plan, folder, seconds) if users_differ else None
+    )
+    return users_snapshot, RestoreCaveats(
+        users_changed=users_differ and users_snapshot is None,
+        unknown_users=plan.users is not None and not plan.users.is_known,
+        clock_stepped=plan.time_uncertain,
+    )
+
+
 def strip_snapshot(snapshot: Path, to: Path, *, leases: bool) -> Rebuilt:
     """Copy `snapshot` without the bbolt buckets that are never restored, such as the alarms.
 
-    `leases=True` also removes the leases and their keys.  Raises NotReadable and OSError.
+    If asked, also remove the leases and their keys.  Raises NotReadable and OSError.
     """
     if leases:
-        written = remove_leased(snapshot, to)
+        written = remove_leased(snapshot, to)  # also empties the buckets that are never restored
     else:
-        written = rewrite(snapshot, to, emptied=buckets_from(Origin.NOWHERE))
+        never_restored = buckets_from(Origin.NOWHERE)
+        written = rewrite(snapshot, to, emptied=never_restored)
     caveats = RestoreCaveats(corrupt_alarm=_has_corrupt_alarm(_alarms_of(snapshot)))
     return Rebuilt(
         revision=written.revision,

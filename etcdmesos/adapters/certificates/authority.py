@@ -412,7 +412,8 @@ def _permitted_member_contents(
 
     The addresses stay, because a member cannot work without them.  Raises NotAccepted.
     """
-    # Unavailable means that this machine's clock may be wrong, so leave the check to the executor.
+    # Both calls raise Unavailable if the CA is not valid yet by this machine's clock.  That clock
+    # may be wrong, so keep all names then, and leave the check to the executor.
     with suppress(Unavailable):
         contents = evolve(authority.without_forbidden_names(contents), addresses=contents.addresses)
         authority.check_accepted(contents)

@@ -134,9 +134,11 @@ def common_name(identity: Identity) -> str:
 
 def accepted_subject(identity: Identity) -> Any | None:
     """Return the client certificate's subject, or None if its own `authorities` reject it."""
-    non_verifying = evolve(identity, authorities=b"", local=True)
+    # `identity` acts as the server, and verifies a client with the same certificate.  That client
+    # checks neither the server's issuer nor (with `local`) its host name.
+    client = evolve(identity, authorities=b"", local=True)
     try:
-        return _handshake_in_memory(identity, non_verifying.context)["subject"]
+        return _handshake_in_memory(identity, client.context)["subject"]
     except ssl.SSLError:
         return None
 

@@ -30,6 +30,7 @@ def allow_writes(gateway: Gateway, alarm: Alarm) -> None:
     """Disarm the `alarm` that has stopped the writes.  Raises GatewayError."""
     gateway.disarm(alarm)
     if gateway.status().version.startswith("3.4."):
+        # Otherwise a 3.4 member that restarts would replay the rejected writes, and accept them.
         _save_applied_index(gateway)
 
 

@@ -106,11 +106,10 @@ class Gateway:
         host_and_port(self.client_url)
 
     def status(self) -> MemberHealth:
-        """Return the member's status, which needs no quorum.  Raises GatewayError.
+        """Return the member's status, which needs no quorum or login.  Raises GatewayError.
 
-        The alarms are parsed from the errors in Status, because listing them is a raft proposal.
-        This never logs in, which would need a quorum too.  If etcd denies the call, or blocks on
-        the current token, the status is read from the pages that need no login.
+        A blocked database means that etcd's Status call has timed out.  `probe` then returns what
+        other endpoints reveal, whereas this reports the timeout.
         """
         health = self.probe()
         if health.database_blocked:
@@ -134,7 +133,8 @@ class Gateway:
         deadline = Deadline.from_now(self.timeout)
         # Give Status only part of the timeout, to leave time for the fallback.
         share = _STATUS_SHARE_WITH_TOKEN if token else _STATUS_SHARE
-        status_deadline = Deadline(self.timeout, deadline.until - self.timeout * (1 - share))
+        fallback_seconds = self.timeout * (1 - share)
+        status_deadline = Deadline(self.timeout, until=deadline.until - fallback_seconds)
         try:
             return _parse_health(self._send("/v3/maintenance/status", {}, status_deadline, token))
         except GatewayError as error:
@@ -145,9 +145,10 @@ class Gateway:
                 self.user.note_rejection(token, str(error))
             # A hang means a blocked database only if no token was sent.  With a token, Status may
             # just have waited for the member to learn that token.
-            blocked = not (error.lacks_access or token)
+            seems_hung = not error.lacks_access
+            blocked = seems_hung and not token
             if blocked and time.monotonic() < status_deadline.until - _CLOCK_TOLERANCE_SECONDS:
-                raise  # it failed, and did not time out
+                raise  # it failed before its deadline, so it did not hang after all
             return health_without_login(
                 self.client_url, deadline, error, self.tls_identity, blocked=blocked
             )
@@ -156,10 +157,12 @@ class Gateway:
         """Return the member list, confirmed by a quorum.  Raises GatewayError without a quorum.
 
         With TLS and authentication, only users, members and the scheduler may read the list.  With
-        `allow_partial`, other clients get a list that contains only this voter.
+        `allow_partial`, other clients get a list that contains only this voter.  If etcd denies
+        this client's other requests, the list's `refusal` has that error.
         """
         deadline = Deadline.from_now(self.timeout)
         own_entry_suffices = allow_partial and self.client_url.startswith("https:")
+        # Avoid the read below if possible: with TLS, etcd logs a stack trace when it denies one.
         if own_entry_suffices and (listing := self._list_without_denied_read(deadline)):
             return listing
         # etcd 3.4 has no linearizable list, and 3.5 returns its local list by default.  So do a
@@ -170,6 +173,7 @@ class Gateway:
         except GatewayError as error:
             if not error.lacks_access:
                 raise
+            # The list is denied, so use etcd's HTTP endpoints that need no login.
             list_without_login = (
                 own_entry_without_login if own_entry_suffices else member_list_without_login
             )
@@ -177,12 +181,13 @@ class Gateway:
         return evolve(_parse_member_list(response), refusal=access_error)
 
     def _list_without_denied_read(self, deadline: Deadline) -> MemberList | None:
-        """List the members of a cluster with authentication, without reading a key first.
+        """List the members without the key read by which `list_members` confirms the quorum.
 
         With TLS, etcd logs a stack trace for each read that it denies, and every proxy lists the
-        members every two seconds.  Returns None if the caller must do that read anyway, to confirm
-        the quorum.  Raises GatewayError.
+        members every two seconds.  Returns None if the caller must do that read anyway.  The list's
+        `refusal` says why this client's other requests are denied.  Raises GatewayError.
         """
+        # HashKV shows whether etcd requires a user, and its denial is not logged.
         access_error = self._hashkv_access_error(deadline)
         if not access_error:
             return None  # nothing suggests that the read would be denied
@@ -408,6 +413,7 @@ def _build_health(response: dict[str, Any]) -> MemberHealth:
     header = response["header"]
     # Numbers are strings, and the gateway leaves out what is zero, false or empty.
     errors = [str(error).strip() for error in response.get("errors", ())]
+    # Take the alarms from the errors, because listing them is a raft proposal and needs a quorum.
     alarm_matches = [alarm for error in errors if (alarm := _ALARM.search(error))]
     alarms = {Alarm(_hex_id(alarm["member"] or 0), alarm["kind"]) for alarm in alarm_matches}
     leader = _int_field(response, "leader")

@@ -202,9 +202,9 @@ def hash_members(
 ) -> tuple[dict[str, DataHash], dict[str, Position], dict[str, str]]:
     """Hash the members at one revision, and return their hashes, positions and errors, by name.
 
-    A position bounds a member's revision at one raft index.  A hash's scope is the range of
-    revisions that it covers.  A member is skipped if hashing would block its writes for more than
-    `max_stall_seconds`.
+    Hashes are comparable only if they cover the same range of revisions (scope).  Positions allow a
+    second comparison: of the members' revisions at the same raft index.  A member is skipped if
+    hashing would block its writes for more than `max_stall_seconds`.
     """
     skipped = _warm_up_each(members, max_stall_seconds)
     ready = {name: member for name, member in members.items() if name not in skipped}
@@ -218,12 +218,14 @@ def hash_members(
         # The first member picks the revision, so start with those that have compacted further; a
         # lagging member may never reach a revision that they still have.
         ready = compacted | ready
-    # Hashes are comparable only within one scope, so look for a scope with two different hashes.
+    # Each hash includes its scope, so with more hashes than scopes, two differ within one scope.
     hashes_conflict = len(set(hashes.values())) > len(scopes)
+    # That proves nothing if no key is left: etcd then also hashes history that it is deleting.
     if hashes_conflict and all(
         members[name].is_unreliable(data_hash) for name, data_hash in hashes.items()
     ):
         return {}, {}, dict.fromkeys(members, "a compaction may be in progress")
+    # If all members share one scope, their compacted revisions are equal and need not be read.
     comparable = not failures and len(scopes) == 1
     return hashes, read_positions(ready, with_compacted=not comparable), {**skipped, **failures}
 

@@ -227,7 +227,10 @@ class EtcdAdapter(_MemberPort):
             return None
 
     def _check_progress(self, command: ProbeProgress) -> None:
-        """Check that a quorum serves requests.  Raises GatewayError and BadUsage."""
+        """Check that a quorum commits a harmless proposal.  Raises GatewayError and BadUsage.
+
+        If etcd denies the proposal, settle for a read, which proves a quorum even without a user.
+        """
         timeout = self._progress_timeout
         prove = _load_prove_progress()
         if command.patient:
@@ -242,18 +245,18 @@ class EtcdAdapter(_MemberPort):
                 return
 
             def prove_as_user(token: str) -> None:
-                """Commit a harmless proposal with `token`, to prove that the quorum works."""
+                """Commit the proposal with `token`, which is "" until the user has logged in."""
                 prove(client_url, timeout, token, tls_identity)
                 if tls_identity is not None and not token:
-                    # A certificate is enough for the proposal, but executors need a token for
-                    # snapshots.  If this read is denied, the user logs in.
+                    # The certificate was enough for the proposal, but executors need a token for
+                    # snapshots.  So provoke a denial, in case authentication is on.
                     anonymous.check_read_access()
 
+            # After a denial, this logs in and calls `prove_as_user` again with the new token.
             self._user.call_with_token(prove_as_user, anonymous.authenticate, timeout)
         except GatewayError as error:
             if not error.lacks_access:
                 raise
-            # A proposal needs a user, so settle for a read, which proves a quorum without one.
             anonymous.confirm_quorum()
 
     def _change_membership(self, command: Command) -> None:

@@ -103,8 +103,9 @@ class WatchedMember:
             self._check_cluster_id(response)
             return response.header.revision, Users(self._auth_revision(deadline), enabled=True)
         self._check_cluster_id(response)
-        # Read the users again only if raft has advanced.  Compare the commit index, because etcd
-        # replies to a client before it raises the applied index.
+        # The cache covers the entries that were applied when it was filled.  Compare that with the
+        # commit index (`raftIndex`), not the applied one: etcd may confirm a change of the users
+        # before it raises the applied index.
         if self._cached_users is None or self._cached_at_index != response.raftIndex:
             self._cached_users = self._read_users(deadline)
             self._cached_at_index = response.raftAppliedIndex
@@ -117,13 +118,13 @@ class WatchedMember:
         # An accepted call proves that authentication is off, unless our certificate names a user.
         if denied or not self._certificate_names_user:
             return Users(revision, enabled=denied)
+        # Only a trial login can tell now.  etcd logs its failure, so try once per auth revision
+        # (disabling authentication raises it), and never if that revision is unknown (0).
         if not revision:
             return Users(revision, enabled=None)
-        # Only a trial login can tell now, and etcd logs its failure.  Disabling authentication
-        # raises the auth revision, so one login per revision is enough.
-        enabled = Users(revision, enabled=True)
-        if self._cached_users == enabled:
-            return enabled
+        users_if_enabled = Users(revision, enabled=True)
+        if self._cached_users == users_if_enabled:  # `read_state` caches the previous result
+            return users_if_enabled
         return Users(revision, enabled=self._auth_enabled_by_login(deadline))
 
     def _auth_revision(self, deadline: Deadline) -> int:

@@ -71,9 +71,9 @@ class Tree:
         self._writer = writer
         self._flags = flags
         self._levels: list[list[tuple[bytes, int]]] = []
-        """The first name and number of each page that has no parent yet, by level (0 is leaves)."""
+        """(First key, page number) of each page that has no parent yet, by level (0 is leaves)."""
         self._children_per_branch = 0
-        """How many children a branch gets.  A branch with longer names than the first overflows."""
+        """How many children fit a branch page.  It is 0 until `_link` estimates it from a key."""
 
     def add_leaf(self, first_name: bytes, leaf: bytes) -> None:
         """Append a leaf page copied from another bbolt file.  `first_name` is its first key."""
@@ -121,6 +121,7 @@ class Tree:
         """Queue `page` for a parent, and write a branch once its `level` has enough pages."""
         if level == len(self._levels):
             self._levels.append([])
+            # Assume that all keys are as long as this one.  Longer ones go to overflow pages.
             space = self._writer.page_size - bbolt.PAGE.size
             self._children_per_branch = max(
                 _CHILDREN_MIN, space // (bbolt.BRANCH.size + len(first_name) + 1)

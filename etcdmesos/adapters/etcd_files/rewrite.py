@@ -94,8 +94,8 @@ def rewrite(
 ) -> WrittenSnapshot:
     """Write the new snapshot `to`: the snapshot `source`, plus those `revisions` that are newer.
 
-    `until`, if set, is the exact revision of the result.  `keep`, if set, is the last revision to
-    take from `source`; later ones come from `revisions`.  `users_from` is another snapshot that
+    The result has the history of `source` up to revision `keep`, and then `revisions`.  It ends
+    exactly at revision `until`.  For both, 0 means no limit.  `users_from` is another snapshot that
     supplies the users and roles.  The `emptied` bbolt buckets lose their entries.  A result above
     `max_bytes` is compacted, but may still be larger.  `verified` skips the files' hash check.
 
@@ -112,17 +112,21 @@ def rewrite(
             if 0 < until < database.facts.compacted:
                 raise Compacted(until, database.facts.compacted)
             file = stack.enter_context(_create_file(to))
-            revision, size, guessed = _write_with_history(
+            revision, size, guessed_ttls = _write_with_history(
                 file, database, users.reader, revisions, until, keep, emptied
             )
-            compacted = 0 < max_bytes < size + HASH_BYTES
-            if compacted:
+            too_large = 0 < max_bytes < size + HASH_BYTES
+            if too_large:
                 # The open descriptor can still read the first version after `to` is replaced.
                 uncompacted = Reader(file.fileno())
                 file = stack.enter_context(_create_file(to))
                 size = _write_compacted(file, uncompacted, revision)
             return WrittenSnapshot(
-                revision, size + HASH_BYTES, _append_hash(file, size), compacted, guessed
+                revision=revision,
+                size=size + HASH_BYTES,
+                sha256=_append_hash(file, size),
+                compacted=too_large,
+                guessed_ttls=guessed_ttls,  # for the leases whose real TTL is unknown
             )
     except BaseException:
         to.unlink(missing_ok=True)
@@ -204,34 +208,38 @@ def _write_with_history(
     source, facts = database.reader, database.facts
     writer = Writer(file, source.meta.page_size)
     keys = Tree(writer)
-    revision = min(until or facts.revision, keep or facts.revision, facts.revision)
-    newest_entry = _copy_keys(source, keys, revision)
+    copied_until = min(until or facts.revision, keep or facts.revision, facts.revision)
+    last_entry_revision = _copy_keys(source, keys, copied_until)
     # Only an empty database (revision 1) or a compaction explains a revision without an entry.
-    if revision not in (1, newest_entry, facts.compacted):
-        raise bbolt.damaged_file_error(f"it lacks revision {revision}")
+    if copied_until not in (1, last_entry_revision, facts.compacted):
+        raise bbolt.damaged_file_error(f"it lacks revision {copied_until}")
     with scratch_table("leases (name BLOB PRIMARY KEY, value)") as table:
         leases = _Leases(table, source)
-        if revision < facts.revision:
-            _add_ended_leases(leases, source, revision)
-        if revision != until:
-            converter = _RevisionConverter(revision, leases)
+        if copied_until < facts.revision:
+            # Going back in time revives keys whose leases the snapshot no longer has.
+            _add_ended_leases(leases, source, copied_until)
+        final_revision = copied_until
+        if copied_until != until:
+            converter = _RevisionConverter(copied_until, leases)
             keys.extend(converter.entries(revisions, until))
-            revision = converter.revision
-        if revision < until:
-            raise MissingRevision(revision + 1)
+            final_revision = converter.revision
+        if final_revision < until:
+            raise MissingRevision(final_revision + 1)
         writer.add_bucket(buckets.KEYS, keys)
         writer.add_entries(buckets.LEASES, leases.entries())
-        guessed = leases.guessed_ttls()
+        guessed_ttls = leases.guessed_ttls()
     meta = dict(source.entries(buckets.META))
-    if newest_entry < facts.compacted == revision:
-        # The compaction has deleted all it had to.  etcd 3.4 takes its revision from this mark.
-        meta[buckets.FINISHED_COMPACTION] = buckets.first_key_of_revision(revision)
+    if last_entry_revision < facts.compacted == final_revision:
+        # A compaction has deleted the final revision's entries.  Mark it as finished, because etcd
+        # 3.4 then takes its revision from this mark.
+        meta[buckets.FINISHED_COMPACTION] = buckets.first_key_of_revision(final_revision)
     writer.add_entries(buckets.META, sorted(meta.items()))
     # The buckets of users and roles come from `users`, and all remaining ones from the source.
-    matching = buckets_from(Origin.MATCHING_BACKUP)
-    _copy_buckets(users, writer, users.buckets & matching, emptied)
-    _copy_buckets(source, writer, source.buckets - matching - buckets_from(Origin.LOG), emptied)
-    return revision, writer.finish(), guessed
+    user_buckets = buckets_from(Origin.MATCHING_BACKUP)
+    already_written = buckets_from(Origin.LOG)  # keys, leases and meta
+    _copy_buckets(users, writer, users.buckets & user_buckets, emptied)
+    _copy_buckets(source, writer, source.buckets - user_buckets - already_written, emptied)
+    return final_revision, writer.finish(), guessed_ttls
 
 
 def _add_ended_leases(leases: _Leases, source: Reader, revision: int) -> None:
@@ -277,9 +285,14 @@ class _Leases:
     """The leases of the source, and those added.  Without its lease a key would never expire."""
 
     def __init__(self, table: sqlite3.Connection, source: Reader) -> None:
-        """Load the leases of the snapshot `source` into the temporary SQLite `table`."""
+        """Load the leases of the snapshot `source` into a temporary SQLite database.
+
+        The change log may lack the TTL of a put's lease.  That TTL must be guessed, unless a later
+        put reveals it or the lease loses its keys.  So both the leases and the keys are tracked.
+        """
         self._table = table
         self._unflushed_ttls: dict[int, int] = {}
+        """The TTLs that are not in the database yet, by lease ID."""
         self.keys_with_unknown_ttl: dict[int, int] = {}
         """The lease of each key that was last put with an unknown TTL, by the key's hash."""
         self._leases_without_ttl: set[int] = set()
@@ -287,7 +300,10 @@ class _Leases:
         table.executemany("INSERT INTO leases VALUES (?, ?)", source.entries(buckets.LEASES))
 
     def apply_revision(self, changes: Iterable[Change], ttls: Mapping[int, int]) -> None:
-        """Record the TTLs of a revision's leases, and track which keys have an unknown TTL (0)."""
+        """Record the TTLs of a revision's leases, and track which keys have an unknown TTL (0).
+
+        A lease's TTL need not be guessed once a revision reveals it, or those keys have changed.
+        """
         for lease, ttl in ttls.items():
             if ttl:
                 self._leases_without_ttl.discard(lease)
@@ -298,9 +314,10 @@ class _Leases:
             return
         for _, entry in changes:
             key = decode_key(entry)
+            # Any change replaces the key's last put.  Keys are tracked by hash to save memory.
             self.keys_with_unknown_ttl.pop(hash(key), None)
             if all_ttls_known:
-                continue
+                continue  # there is no key to add, so skip decoding the whole entry
             lease = decode_entry(entry).lease
             if ttls.get(lease) == 0:
                 self.add_unknown(key, lease)
@@ -314,10 +331,12 @@ class _Leases:
     def guessed_ttls(self) -> dict[int, int]:
         """Return the TTL assumed for each lease that still has keys but no known TTL.
 
-        A TTL seen earlier is only a guess, because a client may have reused the lease's ID.
+        The table has FALLBACK_TTL_SECONDS for such a lease, or a TTL seen earlier.  Even that is
+        only a guess, because a client may have reused the lease's ID.
         """
-        self._flush()
-        leases = self._leases_without_ttl.intersection(self.keys_with_unknown_ttl.values())
+        self._flush()  # `stored_ttl` does not see buffered TTLs
+        leases_with_keys = self.keys_with_unknown_ttl.values()
+        leases = self._leases_without_ttl.intersection(leases_with_keys)
         return {lease: self.stored_ttl(lease) for lease in sorted(leases)}
 
     def stored_ttl(self, lease: int) -> int:

@@ -50,7 +50,10 @@ class FrontProcess(Port):
     close_seconds = _CLOSE_TIMEOUT
 
     def __init__(self, post: Post[Event], *, folder: Path, binary: str, address: str) -> None:
-        """Prepare to run the etcd `binary` in `folder`.  `address` is the front's host:port."""
+        """Prepare to run the front: the etcd gateway or gRPC proxy to which clients connect.
+
+        It runs the etcd `binary` in `folder`, and is reached at `address` (host:port).
+        """
         self._child = ChildProcess("front", folder=folder, log_file=folder / LOG_FILE)
         super().__init__(post, self._child, {CheckFront: OrderedWorker("front-check")})
         self._folder = folder

@@ -68,8 +68,9 @@ class Http2Frames:
         self._payload_remaining = int.from_bytes(self._header[:3])
         # No frame may be inserted into an unfinished block of headers.
         self._may_insert_frame = frame_type not in _HEADER_TYPES or bool(flags & _END_HEADERS)
-        # A second GOAWAY must not name a higher stream ID than the server's own.
-        self._goaway_sent = frame_type == _GOAWAY_TYPE
+        # Add no GOAWAY after the server's own: ours may name a higher stream ID, which is illegal.
+        if frame_type == _GOAWAY_TYPE:
+            self._goaway_sent = True
         self._header = b""
 
 

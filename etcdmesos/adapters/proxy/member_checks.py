@@ -180,10 +180,14 @@ class Probe:
         self._member_id_verified = True
 
     def _confirm_quorum(self) -> None:
-        """Return once the member has applied everything that a quorum has committed."""
-        # If etcd denies and logs our reads, a linearizable member list proves the quorum instead.
+        """Return once the member has applied everything that a quorum has committed.
+
+        A linearizable read proves that, even if etcd denies it.  But with TLS, etcd logs each
+        denial, so `_avoids_reads` tries a member list first.  `_call` gives None if that is denied.
+        """
         if self._avoids_reads and self._call("/v3/cluster/member/list", {"linearizable": True}):
-            # Unlike the list, an empty transaction waits while the database is being defragmented.
+            # A member that is defragmenting serves no clients, but still lists the members.  An
+            # empty transaction blocks there, so wait for one, and ignore its response.
             self._request("POST", "/v3/kv/txn", b"{}")
         else:
             self._read(serializable=False)

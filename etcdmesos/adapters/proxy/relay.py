@@ -74,9 +74,10 @@ class Relay:
 
     def _on_server_data(self, data: bytes) -> bytes:
         """Return the member's `data` for the client, plus an HTTP/2 GOAWAY while draining."""
-        self._responses.feed(data)
-        # An HTTP/2 server may send its settings before the client has sent anything.
-        if HTTP2_PREFACE.startswith(self._first_bytes):
+        self._responses.feed(data)  # an HTTP/1 client can be moved only between responses
+        # An HTTP/2 server may send frames before the client's first bytes have all arrived.
+        may_be_http2 = HTTP2_PREFACE.startswith(self._first_bytes)
+        if may_be_http2:
             go_away = self._draining and self._first_bytes == HTTP2_PREFACE
             return self._frames.forward(data, go_away=go_away)
         return data

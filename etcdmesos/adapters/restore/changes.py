@@ -73,7 +73,11 @@ def published_revisions(
 
 
 def _continuation_in_memory(cluster_id: str, after: int, recent: Segment | None) -> Continuation:
-    """Summarize the revisions in memory (`recent`) that follow `after`: their range and size."""
+    """Summarize the revisions in memory (`recent`) that follow `after`: their range and size.
+
+    `last` is the newest revision that follows without a gap, and `end` the newest of all.  They
+    differ if memory no longer reaches back to `after`.
+    """
     revisions = _revisions_in_memory(cluster_id, after, recent)
     end = recent.extent.last if recent is not None and recent.cluster_id == cluster_id else after
     size = sum(revision.size for revision in revisions)

@@ -75,9 +75,10 @@ def _verified_point(
 ) -> RestorePoint:
     """Plan the restore, read all the data that it needs, and return its restore point.
 
-    Raises DamagedBackup, NoSuchBackup and TargetFailed.
+    `recent` is the change log's part in memory.  The log's untrusted parts (`suspect_logs`) are
+    skipped.  Raises DamagedBackup, NoSuchBackup and TargetFailed.
     """
-    catalogue = repository.catalogue(command.expected)
+    catalogue = repository.catalogue(command.expected)  # fails if this known backup is missing
     view = RepositoryView(catalogue, repository.log, recent, command.suspect_logs)
     request = command.request
     # Without `build`, the change log cannot be replayed, so restore the snapshot as it is.
@@ -86,8 +87,9 @@ def _verified_point(
     plan = plan_restore(view, request)
     backup = plan.base
     seconds = command.seconds + backup.size / MIN_TRANSFER_BYTES_PER_SECOND
+    uses_log = plan.revision != 0
     try:
-        if plan.revision and build is not None:
+        if uses_log and build is not None:
             return point_of_rebuilt(plan, build(plan, seconds))
         # If no trial restore has run, verify at least the size and the hash.
         if try_restore is None or not try_restore(backup, seconds):
@@ -108,8 +110,10 @@ def point_of_rebuilt(plan: Plan, rebuilt: Rebuilt) -> RestorePoint:
         taken_at=plan.at or plan.base.taken_at,
         size=rebuilt.size,
         sha256=rebuilt.sha256,
+        # No moment means that the backup's own file can be restored, with no rebuild.
         moment=Moment(time=plan.at, revision=rebuilt.revision) if rebuilt.changed else None,
-        # A cluster that stopped writes for a move is restored exactly only if its users match.
+        # `closed` promises that nothing is lost, as the cluster had stopped accepting writes.  That
+        # does not hold if a change of etcd's users is missing from the snapshot.
         closed=plan.closed and not rebuilt.doubts.users_changed,
         caveat=rebuilt.caveat,
     )

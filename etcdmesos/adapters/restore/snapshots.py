@@ -102,9 +102,10 @@ class Snapshots:
         if isinstance(result, BackupDamaged):
             return result
         point = evolve(result.point, without_leased=command.source.without_leased)
+        # If the check has built or opened the snapshot, it has left it in `_cached`.
         if self._cached is not None:
-            # `without_alarms` requests their removal, so it is set if the snapshot has any.
-            point = evolve(point, without_alarms=self._cached.has_alarms())
+            must_remove_alarms = self._cached.has_alarms()
+            point = evolve(point, without_alarms=must_remove_alarms)
         if _needs_stripping(point):
             point = self._build_stripped(point, command.seconds, command.room).point
         return evolve(result, point=point)
@@ -114,17 +115,20 @@ class Snapshots:
     ) -> tuple[RestorePoint, SnapshotOpener]:
         """Return the restore point, and a function that opens its snapshot.
 
-        If another scheduler has built the snapshot, it is built again, and the returned point may
-        have another size and hash.  `seconds` limits each download.  A built snapshot is compacted
-        if it exceeds `max_bytes`.
+        An unmodified backup is streamed from its target.  Any other snapshot comes from the cache,
+        or is built again, as after a failover; its size and hash may then change.  `seconds` limits
+        each download.  A snapshot that is built is compacted if it exceeds `max_bytes`.
         """
-        # An unmodified backup at a target is streamed directly from there.
-        if not (point.path or point.moment is not None or _needs_stripping(point)):
+        is_local_file = bool(point.path)
+        # The change log may move a backup to another moment, and alarms or leases may be stripped.
+        is_modified = point.moment is not None or _needs_stripping(point)
+        if not is_local_file and not is_modified:
             return point, partial(self._read, Source(name=point.name), seconds)
         snapshot = self._cached
         if snapshot is None or _content_key(snapshot.point) != _content_key(point):
             snapshot = self._recreate(point, seconds, max_bytes)
-        # `closed` (the cluster had no later writes) is not in the cache key, so keep the caller's.
+        # Keep the caller's `closed` (the cluster had no later writes): it is a fact about the
+        # cluster, which the cached snapshot's point may lack.
         return evolve(snapshot.point, closed=point.closed), snapshot.read
 
     @contextlib.contextmanager
@@ -210,9 +214,11 @@ class Snapshots:
         with private_folder(self._tools.folder, base.size) as folder:
             path = folder / "snapshot.db"
             rebuilt = rebuild(repository, plan, path, seconds=seconds, max_bytes=command.room)
+            # The open file stays readable after its folder is deleted.
             snapshot = Snapshot(point=point_of_rebuilt(plan, rebuilt), content=path.open("rb"))
         self._replace_cached(snapshot)
-        # Compare hashes only for a plain `latest`: an operator may want data that differs.
+        # The trial rejects data whose hash is not the one that the members reported.  Skip that
+        # test if the operator has named a backup or an `exact` moment, and so wants that very data.
         expected = base.data_hash if command.source.is_latest and not plan.exact else None
         trial = partial(
             try_snapshot, snapshot.content, rebuilt.size, self._tools, self._cancelled, expected
@@ -276,24 +282,26 @@ class Snapshots:
             # This file was already rejected, and a single file has no predecessor to fall back on.
             if str(file) in command.refused:
                 raise NoSuchBackup("there is no older backup")
+            # A backup that needs its change log is checked with it.  Anything else is used alone.
             if (result_with_log := self._check_with_log(command, file)) is not None:
                 return result_with_log
-            backup = backup_at(file, _wall_clock, command.request)
-            if backup is not None:
-                file = file.with_name(backup.name + SNAPSHOT_SUFFIX)
-            snapshot = self._open_local(file, backup, source.at)
-            point = snapshot.point
+            # If the path names a backup or "latest", continue with that backup's snapshot file.
+            manifest = backup_at(file, _wall_clock, command.request)
+            if manifest is not None:
+                file = file.with_name(manifest.name + SNAPSHOT_SUFFIX)
+            snapshot = self._open_local(file, manifest, source.at)
+            restore_point = snapshot.point
             # Test the snapshot with a trial restore, if that is wanted and possible.
             trial = partial(
-                try_snapshot, snapshot.content, point.size, self._tools, self._cancelled
+                try_snapshot, snapshot.content, restore_point.size, self._tools, self._cancelled
             )
-            self._run_trial(command, point.etcd_version, trial)
-            return BackupChecked(source=source, point=point)
+            self._run_trial(command, restore_point.etcd_version, trial)
+            return BackupChecked(source=source, point=restore_point)
         except (UnusableSource, NotRestorable) as error:
             return BackupDamaged(source=source, name=str(file), reason=str(error))
         except DamagedBackup as error:
-            file = file.with_name(error.name + SNAPSHOT_SUFFIX)
-            return BackupDamaged(source=source, name=str(file), reason=error.reason)
+            damaged = file.with_name(error.name + SNAPSHOT_SUFFIX)
+            return BackupDamaged(source=source, name=str(damaged), reason=error.reason)
         except NoSuchBackup as error:
             return BackupDamaged(source=source, name="", reason=f"{file}: {error}")
 
@@ -305,10 +313,10 @@ class Snapshots:
         Returns None if `file` is not in a cluster's folder, or the change log is not needed.
         """
         source = command.source
-        local_source = source_at(file)
-        if local_source is None or not command.with_log:
+        named = source_at(file)  # the backup, or "latest", that the file's name stands for
+        if named is None or not command.with_log:
             return None
-        if source.at is None and not local_source.is_latest:
+        if source.at is None and not named.is_latest:
             return None  # a named backup without a point in time is restored as it is
         repository = BackupRepository(
             DirectoryTarget(file.parent), file.parent.name, _wall_clock, self._keys
@@ -317,15 +325,17 @@ class Snapshots:
             backup
             for backup in repository.catalogue().backups
             # The name is "" for `latest`, which may be any of the backups.
-            if local_source.name in ("", backup.name)
+            if named.name in ("", backup.name)
         ]
-        if not (backups and (source.at or repository.log.folders())):
+        if not backups:
             return None
+        if not source.at and not repository.log.folders():
+            return None  # no point in time was requested, and there is no log to apply
         result = self._check_in_repository(repository, command)
         # The result has a name within the folder.  Replace it with the path of the local file.
         if isinstance(result, BackupDamaged):
             name = result.name + SNAPSHOT_SUFFIX if is_backup_name(result.name) else result.name
-            return evolve(result, name=name and str(file.parent / name))
+            return evolve(result, name=str(file.parent / name) if name else "")
         path = str(file.with_name(result.point.name + SNAPSHOT_SUFFIX))
         result = BackupChecked(source=source, point=evolve(result.point, name=path, path=path))
         self._update_cached_point(result)
@@ -356,15 +366,19 @@ class Snapshots:
         return opened
 
     def _recreate(self, point: RestorePoint, seconds: float, max_bytes: int) -> Snapshot:
-        """Build the snapshot of a point that is not cached, as after a scheduler failover."""
+        """Build the snapshot of a point that is not cached, as after a scheduler failover.
+
+        The point is never an unmodified backup at a target.  It needs alarms or leases stripped, or
+        is a plain local file, or must be brought to a `moment` (a time or revision).
+        """
         if _needs_stripping(point):
             return self._build_stripped(point, seconds, max_bytes)
-        # A point with no time or revision is a local file, since `reader_for` streams the others.
         if point.moment is None:
-            return self._open_local(
-                Path(point.path), backup_at(Path(point.path), _wall_clock, Request())
-            )
+            file = Path(point.path)
+            manifest = backup_at(file, _wall_clock, Request())  # None if it is not a backup
+            return self._open_local(file, manifest)
         source = Source(name="" if point.path else point.name, path=point.path, at=point.moment)
+        # The backup is already chosen, so accept any framework (`origin`), and skip no backup.
         command = CheckBackup(source=source, origin="", refused=(), seconds=seconds, room=max_bytes)
         # Checking the source also builds the snapshot, and leaves it in `_cached`.
         result = self._check_source(command)

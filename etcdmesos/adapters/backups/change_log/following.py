@@ -72,7 +72,7 @@ class ChangeRecorder:
         *,
         tail_bytes: int = TAIL_BYTES,
     ) -> None:
-        """`opener` opens the cluster's backup folder.  `tail_bytes` limits the memory buffer."""
+        """Start idle.  `opener` opens the backup target, and `tail_bytes` limits the buffer."""
         self._start_watch = start_watch
         self._opener = opener
         self._clock = clock or LogClock()
@@ -83,12 +83,13 @@ class ChangeRecorder:
         self._watched_url = ""
         self._log: ChangeLog | None = None
         self._base_backup: Manifest | None = None
+        """The backup whose change log receives the new segments."""
         self._public_keys: tuple[str, ...] = ()
-        """The encryption keys for the open folder: the one that receives new segments."""
+        """The keys for which new segments are encrypted."""
         self._written_extents: set[Extent] = set()
-        """The segments that this scheduler has put into the open folder."""
+        """The segments that this scheduler has added to the log of `_base_backup`."""
         self._newest_revision = 0
-        """The newest revision in the backup whose folder is open, or in its log."""
+        """The newest revision in `_base_backup` or in its log."""
 
     def recent(self) -> Segment | None:
         """Return the revisions in memory, stored or not.  May be called from any thread."""
@@ -193,11 +194,12 @@ class ChangeRecorder:
     def _copyable(
         self, backup: Manifest, extents: Sequence[Extent], public_keys: tuple[str, ...]
     ) -> Sequence[Extent]:
-        """Return those of the backup's segments that are known to be encrypted for `public_keys`.
+        """Return the segments of `backup` that may be copied to the next backup's change log.
 
-        The revisions of the others are read from etcd again.
+        They must be encrypted for `public_keys`.  The others' revisions are read from etcd again.
         """
-        if encryption_fault(backup, public_keys, None) is None:
+        # The same setting encrypts a backup and its log.  Copying needs no private key.
+        if encryption_fault(backup, public_keys, own_keys=None) is None:
             return extents
         if self._public_keys == public_keys:
             # This recorder has used these keys for the segments that it wrote.

@@ -102,8 +102,11 @@ class Tail:
         size = oldest.size
         self._bytes -= size
         if oldest.number > self._stored_revision:
+            # It can no longer be stored, so the next segment must begin after it.
             self._stored_revision, self._stored_until = oldest.number, oldest.at
             self._unstored_bytes -= size
+        # Also forget the earlier states of etcd's users, and an earlier period in which the watched
+        # member did not respond.
         self._users = list(self._users_between(self._since, float("inf")))
         if self._silent_periods:
             _, period_end = self._silent_periods[0]
@@ -125,15 +128,16 @@ class Tail:
         """Summarize which revisions are in memory, and what still awaits upload."""
         with self._lock:
             step = self._clock.step  # a jump of the system clock, if any
+            latest_users = self._users[-1][1] if self._users else None  # of (time, users) pairs
             return TailState(
                 after=self._base_revision,
                 last=self._last_revision,
                 stored=self._stored_revision,
                 unstored_bytes=self._unstored_bytes,
-                until=self._until,
-                users=self._users[-1][1] if self._users else None,
-                awaits_ttls=bool(self.ttls.oldest_revision()),
-                unstored_ttls=bool(self._late_ttls),
+                until=self._until,  # when the buffer was last known to be up to date
+                users=latest_users,
+                awaits_ttls=bool(self.ttls.oldest_revision()),  # etcd has yet to report a TTL
+                unstored_ttls=bool(self._late_ttls),  # TTLs arrived after their revisions' upload
                 clock_step=step.seconds if step else 0.0,
                 unstored_step=step != self._stored_clock_step,
             )
@@ -145,25 +149,13 @@ class Tail:
         that mark only if no unstored revision is left over.
         """
         with self._lock:
-            if self._stored_clock_step is not None:  # set by `mark_stored`
-                # Adopt a lasting jump of the system clock.  Go back in time only with a new
-                # revision, because segments that end at the same one are ordered by their times.
-                self._shift_times(
-                    self._clock.adopt_step(backwards=self._last_revision > self._sent_revision)
-                )
-            newest_first = itertools.islice(
-                reversed(self._revisions), self._last_revision - self._stored_revision
-            )
-            taken: list[Revision] = []
-            size = 0
-            for revision in reversed(list(newest_first)):
-                if size >= SEGMENT_BYTES:
-                    break
-                taken.append(revision)
-                size += revision.size
+            self._adopt_clock_jump()
+            taken = self._oldest_unstored()
             last_taken = self._stored_revision + len(taken)
+            # From now on the target may have these revisions, even if the upload seems to fail.
             self._sent_revision = max(self._sent_revision, last_taken)
             complete = last_taken == self._last_revision
+            # `_until` is the last time at which the buffer was known to be up to date.
             until = self._until if complete else taken[-1].at
             # Even an empty segment ends later than the one before it.
             until = max(until, self._stored_until + _TICK_SECONDS)
@@ -171,17 +163,41 @@ class Tail:
                 taken, self._stored_revision, self._stored_until, until, closed and complete
             )
 
+    def _adopt_clock_jump(self) -> None:
+        """Follow a lasting jump of the system clock, once a stored segment has recorded it."""
+        if self._stored_clock_step is None:
+            return
+        # Segments that end at the same revision are ordered by time.  So the time may go back only
+        # if the next segment has a new revision.
+        has_new_revision = self._last_revision > self._sent_revision
+        self._shift_times(self._clock.adopt_step(backwards=has_new_revision))
+
+    def _oldest_unstored(self) -> list[Revision]:
+        """Return the oldest unstored revisions, until they reach SEGMENT_BYTES."""
+        unstored_count = self._last_revision - self._stored_revision
+        newest_first = itertools.islice(reversed(self._revisions), unstored_count)
+        taken: list[Revision] = []
+        size = 0
+        for revision in reversed(list(newest_first)):
+            if size >= SEGMENT_BYTES:
+                break
+            taken.append(revision)
+            size += revision.size
+        return taken
+
     def _shift_times(self, seconds: float) -> None:
         """Shift all timestamps in memory by `seconds`, after the log's clock was corrected.
 
-        Times before the end of the stored log can then be looked up only at the backup target.
+        Stored segments keep their old times.  So the period that memory covers, `_since` to
+        `_until`, now starts where they end, and earlier times are looked up at the backup target.
         """
         if not seconds:
             return
         self._revisions = deque(old._replace(at=old.at + seconds) for old in self._revisions)
         self._users = [(at + seconds, users) for at, users in self._users]
         self._silent_periods = deque((a + seconds, b + seconds) for a, b in self._silent_periods)
-        self._since = self._stored_until = self._stored_until + seconds
+        self._stored_until += seconds
+        self._since = self._stored_until
         self._until = max(self._until + seconds, self._since)
 
     def mark_stored(self, segment: Segment) -> None:
@@ -212,7 +228,10 @@ class Tail:
     def _segment(
         self, revisions: Sequence[Revision], after: int, since: float, until: float, closed: bool
     ) -> Segment:
-        """Build a segment of `revisions`, which follow `after` and span `since` to `until`."""
+        """Build a segment of `revisions`, which follow `after` and span `since` to `until`.
+
+        `closed` means that the cluster accepts no later writes.
+        """
         extent = Extent(
             after=after,
             last=after + len(revisions),
@@ -225,9 +244,12 @@ class Tail:
             extent=extent,
             revisions=tuple(revisions),
             users=self._users_between(since, until),
+            # While the watched member was silent, the times of writes are uncertain.
             unwatched=tuple(
                 (start, end) for start, end in self._silent_periods if since < end <= until
             ),
+            # Lease TTLs are looked up after their revisions arrive.  Include those that earlier
+            # segments lack, and the oldest revision that still waits for one (or 0).
             late_ttls=tuple(self._late_ttls),
             awaits_ttls=self.ttls.oldest_revision(),
             clock_step=self._clock.step,

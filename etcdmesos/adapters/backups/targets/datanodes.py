@@ -85,7 +85,8 @@ class DataNodes:
 def datanodes_of(_namenodes: str) -> DataNodes:
     """Return the instance that the whole process shares for these NameNodes.
 
-    Many commands open their own target, and each would otherwise wait for a silent DataNode again.
+    The argument is only the key for `@cache`.  Many commands open their own target, and each would
+    otherwise wait for a silent DataNode again.
     """
     return DataNodes()
 

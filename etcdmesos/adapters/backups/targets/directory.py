@@ -64,7 +64,11 @@ class DirectoryTarget:
         self.delete(file)
 
     def files(self) -> tuple[str, ...]:
-        """Return the file names, including those of snapshots that are only partly written."""
+        """Return the file names, including those of snapshots that are only partly written.
+
+        An upload of "X.db" is written to ".X.db.partial".  It is listed as "X.db" too, so that the
+        catalogue sees an unfinished backup, which can then be deleted.
+        """
         entries = self._entries().items()
         names = {name for name, is_folder in entries if not (is_folder or is_temporary(name))}
         unfinished = {n[1:].removesuffix(".partial") for n in names if n.endswith(".db.partial")}
@@ -145,17 +149,19 @@ class DirectoryTarget:
     def _make_folder(self) -> None:
         """Create the folder and its parents if they are missing.
 
-        A new folder of the cluster is private to its owner, because a snapshot has all of etcd's
-        data.  Root makes the members' user the owner, and can still write there.
+        The cluster's folder and its subfolders are private, because a snapshot has all of etcd's
+        data.  The superuser makes the members' user the owner, and can still write there.
         """
         missing = [path for path in (self._folder, *self._folder.parents) if not path.exists()]
         for folder in reversed(missing):
-            # `_root` is the cluster's folder.  Its parents are not private.
-            folder.mkdir(mode=0o700 if folder.is_relative_to(self._root) else 0o755, exist_ok=True)
+            is_private = folder.is_relative_to(self._root)
+            folder.mkdir(mode=0o700 if is_private else 0o755, exist_ok=True)
             if self._members_user and os.geteuid() == 0:
                 # If this fails, the member's upload reports which user lacks permission.
                 with contextlib.suppress(OSError, LookupError):
                     shutil.chown(folder, self._members_user)
+            # Make a new subfolder, such as a change log's, survive a crash: `write` syncs only the
+            # folder that holds the file.
             if self._root in folder.parents:
                 _fsync_folder(folder.parent)
 
