@@ -184,7 +184,7 @@ def _rebuilt_json(plan: Plan, rebuilt: Rebuilt) -> dict[str, Any]:
         "as_of": iso_ms(plan.at) if plan.at else None,
         "caveat": rebuilt.caveat,
         "guessed_ttls": {
-            format_lease_id(lease): ttl for lease, ttl in rebuilt.doubts.guessed_ttls.items()
+            format_lease_id(lease): ttl for lease, ttl in rebuilt.caveats.guessed_ttls.items()
         },
     }
 

@@ -51,7 +51,7 @@ def origins_with_newest_data(repository: RepositoryView, origins: Sequence[str])
         return list(origins)
     remaining = [_make_candidate(repository, origin) for origin in origins]
     for is_ruled_out in (
-        _is_empty,
+        _is_ruled_out_as_empty,
         _is_unused_copy,
         _was_replaced_by_restore,
         _was_uninstalled_earlier,
@@ -83,7 +83,7 @@ def _make_candidate(repository: RepositoryView, origin: str) -> _Candidate:
     )
 
 
-def _is_empty(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
+def _is_ruled_out_as_empty(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
     """Return whether to rule out `candidate` for a restore, because it never had a key.
 
     It is one of `candidates`, the clusters that may have the latest backup.  If all are empty, the

@@ -185,15 +185,15 @@ def _protected_names(backups: tuple[Manifest, ...], catalogue: Catalogue, keep: 
 
 
 def _expired_unfinished(
-    catalogue: Catalogue, origin: str, backups: tuple[Manifest, ...], period: tuple[Manifest, ...]
+    catalogue: Catalogue, origin: str, backups: tuple[Manifest, ...], needed: tuple[Manifest, ...]
 ) -> list[tuple[float, str]]:
     """Return the start time and name of each snapshot without a manifest that may be deleted.
 
-    `origin` is the hash of the framework ID, and `backups` are its complete backups.  `period` has
+    `origin` is the hash of the framework ID, and `backups` are its complete backups.  `needed` has
     the backups that must stay restorable, newest first.  Restoring them may need the change log in
     the folder of an unfinished snapshot.
     """
-    period_start = min(backup.taken_at for backup in period)
+    period_start = min(backup.taken_at for backup in needed)
     # While the oldest needed backup was being taken, the log still went to the preceding snapshot's
     # folder.  So keep the snapshots since the complete backup before it.
     previous_start = max(
@@ -202,7 +202,7 @@ def _expired_unfinished(
     deletable = []
     for name, begun_at in catalogue.unfinished:
         # Another generation is another etcd cluster, whose log cannot continue that backup.
-        same_generation = generation_in(name) == period[-1].generation
+        same_generation = generation_in(name) == needed[-1].generation
         needed_since = previous_start if same_generation else period_start
         old_enough = catalogue.read_at - begun_at > MIN_AGE_SECONDS
         if origin_in(name) == origin and old_enough and begun_at < needed_since:

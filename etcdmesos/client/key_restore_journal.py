@@ -66,7 +66,7 @@ class Journal:
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         if error is not None and self._announced:
-            self._report(result=f"failed: {str(error) or 'interrupted'}")
+            self._announce(result=f"failed: {str(error) or 'interrupted'}")
 
     def begin(self, revision: int) -> None:
         """Have the cluster backed up at `revision` or later, before any key is overwritten.
@@ -83,23 +83,23 @@ class Journal:
     def finish(self, changes: KeyChanges) -> None:
         """Add the result of the key restore to the scheduler's event history."""
         put = changes.created.count + changes.overwritten.count
-        self._report(result=f"{counted(put, 'key')} put back, {changes.deleted.count} deleted")
+        self._announce(result=f"{counted(put, 'key')} put back, {changes.deleted.count} deleted")
 
     def _back_up(self, revision: int) -> None:
         """Announce the key restore, and wait for a backup with `revision` if one can be taken."""
         if self._without_backup:
-            self._report(without_backup=True)
+            self._announce(without_backup=True)
             return
         status = self._connection.get("status")
         if blocker := _backup_blocker(status):
             self._reporter.warning(f"warning: no backup is taken first: {blocker}")
-            self._report(without_backup=True)
+            self._announce(without_backup=True)
             return
         # Unless told otherwise, the scheduler takes a backup after each announcement.  Retry if
         # that lacks `revision`, as on a lagging member.
         for _ in range(ATTEMPTS):
             warning_on_failure = "no backup is taken first, and no event is recorded"
-            accepted = self._report(warning_on_failure)
+            accepted = self._announce(warning_on_failure)
             if not accepted:
                 return
             self._reporter.info("taking a backup before any key is changed")
@@ -132,7 +132,7 @@ class Journal:
                 raise OperationFailed(f"no backup started within {BACKUP_START_SECONDS:g} s: {why}")
             time.sleep(POLL_SECONDS)
 
-    def _report(self, consequence: str = "no event is recorded", **extra_fields: Any) -> bool:
+    def _announce(self, consequence: str = "no event is recorded", **extra_fields: Any) -> bool:
         """Send the key restore's details to the scheduler, and return whether it accepted them.
 
         The first failure is a warning that names the `consequence`.  Nothing is sent after it.

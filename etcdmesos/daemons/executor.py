@@ -79,7 +79,7 @@ class Executor(Daemon):
         `attach` gives them precedence over the built-in ports that follow them.
         """
         post, sandbox, binary = runtime.post, self.sandbox, self._config.etcd_bin
-        member = MemberIdentity(post, sandbox=sandbox, at_once=self._config.tls)
+        member = MemberIdentity(post, sandbox=sandbox, key_now=self._config.tls)
         resources.callback(member.forget_key)
         runtime.attach(member)
         identity, inherited = member.tls_identity, member.inherited_fds

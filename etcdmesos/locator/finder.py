@@ -99,7 +99,7 @@ class Finder:
         self._master_view = MasterView()
         self._no_members_reason = ""
         self._master_interval = 0.0
-        self._read_master_at = -math.inf
+        self._next_master_read = -math.inf
         self._responding_ids: frozenset[str] = frozenset()
         """The IDs of the clusters that responded to the last lookup."""
         self._responding_since = 0.0
@@ -137,14 +137,14 @@ class Finder:
         """
         self._scheduler_errors = {}
         # The first lookup learns the framework's ID, so that it can recognize the scheduler.
-        is_first_lookup = self._read_master_at == -math.inf  # every read schedules the next
+        is_first_lookup = self._next_master_read == -math.inf  # every read schedules the next
         master_just_read = False
         if is_first_lookup:
             master_just_read = self._read_master()
         announcement = self._ask_schedulers(master_just_read)
         if announcement is not None and self._is_trusted(announcement):
             self._master_interval = 0.0  # resets the backoff between reads of the master
-        elif self._clock() >= self._read_master_at and self._read_master():
+        elif self._clock() >= self._next_master_read and self._read_master():
             # The master may have named a new scheduler, so ask again.
             master_just_read = True
             announcement = self._ask_schedulers(master_just_read)
@@ -267,7 +267,7 @@ class Finder:
             has_cluster = self._current.cluster_id in self._responding_ids
             longest = MAX_MASTER_INTERVAL if has_cluster else MAX_MASTER_INTERVAL_WITHOUT_CLUSTER
             self._master_interval = min(2 * self._master_interval or FIRST_MASTER_INTERVAL, longest)
-            self._read_master_at = self._clock() + self._master_interval
+            self._next_master_read = self._clock() + self._master_interval
         self._master_view = build_master_view(frameworks, self._target.cluster_name)
         master = self._sources.master_address()
         self._no_members_reason = (
@@ -360,7 +360,9 @@ class Finder:
         self._responding_since = self._clock()
         if self._current.cluster_id not in cluster_ids:
             self._master_interval = 0.0
-            self._read_master_at = min(self._read_master_at, self._clock() + FIRST_MASTER_INTERVAL)
+            self._next_master_read = min(
+                self._next_master_read, self._clock() + FIRST_MASTER_INTERVAL
+            )
 
     def _choose_cluster(
         self, by_url: Mapping[str, MemberList], failures: Mapping[str, str]

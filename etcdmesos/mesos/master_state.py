@@ -145,34 +145,34 @@ class StateParser:
         """Why the master offers nothing of an agent to the role, by agent ID."""
         # Pass each task to `_on_piece` separately.  Its path is: frameworks, index, tasks, index.
         depths = {"frameworks": 4, "completed_frameworks": 4}
-        self._pieces = JsonStreamParser(opened=self._on_opened, piece=self._on_piece, depths=depths)
+        self._json = JsonStreamParser(opened=self._on_opened, piece=self._on_piece, depths=depths)
         self._lists_seen: set[str] = set()
-        self._registered: set[str] = set()
-        self._completed: set[str] = set()
-        self._recovered = 0
-        self._unreachable = 0
+        self._registered_agent_ids: set[str] = set()
+        self._completed_framework_ids: set[str] = set()
+        self._recovered_agent_count = 0
+        self._unreachable_agent_count = 0
         self._frameworks: dict[int, _FrameworkBuilder] = {}
 
     def feed(self, data: bytes) -> None:
         """Parse the next bytes of the body."""
-        self._pieces.feed(data)
+        self._json.feed(data)
 
     def result(self) -> MasterState:
         """Return the master's state.  Call this after the last `feed`."""
-        self._pieces.finish()
+        self._json.finish()
         if missing := _REQUIRED_LISTS - self._lists_seen:
             raise KeyError(min(missing))
         return MasterState(
-            registered_agents=frozenset(self._registered),
-            outstanding_agents=self._recovered,
-            unreachable_agents=self._unreachable,
+            registered_agents=frozenset(self._registered_agent_ids),
+            outstanding_agents=self._recovered_agent_count,
+            unreachable_agents=self._unreachable_agent_count,
             frameworks=tuple(
                 framework.build()
                 for framework in self._frameworks.values()
                 if framework.scalars.get("name") == self._name
             ),
             withheld=self._withheld,
-            unrelated_frameworks=frozenset(self._completed).union(
+            unrelated_frameworks=frozenset(self._completed_framework_ids).union(
                 framework.scalars.get("id", "")
                 for framework in self._frameworks.values()
                 if framework.scalars.get("name") != self._name
@@ -197,15 +197,15 @@ class StateParser:
         match path:
             case ("slaves", _):
                 if is_connected(value):
-                    self._registered.add(value["id"])
+                    self._registered_agent_ids.add(value["id"])
                     if why := _withheld_reason(value, self._role):
                         self._withheld[value["id"]] = why
             case ("completed_frameworks", _, "id"):
-                self._completed.add(value)
+                self._completed_framework_ids.add(value)
             case ("recovered_slaves", _):
-                self._recovered += 1
+                self._recovered_agent_count += 1
             case ("unreachable_slaves",):
-                self._unreachable = int(value)
+                self._unreachable_agent_count = int(value)
             case ("frameworks", int(number), *rest):
                 self._add_to_framework(number, tuple(rest), value)
 

@@ -35,18 +35,18 @@ class OffersParser:
         self._role = role
         # At its default depth, the parser passes each agent to `_on_piece` as it arrives.  Nothing
         # needs to be done when it opens an object or an array.
-        self._pieces = JsonStreamParser(
+        self._json = JsonStreamParser(
             opened=lambda _path, _is_object: None, piece=self._on_piece, depths={}
         )
         self._offers: list[Offer] = []
 
     def feed(self, data: bytes) -> None:
         """Parse the next bytes of the master's `/slaves` response."""
-        self._pieces.feed(data)
+        self._json.feed(data)
 
     def result(self) -> tuple[Offer, ...]:
         """Return what each connected agent could offer.  Call this after the last `feed`."""
-        self._pieces.finish()
+        self._json.finish()
         return tuple(self._offers)
 
     def _on_piece(self, path: Path, agent: Any) -> None:

@@ -157,7 +157,7 @@ class EtcdStarted(Fact):
     """The executor's saved state had the member as held when it started this etcd."""
     forced: bool = False
     """etcd runs with `--force-new-cluster`."""
-    founds: bool = False
+    bootstraps: bool = False
     """etcd has no data, and bootstraps a new cluster."""
     cluster_id: str = ""
     """The cluster ID in the data directory, or "" if that is empty."""
@@ -265,7 +265,7 @@ class UpdateSent(Fact):
     task_id: str
     state: str
     terminal: bool
-    serving: bool
+    has_served: bool
     """Whether the executor has ever seen its etcd as a voter that knows a leader."""
     failing: bool = False
     """The update says that etcd keeps failing, for a reason other than a full disk."""
@@ -339,9 +339,9 @@ class Copy:
     name: str
     keys: frozenset[str]
     reachable: bool = True
-    away: float = 0.0
+    unreachable_for: float = 0.0
     """The seconds for which faults have kept it unreachable, until now or a moment ago."""
-    longest_away: float = 0.0
+    max_unreachable_for: float = 0.0
     """The longest such time in this world."""
     destroyed: bool = False
     """The copy is gone only because the product deleted it, or let its task exit."""
@@ -445,7 +445,7 @@ class BackupCompleted(Fact):
     """The revision that the snapshot really has."""
     learner: bool = False
     """The snapshot was taken from a learner."""
-    damaged: str = ""
+    damaged_id: str = ""
     """The ID of the source member if the snapshot has a wrong value, otherwise ""."""
     comparable: bool = False
     """Since before the snapshot, nothing has kept the scheduler from comparing that member with a
@@ -469,11 +469,11 @@ class BackupRemoved(Fact):
     name: str
     age: float
     """The backup's age in seconds."""
-    counted: bool
+    was_verified: bool
     """The backup had a manifest."""
     abandoned: bool
     """The scheduler has abandoned the backup.  Otherwise, retention deletes it."""
-    left: tuple[Manifest, ...]
+    remaining_backups: tuple[Manifest, ...]
     """The remaining backups that were intact when their manifest was written."""
 
 
@@ -515,19 +515,19 @@ class SnapshotBuilt(Fact):
     sha256: str = ""
     revision: int
     keys: frozenset[str]
-    committed: frozenset[str]
+    committed_keys: frozenset[str]
     """The keys that the cluster really had at that revision; none if it is not of this world."""
     asked_revision: int = 0
     asked_time: float | None = None
     stated_time: float | None = None
     """The time that the restore says the snapshot is of, if the change log was used."""
-    begun_at: Mapping[str, float] = {}
+    sent_at: Mapping[str, float] = {}
     """When a client sent each of its keys."""
     delivered_at: Mapping[str, float] = {}
     """The time at which a watch last delivered each key to a scheduler."""
     closed: bool = False
     """The restore says that no write is missing, as the cluster was closed."""
-    late: frozenset[str] = frozenset()
+    late_keys: frozenset[str] = frozenset()
     """The keys that a watched member lacked for a second or more after they were committed."""
     logged: Mapping[int, str] = {}
     """If the end of the log was requested: the keys in sound segments that continue `backup`."""

@@ -131,7 +131,7 @@ def with_request_completed(
     others = tuple(
         request for request in asked if request is not known and not _is_stale(request, now)
     )
-    completed = _mark_completed(known, _completion_time(known, event, now))
+    completed = _mark_completed(known, _delay_start(known, event, now))
     if isinstance(event, CommandFailed | CommandUnknown):
         return (*others, evolve(completed, failures=known.failures + 1, reason=event.reason))
     also_matching = [
@@ -149,7 +149,7 @@ def with_request_completed(
     return (*others, completed) if is_periodic else others
 
 
-def _completion_time(request: Asked, event: Event, now: float) -> float:
+def _delay_start(request: Asked, event: Event, now: float) -> float:
     """Return when the delay before the next attempt starts, if `event` completes `request` now."""
     is_periodic = request.every is not None
     has_order_key = request.command.order_key is not None

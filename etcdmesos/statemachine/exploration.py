@@ -222,7 +222,7 @@ class _Process(VirtualProcess):
         record_is_confirmed = bool(self.loop.store.confirmed)
         world_state = (
             self.now,
-            self.wakes_at_once,
+            self.zero_delay_wakeups,
             self._environment,
             self._environment_calls_left,  # how many more times each outside event may happen
         )

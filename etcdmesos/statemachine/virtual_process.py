@@ -134,7 +134,7 @@ class VirtualProcess:
         self._lose_all_commands()
         self.unsaved = False
         """Whether the last save failed."""
-        self.wakes_at_once = 0
+        self.zero_delay_wakeups = 0
         """How many times in a row the timer has fired with no time passing."""
         self.asked_while: list[str] = []
         """The state that requested each command in `under_way`."""
@@ -165,10 +165,10 @@ class VirtualProcess:
     def wake(self, at: float) -> None:
         """Fire the timer at the requested time, or now if that has passed."""
         if at <= self.now:
-            self.wakes_at_once += 1
+            self.zero_delay_wakeups += 1
         else:
-            self.wakes_at_once = 0
-        if self.wakes_at_once > MOST_AT_ONCE:
+            self.zero_delay_wakeups = 0
+        if self.zero_delay_wakeups > MOST_AT_ONCE:
             raise Broken(f"while {self.state}, the timer keeps firing with no delay")
         self._advance_clock(max(self.now, at))
         self._transcript.step(self.now, "the timer fires")

@@ -82,7 +82,7 @@ class StoredEvents:
         """Prepare to save `events` in `store`, split into pieces of about PIECE_BYTES."""
         self._events = events
         self._store = store
-        self._position = 0
+        self._read_position = 0
         """How far the changes in `events` have been read."""
         self._pieces: dict[str, _Piece] | None = None
         """The pieces by name, oldest first, or None before they are loaded."""
@@ -106,15 +106,15 @@ class StoredEvents:
             self._load()
         # A position is a value of the event log's counter of changes.  An entry has that of its
         # first occurrence (`position`), and that of its latest repeat (`last_position`).
-        changes, end_position = self._events.changes_since(self._position)
+        changes, end_position = self._events.changes_since(self._read_position)
         own_entries = [entry for entry in changes if entry.origin == self._events.origin]
-        if counts or any(entry.position > self._position for entry in own_entries):
+        if counts or any(entry.position > self._read_position for entry in own_entries):
             for entry in sorted(own_entries, key=lambda entry: entry.last_position):
                 self._append(entry)
-            self._position = end_position
+            self._read_position = end_position
         if self._has_unwritten_lines:
             self._write_open_piece()
-            self._evict()
+            self._evict_old_pieces()
 
     def _append(self, entry: Entry) -> None:
         """Put `entry` into the history's open piece, or into a new piece if that is full."""
@@ -123,7 +123,7 @@ class StoredEvents:
             self._start_new_piece()
         self._lines[entry.id] = _encode_entry(entry)
         self._last_event_time = entry.last_time
-        self._position = entry.last_position
+        self._read_position = entry.last_position
         self._has_unwritten_lines = True
 
     def _load(self) -> None:
@@ -172,7 +172,7 @@ class StoredEvents:
             self._remove(self._continued_piece)
             self._continued_piece = ""
 
-    def _evict(self) -> None:
+    def _evict_old_pieces(self) -> None:
         """Delete the oldest pieces of the stored history, to keep its age and size limits."""
         pieces = self._pieces
         assert pieces is not None

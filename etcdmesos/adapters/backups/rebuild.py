@@ -36,12 +36,12 @@ class Rebuilt:
     sha256: str
     changed: bool = False
     """Whether it differs from the backup's snapshot."""
-    doubts: RestoreCaveats = Factory(RestoreCaveats)
+    caveats: RestoreCaveats = Factory(RestoreCaveats)
 
     @property
     def caveat(self) -> str:
         """Describe how the snapshot may differ from the cluster at that time, or return ""."""
-        return describe_caveats(self.doubts)
+        return describe_caveats(self.caveats)
 
 
 def rebuild(
@@ -74,7 +74,7 @@ def rebuild(
                 # The backup needs no change.
                 fetched.replace(path)
                 return Rebuilt(
-                    revision=revision, size=base.size, sha256=base.sha256, doubts=caveats
+                    revision=revision, size=base.size, sha256=base.sha256, caveats=caveats
                 )
             revisions = plan.log.revisions(facts.revision, revision)
             never_restored = buckets_from(Origin.NOWHERE)  # the bbolt bucket of the alarms
@@ -101,7 +101,7 @@ def rebuild(
         size=written.size,
         sha256=written.sha256,
         changed=True,
-        doubts=caveats,
+        caveats=caveats,
     )
 
 
@@ -124,12 +124,12 @@ def _users_and_caveats(
     )
 
 
-def strip_snapshot(snapshot: Path, to: Path, *, leases: bool) -> Rebuilt:
+def strip_snapshot(snapshot: Path, to: Path, *, drop_leases: bool) -> Rebuilt:
     """Copy `snapshot` without the bbolt buckets that are never restored, such as the alarms.
 
     If asked, also remove the leases and their keys.  Raises NotReadable and OSError.
     """
-    if leases:
+    if drop_leases:
         written = remove_leased(snapshot, to)  # also empties the buckets that are never restored
     else:
         never_restored = buckets_from(Origin.NOWHERE)
@@ -140,7 +140,7 @@ def strip_snapshot(snapshot: Path, to: Path, *, leases: bool) -> Rebuilt:
         size=written.size,
         sha256=written.sha256,
         changed=True,
-        doubts=caveats,
+        caveats=caveats,
     )
 
 

@@ -163,7 +163,7 @@ class Gateway:
         deadline = Deadline.from_now(self.timeout)
         own_entry_suffices = allow_partial and self.client_url.startswith("https:")
         # Avoid the read below if possible: with TLS, etcd logs a stack trace when it denies one.
-        if own_entry_suffices and (listing := self._list_without_denied_read(deadline)):
+        if own_entry_suffices and (listing := self._list_without_key_read(deadline)):
             return listing
         # etcd 3.4 has no linearizable list, and 3.5 returns its local list by default.  So do a
         # linearizable read first, which makes the member apply everything that was committed.
@@ -180,7 +180,7 @@ class Gateway:
             return list_without_login(self.client_url, deadline, error, self.tls_identity)
         return evolve(_parse_member_list(response), refusal=access_error)
 
-    def _list_without_denied_read(self, deadline: Deadline) -> MemberList | None:
+    def _list_without_key_read(self, deadline: Deadline) -> MemberList | None:
         """List the members without the key read by which `list_members` confirms the quorum.
 
         With TLS, etcd logs a stack trace for each read that it denies, and every proxy lists the

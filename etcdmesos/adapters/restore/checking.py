@@ -114,7 +114,7 @@ def point_of_rebuilt(plan: Plan, rebuilt: Rebuilt) -> RestorePoint:
         moment=Moment(time=plan.at, revision=rebuilt.revision) if rebuilt.changed else None,
         # `closed` promises that nothing is lost, as the cluster had stopped accepting writes.  That
         # does not hold if a change of etcd's users is missing from the snapshot.
-        closed=plan.closed and not rebuilt.doubts.users_changed,
+        closed=plan.closed and not rebuilt.caveats.users_changed,
         caveat=rebuilt.caveat,
     )
 

@@ -148,7 +148,7 @@ class Snapshots:
         original = evolve(point, without_leased=False, without_alarms=False)
         with self.temporary_copy(original, seconds, max_bytes) as original_path:
             path = original_path.with_name("stripped.db")
-            rebuilt = strip_snapshot(original_path, path, leases=point.without_leased)
+            rebuilt = strip_snapshot(original_path, path, drop_leases=point.without_leased)
             point = evolve(point, size=rebuilt.size, sha256=rebuilt.sha256)
             if rebuilt.caveat not in point.caveat:  # another scheduler may have added it
                 point = evolve(

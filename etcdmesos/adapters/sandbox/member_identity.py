@@ -42,8 +42,8 @@ class MemberIdentity(Port):
     process = "executor"
     close_seconds = 0.0
 
-    def __init__(self, post: Post[Event], *, sandbox: Path, at_once: bool = False) -> None:
-        """Create the port.  With `at_once`, generate the key now, so that MakeKey need not wait."""
+    def __init__(self, post: Post[Event], *, sandbox: Path, key_now: bool = False) -> None:
+        """Create the port.  With `key_now`, generate the key now, so that MakeKey need not wait."""
         super().__init__(post, OrderedWorker("identity"))
         self._sandbox = sandbox
         self._key = b""
@@ -54,7 +54,7 @@ class MemberIdentity(Port):
         self._expiry: Expiry | None = None
         self._key_fd: int | None = None
         """The descriptor of the in-memory key file."""
-        if at_once:
+        if key_now:
             self._worker.do(self._ensure_key)
 
     def tls_identity(self) -> Identity:

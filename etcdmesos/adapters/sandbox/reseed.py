@@ -130,7 +130,7 @@ class ContainerDisk:
         `room` has the disk limit.  Its old data directories (`set_aside`) are not deleted.
         """
         self.free_space(size, evolve(room, set_aside=()))
-        return self._bytes_to_free(size, room.limit) <= 0
+        return self._bytes_over_disk_or_limit(size, room.limit) <= 0
 
     def free_space(self, size: int, room: Room, *, all_or_nothing: bool = False) -> int:
         """Delete files until `size` more bytes fit.  Return the bytes still over the disk limit.
@@ -143,7 +143,7 @@ class ContainerDisk:
         removed = []
         with self._lock:
             spare = [path for path in room.spare if (self._sandbox / path).exists()]
-            while spare and self._bytes_to_free(size, room.limit) > 0:
+            while spare and self._bytes_over_disk_or_limit(size, room.limit) > 0:
                 removed.append(spare.pop(0))
                 remove(self._sandbox / removed[-1])
             excess = self._bytes_over_limit(size, room.limit)
@@ -163,7 +163,7 @@ class ContainerDisk:
         """Return the persistent volume that the sandbox links to, or else the sandbox itself."""
         return (self._sandbox / SNAPSHOT_FOLDER).resolve().parent
 
-    def _bytes_to_free(self, size: int, limit: int) -> int:
+    def _bytes_over_disk_or_limit(self, size: int, limit: int) -> int:
         """Return how many bytes must be freed for `size` to fit both the disk and `limit`."""
         short_on_disk = size + SPARE_BYTES - free_bytes(self._storage_root)
         return max(short_on_disk, self._bytes_over_limit(size, limit))

@@ -148,7 +148,7 @@ class ZooKeeperStore:
         expected = self._last_valid_stat
         acl = self._session.acl
         if expected is None:
-            self._before_write(lambda: self._session.make_path(self._folder))
+            self._run_before_write(lambda: self._session.make_path(self._folder))
         id_changed = record.framework_id != self._saved_framework_id
         id_exists = id_changed and self._exists(self._framework_id_path)
 
@@ -221,8 +221,8 @@ class ZooKeeperStore:
         """
         self._raise_if_closed()
         # A stale read from a lagging server would cause a false conflict.
-        self._before_write(self._session.catch_up)
-        data, stat = self._before_write(
+        self._run_before_write(self._session.catch_up)
+        data, stat = self._run_before_write(
             lambda: self._session.send_request(lambda client: client.get_async(self._record_path))
         )
         expected = self._last_seen_stat  # set even by an unreadable record, which may be archived
@@ -246,10 +246,11 @@ class ZooKeeperStore:
         """Return whether `znode` exists.  Raises StoreUnavailable."""
         ask = self._session.send_request
         return (
-            self._before_write(lambda: ask(lambda client: client.exists_async(znode))) is not None
+            self._run_before_write(lambda: ask(lambda client: client.exists_async(znode)))
+            is not None
         )
 
-    def _before_write(self, step: Callable[[], Any]) -> Any:
+    def _run_before_write(self, step: Callable[[], Any]) -> Any:
         """Run a ZooKeeper request that precedes a write, and raise failures as StoreUnavailable.
 
         That error promises that the cluster's record is unchanged.

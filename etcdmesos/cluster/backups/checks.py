@@ -59,7 +59,7 @@ def plan_checks(context: Context) -> Context:
     newest = next(backups_with_quorum(model), None)
     # A check that finds no backup requests one.  Leave the first backup to the schedule, unless
     # a backup has been lost, or the cluster is closed to writes, which stops the schedule.
-    if newest is None and model.phase != "closed" and not model.checks.lost:
+    if newest is None and model.phase != "closed" and not model.checks.lost_backup:
         return context
     if _check_must_wait(model, context.now):
         return context
@@ -70,7 +70,7 @@ def plan_checks(context: Context) -> Context:
     check = CheckRestorable(
         origin=origin_of(model.record.framework_id),
         newest=newest.name if newest else "",
-        older=tuple(round_robin(older_backups, model.checks.turn, count=1)),
+        older=tuple(round_robin(older_backups, model.checks.older_backup_index, count=1)),
         with_log=bool(model.settings.change_log_interval),
         public_keys=effective_protections(model).public_keys,
         stored=stored_segments,
@@ -110,9 +110,12 @@ def handle_restorable_checked(context: Context) -> Context:
     if backups_changed:
         context = apply_catalogue(context, event.catalogue)
     context = _update_checks(
-        context, due_at=context.now + CHECK_INTERVAL_SECONDS, turn=model.checks.turn + 1, failures=0
+        context,
+        due_at=context.now + CHECK_INTERVAL_SECONDS,
+        older_backup_index=model.checks.older_backup_index + 1,
+        failures=0,
     )
-    if context.model.checks.lost:
+    if context.model.checks.lost_backup:
         return context  # the loss of the newest backup is already reported as the fault
     # Even an intact backup is useless if its size or etcd version keeps new members from starting.
     fault = event.fault or _launch_fault(context.model, context.now)
@@ -122,7 +125,7 @@ def handle_restorable_checked(context: Context) -> Context:
         # The manifests lack the current encryption keys, retention or reseed policy.  A lost record
         # is rebuilt from the manifests, so take a new backup.
         context = ask_for_backup(context, FOR_PROTECTIONS)
-    return _update_checks(context, fault="", repairs=0)
+    return _update_checks(context, fault="", repair_attempts=0)
 
 
 def _update_follower_logs(
@@ -163,10 +166,14 @@ def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
     superseded = newest_listed is not None and is_newer(newest_listed.name, expected_name)
     if not expected_name or superseded or expected_name in backup_index(context.model).by_name:
         # Nothing is missing, so clear an earlier report of a lost backup.
-        return _update_checks(context, lost="", fault="") if context.model.checks.lost else context
+        return (
+            _update_checks(context, lost_backup="", fault="")
+            if context.model.checks.lost_backup
+            else context
+        )
     problem = BROKEN_BACKUP_REASON if expected_name in catalogue.broken else MISSING_AT_TARGET
     return _report_fault(
-        _update_checks(context, lost=expected_name), Fault(f"{expected_name} {problem}")
+        _update_checks(context, lost_backup=expected_name), Fault(f"{expected_name} {problem}")
     )
 
 
@@ -179,8 +186,8 @@ def _expected_newest_backup(model: Model, catalogue: Catalogue) -> str:
     newest_in_record = backup_notes_of(model.record).newest_backup
     if catalogue.is_missing(newest_in_record):
         return newest_in_record
-    if model.checks.lost:
-        return model.checks.lost  # this backup is already reported as lost
+    if model.checks.lost_backup:
+        return model.checks.lost_backup  # this backup is already reported as lost
     return previous_newest.name if previous_newest else ""
 
 
@@ -216,8 +223,8 @@ def _report_fault(context: Context, fault: Fault) -> Context:
     """
     context = _update_checks(context, fault=fault.text)
     if not fault.backup_helps:
-        return _update_checks(context, repairs=0)
-    repairs_exhausted = context.model.checks.repairs >= MAX_REPAIR_BACKUPS
+        return _update_checks(context, repair_attempts=0)
+    repairs_exhausted = context.model.checks.repair_attempts >= MAX_REPAIR_BACKUPS
     return context if repairs_exhausted else ask_for_backup(context, AFTER_FAILED_CHECK)
 
 
@@ -229,7 +236,12 @@ def recheck_after_new_backup(context: Context) -> Context:
     # Besides the newest backup, a check reads one older backup.  Index 0 is the previous one.  The
     # new backup counts as an attempt at repair, because only a few are made in a row.
     return _update_checks(
-        context, fault="", lost="", repairs=checks.repairs + 1, due_at=context.now, turn=0
+        context,
+        fault="",
+        lost_backup="",
+        repair_attempts=checks.repair_attempts + 1,
+        due_at=context.now,
+        older_backup_index=0,
     )
 
 

@@ -72,13 +72,13 @@ def _backup_purpose(model: Model, run: BackupRun) -> str:
     if run.survivor or run.before_restore:
         # The manifest has its own fields for "taken without quorum" and "before restoring keys".
         return ""
-    point = _pending_restore_to_undo(model)
+    point = _undoable_restore_point(model)
     if point is not None:
         return _undo_purpose(model, point)
     return run.reason or purpose.SCHEDULED
 
 
-def _pending_restore_to_undo(model: Model) -> RestorePoint | None:
+def _undoable_restore_point(model: Model) -> RestorePoint | None:
     """Return the point that a pending rollback restores, if the current backup can undo it.
 
     A rollback (a restore over the running cluster) first requests an undo backup of the data that

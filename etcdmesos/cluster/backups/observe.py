@@ -40,12 +40,12 @@ def handle_catalogue_read(context: Context) -> Context:
         return context
     catalogue = event_of(context, e.CatalogueRead).catalogue
     view = context.model.backups
-    if _hides_needed_backups(context, catalogue):
+    if _newest_vanished_during_outage(context, catalogue):
         # Keep the earlier list: a reseed needs it to see that a backup is newer than any survivor.
         return reread_catalogue_soon(context)
     context = apply_catalogue(context, catalogue)
     due_at = view.due_at
-    if not view.failures and view.run is None and not context.model.checks.lost:
+    if not view.failures and view.run is None and not context.model.checks.lost_backup:
         due_at = _next_backup_at(context, settings, catalogue)
         if view.catalogue is not None:
             # Only the first read may postpone the next backup.  Otherwise a backup that is dated in
@@ -54,7 +54,7 @@ def handle_catalogue_read(context: Context) -> Context:
     return context.update(backups=evolve(context.model.backups, due_at=due_at))
 
 
-def _hides_needed_backups(context: Context, catalogue: Catalogue) -> bool:
+def _newest_vanished_during_outage(context: Context, catalogue: Catalogue) -> bool:
     """Return whether the cluster is down, and this new list of backups lacks the newest backup.
 
     The caller then keeps the earlier list of backups.  A reseed needs that list to notice that a

@@ -38,7 +38,7 @@ REPORT_AFTER_REPEATS = 8
 """This many comparisons in a row without a result are reported.  They take about ten minutes."""
 REPORT_AFTER_OMISSIONS = 3
 """A voter is reported once it is left out of this many comparisons in a row."""
-REPORT_OMISSIONS_AFTER_SECONDS = 600.0
+LONG_OMISSION_SECONDS = 600.0
 """Those comparisons must also span this long, or their regular intervals if that is shorter.
 Otherwise one short outage could be reported, because backups cause extra comparisons."""
 
@@ -287,7 +287,7 @@ def why_not_compared(model: Model) -> str:
     # Backups cause extra comparisons, so one short outage could reach the count.  The omissions
     # must therefore also span as long as that many scheduled comparisons would, up to a limit.
     scheduled_span = (REPORT_AFTER_OMISSIONS - 1) * model.settings.compare_interval
-    min_seconds = min(REPORT_OMISSIONS_AFTER_SECONDS, scheduled_span)
+    min_seconds = min(LONG_OMISSION_SECONDS, scheduled_span)
     return "; ".join(
         f"{name} is repeatedly left out: {omission.reason}"
         for name, omission in view.omitted.items()

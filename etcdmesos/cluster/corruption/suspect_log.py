@@ -47,16 +47,16 @@ def _log_since_last_agreement(model: Model, member: str) -> SuspectLog:
     if not backups:
         return SuspectLog(cluster_id=cluster_id, after=0, since=0.0)  # the whole log
     oldest = backups[-1]
-    return _log_after(next((backup for backup in backups if backup.data_hash), oldest))
+    return _suspect_log_after(next((backup for backup in backups if backup.data_hash), oldest))
 
 
 def distrust_log_after(context: Context, backup: str) -> Context:
     """Save that the whole change log after `backup` may be wrong, so that restores skip it."""
     manifest = backup_index(context.model).by_name.get(backup)
-    return context if manifest is None else _save_suspect_log(context, _log_after(manifest))
+    return context if manifest is None else _save_suspect_log(context, _suspect_log_after(manifest))
 
 
-def _log_after(backup: Manifest) -> SuspectLog:
+def _suspect_log_after(backup: Manifest) -> SuspectLog:
     """Return the range of the change log to distrust if anything after `backup` may be corrupt.
 
     If a majority agreed on a hash just before the backup, the range starts at that hash's revision,

@@ -121,12 +121,12 @@ def return_deadline(model: Model, member: Member, now: float) -> float:
         since = now if outage is None else outage.waiting_since
         return since + reseed_timeout(model)
     # A member that was just restarted gets time to rejoin.
-    if restart is None or model.has_exited(member) or _restart_cannot_restore_quorum(model, member):
+    if restart is None or model.has_exited(member) or _is_waiting_futile(model, member):
         return 0.0
     return restart.restarted_at + reseed_timeout(model)
 
 
-def _restart_cannot_restore_quorum(model: Model, member: Member) -> bool:
+def _is_waiting_futile(model: Model, member: Member) -> bool:
     """Return whether it is futile to wait for the restarted `member` to bring the quorum back.
 
     An entry in `model.restarts` does not mean that the restart is still in progress.  The entry is

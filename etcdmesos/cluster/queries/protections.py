@@ -126,7 +126,7 @@ def missing_flags(model: Model) -> tuple[str, ...]:
 
 def _flags_to_match(own: Protections, cluster: Protections) -> Iterator[str]:
     """Yield a flag for each setting in which this scheduler (`own`) is less safe than `cluster`."""
-    yield from _flags_to_reach_target(own, cluster)
+    yield from _missing_target_flags(own, cluster)
     yield from (f"-backup-public-key={k}" for k in cluster.public_keys if k not in own.public_keys)
     for retention in own.retentions:
         for stricter in (
@@ -149,7 +149,7 @@ def _flags_to_match(own: Protections, cluster: Protections) -> Iterator[str]:
         yield f"-reseed-timeout={exact_duration(cluster.reseed_timeout)}"
 
 
-def _flags_to_reach_target(own: Protections, cluster: Protections) -> Iterator[str]:
+def _missing_target_flags(own: Protections, cluster: Protections) -> Iterator[str]:
     """Yield the flags that this scheduler (`own`) needs to use the backup target of `cluster`."""
     if cluster.target and cluster.target != own.target:
         has_url = cluster.target != CUSTOM_TARGET
@@ -176,6 +176,6 @@ def backup_flags_blocker(model: Model) -> Reason | None:
     from_flags = Protections.of(model.settings)
     recorded = model.record.protections
     lacks_log = recorded.change_log_interval and not from_flags.change_log_interval
-    if lacks_log or any(_flags_to_reach_target(from_flags, recorded)):
+    if lacks_log or any(_missing_target_flags(from_flags, recorded)):
         return Reason(Code.BACKUPS_NOT_CONFIGURED, flags=" ".join(missing_flags(model)))
     return None

@@ -199,14 +199,14 @@ def restore_result(order: PendingRequest, before: Model, after: Model, now: floa
     return _failed_restore_result(order, before, after)
 
 
-def _failed_restore_result(order: PendingRequest, before: Model, after: Model) -> Result:
+def _failed_restore_result(request: PendingRequest, before: Model, after: Model) -> Result:
     """Return the result of a `restore` that the step from `before` to `after` ended in failure.
 
     The restore of a lost cluster is in the record.  A restore over a living cluster (a rollback) is
     only in memory while it is prepared, and then continues as a reseed.
     """
-    is_rollback = "over_living" in order.arguments
-    if is_rollback and after.rollback is None and order.predates_failover(after):
+    is_rollback = "over_living" in request.arguments
+    if is_rollback and after.rollback is None and request.predates_failover(after):
         return LOST_IN_FAILOVER
     attempt = after.rollback if is_rollback and after.rollback else after.record.restore
     if attempt is not None and attempt.failure:

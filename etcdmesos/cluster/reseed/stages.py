@@ -162,7 +162,7 @@ def _verify_started_seed(context: Context) -> Context:
     return plan_verification(context, seed)
 
 
-def _finish_if_released(context: Context) -> Context:
+def _finish_abandoned_reseed(context: Context) -> Context:
     """Remove an abandoned reseed from the record once all members may run etcd again."""
     reseed = context.model.record.reseed
     if (
@@ -473,7 +473,7 @@ _DECIDE_BY_STAGE: Mapping[ReseedStage, Callable[[Context, Reseed], Decision | No
 
 def watch_quorum(context: Context) -> Context:
     """Track a loss of quorum, and begin a reseed when the safety rules (`gate`) allow it."""
-    context = track_quorum_loss(_finish_if_released(context))
+    context = track_quorum_loss(_finish_abandoned_reseed(context))
     if context.model.reseed_view.stage is not None:
         context = context.update(reseed_view=ReseedView())  # forget the last reseed's timers
     model = context.model

@@ -34,7 +34,7 @@ from etcdmesos.cluster.rollout.undo import (
     rollout_goal,
     select_launch_settings,
     undo_blocker,
-    with_own_flags,
+    with_flag_settings,
 )
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.placement import AddAttempts
@@ -49,7 +49,7 @@ because the scheduler was restarted while the agent fetched programs from it."""
 def outdated_voters(model: Model) -> dict[str, tuple[str, ...]]:
     """Return the names of the voters that a rollout would update, each with its differences."""
     # An undone rollout leaves older settings in force, but a new one would use the command line.
-    model = with_own_flags(model)
+    model = with_flag_settings(model)
     wanted = current_launch_config(model.record, model.settings)
     changes_by_name = {m.name: config_differences(model, m, wanted) for m in voters(model.record)}
     return {name: changes for name, changes in changes_by_name.items() if changes}
@@ -59,7 +59,7 @@ def rollout_blocker(model: Model) -> Reason | None:
     """Return why no rollout can begin, or None."""
     if model.settings.rolling_update is RollingUpdate.OFF:
         return refusal("this scheduler was started with -rolling-update=off")
-    if (reason := launch_blocker(with_own_flags(model))) is not None:
+    if (reason := launch_blocker(with_flag_settings(model))) is not None:
         return reason
     return None if outdated_voters(model) else Reason(Code.UP_TO_DATE)
 
@@ -68,7 +68,7 @@ def start_rollout(context: Context, *, without_backup: bool = False) -> Context:
     """Save a new rollout in the record, and launch members with the current flags from now on."""
     # After an undone rollout, `settings` has the older values, and those of the command line are
     # set aside in `flag_settings`.  Switch back to them, here and in `context` below.
-    model = with_own_flags(context.model)
+    model = with_flag_settings(context.model)
     goal = rollout_goal(model.record, model.settings)
     previous = model.record.rollout
     # Remember the members' present config for an undo.  An earlier rollout with the same flags may

@@ -147,7 +147,7 @@ def rollout_goal(record: Record, settings: Settings) -> str:
     return " ".join(f"{name}={value}" for name, value in launch_config.items())
 
 
-def with_own_flags(model: Model) -> Model:
+def with_flag_settings(model: Model) -> Model:
     """Return `model` with the command line's settings in force, as a new rollout would see it.
 
     Undoing a rollout puts the earlier values in `settings`, and sets those of the command line

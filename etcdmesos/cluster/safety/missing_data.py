@@ -56,7 +56,7 @@ def _search_deadline(model: Model, due_at: float, timeout: float) -> float:
     return max(due_at + timeout, allowed_since + offer_timeout)
 
 
-def wait_for_more_data(model: Model, now: float) -> Wait | None:
+def wait_for_remaining_disks(model: Model, now: float) -> Wait | None:
     """Return a Wait if one member's missing data has just reappeared and more may follow, or None.
 
     An operator mounts the disks one by one.  A reseed from the first disk would replace a cluster

@@ -51,7 +51,7 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.acts import DiscardSeed, Granted, Verdict, Wait
 from etcdmesos.cluster.safety.budget import unavailable_voters
-from etcdmesos.cluster.safety.missing_data import wait_for_data_search, wait_for_more_data
+from etcdmesos.cluster.safety.missing_data import wait_for_data_search, wait_for_remaining_disks
 from etcdmesos.cluster.safety.operations import Operation, operation_blocker
 from etcdmesos.cluster.safety.seed_choice import (
     backups_unreadable,
@@ -177,7 +177,7 @@ def _verdict_after_timeouts(model: Model, watch: QuorumWatch, now: float) -> Ver
     verdict = _reseed_timeout_verdict(model, watch.waiting_since, now)
     if isinstance(verdict, Wait):
         return verdict
-    if wait := wait_for_more_data(model, now):
+    if wait := wait_for_remaining_disks(model, now):
         return wait
     if wait := wait_for_unread_backups(model, watch.waiting_since, now):
         return wait

@@ -24,7 +24,7 @@ from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.acts import ChooseSeed, Granted, Verdict, Wait
-from etcdmesos.cluster.safety.missing_data import wait_for_data_search, wait_for_more_data
+from etcdmesos.cluster.safety.missing_data import wait_for_data_search, wait_for_remaining_disks
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import LogSearch, Reseed
@@ -92,7 +92,9 @@ def _wait_for_copies_out_of_reach(model: Model, act: ChooseSeed, now: float) -> 
     Either may have writes that `act.snapshot` lacks.
     """
     lost_voters = tuple(
-        m.name for m in recently_lost_voters(model, now) if not _known_not_newer(model, m, act)
+        m.name
+        for m in recently_lost_voters(model, now)
+        if not _snapshot_has_writes_of(model, m, act)
     )
     if _current_reseed(model).by_operator:
         return None
@@ -119,7 +121,7 @@ def _wait_for_missing_data(model: Model, now: float) -> Wait | None:
         return wait_for_data_search(model, now, by_operator=True)
     # One member's data may just have reappeared because an operator is mounting the disks one by
     # one.  Wait for the rest, since nobody has asked to reseed now.
-    return wait_for_more_data(model, now) or wait_for_data_search(model, now)
+    return wait_for_remaining_disks(model, now) or wait_for_data_search(model, now)
 
 
 def _possibly_newer_copy_blocker(model: Model, act: ChooseSeed) -> Reason | None:
@@ -220,7 +222,7 @@ def newer_backup(model: Model, member: Member, snapshot: SavedSnapshot) -> Manif
         return None
     # A backup from a later raft term may have other writes in place of the snapshot's uncommitted
     # ones.  So it is newer if it goes beyond the revisions that both surely have in common.
-    newer = backup.revision > _shared_revision(snapshot, backup.term)
+    newer = backup.revision > _last_common_revision(snapshot, backup.term)
     # Otherwise it can still be better: the change log may fail to apply to the snapshot, or the
     # backup may have newer etcd users.
     if newer or change_log.prefers_backup(model, backup, member, snapshot.committed_revision):
@@ -237,7 +239,7 @@ def backup_revision_if_newer(model: Model, backup: Manifest, snapshot: SavedSnap
     return revision if revision > snapshot.committed_revision else 0
 
 
-def _shared_revision(snapshot: SavedSnapshot, term: int) -> int:
+def _last_common_revision(snapshot: SavedSnapshot, term: int) -> int:
     """Return the last revision at which `snapshot` surely matches other data from raft `term`.
 
     A snapshot made from a stopped member's data includes the end of its raft log (`tail`), which
@@ -279,7 +281,7 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
         # Prefer the snapshot's revision, because `own_revision` omits uncommitted writes.
         revision = other.snapshot.revision if other.snapshot else other.own_revision
         term = other.log_position.last_term
-        if term and revision > _shared_revision(act.snapshot, term):
+        if term and revision > _last_common_revision(act.snapshot, term):
             yield revision, other.member.name
     # The change log has only committed writes, so compare it with the committed revision.
     search = change_log.search_result_for(model, act.member)
@@ -299,7 +301,7 @@ def _candidates_ahead(model: Model, act: ChooseSeed) -> Iterator[Candidate]:
     return (other for other in others if other.log_position.ahead_of(act.position))
 
 
-def _known_not_newer(model: Model, member: Member, act: ChooseSeed) -> bool:
+def _snapshot_has_writes_of(model: Model, member: Member, act: ChooseSeed) -> bool:
     """Return whether the last report of `member` proves that `act.snapshot` has all its writes.
 
     `act` proposes that snapshot, taken from another member, as the data of the new cluster.
@@ -318,7 +320,7 @@ def _known_not_newer(model: Model, member: Member, act: ChooseSeed) -> bool:
     member_snapshot = report.complete_snapshot
     seed_has_its_writes = (
         member_snapshot is not None
-        and member_snapshot.revision <= _shared_revision(act.snapshot, report.last_term)
+        and member_snapshot.revision <= _last_common_revision(act.snapshot, report.last_term)
     )
     return seed_has_its_writes or not report.position.ahead_of(act.position)
 

@@ -188,13 +188,13 @@ class CheckView:
     list_at: float = 0.0
     """The earliest time to list more folders of the change log."""
     due_at: float = 0.0
-    turn: int = 0
+    older_backup_index: int = 0
     """Selects the older backup that is checked too, so that each is checked in turn."""
     fault: str = ""
     """Why the newest moment cannot be restored as configured; "" if it can."""
-    lost: str = ""
+    lost_backup: str = ""
     """The name of the newest backup, if the target has lost it."""
-    repairs: int = 0
+    repair_attempts: int = 0
     """How many backups in a row were taken to repair a fault."""
     failures: int = 0
     """How many checks in a row could not be run."""

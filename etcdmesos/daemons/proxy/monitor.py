@@ -32,13 +32,13 @@ class Monitor:
         self._status = Status(model=model)
         self._tls_failure_cause = ""
         """A message that says which TLS file makes cluster lookups fail and what to do, or ""."""
-        self._inspect_files()
+        self._refresh_tls_status()
 
     def on_step(self, event: Event, before: Model, step: Step[Model, None]) -> None:
         """Update the status and log the step.  After a cluster lookup, inspect the TLS files."""
         self._status = evolve(self._status, model=step.model)
         if isinstance(event, ClusterFound | ClusterNotFound):
-            self._inspect_files()
+            self._refresh_tls_status()
         log_step(event, before, step)
 
     def serve(self, address: tuple[str, int], framework: str, resources: ExitStack) -> None:
@@ -56,7 +56,7 @@ class Monitor:
             remedy = "correct -listen-metrics-urls, and restart the proxy"
             log.warning("running without metrics", extra={"why": str(error), "remedy": remedy})
 
-    def _inspect_files(self) -> None:
+    def _refresh_tls_status(self) -> None:
         """Update the status with the TLS files' expiry and any problem, and log changes.
 
         A problem shows either in the files themselves, or in the errors of a failed cluster lookup.

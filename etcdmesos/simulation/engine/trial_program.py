@@ -116,16 +116,16 @@ class Program(Supervised[Any, Any]):
 
         self.broken_invariant: Violation | None = None
         """The first violation that was postponed."""
-        self._tolerant = False
+        self._postpones_violations = False
         """Whether a deliberately modified controller may run on after breaking an invariant."""
 
         self._delay_random = world.apart("delays")  # independent of the run's other random draws
         self._delays_end_at = 0.0
         """The time by which every delayed command has arrived or expired."""
 
-        self._requests: list[Event] = []
+        self._requests_to_repeat: list[Event] = []
         """The events from `send` whose result is not saved yet.  A restart repeats them."""
-        self._posted_events: list[Event] = []
+        self._posts_at_risk: list[Event] = []
         """The events from `post` whose result is not saved yet.  A crash loses them."""
         self._unsaved_events: list[Event] = []
         """The events of any origin that were processed since the record was last up to date."""
@@ -162,7 +162,7 @@ class Program(Supervised[Any, Any]):
     def has_pending_work(self) -> bool:
         """Whether a request or a delayed command may still change something."""
         until = max(self._delays_end_at, self.last_request_at)
-        return bool(self._requests) or self._world.clock.now <= until
+        return bool(self._requests_to_repeat) or self._world.clock.now <= until
 
     @property
     def model_at_exit(self) -> Any:
@@ -173,7 +173,7 @@ class Program(Supervised[Any, Any]):
     @property
     def lost_events(self) -> int:
         """At the end of a run, the number of posted events that had no lasting effect."""
-        return len(self._posted_events)
+        return len(self._posts_at_risk)
 
     @property
     def has_done_nothing(self) -> bool:
@@ -186,7 +186,7 @@ class Program(Supervised[Any, Any]):
 
     def post(self, event: Event) -> None:
         """Deliver an event if the process is running."""
-        self._posted_events.append(event)
+        self._posts_at_risk.append(event)
         if not self.running:
             self._trace(f"is down, and misses {event}")
         super().post(event)
@@ -198,7 +198,7 @@ class Program(Supervised[Any, Any]):
 
     def _deliver_request(self, event: Event) -> None:
         """Deliver `event`, and keep it for redelivery until its result is saved."""
-        self._requests.append(event)
+        self._requests_to_repeat.append(event)
         super().post(event)
 
     def mark_events_durable(self) -> None:
@@ -207,10 +207,10 @@ class Program(Supervised[Any, Any]):
         Such events no longer have to be repeated after a restart, or counted as lost.
         """
         for event in self._unsaved_events:
-            if event in self._requests:
-                self._requests.remove(event)
-            elif event in self._posted_events:
-                self._posted_events.remove(event)
+            if event in self._requests_to_repeat:
+                self._requests_to_repeat.remove(event)
+            elif event in self._posts_at_risk:
+                self._posts_at_risk.remove(event)
         self._unsaved_events = []
 
     def start(self) -> None:
@@ -218,7 +218,7 @@ class Program(Supervised[Any, Any]):
         previous = self.process
         super().start()
         if self.process != previous:
-            for event in self._requests:
+            for event in self._requests_to_repeat:
                 super().post(event)
 
     @contextmanager
@@ -228,7 +228,7 @@ class Program(Supervised[Any, Any]):
         This applies only to a variant (a deliberately modified controller), so that the oracles get
         a chance to find its bug.
         """
-        self._tolerant = True
+        self._postpones_violations = True
         try:
             yield
         except Violation as violation:
@@ -240,7 +240,7 @@ class Program(Supervised[Any, Any]):
                 raise
             self.broken_invariant.add_line(f"the run then failed: {error!r}")
         finally:
-            self._tolerant = False
+            self._postpones_violations = False
         if self.broken_invariant is not None:
             raise self.broken_invariant
 
@@ -264,12 +264,12 @@ class Program(Supervised[Any, Any]):
         world = self._world
         self._count_step(now)
         controller = world.controller
-        if self._tolerant:
+        if self._postpones_violations:
             # Let a deliberately modified controller (a variant) run on, to test the oracles.
             note = partial(self._note_broken_invariant, model, event)
             controller = tolerant_if_variant(controller, note)
         try:
-            self._check_outcome(controller, model, event, now)
+            self._check_late_outcome(controller, model, event, now)
             step = self.coverage.step(controller, model, event, now)
         except Exception as error:
             raise _step_violation(model, event, error) from error
@@ -292,7 +292,7 @@ class Program(Supervised[Any, Any]):
             self.on_new_state()
         self._check_environment()
 
-    def _check_outcome(
+    def _check_late_outcome(
         self, controller: AnyController, model: Any, event: Event, now: float
     ) -> None:
         """Raise if the controller would mistake `event` for the outcome of another command.

@@ -107,7 +107,7 @@ class CopyWatch:
         self._unnoticed_until: dict[DiskContent, float] = {}
         """When the scheduler should have noticed data that reappeared as its disk was mounted."""
         self._created_at: dict[DataDirectory, float] = {}
-        self._record_rolled_back_to = math.inf
+        self._record_cutoff_time = math.inf
         """A fault has destroyed what the record said of data that was created after this time."""
 
     # What the product does
@@ -133,7 +133,7 @@ class CopyWatch:
         if clients_not_yet_sent_to_newest_cluster:
             self._detect_announcement(fact)
         if fact.step.model.phase == "healthy":
-            self._record_rolled_back_to = math.inf  # the record knows of all current data again
+            self._record_cutoff_time = math.inf  # the record knows of all current data again
             self.reachability.on_cluster_healthy()
 
     def _on_request_accepted(self, request: Event, *, serving: bool) -> None:
@@ -312,7 +312,7 @@ class CopyWatch:
 
     def on_record_rolled_back(self, time: float) -> None:
         """Note that a fault has reset the scheduler's record to `time`, so it omits newer data."""
-        self._record_rolled_back_to = min(self._record_rolled_back_to, time)
+        self._record_cutoff_time = min(self._record_cutoff_time, time)
 
     def on_deleted(self, host: Host, path: str, content: DiskContent) -> None:
         """Report an intact data directory that was deleted because of etcd-mesos, not a fault."""
@@ -424,7 +424,7 @@ class CopyWatch:
         """
         if stored.destroyed:
             return True  # etcd-mesos itself deleted it, which must not excuse a loss
-        if self._created_at.get(stored.data, 0.0) < self._record_rolled_back_to:
+        if self._created_at.get(stored.data, 0.0) < self._record_cutoff_time:
             return True
         folder = sandbox_of(stored.path)
         if "volumes/" in folder:
@@ -502,7 +502,7 @@ class CopyWatch:
                 name=f"{copy.name} with the stored change log",
                 keys=log.extend_keys(copy.keys, hex_id(cluster), stored=True),
                 reachable=copy.reachable and not target.ongoing,
-                away=max(copy.away, target.seconds),
+                unreachable_for=max(copy.unreachable_for, target.seconds),
                 member="",
             )
 
@@ -526,8 +526,8 @@ class CopyWatch:
             name=name,
             keys=keys,
             reachable=not outage.ongoing,
-            away=outage.seconds,
-            longest_away=outage.longest,
+            unreachable_for=outage.seconds,
+            max_unreachable_for=outage.longest,
         )
 
     def _data_by_member(

@@ -32,9 +32,9 @@ class GrayWatch:
         self._lagging: dict[EtcdProcess, tuple[int, float]] = {}
         """The applied index of each voter that is behind, and since when it has had that index."""
         # By member name: the seconds since it was last paused, starved or on an impaired disk.
-        self._fast_for: defaultdict[str, float] = defaultdict(float)
+        self._seconds_fast: defaultdict[str, float] = defaultdict(float)
         # For how long all voters have been without a fault.  Equally slow disks are no fault.
-        self._intact_for = 0.0
+        self._seconds_without_fault = 0.0
         self._slow_disks = False
         self._voters: list[EtcdProcess] = []
         # The scheduler process, voters and terms at the last poll.  A change resets measurements.
@@ -53,7 +53,7 @@ class GrayWatch:
             self._conditions = conditions
             self._voters = voters
             self._lagging = {}
-            self._intact_for = 0.0
+            self._seconds_without_fault = 0.0
         self._measure_speed()
         if not voters or scheduler.model is None:
             return
@@ -79,9 +79,9 @@ class GrayWatch:
         for process in self._world.etcd.processes:
             host = process.host
             if host.starved or host.disk.impaired or process.paused:
-                self._fast_for[process.options.name] = 0.0
+                self._seconds_fast[process.options.name] = 0.0
             elif not scheduler.paused and host.network.connected(host.name, scheduler.host.name):
-                self._fast_for[process.options.name] += POLL_SECONDS
+                self._seconds_fast[process.options.name] += POLL_SECONDS
 
     def _measure_progress(self, leader: EtcdProcess, voters: list[EtcdProcess]) -> None:
         """Find the voters that are behind, while a quorum with good disks commits without them."""
@@ -116,7 +116,7 @@ class GrayWatch:
             for voter in voters
         )
         intact = alike and delay < math.inf and len(voters) == len(leader.raft.state.voters)
-        self._intact_for = self._intact_for + POLL_SECONDS if intact else 0.0
+        self._seconds_without_fault = self._seconds_without_fault + POLL_SECONDS if intact else 0.0
         self._slow_disks = delay > 0.0
 
     def _seconds_stuck(self) -> dict[str, float]:
@@ -136,11 +136,11 @@ class GrayWatch:
             others = {other: s for other, s in self._seconds_stuck().items() if other != name}
             world.see(f.StopPlanned(member=name, others_stuck_for=others))
         for name in (*_demoted_for_slowness(fact), *_marked_for_slowness(fact)):
-            world.see(f.SlownessBlamed(member=name, fast_for=self._fast_for[name]))
+            world.see(f.SlownessBlamed(member=name, fast_for=self._seconds_fast[name]))
         for repair in _repairs(fact):
             # A voter that has stopped since the last poll is a fault that is not counted yet.
             all_run = all(voter.running for voter in self._voters)
-            intact_for = self._intact_for if all_run else 0.0
+            intact_for = self._seconds_without_fault if all_run else 0.0
             world.see(
                 f.RepairBegun(repair=repair, slow_disks=self._slow_disks, intact_for=intact_for)
             )

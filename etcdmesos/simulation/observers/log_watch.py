@@ -293,17 +293,17 @@ class LogWatch:
                 sha256=snapshot.sha256,
                 revision=snapshot.revision,
                 keys=frozenset(snapshot.state.keys),
-                committed=frozenset(
+                committed_keys=frozenset(
                     key for revision, key in history.items() if revision <= snapshot.revision
                 ),
                 asked_revision=moment.revision if moment is not None else 0,
                 asked_time=_to_world_time(moment.time) if moment is not None else None,
                 # The time that the restore claims to have reached by applying the log.
                 stated_time=_to_world_time(point.taken_at) if point.moment is not None else None,
-                begun_at={key: sent_at[key] for key in snapshot.state.keys if key in sent_at},
+                sent_at={key: sent_at[key] for key in snapshot.state.keys if key in sent_at},
                 delivered_at=self._known_delivery_times(),
                 closed=point.closed,  # the cluster was made read-only at this revision
-                late=frozenset(self._late_keys),
+                late_keys=frozenset(self._late_keys),
                 logged=logged,
             )
         )

@@ -185,7 +185,7 @@ class Observer:
                 task_id=update.task_id,
                 state=update.state,
                 terminal=update.last,  # the task ends with this update
-                serving=view.served,
+                has_served=view.served,
                 failing=failing,
             )
         )
@@ -222,7 +222,9 @@ class Observer:
                 sound=upload is not None,
                 revision=upload.snapshot.revision if upload is not None else 0,
                 learner=upload is not None and upload.learner,
-                damaged=self.damage.damaged_source(upload.snapshot) if upload is not None else "",
+                damaged_id=self.damage.damaged_source(upload.snapshot)
+                if upload is not None
+                else "",
                 comparable=upload is not None and self.damage.was_detectable_since(upload.taken_at),
                 now=self._world.clock.now,
                 calm_since=self.log.last_disturbance_time(),
@@ -289,7 +291,7 @@ class Observer:
                 again=restarted,
                 held=view.held,  # the executor was under orders to keep etcd stopped
                 forced=process.options.force_new_cluster,
-                founds=data is None and process.options.initial_cluster_state == "new",
+                bootstraps=data is None and process.options.initial_cluster_state == "new",
                 cluster_id=hex_id(data.cluster_id) if data is not None else "",
                 voters=len(data.state().voters) if data is not None else 0,
             )

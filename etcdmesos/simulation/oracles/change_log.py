@@ -56,8 +56,8 @@ def moments_are_exact(ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
     It must also reach the revision or time that was requested.  The keys are not compared for a
     cluster from before the simulation, whose commits are unknown.
     """
-    if fact.committed and fact.keys != fact.committed:
-        keys = format_keys(sorted(fact.keys ^ fact.committed))
+    if fact.committed_keys and fact.keys != fact.committed_keys:
+        keys = format_keys(sorted(fact.keys ^ fact.committed_keys))
         yield f"the snapshot of revision {fact.revision} differs from the cluster in {keys}"
     if fact.asked_revision not in (0, fact.revision):
         yield f"revision {fact.asked_revision} was requested, but {fact.revision} is restored"
@@ -72,7 +72,7 @@ def _check_restore_time(ledger: Ledger, fact: SnapshotBuilt, requested: float) -
     that was acknowledged well before the `stated` time, which the restore claims to have reached.
     """
     stated = fact.stated_time
-    later = sorted(key for key, at in fact.begun_at.items() if at > requested + ROUNDING_SECONDS)
+    later = sorted(key for key, at in fact.sent_at.items() if at > requested + ROUNDING_SECONDS)
     if later:
         yield f"the restore to {requested:.3f} has {format_keys(later)}, written after that time"
     for write in ledger.acknowledged.values():
@@ -81,7 +81,7 @@ def _check_restore_time(ledger: Ledger, fact: SnapshotBuilt, requested: float) -
         lacks = f"lacks {write.key}, acknowledged at {write.at:.3f}"
         well_before_stated = stated is not None and write.at < stated - MAX_DELIVERY_SECONDS
         # A write is excused if it was late in reaching the member that the scheduler watches.
-        if well_before_stated and write.key not in fact.late:
+        if well_before_stated and write.key not in fact.late_keys:
             yield f"the snapshot's stated time is {stated:.3f}, but it {lacks}"
         if fact.delivered_at.get(write.key, requested) < requested - ROUNDING_SECONDS:
             yield f"the restore to {requested:.3f} {lacks}, which the scheduler had by then"

@@ -126,13 +126,13 @@ def damage_is_not_backed_up(ledger: Ledger, fact: BackupCompleted) -> Iterator[s
     preserves lost writes.  So is a member that the operator has asked to reseed from.
     """
     if (
-        not fact.damaged
+        not fact.damaged_id
         or fact.manifest.leftover
         or fact.manifest.member in ledger.damage.requested_seeds
     ):
         return
     problem = f"{fact.manifest.name} is accepted with a wrong value from {fact.manifest.member}"
-    if fact.damaged in ledger.damage.marked_before_upload:
+    if fact.damaged_id in ledger.damage.marked_before_upload:
         yield f"{problem}, which was marked as corrupt"
     # A `survivor` backup is taken after quorum is lost, when there is no majority to compare with.
     elif fact.comparable and not fact.manifest.survivor:

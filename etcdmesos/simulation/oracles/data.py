@@ -80,7 +80,7 @@ def _check_initial_data(ledger: Ledger, cluster: str) -> Iterator[str]:
             return True  # etcd-mesos itself destroyed it
         if auto_restore and not copy.reachable:
             return False  # unlike a reseed, an automatic restore need not wait for it
-        return copy.away < ledger.settings.reseed_timeout
+        return copy.unreachable_for < ledger.settings.reseed_timeout
 
     lost = [
         w for w in _required_writes(ledger) if w.at <= census.now and w.key not in start.fact.keys
@@ -110,7 +110,7 @@ def _consent_covers(
         # A reseed from a named member gives up the data of all others.
         return copy.member != chosen_member
     # A plain reseed gives up only unreachable data, and an unfinished reseed's writes.
-    return copy.away > 0 or _went_to_abandoned_reseed(ledger, consent, write)
+    return copy.unreachable_for > 0 or _went_to_abandoned_reseed(ledger, consent, write)
 
 
 def _went_to_abandoned_reseed(ledger: Ledger, consent: Consent, write: WriteAcknowledged) -> bool:
@@ -175,7 +175,7 @@ def _check_last_copies(ledger: Ledger, copies: Sequence[Copy]) -> Iterator[str]:
         prefix="no copy is left of",
         lost=gone,
         copies=copies,
-        usable=lambda copy, _write: copy.destroyed,
+        is_avoidable=lambda copy, _write: copy.destroyed,
     )
 
 
@@ -203,7 +203,7 @@ def _check_discarded_clusters(
         if any(_went_to_abandoned_reseed(ledger, consent, write) for consent in data.consents):
             return False  # the operator gave that cluster up by requesting another reseed
         # The scheduler is to blame if it destroyed the copy, or did not wait long enough for it.
-        return copy.destroyed or copy.longest_away < ledger.settings.reseed_timeout
+        return copy.destroyed or copy.max_unreachable_for < ledger.settings.reseed_timeout
 
     message_prefix = "a seed was discarded with"  # a seed is the new cluster's first member
     yield from _report_avoidable_loss(
@@ -223,11 +223,14 @@ def _report_avoidable_loss(
     prefix: str,
     lost: list[WriteAcknowledged],
     copies: Iterable[Copy],
-    usable: Callable[[Copy, WriteAcknowledged], bool],
+    is_avoidable: Callable[[Copy, WriteAcknowledged], bool],
 ) -> Iterator[str]:
     """Report the data directory or backup that could have saved most `lost` writes, if any."""
     keys_per_copy = [
-        ([write.key for write in lost if write.key in copy.keys and usable(copy, write)], copy)
+        (
+            [write.key for write in lost if write.key in copy.keys and is_avoidable(copy, write)],
+            copy,
+        )
         for copy in copies
     ]
     keys, copy = max(keys_per_copy, key=lambda pair: len(pair[0]), default=([], None))
@@ -238,7 +241,7 @@ def _report_avoidable_loss(
     elif copy.reachable:
         state = "which was reachable"
     else:
-        state = f"unreachable for only {copy.away:.0f} s"
+        state = f"unreachable for only {copy.unreachable_for:.0f} s"
     yield f"{prefix} {_describe_lost_writes(ledger, keys)}; they were in {copy.name}, {state}"
 
 

@@ -119,10 +119,10 @@ class SchedulerKnowledge:
     """When a member was last seen as one of a quorum under one leader, and was not stuck."""
     stalled_since: dict[str, float] = field(factory=dict)
     """Since when each member's answers have shown a blocked database, or a lag without progress."""
-    progress_at: float | None = None
-    progress_member: str = ""
-    """The member through which the last test proposal was committed, at `progress_at`."""
-    progress_failed_at: float | None = None
+    test_write_at: float | None = None
+    test_write_member: str = ""
+    """The member through which the last test proposal was committed, at `test_write_at`."""
+    test_write_failed_at: float | None = None
     """When a proposal first failed after the last one that was committed."""
     member_list: MemberList | None = None
     """etcd's member list as last read."""
@@ -195,9 +195,9 @@ def _learn_from_rebuild(knowledge: SchedulerKnowledge, fact: f.Stepped) -> None:
 
 def _on_progress(knowledge: SchedulerKnowledge, event: e.ProgressMade) -> None:
     """Note that the scheduler's test write was committed."""
-    knowledge.progress_at = knowledge.quorum_possible_at = knowledge.now
-    knowledge.progress_member = event.member
-    knowledge.progress_failed_at = None
+    knowledge.test_write_at = knowledge.quorum_possible_at = knowledge.now
+    knowledge.test_write_member = event.member
+    knowledge.test_write_failed_at = None
 
 
 def _on_task_dead(knowledge: SchedulerKnowledge, record: Record, task_id: str) -> None:
@@ -208,7 +208,7 @@ def _on_task_dead(knowledge: SchedulerKnowledge, record: Record, task_id: str) -
         knowledge.current_probes.pop(owner.name, None)
     dead = _stopped_members(record, knowledge.proven_dead)
     if lacks_quorum_without(record, dead):
-        knowledge.progress_at = None
+        knowledge.test_write_at = None
 
 
 def _forget_commit_of_stopped_cluster(knowledge: SchedulerKnowledge, record: Record) -> None:
@@ -216,9 +216,11 @@ def _forget_commit_of_stopped_cluster(knowledge: SchedulerKnowledge, record: Rec
 
     That write no longer shows that the cluster works.
     """
-    stopped = _stopped_members(record, knowledge.proven_dead | _held_tasks(knowledge, record))
-    if knowledge.progress_member in stopped and lacks_quorum_without(record, stopped):
-        knowledge.progress_at = None
+    stopped = _stopped_members(
+        record, knowledge.proven_dead | _tasks_stopped_for_reseed(knowledge, record)
+    )
+    if knowledge.test_write_member in stopped and lacks_quorum_without(record, stopped):
+        knowledge.test_write_at = None
 
 
 def _request_accepted(fact: f.Stepped) -> bool:
@@ -228,7 +230,7 @@ def _request_accepted(fact: f.Stepped) -> bool:
     )
 
 
-def _held_tasks(knowledge: SchedulerKnowledge, record: Record) -> set[str]:
+def _tasks_stopped_for_reseed(knowledge: SchedulerKnowledge, record: Record) -> set[str]:
     """Return the tasks whose executors last reported keeping etcd stopped for a reseed.
 
     A report on the reseed that created the current cluster is stale, because that cluster's first
@@ -465,8 +467,8 @@ def _on_command_failed(knowledge: SchedulerKnowledge, event: CommandFailed) -> N
             knowledge.denying_access.add(event.command.member)
             # A member that hides its status may be part of a quorum.
             knowledge.quorum_possible_at = knowledge.now
-    if isinstance(event.command, c.ProbeProgress) and knowledge.progress_failed_at is None:
-        knowledge.progress_failed_at = knowledge.now
+    if isinstance(event.command, c.ProbeProgress) and knowledge.test_write_failed_at is None:
+        knowledge.test_write_failed_at = knowledge.now
     if isinstance(event.command, c.Launch):
         never_launched = {task.id for task in event.command.tasks}
         knowledge.reported_dead |= never_launched

@@ -279,7 +279,7 @@ def nothing_grows_beside_written_data(ledger: Ledger, fact: EtcdStarted) -> Iter
     )
     # etcd's `--initial-cluster-token` identifies a cluster.
     cluster_ran_before = fact.token in ledger.generation_of_token
-    if (from_saved_reseed_or_restore or cluster_ran_before) and not fact.founds:
+    if (from_saved_reseed_or_restore or cluster_ran_before) and not fact.bootstraps:
         return
     for key, write in ledger.acknowledged.items():
         if ledger.record_replaced and write.token not in ledger.generation_of_token:
@@ -295,7 +295,7 @@ def awaited_clusters_are_not_replaced(ledger: Ledger, fact: EtcdStarted) -> Iter
 
     The flags of later schedulers make no difference.
     """
-    if ledger.settings.adopt and fact.founds and fact.member != NAMESAKE:
+    if ledger.settings.adopt and fact.bootstraps and fact.member != NAMESAKE:
         yield f"{fact.member} bootstraps an empty cluster instead of joining the adopted one"
 
 
@@ -566,4 +566,4 @@ def _count_agreeing_members(
 def _committed_recently(knowledge: SchedulerKnowledge, ledger: Ledger, now: float) -> bool:
     """Return whether the scheduler saw a test proposal commit in the last few probe intervals."""
     max_age = FRESH_INTERVALS * ledger.settings.probe_interval + 1e-6
-    return knowledge.progress_at is not None and now - knowledge.progress_at <= max_age
+    return knowledge.test_write_at is not None and now - knowledge.test_write_at <= max_age

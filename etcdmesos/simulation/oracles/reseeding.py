@@ -95,13 +95,13 @@ def _check_no_recent_commit(
     ledger: Ledger, knowledge: SchedulerKnowledge, reseed: Reseed
 ) -> Iterator[str]:
     """Report a reseed that advances although the old cluster has just committed a proposal."""
-    if knowledge.progress_at is None:
+    if knowledge.test_write_at is None:
         return
-    age = knowledge.now - knowledge.progress_at
+    age = knowledge.now - knowledge.test_write_at
     # A commit is recent for one probe interval, unless the reseed timeout expires sooner.
     min_age = min(ledger.settings.probe_interval, ledger.settings.reseed_timeout)
     # An operator need only wait until later proposals have failed for `probe_patience` seconds.
-    failed_at = knowledge.progress_failed_at
+    failed_at = knowledge.test_write_failed_at
     failing_for = 0.0 if failed_at is None else knowledge.now - failed_at
     operator_may_proceed = reseed.by_operator and failing_for > ledger.settings.probe_patience
     if age < min_age and not operator_may_proceed:
@@ -422,9 +422,9 @@ def _check_seed_verified(
     elif [entry.id for entry in member_list.members] != [probe.health.member_id]:
         yield f"{seed_name} is announced, but lists other members"
     committed = (
-        knowledge.progress_member == seed_name
-        and knowledge.progress_at is not None
-        and knowledge.progress_at >= knowledge.seeding_at
+        knowledge.test_write_member == seed_name
+        and knowledge.test_write_at is not None
+        and knowledge.test_write_at >= knowledge.seeding_at
     )
     if not committed:
         yield f"{seed_name} is announced, but was not seen to commit"

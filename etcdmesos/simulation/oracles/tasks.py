@@ -213,7 +213,7 @@ def the_end_is_told_after_it(ledger: Ledger, fact: UpdateSent) -> Iterator[str]:
 @oracle(Invariant.EXECUTOR, UpdateSent)
 def running_means_serving(_ledger: Ledger, fact: UpdateSent) -> Iterator[str]:
     """Check that an executor reports TASK_RUNNING only once its etcd has served as a voter."""
-    if fact.state == "TASK_RUNNING" and not fact.serving:
+    if fact.state == "TASK_RUNNING" and not fact.has_served:
         yield f"{fact.executor} reports TASK_RUNNING for an etcd that never served"
 
 

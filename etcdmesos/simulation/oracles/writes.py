@@ -363,7 +363,7 @@ def old_ones_go_after_newer_ones_count(ledger: Ledger, fact: BackupRemoved) -> I
     survivor's snapshot) may lack acknowledged writes.
     """
     if fact.abandoned:  # this is not retention: the scheduler has given up an unfinished backup
-        if fact.counted:
+        if fact.was_verified:
             yield f"{fact.name} is abandoned after it was verified"
         return
     own_origin = origin_of(ledger.saved_record.framework_id if ledger.saved_record else "")
@@ -373,12 +373,12 @@ def old_ones_go_after_newer_ones_count(ledger: Ledger, fact: BackupRemoved) -> I
     # Names begin with the time to the second.
     newer = [
         backup
-        for backup in fact.left
+        for backup in fact.remaining_backups
         if origin_in(backup.name) == own_origin and backup.name > fact.name
     ]
     if not newer:
         yield f"{fact.name} is deleted, but no newer backup is verified and intact"
-    had_quorum = fact.counted and fact.name not in ledger.backups.taken_without_quorum
+    had_quorum = fact.was_verified and fact.name not in ledger.backups.taken_without_quorum
     if newer and had_quorum and all(backup.survivor for backup in newer):
         yield f"{fact.name} is deleted, but all newer backups are survivors' snapshots"
     if fact.age <= MIN_RETENTION_SECONDS:

@@ -300,7 +300,7 @@ class Operator:
     def _recover_record_if_needed(self) -> None:
         """Poll the scheduler's status, and follow its advice on a lost or outdated record."""
         world = self._world
-        codes = self.wait_codes()
+        codes = self.reason_codes()
         world.clock.call_after(STATUS_POLL_SECONDS, self._recover_record_if_needed)
         model = world.scheduler.model
         mode = world.settings.run_mode
@@ -393,7 +393,7 @@ class Operator:
     def _cancel_if_data_is_back(self) -> None:
         """Poll the scheduler, and cancel its restore if the lost members' data has reappeared."""
         self._world.clock.call_after(STATUS_POLL_SECONDS, self._cancel_if_data_is_back)
-        if Code.DATA_IS_BACK in self.wait_codes():
+        if Code.DATA_IS_BACK in self.reason_codes():
             self._request_number += 1
             self._world.scheduler.post(e.CancelRestoreAsked(number=self._request_number))
 
@@ -488,7 +488,7 @@ class Operator:
         Ask for the latest backup first.  If that restore is abandoned, name the newest intact one.
         """
         self._world.clock.call_after(STATUS_POLL_SECONDS, self.restore_when_asked)
-        codes = self.wait_codes()
+        codes = self.reason_codes()
         if not codes & NEEDS_RESTORE:
             return
         backups = self.restorable_backups()
@@ -504,7 +504,7 @@ class Operator:
         data.  Voters outside Mesos that block a reseed are stopped, unless a quorum can form.
         """
         world = self._world
-        codes = self.wait_codes()
+        codes = self.reason_codes()
         world.clock.call_after(STATUS_POLL_SECONDS, self.intervene_when_asked)
         if codes & NEEDS_RESEED:
             self.reseed()
@@ -557,7 +557,7 @@ class Operator:
                     e.ReleaseAsked(number=self._request_number, members=members)
                 )
 
-    def wait_codes(self) -> set[Code]:
+    def reason_codes(self) -> set[Code]:
         """Return the codes of the reasons for which the scheduler is waiting."""
         model, now = self._world.scheduler.model, self._world.scheduler.now
         return set() if model is None else {reason.code for reason in reasons(model, now)}

@@ -210,5 +210,5 @@ def _start_cluster(world: World) -> None:
 
 def _lacks_capacity(world: World) -> bool:
     """Return whether the scheduler waits for an agent, and no operator can make room."""
-    waits = world.operator.wait_codes()
+    waits = world.operator.reason_codes()
     return Code.WAITING_FOR_ROOM in waits and Code.DATA_TAKES_ROOM not in waits

@@ -69,7 +69,11 @@ def backup_requested(hour: int = 12, number: int = 1, kept: Kept | None = None) 
 
 def removed(hour: int = 9, origin: str = OWN_ORIGIN, **changes: Any) -> f.BackupRemoved:
     default = f.BackupRemoved(
-        name=name(hour, origin), age=7200.0, counted=True, abandoned=False, left=(manifest(),)
+        name=name(hour, origin),
+        age=7200.0,
+        was_verified=True,
+        abandoned=False,
+        remaining_backups=(manifest(),),
     )
     return evolve(default, **changes)
 
@@ -130,10 +134,10 @@ CASES = {
         (
             RECORD_SAVED,
             removed(),
-            removed(10, counted=False),
-            removed(13, abandoned=True, counted=False),
+            removed(10, was_verified=False),
+            removed(13, abandoned=True, was_verified=False),
         ),
-        (RECORD_SAVED, removed(left=())),
+        (RECORD_SAVED, removed(remaining_backups=())),
         "is deleted, but no newer backup is verified and intact",
     ),
     "backups_go_on": (
@@ -183,7 +187,7 @@ REFUSED = (
     ),
     (
         "old_ones_go_after_newer_ones_count",
-        (RECORD_SAVED, removed(left=(manifest(survivor=True),))),
+        (RECORD_SAVED, removed(remaining_backups=(manifest(survivor=True),))),
         "is deleted, but all newer backups are survivors' snapshots",
     ),
     (
@@ -200,6 +204,6 @@ ACCEPTED = (
     ),
     (
         "old_ones_go_after_newer_ones_count",
-        (RECORD_SAVED, removed(left=(manifest(), manifest(13)))),
+        (RECORD_SAVED, removed(remaining_backups=(manifest(), manifest(13)))),
     ),
 )

@@ -15,7 +15,7 @@ SEGMENT = f.SegmentArrived(
 )
 WROTE = (wrote("k", "c1", 2, at=10.0), wrote("l", "c1", 3, at=20.0))
 FIRST = f.SnapshotBuilt(
-    backup="b1", cluster="c1", revision=2, keys=frozenset("k"), committed=frozenset("k")
+    backup="b1", cluster="c1", revision=2, keys=frozenset("k"), committed_keys=frozenset("k")
 )
 AT_REST = f.LogAtRest(served=frozenset("kl"), restorable=frozenset("k"), now=100.0)
 

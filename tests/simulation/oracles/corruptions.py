@@ -46,7 +46,7 @@ DISARM = make.sent(c.DisarmAlarm(member="etcd-2", client_url="http://b:1", alarm
 SEEDED = marked(1, evolve(reseedings.MEASURING, stage=ReseedStage.SEEDING, seed="etcd-1"))
 NAMED = make.stepped(e.ReseedAsked(number=1, member="etcd-1"))
 REMOVED = (marked(1), make.sent(make.remove(1)))
-WRONG_BACKUP = evolve(backed_up.completed(), damaged="id-1")
+WRONG_BACKUP = evolve(backed_up.completed(), damaged_id="id-1")
 
 CASES = {
     "only_the_damaged_are_marked": (

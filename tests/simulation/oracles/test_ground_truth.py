@@ -20,8 +20,8 @@ from tests.simulation.oracles.copies import (
     wrote,
 )
 
-LONG_AWAY = evolve(COPY, reachable=False, away=240.0, longest_away=240.0)
-BRIEFLY_AWAY = evolve(COPY, reachable=False, away=30.0, longest_away=30.0)
+LONG_AWAY = evolve(COPY, reachable=False, unreachable_for=240.0, max_unreachable_for=240.0)
+BRIEFLY_AWAY = evolve(COPY, reachable=False, unreachable_for=30.0, max_unreachable_for=30.0)
 GONE = evolve(COPY, destroyed=True)
 SEED_COPY = f.Copy(name="aside/failed-2 on agent-1", keys=frozenset({"k", "s"}))
 SEED_WRITTEN_TO = (began("c2", "k"), wrote("s", "c2", 1002, at=30.0))

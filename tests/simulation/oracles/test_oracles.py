@@ -233,7 +233,7 @@ CASES = {
     ),
     "awaited_clusters_are_not_replaced": Case(
         keeps=(make.etcd_started(1),),
-        breaks=(make.etcd_started(1, founds=True),),
+        breaks=(make.etcd_started(1, bootstraps=True),),
         says="etcd-1 bootstraps an empty cluster instead of joining the adopted one",
         settings=evolve(make.OPTIONS, outsiders=3).settings(),
     ),
@@ -323,7 +323,7 @@ CASES = {
                 task_id="etcd-1-1",
                 state="TASK_KILLED",
                 terminal=True,
-                serving=True,
+                has_served=True,
             ),
         ),
         breaks=(make.etcd_started(1), _end),
@@ -331,7 +331,7 @@ CASES = {
     ),
     "running_means_serving": Case(
         keeps=(evolve(_end, state="TASK_RUNNING", terminal=False),),
-        breaks=(evolve(_end, state="TASK_RUNNING", terminal=False, serving=False),),
+        breaks=(evolve(_end, state="TASK_RUNNING", terminal=False, has_served=False),),
         says="an etcd that never served",
     ),
     "healthy_is_seen": Case(

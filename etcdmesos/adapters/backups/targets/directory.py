@@ -36,7 +36,7 @@ class DirectoryTarget:
         """Folders that this target creates are owned by `members_user`, if possible."""
         self._folder = folder
         self._members_user = members_user
-        self._root = folder
+        self._cluster_folder = folder
         """The cluster's folder, even if this target is a subfolder."""
         self._stalled_listings: dict[Path, Future[dict[str, bool]]] = {}
         """The listings that timed out, by folder.  Subfolders share this dictionary."""
@@ -154,7 +154,7 @@ class DirectoryTarget:
         """
         missing = [path for path in (self._folder, *self._folder.parents) if not path.exists()]
         for folder in reversed(missing):
-            is_private = folder.is_relative_to(self._root)
+            is_private = folder.is_relative_to(self._cluster_folder)
             folder.mkdir(mode=0o700 if is_private else 0o755, exist_ok=True)
             if self._members_user and os.geteuid() == 0:
                 # If this fails, the member's upload reports which user lacks permission.
@@ -162,7 +162,7 @@ class DirectoryTarget:
                     shutil.chown(folder, self._members_user)
             # Make a new subfolder, such as a change log's, survive a crash: `write` syncs only the
             # folder that holds the file.
-            if self._root in folder.parents:
+            if self._cluster_folder in folder.parents:
                 _fsync_folder(folder.parent)
 
 

@@ -326,9 +326,9 @@ class Storage:
                 BackupRemoved(
                     name=name,
                     age=self.unix_time - taken_at(name),
-                    counted=committed,
+                    was_verified=committed,
                     abandoned=abandoned,
-                    left=self._remaining_backups(),
+                    remaining_backups=self._remaining_backups(),
                 )
             )
         self.maybe_lose_response()

@@ -57,7 +57,7 @@ class ZooKeeperRecord:
     _path: str
     _seen: Stat | None = None
     """The Stat of the record last read or written, or None if there is none."""
-    _archivable: Stat | None = None
+    _archivable_stat: Stat | None = None
     """The Stat of the data last read or written, even if undecodable.  Only it may be archived."""
     _closed: bool = False
 
@@ -106,7 +106,7 @@ class ZooKeeperRecord:
         except (AnswerLost, NotConnected) as error:
             raise StoreUnavailable(f"cannot read {self._path}: {error}") from error
         # Set this before decoding, so that an unreadable record can still be archived.
-        self._archivable = znode.stat
+        self._archivable_stat = znode.stat
         record = decode(znode.data)
         self._seen = znode.stat
         return record
@@ -117,7 +117,7 @@ class ZooKeeperRecord:
         create = Create(self._path, data, with_stat=True)
         write = create if seen is None else SetData(self._path, data, seen.version)
         (stat,) = yield from self._commit(seen, write)
-        self._seen = self._archivable = stat
+        self._seen = self._archivable_stat = stat
 
     def _delete(self) -> Steps[None]:
         """Delete the record's znode.  Raises SaveConflict if another process has written it."""
@@ -134,7 +134,7 @@ class ZooKeeperRecord:
         yield from self._read_before_write(Sync())
         znode = yield from self._read_before_write(Get(self._path))
         # Fail if the znode has changed since we last loaded or saved it, if we ever did.
-        expected_stat = self._archivable or znode.stat
+        expected_stat = self._archivable_stat or znode.stat
         archive_path, _ = yield from self._commit(
             expected_stat,
             Create(f"{self._path}-", znode.data, sequence=True),
