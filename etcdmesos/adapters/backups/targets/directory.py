@@ -160,9 +160,8 @@ class DirectoryTarget:
                 # If this fails, the member's upload reports which user lacks permission.
                 with contextlib.suppress(OSError, LookupError):
                     shutil.chown(folder, self._members_user)
-            # Make a new subfolder, such as a change log's, survive a crash: `write` syncs only the
-            # folder that holds the file.
-            if self._cluster_folder in folder.parents:
+            # Make the new folder survive a power cut.  A write-only parent cannot be synced.
+            with contextlib.suppress(PermissionError):
                 _fsync_folder(folder.parent)
 
 
