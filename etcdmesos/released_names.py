@@ -857,6 +857,22 @@ NAMES: Mapping[str, Mapping[str, str]] = {
 """By current module: its old names, each with its replacement as `name` or `module:name`."""
 
 MEMBERS: Mapping[str, Mapping[str, str]] = {
+    "etcdmesos.simulation.facts:BackupCompleted": {"damaged": "damaged_id"},
+    "etcdmesos.simulation.facts:BackupRemoved": {
+        "counted": "was_verified",
+        "left": "remaining_backups",
+    },
+    "etcdmesos.simulation.facts:Copy": {
+        "away": "unreachable_for",
+        "longest_away": "max_unreachable_for",
+    },
+    "etcdmesos.simulation.facts:EtcdStarted": {"founds": "bootstraps"},
+    "etcdmesos.simulation.facts:SnapshotBuilt": {
+        "committed": "committed_keys",
+        "begun_at": "sent_at",
+        "late": "late_keys",
+    },
+    "etcdmesos.simulation.facts:UpdateSent": {"serving": "has_served"},
     "etcdmesos.simulation.facts:HeadlineRead": {"said": "headline"},
     "etcdmesos.simulation.facts:Uninstalled": {"on_record": "record_exists"},
     "etcdmesos.simulation.world:World": {"books": "ledger"},

@@ -118,7 +118,7 @@ class Finder:
         else:
             self.advice = Advice()
             if announcement is not None and self._last_found is None:
-                # No lookup has succeeded yet, so `_current` rests only on an earlier announcement.
+                # No lookup has succeeded, so `_current` may rest only on an earlier announcement.
                 # Forget it, now that the scheduler is not trusted.
                 self._current = Announcement(cluster_id="")
             cluster = self._find_without_scheduler(master_just_read)

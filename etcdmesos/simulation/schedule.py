@@ -232,7 +232,7 @@ def _is_settled(world: World) -> bool:
         return False
     if state.lost_majority and external_members(model.record):
         return False  # the operator may yet declare the external members dead, to recover
-    # Exactly one etcd must lead, and the cluster must not be closed to writes (`closure`).
+    # Exactly one scheduler must be active, and the cluster not closed to writes (`closure`).
     if state.leaders != 1 or model.record.closure is not None:
         return False
     log = world.observer.log.final_state()

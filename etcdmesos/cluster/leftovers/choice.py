@@ -34,7 +34,7 @@ def leftovers_after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Le
         maybe_newer = []  # A restore over a running cluster keeps an undo backup instead.
     else:
         maybe_newer = [member for member in others if _may_be_newer(model, reseed, member)]
-    # `candidate_of` is None unless the member's etcd is stopped, and its data is this cluster's.
+    # `candidate_of` is None if the member's etcd is not stopped, or its data is another cluster's.
     corrupt = (
         member
         for member in others

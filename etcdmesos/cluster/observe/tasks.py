@@ -306,7 +306,7 @@ def _record_member_started(context: Context, member: Member, status: TaskStatus)
             context = record_data_reappeared(context)
         member = evolve(member, data_gone=False)
     if context.model.record.deferred_restore is not None:
-        # A restore was waiting in case any member still has its data.  This one has, so drop it.
+        # The restore waited for one more search for the members' data, and a member has started.
         context = context.update_record(deferred_restore=None)
     details = parse_update_data(status.data)
     # Our own KILL can look like a drain: Mesos repeats it, without its kill policy, to an agent

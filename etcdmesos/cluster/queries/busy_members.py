@@ -15,8 +15,8 @@ from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 def is_loading_or_defragmenting(model: Model, member: Member) -> bool:
     """Return whether `member` loads or defragments its whole database, which explains its silence.
 
-    Only a defragmentation that this scheduler has requested counts.  An unreachable task, or an
-    etcd that is reported to be down, is silent because of that failure instead.
+    A defragmentation counts only if this scheduler has requested it, and the task is reachable.
+    Loading does not count if etcd is reported to be down.
     """
     reachable = not any(task.id in model.unreachable_since for task in member.tasks)
     defragments = reachable and _defrag_request_pending(model, member)

@@ -333,8 +333,7 @@ def kill_majority(
 def choose_majority(items: list[T], pick: int, leave: int = 1) -> list[T]:
     """Return a bare majority of `items` or, half the time, all but `leave` if that is more."""
     quorum = len(items) // 2 + 1
-    # Callers make their own choices from the random `pick` modulo 2, 3 or 5.  Dividing by another
-    # prime keeps these two choices from following theirs.
+    # Callers also make choices from `pick`.  Dividing by 7 keeps these two from following theirs.
     first, is_bare_majority = divmod(pick // 7, 2)
     count = quorum if is_bare_majority else max(quorum, len(items) - leave)
     return [items[(first + number) % len(items)] for number in range(count)]
