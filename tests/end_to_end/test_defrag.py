@@ -156,7 +156,8 @@ def test_no_member_is_launched_with_a_quota_below_the_database_size(tmp_path: Pa
         until(lambda: names(second) == ["etcd-1", "etcd-3"], "the dead one is removed")
         until(lambda: "waiting_for_larger_quota" in second.reasons(), "nobody takes its place")
         etcdctl("3.5.30", endpoints[0], "put", "key", "value")
-        assert second.stats()["launched_servers"] == 0
+        # No new member was created.  etcd-2 may have been restarted, which keeps its former quota.
+        assert here.record()["next_member"] == SIZE + 1
         second.daemon.end(signal.SIGTERM)
         third = here.scheduler()
         assert healthy(third)["findings"] == []
