@@ -18,6 +18,7 @@ from tests.end_to_end.reseeds import (
     check_reseed_guarantees,
     highest_acknowledged,
     reseed_stage,
+    status,
     stopped,
     wait_for_reseed,
 )
@@ -106,9 +107,12 @@ def test_an_executor_that_does_not_confirm_stopping_etcd_is_shut_down(tmp_path: 
             with stopped(here.etcd("etcd-4")):
                 least = highest_acknowledged(here) + 20
                 until(lambda: here.stats()["highest_revision"] > least, "etcd-4 is behind")
+                # The other three are a quorum, and could acknowledge writes that etcd-5 never gets.
+                writer.stop()
+                url, last = here.urls["etcd-5"], highest_acknowledged(here)
+                until(lambda: int(status(url)["header"]["revision"]) >= last, "etcd-5 has them all")
                 with stopped(*deaf):
                     here.destroy("etcd-1", "etcd-2", "etcd-3")
-                    writer.stop()
                     until(lambda: "etcd-5" in here.about("waiting_for_hold"), "it is waited for")
                     until(lambda: not any(map(running, deaf)), "it is ended by force")
         # The first attempt is abandoned, because etcd-4 is older.
