@@ -296,7 +296,7 @@ class PreparedModules:
 def without_numbers(source: str) -> str:
     """Return a cache key for methods that attrs generated: `source` without digits or minus signs.
 
-    The source of `__hash__` contains a salt that differs in each process, so the full text would
+    The source of __hash__ contains a salt that differs in each process, so the full text would
     never match the build's.  The cached code keeps the build's salt, which hashes just as well.
     """
     return source.translate(SIGNS_AND_DIGITS)
@@ -310,7 +310,7 @@ class PreparedMethods:
 
     def code(self, source: str, file_name: str, mode: str) -> "CodeType":
         """Return the precompiled code for `source`, or compile it if there is none."""
-        # attrs writes a different salt into `__hash__` in each process.  Any salt will do, so the
+        # attrs writes a different salt into __hash__ in each process.  Any salt will do, so the
         # key omits numbers.
         marshalled = self._methods.get((file_name, without_numbers(source)))
         if marshalled is None:
