@@ -18,6 +18,9 @@ from tests.support.real_etcd import binary
 
 PLANTED = ("planted-http-secret", "planted-upload-secret")
 
+NO_CHANGE_LOG = "-change-log-interval=0"
+"""The change log requests an extra backup if a slow member did not report its users in time."""
+
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[FileServer]:
@@ -145,7 +148,7 @@ def test_killing_the_executor_during_a_backup_lists_no_partial_backup(
     tmp_path: Path, server: FileServer
 ) -> None:
     """The previous backup is kept, and the next backup succeeds."""
-    with cluster(tmp_path, *target_flags(tmp_path, server)) as here:
+    with cluster(tmp_path, *target_flags(tmp_path, server), NO_CHANGE_LOG) as here:
         until(lambda: here.backups()["count"] == 1, "the first backup")
         [first] = _backup_names(here, server)
         server.faults.stall_after = 0
@@ -198,7 +201,7 @@ def test_killing_the_scheduler_during_a_backup_lists_no_partial_backup(
 
     The previous backup is kept, and the next scheduler's backup succeeds despite any leftover file.
     """
-    with cluster(tmp_path, *target_flags(tmp_path, server)) as here:
+    with cluster(tmp_path, *target_flags(tmp_path, server), NO_CHANGE_LOG) as here:
         until(lambda: here.backups()["count"] == 1, "the first backup")
         [first] = _backup_names(here, server)
         if stage == "sending":
