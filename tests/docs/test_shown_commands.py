@@ -40,7 +40,8 @@ CALL = re.compile(rf"{PROGRAM}(?= )((?:(?![,:;.] |&&|\]\(|{PROGRAM} )[^`|#)\n])*
 FLAG = re.compile(r"(?<!\S)--?([a-z][\w*-]*)")
 SPAN = re.compile(r"(?<!`)`((?:[^`\n]|\n(?!\n))+)`(?!`)")
 BLOCK = re.compile(r"^```.*?^```|^ {4}[^\n]*", re.DOTALL | re.MULTILINE)
-METRIC = re.compile(r"\b(etcd_mesos_(?:\w|(?<=_)\{[\w,]+\})*+)(?!-[\d*])(?:\{([^}]*)\})?")
+# An atomic group, because a possessive quantifier loses the last character on Python 3.11.2.
+METRIC = re.compile(r"\b(etcd_mesos_(?>(?:\w|(?<=_)\{[\w,]+\})*))(?!-[\d*])(?:\{([^}]*)\})?")
 
 
 def mistakes(text):
