@@ -204,6 +204,7 @@ TWO_SCHEDULERS = (*ONE_ATTEMPT, hold(2, epoch=5), evolve(release(2), epoch=5))
         pytest.param(TWO_SCHEDULERS, 0, 3, 0, id="three faults", marks=pytest.mark.long),
     ],
 )
+@pytest.mark.timeout(1200)  # a minute of CPU time, while the busiest clusters run
 def test_commands_to_stop_and_resume_etcd_are_obeyed_in_every_interleaving(
     orders, exits, faults, seconds
 ):

@@ -52,8 +52,11 @@ def machine(cgroup=Path("/sys/fs/cgroup")):
 
 
 def workers_for(cores, memory):
-    """Return the number of workers.  It may exceed `cores`, as tests often wait for processes."""
-    return max(1, min(2 * cores + 1, memory // BYTES_PER_WORKER, MAX_WORKERS))
+    """Return the number of workers.  It may exceed `cores`, as tests often wait for processes.
+
+    Half of them run clusters.  With more clusters than cores, probes time out and tests drag on.
+    """
+    return max(1, min(2 * cores, memory // BYTES_PER_WORKER, MAX_WORKERS))
 
 
 @cache

@@ -164,7 +164,7 @@ def test_it(number, worker_id):
 
 @pytest.mark.parametrize(
     ("cores", "memory", "workers"),
-    [(1, 8 * GIB, 3), (2, 8 * GIB, 5), (8, 4 * GIB, 4), (64, 256 * GIB, 15), (1, GIB // 2, 1)],
+    [(1, 8 * GIB, 2), (2, 8 * GIB, 4), (8, 4 * GIB, 4), (64, 256 * GIB, 15), (1, GIB // 2, 1)],
 )
 def test_the_number_of_pytest_workers_depends_on_cores_and_memory(cores, memory, workers):
     assert parallel.workers_for(cores, memory) == workers
