@@ -46,6 +46,7 @@ settings.register_profile(
     print_blob=True,
     suppress_health_check=[HealthCheck.too_slow],
 )
+settings.register_profile("fresh", settings.get_profile("dev"), derandomize=False)
 settings.register_profile(
     "explore",
     max_examples=20_000,

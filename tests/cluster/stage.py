@@ -72,6 +72,13 @@ MASTER_REPORTED_STATES = {
 STATUS_DATA_KEYS = ("sandbox", "ended", "draining", "loading", "down")
 """The keys that an executor puts into the data of a status update."""
 
+LONG_TICK_SECONDS = 150.0
+SPARSE_PROBES = {70.0: 20.0, 40.0: 10.0, 20.0: 4.0}
+"""The probe interval in a long tick, by the time to its nearer end.
+
+Most steps of a long tick would be probes that get the same response.
+"""
+
 
 class Stage(
     BackupDirectives,
@@ -81,9 +88,13 @@ class Stage(
     MovingDirectives,
     RestoreDirectives,
 ):
-    """The controller and its simulated environment, for one run of a script."""
+    """The controller and its simulated environment, for one run of a script.
 
-    def __init__(self) -> None:
+    With `exact_ticks`, the controller keeps its probe interval during long ticks.
+    """
+
+    def __init__(self, exact_ticks: bool = False) -> None:
+        self.exact_ticks = exact_ticks
         self.now = 0.0
         self.wake_at: float | None = None
         self.settings: Settings = make.settings()
@@ -285,11 +296,30 @@ class Stage(
 
     def do_tick(self, seconds: str) -> None:
         """Let time pass; timers fire when they are due."""
-        end = self.now + float(seconds)
+        began, end = self.now, self.now + float(seconds)
+        sparse = float(seconds) >= LONG_TICK_SECONDS and not self.exact_ticks
         while self.wake_at is not None and self.wake_at <= end:
             self.now = self.wake_at
+            if sparse:
+                self._space_probes(margin=min(self.now - began, end - self.now))
             self.feed(e.TimerFired(), quiet=True)
+        if sparse:
+            self._space_probes(margin=0.0)
         self.now = end
+
+    def _space_probes(self, margin: float) -> None:
+        """Set the probe interval for a moment `margin` seconds from a long tick's nearer end."""
+        interval = next((SPARSE_PROBES[least] for least in SPARSE_PROBES if margin > least), 0.0)
+        usual = self.settings
+        settings = evolve(
+            self.model.settings,
+            probe_interval=max(usual.probe_interval, interval),
+            probe_interval_joining=max(usual.probe_interval_joining, interval),
+            probe_interval_settling=max(usual.probe_interval_settling, interval),
+            watch_gap=max(usual.watch_gap, 3 * interval),
+        )
+        if settings != self.model.settings:
+            self.model = evolve(self.model, settings=settings)
 
     def do_asleep(self, seconds: str) -> None:
         """Suspend the scheduler for `seconds`, then fire its overdue timers."""

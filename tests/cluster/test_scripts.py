@@ -13,10 +13,12 @@ from pathlib import Path
 import pytest
 
 from tests.cluster import documented
-from tests.cluster.stage import Stage
+from tests.cluster.stage import LONG_TICK_SECONDS, Stage
 
 SCRIPTS = sorted((Path(__file__).parent / "scripts").glob("*.txt"))
 RULE = "----"
+NEED_EXACT_TICKS = ("defrag_no_room", "reseed_log_corrupt_member", "slow_disk")
+"""Scripts whose output depends on the probes in the middle of a long tick."""
 
 
 def blocks(text: str) -> Iterator[tuple[str, str | None]]:
@@ -33,9 +35,9 @@ def opening(name: str, count: int) -> str:
     return "\n".join(line for line in "\n".join(heads).splitlines() if not line.startswith("#"))
 
 
-def played(text: str) -> str:
+def played(text: str, exact_ticks: bool) -> str:
     """Run the script `text`, and return it with the actual output in place of the expected."""
-    stage, parts = Stage(), []
+    stage, parts = Stage(exact_ticks), []
     for head, expected in blocks(text):
         directives = "\n".join(line for line in head.splitlines() if not line.startswith("#"))
         parts.append(head if expected is None else f"{head}\n{RULE}\n{stage.play(directives)}")
@@ -50,11 +52,24 @@ def test_each_scenario_script_produces_its_expected_output(
 ) -> None:
     """Every block of directives produces the output that is written below it."""
     text = path.read_text(encoding="utf-8")
-    now = played(text)
+    now = played(text, exact_ticks=path.stem in NEED_EXACT_TICKS)
     if request.config.getoption("--rewrite"):
         path.write_text(now, encoding="utf-8")
         return
     assert now == text
+
+
+def skips_probes(path: Path) -> bool:
+    ticks = re.findall(r"^tick (\S+)", path.read_text(encoding="utf-8"), re.MULTILINE)
+    has_long_tick = any(float(seconds) >= LONG_TICK_SECONDS for seconds in ticks)
+    return has_long_tick and path.stem not in NEED_EXACT_TICKS
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("path", list(filter(skips_probes, SCRIPTS)), ids=lambda path: path.stem)
+def test_a_script_with_long_ticks_has_the_same_output_with_every_probe(path: Path) -> None:
+    text = path.read_text(encoding="utf-8")
+    assert played(text, exact_ticks=True) == text
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
