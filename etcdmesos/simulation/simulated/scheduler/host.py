@@ -103,7 +103,7 @@ class IdentityPort:
             answer = KeyMade(public_key=self._key, key_file="tls/member.key")
         elif isinstance(command, ReadExpiry):
             never = Expiry(own_until=NO_EXPIRY, chain_until=NO_EXPIRY, trusted_until=NO_EXPIRY)
-            answer = ExpiryRead(expiry=never, clock=UNIX_START)
+            answer = ExpiryRead(expiry=never, clock=UNIX_START + self._clock.now)
         elif isinstance(command, InstallCertificate) and command.certificate == self._key:
             answer = CommandDone(command=command)
         else:
@@ -170,10 +170,9 @@ class SchedulerHost(Supervised[Model, Record]):
         self._watches = []
         self._client = world.zookeeper_client(clock, self.host.name, self.process)
         offset = world.random.uniform(0.0, 1e5)
-        settings = world.settings
-        if world.storage is not None or settings.volumes is not None:
-            # Backups and volumes need the Unix time, which is `wall_clock` plus the monotonic time.
-            settings = evolve(settings, wall_clock=settings.wall_clock + UNIX_START - offset)
+        # The Unix time is `wall_clock` plus the monotonic time.
+        wall_clock = world.settings.wall_clock + UNIX_START - offset
+        settings = evolve(world.settings, wall_clock=wall_clock)
         core: CoreHost[Model, Record] = CoreHost(
             world.clock,
             self._step,
