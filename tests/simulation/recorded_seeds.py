@@ -18,11 +18,3 @@ def without_comparisons(seed: int) -> Options:
     excluded_groups = ("damage", "change_log", "disasters", "proxy", "gray")
     faults = [name for name, kind in registered().items() if kind.group not in excluded_groups]
     return evolve(draw(seed, faults), compare_interval=0.0, change_log_interval=0.0)
-
-
-def without_proxy(seed: int) -> Options:
-    """Return the world of a seed that was recorded before proxies and gray failures existed."""
-    excluded_groups = ("proxy", "gray")
-    return draw(
-        seed, [name for name, kind in registered().items() if kind.group not in excluded_groups]
-    )
