@@ -6,8 +6,9 @@ import time
 
 from etcdmesos.backups.manifest import Catalogue, Manifest, make_backup_name, origin_of
 from etcdmesos.protocol.orders import BackupReport, Means, Sending, UploadTarget
+from tests.cluster.make import UNIX_START
 
-READ_AT = 1_795_000_000.0
+READ_AT = UNIX_START
 """The Unix time at which the backup target is read."""
 ORIGIN = origin_of("fw-1")
 UPLOAD_TARGET = UploadTarget(

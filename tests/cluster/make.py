@@ -27,6 +27,12 @@ from etcdmesos.mesos.tasks import TaskState, TaskStatus
 CONTROLLER = Controller()
 """The controller holds no cluster state, so all tests share this one."""
 
+UNIX_START = 1_795_000_000.0
+"""The Unix time at 0 s on the controller's clock: 2026-11-18T11:06:40Z.
+
+The two clocks are far apart, so that code which confuses them fails.
+"""
+
 PLAIN = {"role": "*", "allocation_info": {"role": "*"}}
 
 
@@ -36,6 +42,7 @@ def settings(size: int = 3, **changes: Any) -> Settings:
         framework_name="etcd-c",
         cluster_size=size,
         artifacts=artifacts(),
+        wall_clock=UNIX_START,
         drain_seconds=0.0,  # the stories client_drain_* and the simulation have this wait
     )
     return evolve(default, **changes)

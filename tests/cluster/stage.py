@@ -455,9 +455,8 @@ class Stage(
         self.feed(e.RestartAsked(number=1, member=member), member)
 
     def do_inverse_offer(self, agent: str, start: str, end: str) -> None:
-        """Announce that the agent's machine is down from `start` to `end`, in Unix seconds."""
-        window = Unavailability(start=float(start), end=float(end))
-        offer = InverseOffer(id=f"inverse-{agent}", agent_id=agent, window=window)
+        """Announce that the agent's machine is down from `start` to `end`."""
+        offer = InverseOffer(id=f"inverse-{agent}", agent_id=agent, window=_window(start, end))
         self.feed(e.InverseOffersReceived(offers=(offer,)), f"{agent} {start} {end}")
 
     def do_inverse_offer_rescinded(self, agent: str) -> None:
@@ -472,7 +471,7 @@ class Stage(
             MachineWindow(
                 hostname=f"HOST-{agent}",
                 ip=make.offer("", agent).address,
-                window=Unavailability(start=float(start), end=float(end or "inf")),
+                window=_window(start, end),
             )
             for agent, start, end in (re.split("[:-]", f"{text}-")[:3] for text in machines)
         )
@@ -809,9 +808,15 @@ def _offer_arguments(options: Mapping[str, str]) -> dict[str, Any]:
         amounts["ports"] = tuple((int(begin), int(end)) for begin, end in pairs)
     if "down" in options:
         start, _, end = options["down"].partition("-")
-        window = Unavailability(start=float(start), end=float(end or "inf"))
-        amounts["unavailability"] = window
+        amounts["unavailability"] = _window(start, end)
     return amounts
+
+
+def _window(start: str, end: str) -> Unavailability:
+    """Return a maintenance window, given in seconds since the story began.  `end` may be empty."""
+    return Unavailability(
+        start=make.UNIX_START + float(start), end=make.UNIX_START + float(end or "inf")
+    )
 
 
 def _task_id(name: str) -> str:

@@ -140,7 +140,7 @@ class ClosingDirectives:
     def do_given_logged(self, setting: str = "") -> None:
         """Silently set up a healthy cluster at revision 9, with a backup and its change log."""
         lines, self.logged = self.lines, True
-        self.play(f"given healthy backups=yes change_log=10 wall_clock=1795000000.0 {setting}")
+        self.play(f"given healthy backups=yes change_log=10 {setting}")
         self.lines = lines
         self._unseen("etcd etcd-1 etcd-2 etcd-3 revision=9\ntick 3\nlisted\nbacked-up\ntick 2")
 

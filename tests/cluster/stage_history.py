@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 from attrs import evolve
 
@@ -13,8 +13,6 @@ from etcdmesos.cluster.state.events import OperatorAsked
 from etcdmesos.statemachine.step import Event
 from tests.cluster import make
 from tests.cluster.stage import Stage
-
-UNIX_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class StageWithHistory(Stage):
@@ -32,7 +30,7 @@ class StageWithHistory(Stage):
         if isinstance(event, OperatorAsked) and not self.has_own_numbers:
             event = evolve(event, number=next(self._numbers))  # Stories always use the same one.
         if self.model is not None and not self.ended:
-            before, at = self.model, UNIX_EPOCH + timedelta(seconds=self.now)
+            before, at = self.model, datetime.fromtimestamp(make.UNIX_START + self.now, UTC)
             step = make.CONTROLLER.step(before, event, self.now)
             for entry in entries_of_step(self.events, event, before, step, self.now):
                 self.events.add(entry, self.now, at)

@@ -65,7 +65,7 @@ class Site(Stage):
         return target_of(self.place)
 
     def begin(self, change_log=10, more=""):
-        options = f"backups=yes keep=30d change_log={change_log} wall_clock={backed_up.READ_AT}"
+        options = f"backups=yes keep=30d change_log={change_log}"
         self.play(f"given healthy {options} {more}\netcd etcd-1 etcd-2 etcd-3 revision=9")
         self.play("tick 3\nlisted\nbacked-up")
         self.run(2)

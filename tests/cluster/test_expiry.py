@@ -20,22 +20,26 @@ from etcdmesos.protocol.orders import CertificateReport, DescribeCertificates, d
 from tests.cluster import make
 from tests.cluster.stage import Stage
 
-END, YEAR = 100.0, 365 * DAY
+SECONDS_LEFT = 100.0
+END = make.UNIX_START + SECONDS_LEFT
+NEXT_MONTH, NEXT_YEAR = make.UNIX_START + 30 * DAY, make.UNIX_START + 365 * DAY
 OLD = TlsSettings(lifetime=30 * DAY, authorities=("old",), until=END)
-NEW = TlsSettings(lifetime=30 * DAY, authorities=("new",), until=YEAR)
+NEW = TlsSettings(lifetime=30 * DAY, authorities=("new",), until=NEXT_YEAR)
 ENDING = Expiry(own_until=END, chain_until=END, trusted_until=END, authorities=("old",))
-LASTING = Expiry(own_until=30 * DAY, chain_until=YEAR, trusted_until=YEAR, authorities=("new",))
-DATE = "1970-01-01T00:01:40Z"
+LASTING = Expiry(
+    own_until=NEXT_MONTH, chain_until=NEXT_YEAR, trusted_until=NEXT_YEAR, authorities=("new",)
+)
+DATE = "2026-11-18T11:08:20Z"
 AGENTS = {f"etcd-{number}": agent for number, agent in enumerate("abcde", 1)}
 
 
 class Story(Stage):
-    """A healthy cluster whose CA expires at END.  The stage's time is the true Unix time."""
+    """A healthy cluster whose CA expires at END."""
 
     def __init__(self, size: int = 3, tls: TlsSettings = OLD, **settings) -> None:
         super().__init__()
         self.names = list(AGENTS)[:size]
-        self.settings = make.settings(size, tls=tls, wall_clock=0.0, **settings)
+        self.settings = make.settings(size, tls=tls, **settings)
         self.play("given healthy")
         for name in self.names:
             self.play(f"running {name} healthy=true sandbox=/{name}")
@@ -58,7 +62,7 @@ class Story(Stage):
             report = CertificateReport(
                 task_id=task.id,
                 expiry=expiry,
-                clock=self.now + ahead,
+                clock=make.UNIX_START + self.now + ahead,
                 rejected_epoch=self.model.record.epoch * rejected,
             )
             data = encode(report)
@@ -68,7 +72,7 @@ class Story(Stage):
         self.play(f"etcd {' '.join(self.names)} distrusts={','.join(names or self.names)}\ntick 6")
 
     def expire(self, *names: str) -> None:
-        self.play(f"tick {END}")
+        self.play(f"tick {SECONDS_LEFT}")
         self.handshakes_fail(*names)
         self.reports(ENDING, *names, rejected=True)
 
@@ -105,7 +109,7 @@ def test_the_ca_expiry_warning_stays_until_every_member_has_loaded_the_renewed_c
     story.reports(ENDING)
     story.play("tick 11")
     assert story.renewals() == set(story.names)
-    story.reports(evolve(ENDING, own_until=30 * DAY))
+    story.reports(evolve(ENDING, own_until=NEXT_MONTH))
     assert f"valid only until {DATE}: run etcd-mesos-ctl rollout start" in story.warnings()
     assert list(outdated_voters(story.model)) == story.names
     story.reports(LASTING, "etcd-1", "etcd-2")
@@ -279,7 +283,7 @@ def test_tls_failures_from_a_wrong_ca_or_clock_do_not_make_the_scheduler_restart
 ) -> None:
     """Handshakes fail and certificates are rejected, exactly as after an expiry."""
     story = Story()
-    story.take_over(wall_clock=scheduler_ahead)
+    story.take_over(wall_clock=make.UNIX_START + scheduler_ahead)
     story.handshakes_fail()
     story.reports(ENDING, rejected=True, ahead=agents_ahead)
     story.play("tick 30")
@@ -292,7 +296,7 @@ def test_tls_failures_from_a_wrong_ca_or_clock_do_not_make_the_scheduler_restart
 def test_a_scheduler_whose_clock_is_a_day_ahead_restarts_no_members() -> None:
     """The members could not start again."""
     story = Story()
-    story.take_over(wall_clock=DAY)
+    story.take_over(wall_clock=make.UNIX_START + DAY)
     story.expire()
     assert story.killed() == []
     assert "differ by 86400 s" in story.next()
@@ -302,7 +306,7 @@ def test_certificate_expiry_triggers_no_restart_while_the_cluster_may_be_serving
     """This scheduler has the wrong CA for etcd-3, whose certificates are valid."""
     story = Story()
     story.take_over()
-    story.play(f"tick {END}")
+    story.play(f"tick {SECONDS_LEFT}")
     story.handshakes_fail()
     story.reports(LASTING, "etcd-3", rejected=True)
     story.reports(ENDING, "etcd-1", "etcd-2", rejected=True)

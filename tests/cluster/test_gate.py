@@ -82,7 +82,7 @@ def test_removing_a_member_keeps_the_data_of_previously_removed_members() -> Non
     ],
 )
 def test_a_former_members_data_is_deleted_only_if_no_writes_would_be_lost(fields, dropped) -> None:
-    stage = played("given healthy backups=yes wall_clock=1795000000.0", "catalogue 60")
+    stage = played("given healthy backups=yes", "catalogue 60")
     act = acts.DropLeftover(expired(stage, **fields))
     assert gate.allows(stage.model, act, stage.now) is dropped
 

@@ -180,7 +180,7 @@ def test_a_reseed_logs_each_stage_and_the_writes_that_may_be_missing() -> None:
     assert told_of_records(begun, later) == ["generation 2: seeding from etcd-1", "etcd-2 is deaf"]
     one = CompletedReseed(
         generation=2,
-        at=3.0,
+        at=make.UNIX_START + 3.0,
         why="the dead leave none",
         member="etcd-1",
         revision=70,
@@ -195,7 +195,7 @@ def test_a_reseed_logs_each_stage_and_the_writes_that_may_be_missing() -> None:
     ]
     (history,) = told_of_records(later, evolve(record, reseeds=(one,)))
     assert history == (
-        "1970-01-01T00:00:03Z: reseeded from etcd-1 because the dead leave none.  The highest "
+        "2026-11-18T11:06:43Z: reseeded from etcd-1 because the dead leave none.  The highest "
         "revision seen was 71.  Writes after revision 70 may be missing.  A second cluster may "
         "have served until its members were stopped."
     )

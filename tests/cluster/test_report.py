@@ -94,7 +94,7 @@ def test_quorum_loss_is_reported_first_and_with_the_planned_reseed() -> None:
     )
     stats = report.stats(*lost)
     assert stats["why"].startswith(
-        "no quorum: writes have been unavailable since 1970-01-01T00:00:0"
+        "no quorum: writes have been unavailable since 2026-11-18T11:06:4"
     )
     assert "a new cluster will be started from the best survivor in 2" in stats["why"]
     assert stats["findings"][0]["name"] == "no_quorum"

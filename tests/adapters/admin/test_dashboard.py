@@ -71,7 +71,7 @@ class Page:
         self.now = stage.model, stage.now
 
     def move_to_the_present(self):
-        """Shift the story from 1970 to now, because the page uses the server's clock."""
+        """Shift the story to the present, because the page uses the server's clock."""
         model, now = self.now
         settings = evolve(model.settings, wall_clock=time.time() - now)
         self.now = evolve(model, settings=settings), now
