@@ -26,6 +26,7 @@ from etcdmesos.client.errors import NoBackup
 from etcdmesos.client.location import Location, RepositoryConfig
 from etcdmesos.client.repository import Selection, select
 from etcdmesos.errors import BadUsage
+from etcdmesos.statemachine.file_sync import sync, sync_if_possible
 from etcdmesos.units import counted, iso_ms
 
 from . import target
@@ -198,6 +199,8 @@ def _fetch(client: Client, values: Values, output: Output) -> None:
     plan = selection.plan
     try:
         rebuilt = selection.write(path)
+        sync(path)
+        sync_if_possible(path.parent)
     except OSError as error:
         raise NoBackup(f"-to={path}: {error.strerror or error}") from None
     text = f"{plan.base.name}: {rebuilt.size} bytes at revision {rebuilt.revision} in {path}"

@@ -22,6 +22,7 @@ from etcdmesos.certificates.contents import (
 from etcdmesos.cli import flags as f
 from etcdmesos.client.admin import Client
 from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.statemachine.file_sync import sync, sync_if_possible
 from etcdmesos.units import YEAR_10000, iso
 
 from .output import Line, Output
@@ -148,5 +149,11 @@ def _create_file(path: Path, content: bytes, mode: int) -> None:
         raise BadUsage(f"{path} exists: remove it, or choose another directory") from None
     except OSError as error:
         raise BadUsage(f"{path} cannot be written: {error.strerror}") from None
-    with os.fdopen(descriptor, "wb") as file:
-        file.write(content)
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            file.write(content)
+        sync(path)
+        sync_if_possible(path.parent)
+    except OSError as error:
+        path.unlink()
+        raise BadUsage(f"{path} cannot be written: {error.strerror}") from None

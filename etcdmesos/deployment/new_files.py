@@ -9,6 +9,7 @@ from pathlib import Path
 
 from etcdmesos.deployment.account import Account
 from etcdmesos.errors import BadUsage
+from etcdmesos.statemachine.file_sync import sync_if_possible
 
 
 class NewFiles:
@@ -28,6 +29,7 @@ class NewFiles:
         path.chmod(0o700 if private else 0o755)
         if private:
             self._chown_to_account(path)
+        sync_if_possible(path.parent)
 
     def create_file(self, path: Path, content: bytes, *, private: bool = False) -> None:
         """Create a file.  Only the services' user account can read a `private` one."""
@@ -40,6 +42,7 @@ class NewFiles:
             file.write(content)
             file.flush()
             os.fsync(descriptor)
+        sync_if_possible(path.parent)
         self.files.append(path)
 
     def _chown_to_account(self, path: Path) -> None:

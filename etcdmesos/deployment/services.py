@@ -19,6 +19,7 @@ from etcdmesos.deployment import systemd
 from etcdmesos.deployment.account import Account
 from etcdmesos.deployment.config_text import FlagTexts
 from etcdmesos.errors import BadUsage
+from etcdmesos.statemachine.file_sync import sync, sync_if_possible
 
 
 @frozen
@@ -80,11 +81,15 @@ class Service:
             if text == previous:
                 return "unchanged"
             if previous:
-                shutil.copy(self.unit_path, f"{self.unit_path}.old")
+                old = Path(f"{self.unit_path}.old")
+                shutil.copy(self.unit_path, old)
+                sync(old)
             draft = Path(f"{self.unit_path}.new")
             draft.write_text(text)
             draft.chmod(0o644)
+            sync(draft)
             draft.replace(self.unit_path)
+            sync_if_possible(self.unit_path.parent)
         except OSError as error:
             raise BadUsage(f"cannot write {self.unit_path}: {error.strerror}") from None
         return "updated" if previous else "created"

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from etcdmesos.errors import BadUsage, StoreUnavailable
 from etcdmesos.statemachine.context import Durable, Saved
+from etcdmesos.statemachine.file_sync import sync
 from etcdmesos.statemachine.record_text import RecordText
 from etcdmesos.statemachine.step import Command
 
@@ -58,12 +59,7 @@ class RecordFile:
                 file.flush()
                 os.fsync(file.fileno())
             temporary.replace(self._path)
-            # The rename is durable only when the folder has been synced, too.
-            folder = os.open(self._path.parent, os.O_RDONLY)
-            try:
-                os.fsync(folder)
-            finally:
-                os.close(folder)
+            sync(self._path.parent)
         except OSError as error:
             raise StoreUnavailable(f"{self._path} cannot be written: {error.strerror}") from error
 

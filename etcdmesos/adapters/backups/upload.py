@@ -37,6 +37,7 @@ from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import SendBackup, StopBackup
 from etcdmesos.executor.events import BackupMoved, BackupSent
 from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND, Kept, Means, UploadTarget
+from etcdmesos.statemachine.file_sync import sync_if_possible
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
@@ -271,6 +272,7 @@ def _write_file(path: Path, source: _BlockReader, size: int, limits: Limits) -> 
             stream.flush()
             os.fsync(stream.fileno())
         partial.replace(path)
+        sync_if_possible(path.parent)
     except OSError as error:
         raise UploadFailed(f"writing to {path.parent}: {_describe_write_error(error)}") from error
     finally:

@@ -35,6 +35,7 @@ from etcdmesos.etcd.bbolt import NotReadable
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
+from etcdmesos.statemachine.file_sync import make_folder
 
 log = get_logger(__name__)
 
@@ -72,7 +73,7 @@ def save_snapshot(
     If its data directory `data` is known, try to copy the database instead of streaming it.  Raises
     SnapshotFailed, SandboxError or OSError, and then leaves no file.
     """
-    file.parent.mkdir(parents=True, exist_ok=True)
+    make_folder(file.parent)
     require_free_space(file.parent, status.db_size)
     open_stream = partial(
         LiveSnapshot,
@@ -136,7 +137,7 @@ def snapshot_of_copy(
 
     Raises CannotStart, Cancelled, SandboxError, UnreadableLog and OSError.
     """
-    target.parent.mkdir(parents=True, exist_ok=True)
+    make_folder(target.parent)
     require_free_space(target.parent, bytes_needed_for_copy(data, link=link))
     try:
         copy_committed(data, target, programs.raise_if_cancelled, link=link)

@@ -26,6 +26,7 @@ from etcdmesos.adapters.sandbox.files import (
 from etcdmesos.executor.commands import FetchSnapshot
 from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.orders import SavedSnapshot, Tool
+from etcdmesos.statemachine.file_sync import make_folder
 
 log = get_logger(__name__)
 
@@ -117,7 +118,7 @@ def download_snapshot(
     path = sandbox / command.path
     hasher = SnapshotHash()
     try:
-        path.parent.mkdir(parents=True, exist_ok=True)
+        make_folder(path.parent)
         require_free_space(path.parent, command.size)
     except OSError as error:
         raise SandboxError(f"{path.name} cannot be written: {error.strerror}") from error

@@ -49,6 +49,7 @@ from etcdmesos.executor.holding import SNAPSHOT_FOLDER
 from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.member_spec import generation_of
 from etcdmesos.protocol.sandbox import ASIDE
+from etcdmesos.statemachine.file_sync import make_folder
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
@@ -230,7 +231,8 @@ def _take_over(old_data: OwnData, sandbox: Path, directory: Path) -> None:
 def _create_data_directory(directory: Path, command: Prepare) -> None:
     """Create an empty data directory, and check that its disk has space for the quota."""
     try:
-        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        make_folder(directory.parent)
+        make_folder(directory, 0o700)
         if any(directory.iterdir()):
             raise CannotStart(f"the data directory {command.data_directory} is not empty")
         # etcd warns about any wider permissions, so set them regardless of the umask.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -17,6 +16,7 @@ from etcdmesos.backups.change_stream import decode_stream
 from etcdmesos.backups.changes import BadSegment
 from etcdmesos.executor.commands import WriteExtended
 from etcdmesos.protocol.orders import SavedSnapshot
+from etcdmesos.statemachine.file_sync import make_folder, sync
 
 _CHANGE_LOG = "the change log"
 
@@ -41,7 +41,7 @@ def write_extended(
     request = command.order
     path = sandbox / command.path
     temporary = path.with_name(path.name + ".new")
-    path.parent.mkdir(parents=True, exist_ok=True)
+    make_folder(path.parent)
     require_free_space(path.parent, bytes_needed(command))
     try:
         with closing(
@@ -61,8 +61,7 @@ def write_extended(
                 keep=keep_revision,
                 max_bytes=request.largest,
             )
-        with temporary.open("rb") as file:
-            os.fsync(file.fileno())
+        sync(temporary)
         move(temporary, path)
     except BadSegment as error:
         raise SandboxError(f"{_CHANGE_LOG} {error}") from None

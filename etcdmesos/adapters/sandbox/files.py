@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.statemachine.file_sync import make_folder, sync
 
 SPARE_BYTES = 64 * 1024 * 1024
 """The space that must stay free after a write, because other processes use the disk too."""
@@ -58,7 +59,7 @@ def write_atomically(
     """
     temporary = path.with_name(path.name + ".new")
     try:
-        path.parent.mkdir(parents=True, exist_ok=True)
+        make_folder(path.parent)
         with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode), "wb") as file:
             for chunk in chunks:
                 file.write(chunk)
@@ -113,14 +114,10 @@ def _verified_blocks(file: BinaryIO, name: str, sha256: str) -> Iterator[bytes]:
 
 def move(old: Path, new: Path) -> None:
     """Rename `old` to `new`, and sync both folders.  Raises OSError."""
-    new.parent.mkdir(parents=True, exist_ok=True)
+    make_folder(new.parent)
     old.rename(new)
     for folder in {old.parent, new.parent}:
-        descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        sync(folder)
 
 
 def remove(path: Path) -> None:

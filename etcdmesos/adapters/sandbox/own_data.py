@@ -29,6 +29,7 @@ from etcdmesos.executor.commands import OwnData
 from etcdmesos.executor.holding import SNAPSHOT_FOLDER
 from etcdmesos.protocol.member_spec import generation_of
 from etcdmesos.protocol.sandbox import ASIDE, DATA, MOVED_FILE
+from etcdmesos.statemachine.file_sync import make_folder, sync_tree
 
 SANDBOXES_FOLDER = "slaves"
 """The folder in an agent's work directory that holds all sandboxes.
@@ -246,13 +247,7 @@ def _move_by_copying(source: Path, target: Path) -> None:
     shutil.rmtree(temporary, ignore_errors=True)
     require_free_space(target.parent, disk_usage(source))
     copy(source, temporary, lambda: None)
-    for root, _, names in os.walk(temporary):
-        for path in (root, *(os.path.join(root, name) for name in names)):
-            descriptor = os.open(path, os.O_RDONLY)
-            try:
-                os.fsync(descriptor)
-            finally:
-                os.close(descriptor)
+    sync_tree(temporary)
     move(temporary, target)
     discarded = source.with_name(source.name + ".moved")
     move(source, discarded)
@@ -274,7 +269,7 @@ def attach_volume(sandbox: Path, volume: Path) -> BufferedWriter:
         raise EtcdMesosError(f"the persistent volume is missing: there is no folder {volume}")
     lock = _lock_volume(volume)
     for name in FOLDERS:
-        (volume / name).mkdir(exist_ok=True)
+        make_folder(volume / name)
         if not (sandbox / name).is_symlink():
             (sandbox / name).symlink_to(Path(volume.name) / name)
     return lock

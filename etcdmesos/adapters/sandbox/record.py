@@ -10,6 +10,7 @@ from pathlib import Path
 
 from etcdmesos.errors import RecordUnreadable, StoreUnavailable
 from etcdmesos.executor.model import ExecutorRecord
+from etcdmesos.statemachine.file_sync import sync
 from etcdmesos.statemachine.plain_values import from_json_data, to_json_data
 
 FILE = "executor.json"
@@ -54,11 +55,7 @@ class SandboxRecord:
             _replace_file(self._file, json.dumps(to_json_data(record)).encode())
             if record.held is None:
                 held_file.unlink(missing_ok=True)
-            folder_fd = os.open(self._file.parent, os.O_RDONLY | os.O_DIRECTORY)
-            try:
-                os.fsync(folder_fd)
-            finally:
-                os.close(folder_fd)
+            sync(self._file.parent)
         except OSError as error:
             raise StoreUnavailable(f"{FILE} cannot be written: {error.strerror}") from error
 

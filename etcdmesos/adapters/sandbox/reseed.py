@@ -80,6 +80,7 @@ from etcdmesos.executor.events import (
 from etcdmesos.executor.holding import SNAPSHOT_FOLDER
 from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND, SavedSnapshot
+from etcdmesos.statemachine.file_sync import sync, sync_tree
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
@@ -426,7 +427,13 @@ class Reseed(Port):
         self._programs.raise_if_cancelled()
         move(data, aside)
         timeout = RESTORE_TIMEOUT + size / COPY_BYTES_PER_SECOND
-        self._programs.run(tool, restore_arguments(command), timeout)
+
+        def run_tool() -> None:
+            self._programs.run(tool, restore_arguments(command), timeout)
+            sync_tree(data)
+            sync(data.parent)
+
+        run_tool()
         unix_time = time.time()  # noqa: TID251 - it orders the seeds of different agents
         # Raise the raft index above every earlier cluster's, or their clients may need a restart.
         # Not all of those indexes are known, so the new one is also derived from the clock.
@@ -436,7 +443,7 @@ class Reseed(Port):
             # A cluster whose clients need a restart is better than no cluster.
             log.warning("the raft index cannot be raised, so the seed starts at 1: %s", error)
             shutil.rmtree(data)
-            self._programs.run(tool, restore_arguments(command), timeout)
+            run_tool()
         self._programs.raise_if_cancelled()
         data.chmod(0o700)
         return SeedRestored(generation=command.generation)

@@ -35,6 +35,7 @@ from etcdmesos.errors import (
     SaveUnknown,
     StoreUnavailable,
 )
+from etcdmesos.statemachine.file_sync import make_folder, sync
 
 _WRITE_LOCK_SECONDS = 5.0
 _RECORD_BYTES_MAX = 16 * 1024 * 1024
@@ -70,7 +71,7 @@ class FileStore:
         self._scheduler_lock_fd: int | None = None
         self._closed = False
         try:
-            _mkdir_durably(self._folder)
+            make_folder(self._folder, 0o700)
             # The folder may already exist with another mode, and mkdir applies the umask.
             self._folder.chmod(0o700)
         except OSError as error:
@@ -212,7 +213,7 @@ class FileStore:
                 temporary.unlink()
             raise StoreUnavailable(f"cannot write {self._file}: {_strerror(error)}") from error
         try:
-            _sync_folder(self._folder)
+            sync(self._folder)
         except OSError as error:
             raise SaveUnknown(
                 f"{self._file} was replaced, but the change may not be durable: {_strerror(error)}"
@@ -226,7 +227,7 @@ class FileStore:
             raise StoreUnavailable(f"cannot move {self._file}: {_strerror(error)}") from error
         self._last_valid = None
         try:
-            _sync_folder(self._folder)
+            sync(self._folder)
         except OSError as error:
             raise SaveUnknown(
                 f"{self._file} was removed, but the change may not be durable: {_strerror(error)}"
@@ -264,23 +265,6 @@ def _wait_for_lock(descriptor: int, path: Path) -> None:
             raise StoreUnavailable(f"cannot lock {path}: {_strerror(error)}") from error
         else:
             return
-
-
-def _mkdir_durably(folder: Path) -> None:
-    """Create and sync `folder` and its parents, so that a power failure cannot lose the record."""
-    if folder.is_dir():
-        return
-    _mkdir_durably(folder.parent)
-    folder.mkdir(mode=0o700, exist_ok=True)
-    _sync_folder(folder.parent)
-
-
-def _sync_folder(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def _strerror(error: OSError) -> str:

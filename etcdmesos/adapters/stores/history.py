@@ -24,6 +24,7 @@ from etcdmesos.adapters.zookeeper.client import (
     describe_zk_error,
 )
 from etcdmesos.errors import StoreUnavailable
+from etcdmesos.statemachine.file_sync import sync
 
 
 class HistoryStore(Protocol):
@@ -77,7 +78,9 @@ class FileHistory:
         path = self._folder / name
         temporary = path.with_suffix(".new")
         try:
-            self._folder.mkdir(mode=0o700, exist_ok=True)
+            if not self._folder.is_dir():
+                self._folder.mkdir(mode=0o700, exist_ok=True)
+                sync(self._folder.parent)
             with open(
                 os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb"
             ) as file:
@@ -85,12 +88,16 @@ class FileHistory:
                 file.flush()
                 os.fsync(file.fileno())
             temporary.rename(path)
+            sync(self._folder)
         except OSError as error:
             raise _file_error(path, error) from error
 
     def remove(self, name: str) -> None:
         try:
-            (self._folder / name).unlink(missing_ok=True)
+            (self._folder / name).unlink()
+            sync(self._folder)
+        except FileNotFoundError:
+            return
         except OSError as error:
             raise _file_error(self._folder / name, error) from error
 

@@ -16,6 +16,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from etcdmesos.errors import Unavailable
+from etcdmesos.statemachine.file_sync import make_folder, sync_if_possible, sync_tree
 
 SETS_TO_KEEP = 3
 """The number of recent sets to keep, including the current one.  Each has about 45 MB.
@@ -32,7 +33,7 @@ def archive_programs(folder: Path, files: Mapping[str, Path]) -> list[Path]:
     Raises Unavailable when `folder` cannot be written to.
     """
     try:
-        folder.mkdir(parents=True, exist_ok=True)
+        make_folder(folder)
         current = folder / _folder_name(files)
         if not current.is_dir():
             _copy(files, current)
@@ -88,14 +89,16 @@ def _sha256(path: Path) -> str:
 
 
 def _copy(files: Mapping[str, Path], destination: Path) -> None:
-    """Copy `files` into a new folder, which appears atomically."""
+    """Copy `files` into a new folder, which appears atomically and durably."""
     with tempfile.TemporaryDirectory(dir=destination.parent, prefix=".new-") as temporary:
         staged = Path(temporary) / "set"
         staged.mkdir(mode=0o755)
         for name, path in files.items():
             shutil.copy(path, staged / name)  # also copies the executable bit
+        sync_tree(staged)
         try:
             staged.rename(destination)
         except OSError:
             if not destination.is_dir():  # otherwise another scheduler has just done the same
                 raise
+    sync_if_possible(destination.parent)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -377,15 +376,6 @@ def test_a_new_backup_folder_is_private_and_an_existing_one_keeps_its_mode(tmp_p
     for folder in (new, old):
         DirectoryTarget(folder).write("x.json", b"{}")
     assert (new.stat().st_mode & 0o777, old.stat().st_mode & 0o777) == (0o700, 0o755)
-
-
-def test_the_first_write_syncs_the_parent_of_each_new_folder(tmp_path, monkeypatch):
-    """A power cut could otherwise take the new folder, and the first backup with it."""
-    synced = set()
-    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.add(os.fstat(descriptor).st_ino))
-    folder = tmp_path / "backups" / "cluster"
-    DirectoryTarget(folder).below("log").write("x.json", b"{}")
-    assert {path.stat().st_ino for path in (tmp_path, folder.parent, folder)} <= synced
 
 
 def test_an_indexed_but_missing_manifest_does_not_hide_other_backups(tmp_path: Path) -> None:

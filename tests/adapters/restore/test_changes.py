@@ -32,6 +32,7 @@ from tests.adapters.etcd_files.test_rewrite import LAST, put
 from tests.adapters.etcd_files.test_rewrite import snapshot as snapshot
 from tests.adapters.restore.restore_harness import Backups, served
 from tests.executor.reseeds import extend
+from tests.support.power_cut import durable_writes
 from tests.support.waiting import LIMIT
 
 pytestmark = pytest.mark.real
@@ -63,7 +64,9 @@ class Scheduler:
         own = SavedSnapshot(sha256="", size=1, revision=LAST, applied_index=7, path=str(source))
         order = evolve(extend(revision=last, url=url), **{"cluster_id": ID, **changes})
         command = WriteExtended(order=order, snapshot=own, path="reseed/2/extended.db")
-        made = write_extended(command, sandbox, lambda: None)
+        sandbox.mkdir(exist_ok=True)
+        with durable_writes(sandbox):
+            made = write_extended(command, sandbox, lambda: None)
         assert (made.revision, made.applied_index) == (ends or last, 7)
         assert made.sha256 == hashlib.sha256((sandbox / made.path).read_bytes()).hexdigest()
         return sandbox / made.path

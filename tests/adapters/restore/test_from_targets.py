@@ -32,6 +32,7 @@ from tests.adapters.restore.restore_harness import (
     fetched,
     scheduler,
 )
+from tests.support.power_cut import durable_writes
 
 CONTENT = snapshot_like(3_000_000)
 
@@ -134,7 +135,9 @@ def test_a_download_url_is_invalid_once_expired_or_replaced(
     for url in (first.url, second.url[:-1] + ("a" if second.url[-1] != "a" else "b")):
         with pytest.raises(SandboxError, match="404"):
             fetched(fetch_command(first, url=url), tmp_path)
-    assert fetched(fetch_command(second), tmp_path).size == len(CONTENT)
+    (sandbox := tmp_path / "another sandbox").mkdir()
+    with durable_writes(sandbox):
+        assert fetched(fetch_command(second), sandbox).size == len(CONTENT)
     with pytest.raises(SandboxError, match="404"):
         fetched(fetch_command(here.publish(point, seconds=0.0)), tmp_path)
 

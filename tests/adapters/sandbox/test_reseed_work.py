@@ -43,6 +43,7 @@ from etcdmesos.protocol.orders import Tool
 from tests.adapters.etcd.peers import post
 from tests.adapters.mesos.test_agent import Posted
 from tests.adapters.sandbox.test_log_end import state, write_log
+from tests.support.power_cut import durable_writes
 from tests.support.quiet_server import QuietServer
 from tests.support.real_etcd import (
     PATIENCE,
@@ -173,8 +174,9 @@ def test_reseeding_from_a_survivor_keeps_every_write_and_can_be_undone(
     """The snapshot is taken without quorum.  PutBack restores the data byte for byte."""
     status = Gateway(survivor.client_url, PATIENCE).status()
     url, path = survivor.client_url, "reseed/2/snapshot.db"
-    work.submit(SaveSnapshot(generation=2, client_url=url, path=path, data_directory=DATA))
-    saved = posted.next(ev.SnapshotSaved)
+    with durable_writes(tmp_path, scratch=["m[0-2]"]):
+        work.submit(SaveSnapshot(generation=2, client_url=url, path=path, data_directory=DATA))
+        saved = posted.next(ev.SnapshotSaved)
     assert saved.snapshot.revision == status.revision == 41
     assert saved.snapshot.applied_index == status.applied_index
     stop(survivor)
@@ -185,8 +187,9 @@ def test_reseeding_from_a_survivor_keeps_every_write_and_can_be_undone(
     assert (end.cluster_id, end.member_id) == (status.cluster_id, status.member_id)
     assert end.term >= status.term
     restore = restore_of(saved, served, survivor)
-    work.submit(restore)
-    posted.next(ev.SeedRestored)
+    with durable_writes(tmp_path, scratch=["m[12]", "*.log", "tools/*"]):
+        work.submit(restore)
+        posted.next(ev.SeedRestored)
     assert contents(tmp_path / ASIDE) == before
     survivor.start(f"m0={survivor.peer_url}")
     until(survivor.leader, "the seed serves")
@@ -225,8 +228,9 @@ def test_a_snapshot_from_a_copy_of_the_data_directory_has_every_acknowledged_wri
     """A member restarted without quorum would not serve them.  The copy is deleted afterwards."""
     survivor.kill()
     before = contents(tmp_path / DATA)
-    work.submit(COPY)
-    saved = posted.next(ev.SnapshotSaved).snapshot
+    with durable_writes(tmp_path, scratch=["m[0-2]", "*.log", "copy"]):
+        work.submit(COPY)
+        saved = posted.next(ev.SnapshotSaved).snapshot
     assert contents(tmp_path / DATA) == before
     assert not (tmp_path / COPY.copy_directory).exists()
     assert saved.applied_index == 77

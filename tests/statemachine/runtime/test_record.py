@@ -25,6 +25,7 @@ from etcdmesos.statemachine.definition import parse
 from etcdmesos.statemachine.record_file import RecordFile
 from etcdmesos.statemachine.record_text import RecordText
 from etcdmesos.statemachine.step import Command, CommandFailed, Event, Exit, SaveFailed, TimerFired
+from tests.support.power_cut import durable_writes
 
 CHART = """
 name: bell
@@ -116,7 +117,8 @@ def test_a_reopened_file_returns_the_saved_record(tmp_path):
     assert first.load() is None
     model = Bell(people=2, names=("Ann", "Zoë"), seen=1)
     saved = CONTROLLER.step(model, Counted(), 0.0).save
-    first.save(saved)
+    with durable_writes(tmp_path):
+        first.save(saved)
     first.close()
     again = store(tmp_path / "bell")
     assert again.load() == saved

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import copy
-import errno
 import os
 import shutil
 from collections.abc import Iterator
@@ -24,6 +23,7 @@ from etcdmesos.adapters.backups.target import (
 )
 from etcdmesos.adapters.http.client import BLOCK_BYTES
 from etcdmesos.protocol.orders import Means, UploadTarget
+from etcdmesos.statemachine.file_sync import sync_if_possible
 
 LISTING_SECONDS = 30.0
 """How long a folder may take to be listed."""
@@ -125,7 +125,7 @@ class DirectoryTarget:
             except OSError:
                 temporary.unlink(missing_ok=True)
                 raise
-            _fsync_folder(self._folder)
+            sync_if_possible(self._folder)
 
     def delete(self, file: str) -> None:
         """Delete `file`, and any temporary or partial copies of it."""
@@ -160,25 +160,12 @@ class DirectoryTarget:
                 # If this fails, the member's upload reports which user lacks permission.
                 with contextlib.suppress(OSError, LookupError):
                     shutil.chown(folder, self._members_user)
-            # Make the new folder survive a power cut.  A write-only parent cannot be synced.
-            with contextlib.suppress(PermissionError):
-                _fsync_folder(folder.parent)
+            sync_if_possible(folder.parent)
 
 
 def nearest_existing(path: Path) -> Path:
     """Return `path` if it exists, or else its nearest parent that exists."""
     return next(filter(os.path.lexists, (path, *path.absolute().parents)))
-
-
-def _fsync_folder(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    except OSError as error:
-        if error.errno != errno.EINVAL:  # SMB and others sync folders by themselves
-            raise
-    finally:
-        os.close(descriptor)
 
 
 @contextlib.contextmanager
