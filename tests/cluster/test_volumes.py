@@ -126,7 +126,9 @@ def test_a_retained_volume_is_destroyed_after_a_day_or_on_uninstall() -> None:
 def test_a_destroyed_volume_is_forgotten_once_mesos_stops_offering_it() -> None:
     """An agent with nothing left to offer would keep an uninstall waiting."""
     left = leaving(record(1, 3), 2)
-    asked = evolve(left, volumes_left=tuple(evolve(v, asked=10.0) for v in left.volumes_left))
+    asked = evolve(
+        left, volumes_left=tuple(evolve(v, asked=make.UNIX_START + 10.0) for v in left.volumes_left)
+    )
     model = evolve(make.CONTROLLER.start(make.settings()), record=asked)
     # An unsubscribed scheduler gets no offers, so their absence proves nothing.
     away = plan_volumes(Context(model=model, event=TimerFired(), now=100.0))
