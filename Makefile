@@ -27,6 +27,9 @@ PYTEST_FLAGS ?=
 # Tests that run at once; `auto` follows from the cores and the memory.
 TEST_JOBS ?= auto
 
+# For `make test-slow`.
+NEW_EXAMPLES = HYPOTHESIS_PROFILE=fresh .venv/bin/pytest -n $(TEST_JOBS) -m 'hypothesis and not long'
+
 # For `make quick`: the core, the scripts, some seeds, a cluster that loses a member.
 QUICK := tests/statemachine/charts tests/statemachine/runtime tests/protocol \
 	tests/cluster/test_scripts.py tests/executor/test_stories.py \
@@ -99,22 +102,32 @@ run-mesos: $(VENV_PIP)
 	@.venv/bin/python packaging/fetch_mesos.py >/dev/null || true
 
 .PHONY: test
-test: all run-etcd run-mesos ## run the core tests and one real cluster, in five to ten minutes (PYTEST_FLAGS=)
+test: all run-etcd run-mesos ## run the core tests and one real cluster, in a few minutes (PYTEST_FLAGS=)
 	@.venv/bin/pytest -n $(TEST_JOBS) --suite=core $(PYTEST_FLAGS)
 
+.PHONY: test-ci
+test-ci: test-setup ## run the tests that CI adds to `make test`; installs Debian packages for them
+	@.venv/bin/pytest -n $(TEST_JOBS) --suite=ci $(PYTEST_FLAGS)
+
+# A failure in the first run does not skip the second.
+.PHONY: test-slow
+test-slow: test-setup ## run the tests that CI leaves out, and hypothesis with new examples
+	@.venv/bin/pytest -n $(TEST_JOBS) --suite=slow $(PYTEST_FLAGS); status=$$?; \
+		$(if $(PYTEST_FLAGS),,$(NEW_EXAMPLES) &&) exit $$status
+
 .PHONY: test-all
-test-all: test-setup ## run the tests of `make test` and `make test-rest`
+test-all: test-setup ## run the core, CI and slow tests in one run
 	@.venv/bin/pytest -n $(TEST_JOBS) $(PYTEST_FLAGS)
 
 .PHONY: test-rest
-test-rest: test-setup ## run the tests that `make test` leaves out; installs Debian packages for them
+test-rest: test-setup ## run the tests of `make test-all` that `make test` leaves out
 	@.venv/bin/pytest -n $(TEST_JOBS) --suite=rest $(PYTEST_FLAGS)
 
 # A download that fails stops nothing here: the tests that need it report the reason.
 # `all` comes after the steps that may upgrade a system library.
 .PHONY: test-setup
 test-setup: programs $(VENV)
-	@$(MAKE) --no-print-directory --keep-going run-etcd etcd mesos promtool released roots swift zookeeper || true
+	@$(MAKE) --no-print-directory --keep-going -j2 released run-etcd etcd mesos promtool roots swift zookeeper || true
 	@$(MAKE) --no-print-directory --silent all $(COMPILED)
 
 # Compile once, instead of in every worker at the same time.
@@ -125,7 +138,7 @@ $(COMPILED): $(shell find tests -name '*.py') $(SOURCES) $(VENV)
 .PHONY: quick
 quick: all run-etcd run-mesos ## run `make check` and one test of each kind; use it before a commit
 	@$(MAKE) --silent check
-	@.venv/bin/pytest -n $(TEST_JOBS) $(QUICK) $(PYTEST_FLAGS)
+	@.venv/bin/pytest -n $(TEST_JOBS) -m 'not (ci or slow or long)' $(QUICK) $(PYTEST_FLAGS)
 
 .PHONY: sim
 sim: bin/etcd-mesos-sim ## simulate random failures and check every guarantee (SEEDS= SIM_FLAGS="-jobs=2")
@@ -140,7 +153,7 @@ sim-planted: $(VENV) ## check that the simulation finds every planted bug
 	@.venv/bin/pytest -n $(TEST_JOBS) -m '' tests/simulation/test_planted_bugs.py $(PYTEST_FLAGS)
 
 .PHONY: test-long
-test-long: all run-mesos ## run the slow tests that `make test-all` skips
+test-long: all run-mesos ## run the overnight tests that `make test-all` skips
 	@.venv/bin/pytest -n $(TEST_JOBS) -m long $(PYTEST_FLAGS)
 
 .PHONY: test-apps

@@ -250,7 +250,8 @@ def released() -> Path:
     status updates.
     """
     bin_folder = RELEASED / "bin"
-    if (bin_folder / "etcd-mesos-proxy").exists():  # the last one to be built
+    targets = [f"bin/etcd-mesos-{name}" for name in ("scheduler", "executor", "ctl")]
+    if all((RELEASED / target).exists() for target in targets):
         return bin_folder
     if shutil.which("git") is None:
         raise BuildError("needs git, to take the released version out of the history")
@@ -264,7 +265,7 @@ def released() -> Path:
     print_stderr("building the released version, for tests")
     # The MAKE* variables of a parent make apply to our Makefile, not to the released one.
     env = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
-    run(["make", "--silent", "all"], env=env, cwd=RELEASED)
+    run(["make", "--silent", *targets], env=env, cwd=RELEASED)
     return bin_folder
 
 

@@ -1,9 +1,10 @@
 """Configures all tests: hypothesis profiles, command-line options, and a check for leaked threads.
 
 The profile `dev` is the quick default, and `ci` tries more examples.  Both are deterministic, so a
-new failure comes from the change under test.  `explore` draws new examples each time, for overnight
-runs such as `HYPOTHESIS_PROFILE=explore pytest tests/simulation/test_machine.py`.  `mutants` only
-checks whether a planted bug is found, so it does not shrink examples.
+new failure comes from the change under test.  `fresh` draws new examples each time, for
+`make test-slow`.  `explore` draws many more, for overnight runs such as
+`HYPOTHESIS_PROFILE=explore pytest tests/simulation/test_machine.py`.  `mutants` only checks
+whether a planted bug is found, so it does not shrink examples.
 """
 
 from __future__ import annotations
@@ -18,9 +19,10 @@ import pytest
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis.internal.conjecture import providers
 
-from tests.support import parallel
-
-pytest_plugins = ["tests.support.fetching", "tests.support.flaky", "tests.support.suites"]
+pytest_plugins = [
+    f"tests.support.{name}"
+    for name in ("fetching", "flaky", "failures", "suites", "costs", "parallel")
+]
 # `make test-apps` runs this folder by name.
 collect_ignore = ["apps"]
 
@@ -65,19 +67,6 @@ settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "dev"))
 providers.is_local_module_file = lambda _path: False
 
 
-@pytest.hookimpl(trylast=True)
-def pytest_configure(config: pytest.Config) -> None:
-    parallel.register(config)
-
-
-def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
-    cores, memory = parallel.machine()
-    workers = parallel.workers_for(cores, memory)
-    # Only one test of the core suite waits for real processes.
-    core = config.pluginmanager.getplugin("tests.support.suites").selected(config) == "core"
-    return min(workers, cores + 1) if core else workers
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
     """Turn off garbage collection while pytest collects tests.
@@ -94,11 +83,6 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption(
-        "--record-times",
-        action="store_true",
-        help="write how long tests took into tests/run_times.json, for the order of the next run",
-    )
     parser.addoption(
         "--rewrite",
         action="store_true",

@@ -196,10 +196,11 @@ TWO_SCHEDULERS = (*ONE_ATTEMPT, hold(2, epoch=5), evolve(release(2), epoch=5))
 @pytest.mark.parametrize(
     ("orders", "exits", "faults", "seconds"),
     [
-        pytest.param(ONE_ATTEMPT, 1, 1, GRACE, id="one attempt"),
-        pytest.param(ONE_ATTEMPT, 0, 2, GRACE, id="two faults"),
-        pytest.param(TWO_ATTEMPTS, 1, 1, 0, id="stale generation"),
-        pytest.param(TWO_SCHEDULERS, 1, 1, 0, id="stale epoch"),
+        pytest.param(ONE_ATTEMPT, 1, 1, 0, id="without timers"),
+        pytest.param(ONE_ATTEMPT, 1, 1, GRACE, id="one attempt", marks=pytest.mark.slow),
+        pytest.param(ONE_ATTEMPT, 0, 2, GRACE, id="two faults", marks=pytest.mark.slow),
+        pytest.param(TWO_ATTEMPTS, 1, 1, 0, id="stale generation", marks=pytest.mark.slow),
+        pytest.param(TWO_SCHEDULERS, 1, 1, 0, id="stale epoch", marks=pytest.mark.slow),
         pytest.param(TWO_ATTEMPTS, 0, 1, GRACE, id="two slow attempts", marks=pytest.mark.long),
         pytest.param(TWO_SCHEDULERS, 0, 3, 0, id="three faults", marks=pytest.mark.long),
     ],

@@ -187,6 +187,7 @@ def test_the_dashboards_chart_library_is_bundled_but_its_screenshot_is_not() -> 
             assert {"uplot.min.js", "uplot.min.css", "uplot.LICENSE.md"} <= files
 
 
+@pytest.mark.slow
 def test_changing_scheduler_code_does_not_change_the_executor_binary(
     tmp_path: Path,
 ) -> None:
@@ -264,6 +265,7 @@ def test_a_host_without_python_uses_the_bundled_one(name, host, tmp_path):
     assert any(name.startswith("python") for name in licences)
 
 
+@pytest.mark.slow
 def test_an_executable_built_without_dpkg_runs(host, tmp_path):
     """Such a build finds few licences, so the zip of the standard library ends close to the point
     where the zip of the modules is appended."""

@@ -1,6 +1,6 @@
 """`make` rebuilds an executable when anything that it bundles changes, and only then.
 
-Each test builds a tiny executor with the real Makefile, in a tree with its own .venv, its own view
+The tests build a tiny executor with the real Makefile, in a tree with its own .venv, its own view
 of the standard library and its own copy of zlib.
 """
 
@@ -68,9 +68,10 @@ class Tree:
         fresh.replace(path)
 
 
-@pytest.fixture
-def tree(tmp_path: Path) -> Tree:
-    """A tree in which make has run once."""
+@pytest.fixture(scope="module")
+def tree(tmp_path_factory: pytest.TempPathFactory) -> Tree:
+    """A tree that is up to date.  Each test changes a different file, and runs make again."""
+    tmp_path = tmp_path_factory.mktemp("tree")
     shutil.copy(ROOT / "Makefile", tmp_path)
     shutil.copytree(ROOT / "packaging", tmp_path / "packaging")
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", tmp_path / ".venv"], check=True)

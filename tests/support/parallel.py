@@ -14,15 +14,18 @@ import math
 import os
 import sys
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from functools import cache
 from pathlib import Path
 
+import pytest
 from xdist.scheduler import LoadScopeScheduling
+
+from tests.support import suites
 
 TESTS = Path(__file__).parents[1]
 RUN_TIMES = TESTS / "run_times.json"
-"""The file with each unit's duration in seconds.  Units that it omits are quick."""
+"""The file with each unit's duration in seconds, by tier.  Units that it omits are quick."""
 MIN_RECORDED_SECONDS = 2.0
 SHARED_SCOPES = ('scope="module"', 'scope="session"')
 PROGRESS_INTERVAL_SECONDS = 20.0
@@ -77,9 +80,10 @@ def unit(test: str) -> str:
     return unit_of_file(test.partition("::")[0]) or test
 
 
-@cache
-def run_times() -> dict[str, float]:
-    return json.loads(RUN_TIMES.read_text(encoding="utf-8"))
+def run_times(config) -> Counter[str]:
+    """Return the recorded duration of each unit, for the tiers of this run."""
+    by_tier = json.loads(RUN_TIMES.read_text(encoding="utf-8"))
+    return sum((Counter(by_tier[tier]) for tier in suites.selected_tiers(config)), Counter())
 
 
 class Units(LoadScopeScheduling):
@@ -93,7 +97,10 @@ class Units(LoadScopeScheduling):
         clusters = [name for name in self.workqueue if name.startswith(CLUSTERS)]
         others = [name for name in self.workqueue if not name.startswith(CLUSTERS)]
         busy = sum(self._has_a_cluster(other) for other in self.nodes if other is not node)
-        allowed = clusters + others if busy < math.ceil(self.numnodes / 2) else others
+        half = math.ceil(self.numnodes / 2)
+        # A cluster often waits.  Once no other test is left to use that time, more clusters can.
+        limit = half if others else max(half, self.numnodes * 3 // 4)
+        allowed = clusters + others if busy < limit else others
         if allowed:
             self.workqueue.move_to_end(allowed[0], last=False)
             super()._assign_work_unit(node)
@@ -114,8 +121,9 @@ class Units(LoadScopeScheduling):
 class LongestFirst:
     """A plugin that sorts tests by their unit's duration, identically in every worker."""
 
-    def pytest_collection_modifyitems(self, items):
-        items.sort(key=lambda item: -run_times().get(unit(item.nodeid), 0.0))
+    def pytest_collection_modifyitems(self, config, items):
+        seconds = run_times(config)
+        items.sort(key=lambda item: -seconds[unit(item.nodeid)])
 
 
 class Progress:
@@ -126,7 +134,8 @@ class Progress:
         self.terminal = config.pluginmanager.getplugin("terminalreporter")
         self.began = self.reported_at = time.monotonic()
         self.seconds = {}
-        self.done, self.took, self.failed = set(), Counter(), 0
+        self.done, self.failed = set(), 0
+        self.took_by_test, self.took_by_tier = Counter(), defaultdict(Counter)
 
     def pytest_xdist_make_scheduler(self, config, log):
         config.option.loadscopereorder = False
@@ -134,22 +143,20 @@ class Progress:
 
     def pytest_xdist_node_collection_finished(self, ids):
         if not self.seconds:
-            tests = Counter(map(unit, ids))
+            tests, seconds = Counter(map(unit, ids)), run_times(self.config)
             # Every test gets a small base cost, so that many quick tests count too.
-            self.seconds = {
-                name: 0.02 + run_times().get(unit(name), 0) / tests[unit(name)] for name in ids
-            }
+            self.seconds = {name: 0.02 + seconds[unit(name)] / tests[unit(name)] for name in ids}
 
     def pytest_report_teststatus(self, report):
         """Print no dot for a passed test."""
         return ("passed", "", "") if report.passed and report.when == "call" else None
 
     def pytest_runtest_logreport(self, report):
-        self.took[unit(report.nodeid)] += report.duration
-        if report.failed:
-            self.failed += 1
-            self.show(f"failed: {report.nodeid}", stays=True)
+        self.took_by_test[report.nodeid] += report.duration
+        self.failed += report.failed
         if report.when == "teardown":
+            took = self.took_by_test.pop(report.nodeid)
+            self.took_by_tier[report.tier][unit(report.nodeid)] += took
             self.done.add(report.nodeid)
             interval = 1.0 if sys.stdout.isatty() else PROGRESS_INTERVAL_SECONDS
             if time.monotonic() > self.reported_at + interval:
@@ -170,25 +177,42 @@ class Progress:
         )
         return f"{len(self.done):,} of {len(self.seconds):,} tests{failed}, {estimate}"
 
-    def show(self, text, stays=False):
-        """Print a line.  On a terminal the next line overwrites it, unless it `stays`."""
-        if sys.stdout.isatty() and not stays:
+    def show(self, text):
+        """Print a line.  On a terminal the next line overwrites it."""
+        if sys.stdout.isatty():
             self.terminal.rewrite(text, erase=True)
         else:
-            self.terminal.ensure_newline()
             self.terminal.write_line(text)
+        self.terminal.flush()
 
     def pytest_sessionfinish(self):
-        if self.config.getoption("record_times"):
-            long = {
-                name: round(took) for name, took in self.took.items() if took > MIN_RECORDED_SECONDS
+        if not self.config.getoption("record_times"):
+            return
+        by_tier = json.loads(RUN_TIMES.read_text(encoding="utf-8"))
+        for tier, units in self.took_by_tier.items():
+            by_tier[tier] = {
+                name: round(took) for name, took in units.items() if took > MIN_RECORDED_SECONDS
             }
-            RUN_TIMES.write_text(
-                json.dumps(long, indent=0, sort_keys=True) + "\n", encoding="utf-8"
-            )
+        RUN_TIMES.write_text(json.dumps(by_tier, indent=0, sort_keys=True) + "\n", encoding="utf-8")
 
 
-def register(config):
+def pytest_addoption(parser):
+    parser.addoption(
+        "--record-times",
+        action="store_true",
+        help="write how long tests took into tests/run_times.json, for the order of the next run",
+    )
+
+
+def pytest_xdist_auto_num_workers(config):
+    cores, memory = machine()
+    workers = workers_for(cores, memory)
+    # Only one test of the core suite waits for real processes.
+    return min(workers, cores + 1) if suites.selected(config) == "core" else workers
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_configure(config):
     """Register the plugin for a worker or for the main process, if tests run in parallel."""
     if hasattr(config, "workerinput"):
         config.pluginmanager.register(LongestFirst())

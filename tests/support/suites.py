@@ -1,13 +1,25 @@
-"""Selects the tests of `make test`.  `make test-rest` runs the others, and `make test-all` both."""
+"""Assigns every test to one of three tiers, and selects the tiers of `--suite`.
+
+    core    `make test`
+    ci      `make test-ci`, which CI runs after `make test`
+    slow    `make test-slow`
+
+The patterns match test IDs below tests/.  A test that none matches runs in CI.
+"""
 
 from __future__ import annotations
 
-from fnmatch import fnmatch
+import fnmatch
+import re
+from functools import cache
 from pathlib import Path
 
 import pytest
 
 TESTS = Path(__file__).parents[1]
+TIERS = ("core", "ci", "slow")
+SUITES = {"core": ("core",), "ci": ("ci",), "slow": ("slow",), "rest": ("ci", "slow")}
+
 CORE = (
     "backups/*",
     "statemachine/charts/*",
@@ -18,28 +30,74 @@ CORE = (
     "protocol/*",
     "statemachine/runtime/*",
     "executor/test_any_*",
-    "executor/test_chart_cells.py",
-    "executor/test_keeping_data.py",
-    "executor/test_*stories.py",
+    "executor/test_chart_cells.py*",
+    "executor/test_keeping_data.py*",
+    "executor/test_*stories.py*",
     "simulation/oracles/*",
-    "simulation/test_machine.py",
-    "simulation/test_schedules.py",
-    "end_to_end/test_lifecycle.py",
+    "simulation/test_machine.py*",
+    "simulation/test_schedules.py*",
+    "end_to_end/test_lifecycle.py*",
 )
-"""The files of the core suite.
+"""Whole files that need only what `make run` downloads.  Only the last one starts servers."""
 
-They may need only what `make run` downloads.  Only the last one starts servers.
-"""
+SLOW = (
+    "end_to_end/*",
+    "chaos/test_driver.py*",
+    "adapters/*[[-]3.4.2*",
+    "proxy/*[[-]3.4.2*",
+    "simulation/simulated/*3.4.2*",
+    "adapters/admin/test_dashboard.py*",
+    "packaging/test_distributions.py*",
+    "packaging/test_rebuild.py*",
+    "packaging/test_statemachine.py*",
+    "simulation/test_planted_bugs.py*",
+    "simulation/test_sweep.py*",
+    "support/test_test_runs.py*",
+)
+"""Whole clusters, the older etcd, the browser, builds, and tests of the tests."""
+
+CLUSTERS_IN_CI = (
+    "end_to_end/test_backups.py::test_backups_are_taken_*",
+    "end_to_end/test_discovery_srv.py::test_etcdctl_finds_*",
+    "end_to_end/test_healing.py::test_a_killed_member_restarts_*",
+    "end_to_end/test_lost_records.py::test_wiped_or_damaged_*",
+    "end_to_end/test_point_in_time.py*",
+    "end_to_end/test_power_cut.py::test_a_power_cut_loses_no_member_*",
+    "end_to_end/test_proxy.py::test_clients_find_their_keys_*",
+    "end_to_end/test_released.py*",
+    "end_to_end/test_reseed.py::test_losing_two_of_three_*",
+    "end_to_end/test_restore.py::test_a_lost_cluster_is_restored*",
+    "end_to_end/test_tls.py*",
+    "end_to_end/test_two_schedulers.py::test_a_standby_takes_over_*",
+    "end_to_end/test_volumes.py::test_new_members_get_volumes_*",
+)
+"""The exceptions from SLOW: a real cluster for each main feature."""
+
 THE_REST = """\
 `make test-all` adds real clusters with every feature, the adapters against real etcd, ZooKeeper and
 S3, the dashboard, the command line, packaging, earlier releases, and more simulations.
-It takes about eight times as long, and installs Chromium and other Debian packages if it can."""
+It takes over ten times as long, and installs Chromium and other Debian packages if it can."""
+
+
+@cache
+def _compiled(patterns: tuple[str, ...]) -> re.Pattern[str]:
+    return re.compile("|".join(map(fnmatch.translate, patterns)))
+
+
+def tier_of(item: pytest.Item) -> str:
+    """Return the tier of a test.  Its marks override the patterns, and `slow` overrides `ci`."""
+    for mark in ("slow", "ci"):
+        if item.get_closest_marker(mark):
+            return mark
+    name = item.nodeid.removeprefix("tests/")
+    rules = ((CORE, "core"), (CLUSTERS_IN_CI, "ci"), (SLOW, "slow"))
+    return next((tier for patterns, tier in rules if _compiled(patterns).match(name)), "ci")
 
 
 def pytest_addoption(parser):
     parser.addoption(
         "--suite",
-        choices=("core", "rest"),
+        choices=SUITES,
         help="run only this part of the tests, unless a path, -k, -m or --lf selects some",
     )
 
@@ -52,12 +110,20 @@ def selected(config) -> str | None:
     return None if by_marker or by_name else config.option.suite
 
 
+def selected_tiers(config) -> tuple[str, ...]:
+    return SUITES.get(selected(config), TIERS)
+
+
 def pytest_ignore_collect(collection_path, config):
-    suite = selected(config)
-    if suite and collection_path.match("test_*.py"):
-        in_core = any(fnmatch(collection_path.relative_to(TESTS), pattern) for pattern in CORE)
-        return in_core != (suite == "core") or None
+    """Save `make test` the time to import the other tiers' files."""
+    if selected(config) == "core" and collection_path.match("test_*.py"):
+        return not _compiled(CORE).match(str(collection_path.relative_to(TESTS))) or None
     return None
+
+
+def pytest_collection_modifyitems(config, items):
+    tiers = selected_tiers(config)
+    items[:] = [item for item in items if tier_of(item) in tiers]
 
 
 @pytest.hookimpl(tryfirst=True)

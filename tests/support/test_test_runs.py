@@ -16,7 +16,11 @@ TESTS = Path(__file__).parents[1]
 SETTINGS = """
 [pytest]
 pythonpath = .
-markers = real
+addopts = -p no:schemathesis -p no:anyio -p no:hypothesispytest
+markers =
+    real
+    ci
+    slow
 tmp_path_retention_policy = failed
 """
 HEADER = """
@@ -149,17 +153,18 @@ def test_it(worker_id):
     assert runs(tmp_path) == runs(tmp_path)[:1] * 6
 
 
-def test_end_to_end_tests_run_on_only_half_of_the_pytest_workers(tmp_path):
-    """The half is rounded up, to two of three workers."""
+@pytest.mark.parametrize(("workers", "with_clusters"), [(3, 2), (4, 3)])
+def test_end_to_end_tests_run_on_only_some_of_the_pytest_workers(tmp_path, workers, with_clusters):
+    """Half of them, rounded up, and three quarters once no other test is left."""
     test = """
 @pytest.mark.parametrize("number", range(8))
 def test_it(number, worker_id):
     first_run(worker_id)
 """
     files = {"end_to_end/test_clusters.py": test, "test_light.py": "def test_it(): pass"}
-    done = run(tmp_path, files, "-n", "3")
+    done = run(tmp_path, files, f"-n{workers}")
     assert "9 passed" in done.stdout
-    assert len(set(runs(tmp_path))) == 2
+    assert len(set(runs(tmp_path))) == with_clusters
 
 
 @pytest.mark.parametrize(
@@ -184,16 +189,21 @@ def test_cgroup_limits_reduce_the_usable_cores_and_memory(tmp_path):
     ("flags", "expected"),
     [
         ("--suite=core -n1 -x", ["core"]),
-        ("--suite=rest", ["other"]),
-        ("", ["core", "other"]),
+        ("--suite=ci", ["sample", "other"]),
+        ("--suite=slow", ["cluster", "marked"]),
+        ("--suite=rest", ["cluster", "sample", "marked", "other"]),
+        ("", ["cluster", "sample", "core", "marked", "other"]),
         ("--suite=core -k other", ["other"]),
         ("--suite=core -n1 -m real", ["other"]),
-        ("--suite=core tests", ["core", "other"]),
+        ("--suite=core tests", ["cluster", "sample", "core", "marked", "other"]),
     ],
 )
 def test_the_suite_flag_applies_unless_tests_are_selected_explicitly(tmp_path, flags, expected):
     files = {
-        "end_to_end/test_lifecycle.py": "def test_it(): first_run('core')",
+        "end_to_end/test_feature.py": "def test_it(): first_run('cluster')"
+        + fails_once("sample", "pass", "ci"),
+        "end_to_end/test_lifecycle.py": "def test_it(): first_run('core')"
+        + fails_once("marked", "pass", "slow"),
         "test_other.py": "@pytest.mark.real\ndef test_it(): first_run('other')",
     }
     done = run(tmp_path, files, *flags.split())
@@ -212,8 +222,46 @@ def test_no_suite_includes_the_tests_in_the_apps_folder(tmp_path, flags):
     assert (done.returncode, runs(tmp_path)) == (0, ["other"]), done.stdout
 
 
-def test_the_core_suite_names_existing_tests():
-    assert [pattern for pattern in suites.CORE if not any(TESTS.glob(pattern))] == []
+@pytest.mark.ci
+def test_the_tiers_name_existing_tests():
+    """Otherwise a renamed test would leave CI unnoticed."""
+    for pattern in suites.CORE + suites.CLUSTERS_IN_CI:
+        files, _, name = pattern.partition("::")
+        texts = (path.read_text() for path in TESTS.glob(files) if path.suffix == ".py")
+        assert any(f"def {name.rstrip('*')}" in text for text in texts), pattern
+
+
+@pytest.mark.parametrize("workers", ["0", "1"])
+def test_a_run_that_is_killed_has_already_named_its_failed_tests(tmp_path, workers):
+    """The run kills itself when its main process has received the result of the last test."""
+    tests = fails_once("wrong", "assert 1 == 2") + fails_once("late", "raise TimedOut")
+    killer = """
+import os
+
+def pytest_runtest_logfinish(nodeid):
+    if "late" in nodeid and "PYTEST_XDIST_WORKER" not in os.environ:
+        os.kill(os.getpid(), 9)
+"""
+    files = {"test_it.py": tests, "killer.py": killer}
+    done = run(tmp_path, files, "-n", workers, "-p", "tests.killer")
+    assert done.returncode == -9
+    assert "\nfailed: tests/test_it.py::test_wrong\n" in done.stdout
+    assert "\ntimed out: tests/test_it.py::test_late\n" in done.stdout
+
+
+def test_the_summary_lists_a_test_whose_child_process_used_much_cpu_time(tmp_path):
+    tests = """
+import sys
+
+def test_busy():
+    subprocess.run([sys.executable, "-c", "import time\\nwhile time.process_time() < 2.1: pass"])
+
+def test_idle(): pass
+"""
+    done = run(tmp_path, {"test_it.py": tests}, "-n1")
+    summary = done.stdout.partition("CPU time: ci ")[2]
+    assert " s  tests/test_it.py::test_busy" in summary
+    assert "test_idle" not in summary
 
 
 @pytest.mark.parametrize(("ci", "summary"), [("", "1 passed, 2 skipped"), ("true", "2 failed")])

@@ -131,6 +131,7 @@ def window(tmp_path_factory):
         yield found
 
 
+@pytest.mark.ci
 def test_only_the_dashboards_own_assets_are_served():
     """The page needs no other host."""
     with served("given healthy") as shown:
@@ -142,6 +143,7 @@ def test_only_the_dashboards_own_assets_are_served():
             assert shown.get(f"/dashboard/{name}")[0] == 404, name
 
 
+@pytest.mark.ci
 def test_the_page_shows_the_essential_status_without_javascript():
     """This helps in a terminal browser.  Text from events is escaped."""
     stats = report.stats(*Page("given healthy\nfailed etcd-2").now)
@@ -187,6 +189,7 @@ def test_the_page_shows_the_urgency_and_summary_of_each_state(window, story, urg
 
 
 @needs_browser
+@pytest.mark.ci
 def test_the_page_updates_without_a_reload(window):
     """If the scheduler stops answering, the page keeps the last status and shows its age."""
     with served("given healthy") as shown:
@@ -532,6 +535,7 @@ def test_a_standby_shows_unknown_if_the_active_scheduler_is_unreachable(window):
 
 
 @needs_browser
+@pytest.mark.ci
 def test_commands_that_can_lose_data_need_a_confirmation(window):
     """The dialog shows the dry run, asks for the cluster's name, and shows the answer."""
     with scheduler() as running:
@@ -608,6 +612,7 @@ def test_an_external_member_that_has_not_started_is_listed(window):
 
 @needs_browser
 @pytest.mark.parametrize("width", [1280, 390])
+@pytest.mark.ci
 def test_proxies_are_listed_with_html_escaped_and_the_earliest_certificate_expiry_first(
     window, width, tmp_path
 ):

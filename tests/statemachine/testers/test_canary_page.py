@@ -15,11 +15,13 @@ from tests.support.waiting import until
 UNORDERED = ("def order_key", "def unused")
 
 
-# A slow machine must not fail the test.  The search itself keeps hypothesis' defaults.
+# A slow machine must not fail the test.  The search keeps hypothesis' defaults, without shrinking.
 CONFTEST = """
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, Phase, settings
 
-settings.register_profile("slow", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    "slow", deadline=None, suppress_health_check=[HealthCheck.too_slow], phases=[Phase.generate]
+)
 settings.load_profile("slow")
 """
 
