@@ -1,12 +1,11 @@
 """The simulation finds every planted bug, through an oracle of the invariant that it breaks.
 
-`WHERE_FOUND` has the seed that last found each bug.  A change to the simulation may invalidate that
-seed, so all other seeds below SEEDS_MAX are tried after it.
+Each bug has either a scenario in `SCENARIOS` or a seed in `recorded_seeds.json`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 import pytest
@@ -18,9 +17,9 @@ from etcdmesos.simulation.invariants import Violation
 from etcdmesos.simulation.options import Cores, real_cores
 from etcdmesos.simulation.planted import PlantedBug, registered
 from etcdmesos.simulation.planted.registry import with_patched_module
-from etcdmesos.simulation.schedule import Outcome, settle
+from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.recorded_seeds import without_comparisons
+from tests.simulation.recorded_seeds import COMMAND, read_seeds, without_comparisons
 from tests.simulation.scenarios import (
     change_log_cases,
     corruption,
@@ -79,112 +78,6 @@ from tests.simulation.scenarios.returning_data import (
 )
 from tests.simulation.scenarios.returning_members import a_partition_heals
 from tests.simulation.scenarios.rollbacks import a_busy_cluster_is_rolled_back
-
-SEEDS_MAX = 2000
-WHERE_FOUND = {
-    "a_failed_probe_is_the_last": 0,
-    "a_leader_is_progress": 1,
-    "a_quorum_is_healthy": 0,
-    "a_standby_takes_the_record_over": 0,
-    "acknowledges_before_taking_in": 124,
-    "acts_while_recovering": 63,
-    "an_hour_is_a_second": 128,
-    "announces_before_it_is_verified": 0,
-    "asks_again_without_a_fence": 7,
-    "asks_again_without_looking": 7,
-    "asks_before_it_is_on_record": 1,
-    "backs_up_whoever_came_last": 100,
-    "begins_empty_when_nothing_comes_of_it": 995,
-    "bootstraps_beside_a_namesake": 22,
-    "constraints_are_for_gangs": 254,
-    "counts_the_unreachable_as_dead": 0,
-    "does_not_hear_of_a_drain": 38,
-    "does_not_look_around": 0,
-    "does_not_note_that_it_serves": 0,
-    "does_not_raise_revisions": 125,
-    "does_not_tell_of_it": 0,
-    "does_not_tell_what_is_missing": 125,
-    "does_not_wait_for_agents": 28,
-    "does_not_wait_for_the_outcome": 0,
-    "does_not_wait_for_the_time_out": 6,
-    "ends_when_its_agent_is_drained": 38,
-    "ends_before_it_is_done": 13,
-    "epoch_is_not_raised": 2,
-    "everything_there_is_ours": 5,
-    "forgets_how_they_ended": 26,
-    "forgets_that_it_served": 2,
-    "forgets_the_one_under_way": 5,
-    "forgets_the_task_of_the_removed": 10,
-    "gang_members_disagree": 0,
-    "gives_backups_up": 87,
-    "goes_on_without_its_session": 43,
-    "heals_after_a_good_backup": 51,
-    "health_never_ages": 0,
-    "holds_while_it_measures": 25,
-    "ignores_a_failed_save": 147,
-    "ignores_a_rescinded_offer": 143,
-    "ignores_ghosts": 46,
-    "keeps_the_generation_of_the_lost": 125,
-    "kills_members_as_strays": 0,
-    "kills_who_lost_the_quorum": 4,
-    "launches_before_it_is_listed": 2,
-    "launches_before_the_save": 0,
-    "lets_the_returned_in_again": 89,
-    "makes_room_for_the_next_one": 5,
-    "measures_the_data_itself": 0,
-    "never_acknowledges_an_end": 2,
-    "never_asks_to_be_woken": 0,
-    "never_kills_strays": 10,
-    "never_restarts": 69,
-    "never_revives": 0,
-    "one_answers_for_all": 0,
-    "one_dead_member_ends_the_attempt": 35,
-    "one_member_too_many": 0,
-    "one_token_for_all_generations": 2,
-    "out_of_sight_is_out_of_the_cluster": 38,
-    "pending_members_do_not_count": 0,
-    "promotes_at_once": 0,
-    "refuses_offers_for_ever": 0,
-    "releases_others_before_the_seed_serves": 0,
-    "removes_before_another_one_serves": 10,
-    "removes_the_live_with_the_dead": 1,
-    "removes_without_counting_the_rest": 38,
-    "reseeds_though_data_may_return": 29,
-    "reseeds_unasked": 4,
-    "reservations_stay": 13,
-    "restores_though_members_live": 250,
-    "restores_what_nobody_read_back": 27,
-    "reuses_a_member_number": 101,
-    "reuses_a_task_id": 101,
-    "reuses_the_generation": 0,
-    "reuses_the_name_of_the_removed": 2,
-    "says_running_at_once": 0,
-    "says_the_end_before_etcd_is_reaped": 28,
-    "seeds_before_it_is_on_record": 125,
-    "seeds_with_force": 0,
-    "skips_the_reconciliation": 13,
-    "starts_a_second_etcd": 5,
-    "starts_again_without_its_data": 9,
-    "starts_what_is_held": 25,
-    "stays_after_a_kill": 2,
-    "subscribes_before_the_takeover": 0,
-    "takes_a_failed_probe_for_death": 1,
-    "takes_an_unknown_write_for_done": 43,
-    "takes_failed_probes_for_a_lost_quorum": 14,
-    "takes_orders_of_an_old_epoch": 88,
-    "takes_the_last_backup_for_a_new_one": 363,
-    "the_clock_runs_while_nobody_is_in_reach": 29,
-    "the_clock_survives_progress": 29,
-    "two_on_one_agent": 0,
-    "two_seeds": 0,
-    "unknown_is_dead": 1,
-    "unreachable_is_dead": 0,
-    "unreachable_is_replaced_at_once": 1,
-    "volumes_end_with_their_tasks": 13,
-    "wants_to_be_woken_at_once": 1,
-    "zone_of_the_wrong_offer": 0,
-}
-
 
 SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "a_failed_update_is_not_repeated": a_joiner_loses_its_agent,
@@ -290,28 +183,6 @@ SETTLE_SECONDS = 300.0
 """The time allowed after the last fault: five times what the real code needs in any scenario."""
 
 
-def find_bug(bug: PlantedBug) -> tuple[str, str, str]:
-    """Return where the bug was found, the oracle that found it, and the violation's message."""
-    if bug.name not in SCENARIOS:
-        seed, outcome = search_seeds(bug)
-        return f"seed {seed}", outcome.oracle, outcome.violation
-    try:
-        settle(SCENARIOS[bug.name](bug.cores()), SETTLE_SECONDS)
-    except Violation as broken:
-        return "its story", broken.oracle, str(broken)
-    raise AssertionError(f"{bug.name}: not found in its story")
-
-
-def search_seeds(bug: PlantedBug) -> tuple[int, Outcome]:
-    """Return a seed that finds the bug, and its outcome.  The recorded seed is tried first."""
-    cores, known = bug.cores(), WHERE_FOUND.get(bug.name, 0)
-    for seed in [known, *(s for s in range(SEEDS_MAX) if s != known)]:
-        outcome = schedule.run(without_comparisons(seed), cores)
-        if outcome.violation:
-            return seed, outcome
-    raise AssertionError(f"{bug.name}: not found within {SEEDS_MAX} seeds")
-
-
 def test_at_least_25_bugs_are_planted_and_each_has_a_description() -> None:
     assert len(registered()) >= 25
     for bug in registered().values():
@@ -350,19 +221,33 @@ SLOW = {
 """
 
 
-def _bug_parameters() -> Iterator[Any]:
-    for name, bug in registered().items():
-        marks = pytest.mark.long if name in SLOW else ()
-        yield pytest.param(bug, id=name, marks=marks)
+def _bug_parameters(names: Iterable[str]) -> list[Any]:
+    return [
+        pytest.param(registered()[name], id=name, marks=pytest.mark.long if name in SLOW else ())
+        for name in names
+    ]
 
 
-@pytest.mark.timeout(900)
-@pytest.mark.parametrize("bug", list(_bug_parameters()))
-def test_each_deliberate_bug_is_caught_by_an_expected_oracle(bug: PlantedBug) -> None:
-    where, oracle, violation = find_bug(bug)
-    assert oracle in bug.oracles, f"{where}: {violation}"
+@pytest.mark.parametrize("bug", _bug_parameters(SCENARIOS))
+def test_an_expected_oracle_catches_each_bug_in_its_scenario(bug: PlantedBug) -> None:
+    with pytest.raises(Violation) as caught:
+        settle(SCENARIOS[bug.name](bug.cores()), SETTLE_SECONDS)
+    assert caught.value.oracle in bug.oracles, str(caught.value)
+
+
+@pytest.mark.parametrize("bug", _bug_parameters(sorted(registered().keys() - SCENARIOS.keys())))
+def test_an_expected_oracle_catches_each_bug_with_its_recorded_seed(bug: PlantedBug) -> None:
+    advice = f"run `{COMMAND} {bug.name}`"
+    seed = read_seeds().get(bug.name)
+    if seed is None:
+        pytest.fail(f"no seed is recorded: {advice}", pytrace=False)
+    oracle = schedule.run(without_comparisons(seed), bug.cores()).oracle
+    if oracle not in bug.oracles:
+        pytest.fail(
+            f"seed {seed} is stale ({oracle or 'no oracle'} failed): {advice}", pytrace=False
+        )
 
 
 def test_random_seeds_that_expose_deliberate_bugs_pass_on_the_correct_code() -> None:
-    for seed in sorted(set(WHERE_FOUND.values()))[:5]:
+    for seed in sorted(set(read_seeds().values()))[:5]:
         assert schedule.run(without_comparisons(seed)).violation == ""
