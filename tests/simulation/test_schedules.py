@@ -8,6 +8,8 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from collections.abc import Callable
+from functools import cache
 from typing import Any
 
 import pytest
@@ -19,38 +21,52 @@ from etcdmesos.simulation import schedule
 from etcdmesos.simulation.faults import Fault, masters, registered
 from etcdmesos.simulation.invariants import ImpossibleWorld
 from etcdmesos.simulation.options import Options, real_cores
-from etcdmesos.simulation.schedule import Report, settle
+from etcdmesos.simulation.schedule import Outcome, Report, settle
 from etcdmesos.simulation.swarm import draw
 from etcdmesos.simulation.world import World
 from etcdmesos.statemachine.step import Event, Step
 
-COVERING_SEEDS = (152, 49, 53, 46, 35, 25, 57, 13)
-"""Seeds that together run every oracle, and are tried first.
-
-Seed 152 has the rare case of two clusters that serve at once.
-"""
+SEEDS = range(12)
+QUICK_SEEDS = SEEDS[:4]
+COVERING_SEEDS = (13, 25, 57)
+"""Seeds that run the oracles that SEEDS miss.  If they no longer do, more seeds are tried."""
 MAX_SEEDS = 300
 
 
-@pytest.mark.parametrize("seed", range(12))
-def test_random_fault_sequences_break_no_invariant(seed: int) -> None:
-    assert schedule.run(draw(seed, registered())).violation == ""
+@pytest.fixture(scope="module")
+def outcome_of() -> Callable[[int], Outcome]:
+    """Return a function that runs a seed's world, only once for all tests."""
+    return cache(lambda seed: schedule.run(draw(seed, registered())))
 
 
+@pytest.mark.parametrize(
+    "seed",
+    [seed if seed in QUICK_SEEDS else pytest.param(seed, marks=pytest.mark.ci) for seed in SEEDS],
+)
+def test_random_fault_sequences_break_no_invariant(
+    seed: int, outcome_of: Callable[[int], Outcome]
+) -> None:
+    assert outcome_of(seed).violation == ""
+
+
+@pytest.mark.ci
 @pytest.mark.timeout(1200)
-def test_every_oracle_runs_in_at_least_one_random_simulation() -> None:
+def test_every_oracle_runs_in_at_least_one_random_simulation(
+    outcome_of: Callable[[int], Outcome],
+) -> None:
     report = Report()
-    for seed in (*COVERING_SEEDS, *range(MAX_SEEDS)):
-        report.add(schedule.run(draw(seed, registered())))
+    for seed in (*SEEDS, *COVERING_SEEDS, *range(MAX_SEEDS)):
+        report.add(outcome_of(seed))
         if all(report.checks.values()):
             break
     assert [name for name, count in report.checks.items() if not count] == []
     assert "not checked" not in report.text(1.0)
 
 
+@pytest.mark.ci
 def test_the_trace_does_not_depend_on_pythons_hash_seed() -> None:
     def trace(hash_seed: str) -> bytes:
-        command = [sys.executable, "-m", "etcdmesos.cli.sim", "-seed=5"]
+        command = [sys.executable, "-m", "etcdmesos.cli.sim", "-seed=0"]
         environment = dict(os.environ, PYTHONHASHSEED=hash_seed)
         done = subprocess.run(command, env=environment, capture_output=True, check=True)
         return done.stdout
@@ -58,13 +74,12 @@ def test_the_trace_does_not_depend_on_pythons_hash_seed() -> None:
     assert trace("1") == trace("2")
 
 
-def test_tracing_does_not_change_the_outcome() -> None:
-    options = draw(6, registered())
-    silent = schedule.run(options)
-    told = schedule.run(options, write=lambda _: None)
-    assert told == silent
+@pytest.mark.ci
+def test_tracing_does_not_change_the_outcome(outcome_of: Callable[[int], Outcome]) -> None:
+    assert schedule.run(draw(6, registered()), write=lambda _: None) == outcome_of(6)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", range(3))
 def test_the_step_function_is_deterministic(seed: int) -> None:
     cores = real_cores()
@@ -87,6 +102,7 @@ def test_random_seeds_vary_the_cluster_size_etcd_version_and_faults() -> None:
         assert not one.single_instance or one.agents >= one.cluster_size
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", registered().values(), ids=lambda kind: kind.name)
 def test_every_kind_of_fault_can_be_injected_and_the_cluster_recovers_from_it(
     kind: type[Fault],
@@ -126,6 +142,7 @@ def test_the_simulation_rejects_a_process_that_runs_on_a_host_that_is_down() -> 
         world.check()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "change",
     [{"cluster_size": 1}, {"cluster_size": 5, "agents": 5}, {"etcd_version": "3.4.23"}],
