@@ -33,6 +33,7 @@ class Cluster(StageWithHistory):
         super().__init__()
         self.operator = Operator(self._handle_event)
         self.requests: list[OperatorAsked] = []
+        self.urls: list[str] = []
         self.environment = {"ETCD_MESOS_TOKEN": TOKEN}
 
     def _handle_event(self, event: Event) -> None:
@@ -48,7 +49,13 @@ def cluster(story: str) -> Iterator[Cluster]:
     stage = Cluster()
     stage.play(story)
     app = admin_app(lambda: (stage.model, stage.now), stage.operator, TOKENS, stage.events, ())
-    with closing(HttpServer(app, "127.0.0.1", 0)) as server:
+
+    async def recording_app(scope, receive, send):
+        if scope["type"] == "http":
+            stage.urls.append(f"{scope['path']}?{scope['query_string'].decode()}")
+        await app(scope, receive, send)
+
+    with closing(HttpServer(recording_app, "127.0.0.1", 0)) as server:
         server.start()
         stage.environment["ETCD_MESOS_ADMIN"] = f"127.0.0.1:{server.port}"
         yield stage

@@ -1,0 +1,221 @@
+"""The arguments of etcd-mesos-ctl reach the scheduler, through the real client and admin API."""
+
+import re
+import shlex
+import time
+from contextlib import closing, suppress
+from functools import partial
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.admin.operations import OPERATIONS, parameter_fields
+from etcdmesos.backups.moment import Moment
+from etcdmesos.cli import ctl
+from etcdmesos.cli.ctl.keys import ACCESS_FLAGS
+from etcdmesos.client.errors import Refused
+from etcdmesos.cluster.state import events as e
+from tests.adapters.mesos.scripted_master import ScriptedMaster
+from tests.cli.ctl.operating import BACKED_UP, LOST, cluster
+from tests.cluster import backed_up
+from tests.released.test_repository import FOLDER as REPOSITORY
+
+BACKUP = "20261229T041027Z-c4d9b81c-g1-e1"
+EXTERNAL = "infra1=http://10.0.1.1:2380"
+REQUESTS = {
+    "acknowledge": (e.AcknowledgeAsked, {}),
+    "acknowledge protection": (e.AcknowledgeAsked, {"finding": "protection"}),
+    "backup now": (e.BackupAsked, {}),
+    "close": (e.CloseAsked, {}),
+    "declare-dead etcd-2 etcd-3": (e.DeclareDeadAsked, {"members": ("etcd-2", "etcd-3")}),
+    "defrag": (e.DefragAsked, {}),
+    "forget shop": (e.ForgetAsked, {"cluster": "shop"}),
+    "move-in": (e.MoveInAsked, {}),
+    "move-leader": (e.MoveLeaderAsked, {}),
+    "move-leader etcd-2": (e.MoveLeaderAsked, {"member": "etcd-2"}),
+    "move-out": (e.MoveOutAsked, {}),
+    f"move-out {EXTERNAL}": (e.MoveOutAsked, {"member": EXTERNAL}),
+    "pause": (e.PauseAsked, {}),
+    "pause -for=2h -reason='a & b'": (e.PauseAsked, {"seconds": 7200, "reason": "a & b"}),
+    "pause -for=0.2s": (e.PauseAsked, {"seconds": 1}),  # 0 would never end
+    "release etcd-2 etcd-3": (e.ReleaseAsked, {"members": ("etcd-2", "etcd-3")}),
+    "reopen": (e.ReopenAsked, {}),
+    "reopen -force": (e.ReopenAsked, {"force": True}),
+    "replace etcd-2": (e.ReplaceAsked, {"member": "etcd-2"}),
+    "replace etcd-2 -undo": (e.ReplaceAsked, {"member": "etcd-2", "undo": True}),
+    "reseed": (e.ReseedAsked, {}),
+    "reseed -member=etcd-2": (e.ReseedAsked, {"member": "etcd-2"}),
+    "resize 5": (e.ResizeAsked, {"size": 5}),
+    "restart etcd-2": (e.RestartAsked, {"member": "etcd-2"}),
+    "restore": (e.RestoreAsked, {}),
+    f"restore {BACKUP}": (e.RestoreAsked, {"source": BACKUP}),
+    "restore -at=42": (e.RestoreAsked, {"at": Moment(revision=42)}),
+    "restore -at=2023-11-15T00:13:20.5+02:00": (e.RestoreAsked, {"at": Moment(time=1.7e9 + 0.5)}),
+    "restore -cancel": (e.CancelRestoreAsked, {}),
+    "restore -older": (e.RestoreAsked, {"older": True}),
+    "restore -over-living": (e.RestoreAsked, {"over_living": True}),
+    "restore -without-leased": (e.RestoreAsked, {"without_leased": True}),
+    "resume": (e.ResumeAsked, {}),
+    "rollout start -without-backup": (e.RolloutAsked, {"action": "start", "without_backup": True}),
+    "rollout undo": (e.RolloutAsked, {"action": "undo"}),
+    "uninstall shop": (e.UninstallAsked, {"cluster": "shop"}),
+}
+"""The request of each command line, and the fields that differ from their defaults."""
+
+KEY_RESTORES = {
+    f"restore {BACKUP} -at=5 -prefix=/orders/2 -delete-newer -without-backup": {
+        "prefix": "/orders/2",
+        "source": BACKUP,
+        "revision": 5,
+        "delete_newer": True,
+    },
+    "restore -at=2 -key=/orders/1 -without-backup": {
+        "prefix": "/orders/1",
+        "source": "latest",
+        "revision": 2,
+        "exact": True,
+    },
+}
+
+CLOSING = "given-logged\nclose"
+NO_QUORUM = "given healthy auto_reseed=false\netcd etcd-1 leader=none\nfailed etcd-2 etcd-3\ntick 9"
+OUTDATED = "given healthy\nstart cpus=2\nfailover\ntick 6"
+DRY_RUNS = {
+    "close -dry-run": ("given-logged", "alarm"),
+    "declare-dead etcd-2 etcd-3 -dry-run": (BACKED_UP, "etcd-2 on host-b.*etcd-3 on host-c"),
+    "defrag -dry-run": (BACKED_UP, "compact"),
+    "move-out infra1 -dry-run": (BACKED_UP, "nothing would be done.*infra1"),
+    "release etcd-9 -dry-run": (BACKED_UP, "etcd-9"),
+    "reopen -dry-run": (CLOSING, "is removed"),
+    "reopen -force -dry-run": (CLOSING, "may stay"),
+    "reseed -member=etcd-2 -dry-run": (NO_QUORUM, "nothing would be done: etcd-2"),
+    f"restore {backed_up.name_at(7200)} -dry-run": (LOST, backed_up.name_at(7200)),
+    "restore -at=42 -dry-run -backup-url=file:///unused -cluster-name=c": (
+        BACKED_UP,
+        "the moment is revision 42",
+    ),
+    "restore -over-living -dry-run": (BACKED_UP, r"^1\. "),
+    "restore -without-leased -dry-run": (LOST, "two holders"),
+    "rollout status": (OUTDATED, "cpus"),
+}
+"""The story before each dry run, and a pattern in its output that depends on its arguments."""
+
+WAITS = {
+    "backup now -wait": BACKED_UP,
+    "move-in -wait": f"given healthy\nmove-out {EXTERNAL}",
+    "move-leader -wait": BACKED_UP,
+    "pause -wait": "given healthy\netcd etcd-1 etcd-2\nfailed etcd-3\ntick 6",
+    "replace etcd-2 -wait": BACKED_UP,
+    "reseed -wait": NO_QUORUM,
+    "resize 5 -wait": BACKED_UP,
+    "restart etcd-2 -wait": "given healthy\nrunning etcd-2 sandbox=/etcd-2",
+    "restore -wait": LOST,
+    "rollout start -wait": OUTDATED,
+    "uninstall c -wait": BACKED_UP,
+}
+"""A story after which each request is accepted, and stays in progress."""
+
+QUERIES = {
+    "logs etcd-2": "/v1/logs?member=etcd-2&of=executor&before=false",
+    "logs etcd-3 -before": "/v1/logs?member=etcd-3&of=executor&before=true",
+}
+
+HANDLED_BY_CTL = {
+    "backup": "NAME -at -backup -to -restore -etcd-bin -etcdctl-bin -etcdutl-bin",
+    "changes": "-prefix -since -until -values -limit",
+    "close": "-retry-for",
+    "clusters": "-master -mesos-authentication-principal -mesos-authentication-secret-file "
+    "-mesos-ca-file -mesos-cert-file -mesos-key-file",
+    "events": "-follow -since -type -member",
+    "explain": "WORD",
+    "incidents": "ID",
+    "logs": "-follow",
+    "lost-writes": "NAME -key -prefix -put-back -all -overwrite -skip-leased -dry-run -snapshot",
+    "reopen": "-retry-for",
+    "report": "FILE",
+    "restore": "-overwrite-leased -skip-leased",
+    "status": "-watch -verbose",
+    "wait": "STATE -timeout",
+}
+"""The arguments on which the program acts itself, apart from -yes and ACCESS_FLAGS."""
+
+
+def run(stage, line, *flags):
+    ctl.run([*shlex.split(line), *flags], stage.environment)
+
+
+@pytest.mark.parametrize("line", REQUESTS)
+def test_a_command_sends_one_request_with_exactly_its_arguments(line):
+    """The cluster has no members yet, so the scheduler refuses whatever would take time."""
+    kind, fields = REQUESTS[line]
+    with cluster("given connected") as stage, suppress(Refused):
+        run(stage, line)
+    assert stage.requests == [kind(number=1, by="alice", **fields)]
+
+
+@pytest.mark.parametrize("line", KEY_RESTORES)
+def test_a_key_restore_reports_its_arguments_and_its_result(line):
+    with closing(ScriptedMaster()) as etcd, cluster(BACKED_UP) as stage:
+        # This response is both an empty range and a successful transaction.
+        response = b'{"header": {"revision": "9"}, "succeeded": true}'
+        etcd.on_call = lambda peer: peer.answer("200 OK", response)
+        host, port = etcd.address.split(":")
+        record = stage.model.record
+        members = tuple(evolve(m, host=host, client_port=int(port)) for m in record.members)
+        assert {member.advertised_url for member in members} == {f"http://{etcd.address}"}
+        stage.model = evolve(stage.model, record=evolve(record, members=members))
+        key = f"-backup-private-key-file={REPOSITORY}/test-only.key"
+        run(stage, line, f"-backup-url=file://{REPOSITORY}", "-cluster-name=shop", key)
+    expected = partial(e.RestoreKeysAsked, by="alice", **KEY_RESTORES[line])
+    assert stage.requests == [
+        expected(number=1, without_backup=True),
+        expected(number=2, result="1 key put back, 0 deleted"),
+    ]
+
+
+@pytest.mark.parametrize("line", DRY_RUNS)
+def test_a_dry_run_uses_its_arguments_and_requests_nothing(line, capsys):
+    story, pattern = DRY_RUNS[line]
+    with cluster(story) as stage, suppress(Refused):
+        run(stage, line)
+    assert re.search(pattern, capsys.readouterr().out, re.DOTALL | re.MULTILINE)
+    assert stage.requests == []
+
+
+@pytest.mark.parametrize("line", WAITS)
+def test_wait_does_not_return_while_the_operation_is_in_progress(line, monkeypatch):
+    def press_ctrl_c(_seconds):
+        raise KeyboardInterrupt
+
+    with cluster(WAITS[line]) as stage, monkeypatch.context() as patch:
+        patch.setattr(time, "sleep", press_ctrl_c)
+        with pytest.raises(KeyboardInterrupt):
+            run(stage, line)
+    assert len(stage.requests) == 1
+
+
+@pytest.mark.parametrize("line", QUERIES)
+def test_logs_asks_for_the_named_member_and_task(line):
+    with cluster("given connected") as stage, pytest.raises(Refused, match="does not serve logs"):
+        run(stage, line)
+    assert stage.urls[-1] == QUERIES[line]
+
+
+def test_every_argument_has_a_case_or_is_handled_by_the_program_itself():
+    lines = list(map(shlex.split, (*REQUESTS, *KEY_RESTORES, *DRY_RUNS, *WAITS, *QUERIES)))
+    never_sent = {"-yes", *(f"-{flag.name}" for flag in ACCESS_FLAGS)}
+    for command in (command for command in ctl.COMMANDS if not command.offline):
+        positionals = [name.rstrip("?.").upper() for name in command.positionals]
+        untested = {*positionals, *(f"-{flag.name}" for flag in command.own_flags())} - never_sent
+        for words in (words for name, *words in lines if name == command.name):
+            flags = [word.partition("=")[0] for word in words if word.startswith("-")]
+            untested -= {*flags, *positionals[: len(words) - len(flags)]}
+        assert untested == set(HANDLED_BY_CTL.get(command.name, "").split()), command.name
+
+
+def test_every_field_of_every_request_has_a_case():
+    tested = {e.RestoreKeysAsked: {"without_backup", "result"}.union(*KEY_RESTORES.values())}
+    for kind, fields in REQUESTS.values():
+        tested.setdefault(kind, set()).update(fields)
+    kinds = [operation.event_type for operation in OPERATIONS]
+    assert tested == {kind: set(parameter_fields(kind)) for kind in kinds}
