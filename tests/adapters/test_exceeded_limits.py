@@ -1,0 +1,144 @@
+"""What the adapters do when files, queues and responses exceed their limits."""
+
+import os
+import subprocess
+import sys
+from contextlib import closing
+from datetime import timedelta
+
+import pytest
+
+from etcdmesos.adapters.admin.event_keeper import PIECE_BYTES, StoredEvents
+from etcdmesos.adapters.admin.event_log import EventLog
+from etcdmesos.adapters.backups.target import TargetFailed
+from etcdmesos.adapters.backups.targets import s3
+from etcdmesos.adapters.backups.targets.calls import all_pages
+from etcdmesos.adapters.backups.targets.refusals import error_message
+from etcdmesos.adapters.etcd.ttl_queue import MAX_WAITING_PUTS, TtlQueue
+from etcdmesos.adapters.moments import parse_moment
+from etcdmesos.adapters.proxy.framing import Http1Messages
+from etcdmesos.adapters.stores.file import FileStore
+from etcdmesos.adapters.stores.history import FileHistory
+from etcdmesos.backups.changes import Revision
+from etcdmesos.errors import RecordUnreadable
+from tests.adapters.admin.test_kept_events import NOON, happened, texts
+from tests.adapters.admin.test_logs import PROBE, admin, asked
+from tests.adapters.backups.test_catalogue import Folder
+from tests.adapters.mesos.scripted_master import ScriptedMaster
+from tests.cli.test_logs import DAEMON
+from tests.support.waiting import LIMIT
+
+
+@pytest.mark.parametrize(("days", "kept"), [(31, True), (32, False)])
+def test_stored_events_are_deleted_after_31_days(tmp_path, days, kept):
+    store, events, reloaded = FileHistory(tmp_path, ""), EventLog(), EventLog()
+    stored = StoredEvents(events, store)
+    for number in range(PIECE_BYTES // 500):
+        events.add(happened(f"{number} {'x' * 1000}"), 0.0, NOON - timedelta(days=days))
+    stored.save()
+    events.add(happened("today"), 0.0, NOON)
+    stored.save()
+    StoredEvents(reloaded, store).save()
+    first, *_, last = texts(reloaded)
+    assert (first.startswith("0 "), last) == (kept, "today")
+
+
+def test_a_recent_event_is_merged_with_its_repeat_after_hundreds_of_others():
+    events = EventLog()
+    for number in (*range(300), 299, 0):
+        events.add(happened(str(number)), 0.0)
+    last_two = [(entry.event.text, entry.count) for entry in events.after(0)[-2:]]
+    assert last_two == [("299", 2), ("0", 1)]
+
+
+def test_a_daemons_log_is_rotated_at_64_mib_and_five_old_files_are_kept(tmp_path):
+    names = ["daemon.log", *(f"daemon.log.{number}" for number in range(1, 6))]
+    for name in names:
+        (tmp_path / name).write_text(name)
+    os.truncate(tmp_path / "daemon.log", 64 << 20)
+    subprocess.run([sys.executable, "-c", DAEMON, tmp_path], check=True, timeout=LIMIT)
+    assert sorted(os.listdir(tmp_path)) == names
+    assert (tmp_path / "daemon.log.5").read_text() == "daemon.log.4"
+    assert (tmp_path / "daemon.log.1").stat().st_size == 64 << 20
+
+
+def test_reading_a_members_log_frees_its_place_among_the_eight_concurrent_reads():
+    with admin() as url:
+        assert [asked(f"{url}?member=etcd-1")[0] for _ in range(9)] == [200] * 9
+
+
+def test_a_members_log_is_not_searched_to_its_start_if_probes_fill_it():
+    with admin(wrote=b"long ago\n" + 10_000 * PROBE + b"recently\n" + PROBE) as url:
+        assert asked(f"{url}?member=etcd-1&of=etcd")[1]["text"] == "recently\n"
+
+
+def test_a_record_file_above_16_mib_is_unreadable(tmp_path):
+    with closing(FileStore(tmp_path, "etcd-c")) as store:
+        with (tmp_path / "etcd-c/record.json").open("wb") as file:
+            file.truncate((16 << 20) + 1)
+        with pytest.raises(RecordUnreadable, match="too large"):
+            store.load()
+
+
+@pytest.mark.parametrize("excess", [0, 1])
+def test_a_manifest_above_64_kib_counts_as_broken_and_hides_no_other_backup(tmp_path, excess):
+    folder = Folder(tmp_path)
+    manifest = tmp_path / f"{folder.names[0]}.json"
+    manifest.write_bytes(manifest.read_bytes().ljust((64 << 10) + excess))
+    catalogue = folder.without_index()
+    assert list(catalogue.broken) == folder.names[:excess]
+    assert {backup.name for backup in catalogue.backups} == set(folder.names[excess:])
+
+
+def test_a_listing_of_more_than_5000_pages_fails_instead_of_omitting_backups():
+    def page(left):
+        return [left], left - 1 or None
+
+    assert len(all_pages(page, 5000, "listing")) == 5000
+    with pytest.raises(TargetFailed, match="cut the list off after 5000 names"):
+        all_pages(page, 5001, "listing")
+
+
+def test_a_long_error_of_a_backup_target_is_cut_to_300_characters():
+    body = f"<Error><Code>Denied</Code><Message>{'no ' * 500}</Message></Error>"
+    assert error_message(body.encode()) == f"Denied: {'no ' * 500}"[:299] + "…"
+
+
+def test_a_large_snapshot_goes_to_s3_in_at_most_100_parts_or_is_refused():
+    with closing(ScriptedMaster()) as server:
+        # The upload ID is sent back as a body, and this server parses bodies as JSON.
+        root = b"InitiateMultipartUploadResult"
+        response = b"<%b><UploadId>{}</UploadId></%b>" % (root, root)
+        server.on_get = server.on_call = lambda peer: peer.answer("200 OK", response)
+        account = s3.resolve_account(f"http://{server.address}", "eu-west-1", "key", "secret")
+        target = s3.S3Target(account, "bucket", "shop")
+        upload = target.prepare_upload("x.db", size=100 << 30, seconds=60.0)
+        assert len(upload.parts) == 100
+        assert 1 << 30 < upload.part_bytes <= 5 << 30
+        with pytest.raises(TargetFailed, match="do not fit into 100 parts"):
+            target.prepare_upload("x.db", size=501 << 30, seconds=60.0)
+
+
+def test_a_full_queue_of_ttl_requests_skips_new_leases_until_it_has_room():
+    fetched = []
+    queue = TtlQueue(fetched.extend)
+    queue.add(Revision(1, 0.0, (), leases=((7, 0),) * MAX_WAITING_PUTS))
+    queue.add(Revision(2, 0.0, (), leases=((8, 0),)))
+    assert queue.fetch_batch(lambda leases: dict.fromkeys(leases, 0), 0.0) == 1
+    queue.add(Revision(3, 0.0, (), leases=((9, 0),)))
+    queue.fetch_batch(lambda leases: dict.fromkeys(leases, 60), 0.0)
+    assert fetched == [(3, 9, 60)]
+
+
+@pytest.mark.parametrize(("excess", "movable"), [(0, True), (1, False)])
+def test_the_proxy_stops_parsing_a_connection_with_a_line_above_16_kib(excess, movable):
+    messages = Http1Messages()
+    for data in (b"GET / HTTP/1.1\r\n", b"Cookie: ".ljust((16 << 10) + excess, b"x"), b"\r\n\r\n"):
+        messages.feed(data)
+    assert messages.between_messages == movable
+
+
+def test_a_revision_must_fit_etcds_63_bits():
+    assert parse_moment(str(2**63 - 1)).moment.revision == 2**63 - 1
+    with pytest.raises(ValueError, match="there is no revision"):
+        parse_moment(str(2**63))
