@@ -14,6 +14,7 @@ from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed, ReseedStage
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.cluster.status.history import history_of
 from etcdmesos.cluster.status.verdict import verdict, verdict_history
+from etcdmesos.cluster.status.why import why
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.step import Step as Taken
 from tests.cluster import make
@@ -105,7 +106,7 @@ def test_a_change_of_cluster_phase_is_logged_with_its_reason() -> None:
     step: Taken[Model, Record] = Taken(model=after)
     [only] = history_of(e.TimerFired(), START, step, 1.0)
     assert only.kind is HistoryKind.PHASE
-    assert only.text.startswith("recovering -> lost: ")
+    assert only.text == f"recovering -> lost: {why(after, 1.0)}"
 
 
 def test_an_outage_is_logged_once_even_if_the_cluster_phase_does_not_change() -> None:

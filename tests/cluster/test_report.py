@@ -67,7 +67,7 @@ def test_a_member_reports_the_quota_that_it_was_launched_with() -> None:
     before = [member["dbQuota"] for member in report.members(model, now)]
     other = evolve(model.settings, quota_bytes=2 * model.settings.quota_bytes)
     members = report.members(evolve(model, settings=other), now)
-    assert [member["dbQuota"] for member in members] == before
+    assert [member["dbQuota"] for member in members] == before == [model.settings.quota_bytes] * 3
 
 
 def test_stats_and_members_report_the_same_single_leader() -> None:

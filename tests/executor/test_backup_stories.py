@@ -172,6 +172,10 @@ def test_backup_commands_from_a_superseded_scheduler_are_refused() -> None:
     world.order(backup(epoch=9))
     world.order(backup(OTHER, epoch=4))
     assert [sending.name for sending in world.of(SendBackup)] == [NAME]
+    assert not world.of(StopBackup)
+    world.settle()
+    world.order(backup(OTHER, epoch=4))
+    assert not world.of(SendBackup)
 
 
 def test_upload_secrets_appear_in_no_repr_or_log_message() -> None:

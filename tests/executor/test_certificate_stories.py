@@ -7,7 +7,7 @@ from attrs import evolve
 
 from etcdmesos.executor.commands import InstallCertificate, MakeKey, StartEtcd
 from etcdmesos.protocol.orders import DescribeCertificates, NewCertificate
-from tests.executor.world import SPEC, TASK, World, launched
+from tests.executor.world import EXPIRY_READ, SPEC, TASK, World, launched
 
 SECURE = evolve(SPEC, scheme="https", members_name="members")
 DAY = 86400.0
@@ -148,6 +148,8 @@ def test_the_certificates_expiry_is_reported_to_a_new_scheduler(renew) -> None:
     world.order(DescribeCertificates(task_id=TASK, epoch=4, renew=renew))
     world.settle()
     assert (len(world.certificate_reports), len(world.certificate_requests)) == (2, 1 + renew)
+    report = world.certificate_reports[-1]
+    assert (report.expiry, report.clock) == (EXPIRY_READ.expiry, EXPIRY_READ.clock)
 
 
 @pytest.mark.parametrize(

@@ -88,6 +88,7 @@ def test_a_command_to_keep_etcd_stopped_is_saved_to_disk_before_etcd_is_signalle
     report = world.report
     assert (report.standing, report.commit_index, report.term) == (ExecutorState.HELD, 77, 4)
     world.pass_time(1000.0)
+    world.settle()
     assert len(world.started) == 1
 
 
@@ -244,6 +245,7 @@ def test_a_stop_command_after_a_crash_prevents_the_restart_of_etcd() -> None:
     world.settle()
     assert world.model.phase == "held"
     world.pass_time(100.0)
+    world.settle()
     assert len(world.started) == 1
 
 
@@ -284,6 +286,7 @@ def test_a_resume_command_while_etcd_is_stopping_restarts_it_after_its_exit() ->
     world.order(hold())
     world.settle()
     world.order(release())
+    world.settle()
     assert world.started == [1]
     world.etcd_exits(0)
     world.settle()

@@ -109,7 +109,7 @@ def test_the_task_stays_in_task_starting_while_etcd_is_a_learner() -> None:
 
 
 @pytest.mark.parametrize(
-    ("age", "pace"), [(0.0, 0.05), (4.0, 0.05), (10.0, 0.25), (40.0, 1.0), (70.0, 5.0)]
+    ("age", "pace"), [(0.0, 0.05), (2.5, 0.05), (10.0, 0.25), (40.0, 1.0), (70.0, 5.0)]
 )
 def test_a_starting_member_is_probed_quickly_at_first(age: float, pace: float) -> None:
     """Other members wait for RUNNING.  After a minute, a few more seconds matter less."""
@@ -123,7 +123,7 @@ def test_a_starting_member_is_probed_quickly_at_first(age: float, pace: float) -
     probe = world.of(ProbeMember)[0]
     asked_at = world.now
     world.end(probe)
-    assert world.wake_at == pytest.approx(asked_at + pace) or age < 5 <= asked_at - 1000.0
+    assert world.wake_at == pytest.approx(asked_at + pace)
 
 
 def test_an_invalid_member_spec_fails_the_task_and_ends_the_executor() -> None:

@@ -65,7 +65,7 @@ CONTROLLER = Controller()
 TASK = "etcd-1-1"
 MEMBER_ID = "00000000000000a1"
 EXPIRY_READ = ev.ExpiryRead(
-    expiry=Expiry(own_until=1.0, chain_until=2.0, trusted_until=3.0), clock=4.0
+    expiry=Expiry(own_until=1.81e9, chain_until=1.82e9, trusted_until=1.83e9), clock=1.8e9
 )
 CLUSTER_ID = "00000000000000c1"
 SPEC = MemberSpec(
@@ -312,8 +312,8 @@ class World:
 
     def _store(self, update: Update) -> None:
         """Store an update at the agent, once per UUID, without acknowledging it."""
-        stored = [u.uuid for u in self.at_agent.values()]
-        assert len(stored) == len(set(stored))
+        queued = [u.uuid for u in self.model.updates]
+        assert len(queued) == len(set(queued)), "two updates have the same uuid"
         plain = evolve(update, accepted_at=None, retry_at=0.0)
         assert self.at_agent.setdefault(update.uuid, plain) == plain, "one uuid, two meanings"
 

@@ -58,13 +58,14 @@ def test_any_document_round_trips_at_any_depth_and_block_size(
 
 @given(st.binary(max_size=40), st.integers(1, 5))
 def test_the_parser_accepts_and_rejects_the_same_input_as_loads(data: bytes, size: int) -> None:
+    blocks = [data[at : at + size] for at in range(0, len(data), size)]
     try:
         expected = json_text.loads(data)
     except ValueError:
         with pytest.raises(ValueError):
-            put_together([data[at : at + size] for at in range(0, len(data), size)], 2)
+            put_together(blocks, 2)
     else:
-        assert put_together([data], 2) == expected
+        assert put_together([data], 2) == put_together(blocks, 2) == expected
 
 
 def test_invalid_unicode_is_replaced_in_keys_scalars_and_containers() -> None:

@@ -98,7 +98,8 @@ def test_task_labels_identify_the_cluster_the_member_and_its_client_port() -> No
 
 
 def test_a_task_info_is_serializable_as_json() -> None:
-    json.dumps(task_info(launched(), "fw-1"))
+    info = task_info(launched(), "fw-1")
+    assert json.loads(json.dumps(info, allow_nan=False)) == info
 
 
 def test_initial_cluster_lists_every_members_peer_url_in_order() -> None:

@@ -11,10 +11,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import (
     MESSAGE_TYPES,
     BadMessage,
     Hold,
+    Message,
     Order,
     Report,
     TakeSnapshot,
@@ -68,6 +70,9 @@ def test_an_unknown_field_is_refused(message: Order | Report, name: str, value: 
 def test_each_executor_command_has_a_unique_type_name() -> None:
     assert command_type_name(Hold) == "hold"
     assert len(set(MESSAGE_TYPES.values())) == len(MESSAGE_TYPES)
+    # A repeated name would have replaced the earlier class in the mapping.
+    kinds = [x for x in vars(orders).values() if isinstance(x, type) and issubclass(x, Message)]
+    assert {kind for kind in kinds if not kind.__subclasses__()} <= set(MESSAGE_TYPES.values())
 
 
 def test_a_newer_optional_field_is_encoded_only_when_set() -> None:

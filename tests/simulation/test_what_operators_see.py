@@ -71,9 +71,12 @@ class Watched(WorldWithHistory):
         return max(pairwise(self.writes), key=lambda pair: pair[1] - pair[0])
 
     def statuses(self, seconds):
-        for _ in range(seconds * 20):
+        """Yield the status once a second, and within 50 ms of each change of the model."""
+        for tick in range(1, seconds * 20 + 1):
+            before = self.scheduler.model
             self.run(0.05)
-            yield self.status()
+            if self.scheduler.model is not before or tick % 20 == 0:
+                yield self.status()
 
     def fail_over(self):
         self.run(5.0)

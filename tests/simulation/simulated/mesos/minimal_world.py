@@ -17,6 +17,7 @@ from etcdmesos.simulation.engine.clock import Clock
 from etcdmesos.simulation.engine.core_host import CoreHost
 from etcdmesos.simulation.engine.hosts import Hosts
 from etcdmesos.simulation.engine.network import Network
+from etcdmesos.simulation.simulated.backups.storage import UNIX_START
 from etcdmesos.simulation.simulated.etcd.world import EtcdClient, EtcdWorld
 from etcdmesos.simulation.simulated.executor.host import ExecutorHosts
 from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo, MesosOptions
@@ -89,6 +90,7 @@ class MinimalWorld:
             cluster_name="simulated",
             framework_name="etcd-simulated",
             cluster_size=size,
+            wall_clock=UNIX_START,
             artifacts=Artifacts(executor_uri="http://s/e", etcd_uri="http://s/b", etcd_sha256="0"),
         )
         self.place = MemoryBackend()

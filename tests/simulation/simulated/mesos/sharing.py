@@ -15,6 +15,7 @@ from etcdmesos.simulation.engine.clock import Clock
 from etcdmesos.simulation.engine.core_host import CoreHost
 from etcdmesos.simulation.engine.hosts import Hosts
 from etcdmesos.simulation.engine.network import Network
+from etcdmesos.simulation.simulated.backups.storage import UNIX_START
 from etcdmesos.simulation.simulated.mesos.agent import Container
 from etcdmesos.simulation.simulated.mesos.options import AgentSpec, FrameworkInfo, MesosOptions
 from etcdmesos.simulation.simulated.mesos.world import SimulatedMesos
@@ -70,6 +71,7 @@ class SharedMesos:
             cluster_name=name,
             framework_name=name,
             cluster_size=size,
+            wall_clock=UNIX_START,
             artifacts=Artifacts(executor_uri="http://s/e", etcd_uri="http://s/b", etcd_sha256="0"),
         )
         scheduler: Scheduler = CoreHost(
