@@ -10,6 +10,7 @@ from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import DamagedBackup, NoSuchBackup, Source
+from etcdmesos.backups.timelines import open_timelines
 from etcdmesos.units import iso
 from tests.backups.test_sources import manifest
 
@@ -212,3 +213,30 @@ def test_a_restore_time_made_ambiguous_by_a_clock_change_is_refused_across_many_
     with pytest.raises(NoSuchBackup, match="clock was changed"):
         store.plan(Moment(time=3050))
     assert store.restored(Moment(time=5551)) == ("prod", 7551)
+
+
+def test_the_change_log_continues_a_survivors_backup_but_not_a_former_members(store):
+    """A former member may have other writes under the same revisions."""
+    [regular] = store.run("prod", 1000)
+    backup = evolve(regular, name=regular.name.replace("-e1", "-e2"), taken_at=1050, revision=50)
+    store.backups.append(evolve(backup, survivor=True))
+    assert store.restored(END, backup.name) == ("prod", 101)
+    store.backups[-1] = evolve(backup, leftover=True)
+    assert store.restored(END, backup.name) == ("prod", 50)
+
+
+def test_a_restore_time_is_ambiguous_once_a_cluster_and_its_clone_have_diverged(store):
+    store.run("source", 1000, 3)
+    store.run("copy", 1150, 2, source=store.plan(EARLY))
+    assert store.restored(Moment(time=1003), owner="prod") == ("source", 4)
+    with pytest.raises(NoSuchBackup, match="ambiguous"):
+        store.plan(Moment(time=1250), owner="prod")
+
+
+@pytest.mark.parametrize(("restored_at", "running"), [(1150, ["source"]), (2000, [])])
+def test_a_cluster_that_took_backups_after_it_was_cloned_has_not_ended(store, restored_at, running):
+    """A timeline that has not ended keeps a scheduler from bootstrapping an empty cluster."""
+    store.run("source", 1000, 3)
+    store.run("copy", restored_at, source=store.plan(EARLY), **GONE)
+    timelines = open_timelines(store.repository().catalogue, "prod")
+    assert [timeline.cluster_id for timeline in timelines] == running

@@ -129,6 +129,13 @@ def test_an_old_unfinished_upload_expires_once_a_newer_backup_exists() -> None:
     )
 
 
+def test_an_unfinished_upload_of_another_framework_never_expires() -> None:
+    """Its folder may have a part of that framework's change log."""
+    ours, theirs = (make_backup_name("20261122T204500Z", origin, 9, 9) for origin in (OURS, OTHERS))
+    listed = catalogue(manifest(60.0), unfinished=((ours, NOW - DAY), (theirs, NOW - DAY)))
+    assert expired_backup_names(listed, Keep(count=1), OURS) == (ours,)
+
+
 def test_the_change_log_of_a_lost_backup_expires_together_with_the_next_backup() -> None:
     newest, following, lost = (manifest(DAY * (n + 1), number=n) for n in range(3))
     listed = catalogue(newest, following, unfinished=((lost.name, lost.taken_at),))

@@ -140,3 +140,60 @@ def test_changes_count_as_backed_up_only_once_stored_and_not_while_only_in_memor
     assert copies.newest_kept_revision(stage.model) == 50
     stage.play("log-opened 120")
     assert copies.newest_kept_revision(stage.model) == 120
+
+
+@pytest.mark.parametrize(("revision", "killed"), [(50, True), (51, False)])
+def test_without_a_quorum_a_stray_task_stays_for_one_write_that_no_backup_has(revision, killed):
+    stage = played(
+        "given healthy backups=yes",
+        "catalogue 60@50",
+        "etcd",
+        "tick 8",
+        'failed etcd-1 etcd-2 etcd-3 ended="for good"',
+        "running other-1",
+        f"copy other-1 revision={revision}",
+    )
+    assert any(isinstance(command, Kill) for command in stage.asked) is killed
+
+
+def test_the_last_intact_voter_is_not_removed_although_corrupt_ones_would_be_a_quorum() -> None:
+    stage = played("given healthy", "etcd etcd-2 etcd-3 leader=etcd-2", "tick 10")
+    intact, *others = stage.model.record.members
+    record = evolve(
+        stage.model.record, members=(intact, *(evolve(m, corrupt=True) for m in others))
+    )
+    act = acts.RemoveFromCluster(make.listed(intact))
+    refusal = gate.blocker(evolve(stage.model, record=record), act, stage.now)
+    assert refusal.code is Code.REMOVAL_UNSAFE
+
+
+def test_retention_keeps_the_backup_of_a_former_member_until_that_is_released() -> None:
+    stage = played("given healthy backups=yes keep=1", f"catalogue 60 {DAY} {2 * DAY}")
+    act = acts.DeleteOldBackup(backed_up.name_at(2 * DAY))
+    assert gate.allows(stage.model, act, stage.now)
+    record = evolve(stage.model.record, leftovers=(expired(stage, backup=act.name),))
+    assert not gate.allows(evolve(stage.model, record=record), act, stage.now)
+
+
+def test_no_voter_is_restarted_while_another_is_being_killed_but_still_serves() -> None:
+    stage = played("given healthy", "running etcd-2 sandbox=/sandbox", "restart etcd-2", "tick 5")
+    _, stopping, other = stage.model.record.members
+    assert stage.model.is_being_killed(stopping)
+    record = stage.model.record.with_member(evolve(other, renewal=stopping.renewal))
+    act = acts.StopTask.of(other.tasks[-1])
+    assert not gate.allows(evolve(stage.model, record=record), act, stage.now)
+
+
+@pytest.mark.parametrize(("writes", "discarded"), [(0, True), (1, False)])
+def test_the_unverified_seed_of_a_restore_stays_after_a_single_write(writes, discarded) -> None:
+    stage = played(
+        "given healthy backups=yes",
+        "etcd\nfailed etcd-1 etcd-2 etcd-3\ntick 8",
+        "restore\ntick 0.1\nchecked 0 9\ntick 2",
+        "offers d\nstarting etcd-4\ntick 0.1",
+        "lent\nfetched etcd-4\nreport etcd-4 seeded\ntick 6",
+    )
+    revision = 9 + stage.model.record.restore.bump + writes
+    stage.play(f"copy etcd-4 cluster_id=c2 generation=2 revision={revision}")
+    act = acts.DiscardSeed(stage.model.record.member("etcd-4"), 0.0)
+    assert gate.allows(stage.model, act, stage.now) is discarded

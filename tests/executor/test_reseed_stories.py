@@ -61,6 +61,18 @@ def test_repeated_snapshot_commands_take_one_snapshot_while_etcd_runs() -> None:
     assert world.etcd_run is not None
 
 
+@pytest.mark.parametrize("finished", [True, False])
+def test_a_new_reseed_takes_a_new_snapshot_if_etcd_has_kept_running(finished: bool) -> None:
+    """The snapshot for the earlier reseed lacks the writes since then."""
+    world = surviving()
+    world.order(snapshot(2))
+    if finished:
+        world.settle()
+    world.order(snapshot(3))
+    world.settle()
+    assert world.report.snapshot.path == "reseed/3/snapshot.db"
+
+
 def test_a_failed_snapshot_is_reported_and_retried_on_the_next_command() -> None:
     world = surviving()
     world.order(snapshot())
@@ -643,6 +655,13 @@ def test_the_original_data_is_kept_until_the_scheduler_accepts_the_new_cluster()
     world.order(discard(9, in_force=1))
     world.settle()
     assert world.report.kept == ("reseed/2/snapshot.db", "aside/etcd-1-2")
+
+
+def test_the_original_data_of_an_unaccepted_seed_makes_no_room_for_the_next_reseed() -> None:
+    world = in_its_place()
+    world.order(snapshot(3))
+    (save,) = world.of(SaveSnapshot)
+    assert save.room.set_aside == ()
 
 
 def test_no_saved_file_is_deleted_while_etcd_is_kept_stopped() -> None:

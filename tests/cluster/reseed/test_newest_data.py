@@ -1,0 +1,132 @@
+"""Which data a reseed or a rollback keeps, if the raft logs, the change log and backups differ."""
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.backups.suspect import SuspectLog
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state.events import ExecutorSaid
+from etcdmesos.etcd.raft_log import Tail
+from etcdmesos.protocol.orders import ExecutorState, encode
+from tests.cluster import backed_up
+from tests.cluster.test_gate import HELD_SURVIVOR, played
+
+BACKUP_TERM = backed_up.manifest("").term
+
+
+def report_tail(stage, name, last_term, term):
+    """Report a stopped member that has committed revision 100, and whose log goes on to 105."""
+    stage.play(f"report {name} holding commit=10 snapshot=15")
+    report = stage.model.reports[f"{name}-1"]
+    tail = Tail(after_index=10, after_revision=100, term=last_term)
+    report = evolve(
+        report,
+        standing=ExecutorState.HELD,
+        term=term,
+        last_term=last_term,
+        last_index=15,
+        snapshot=evolve(report.snapshot, tail=tail),
+    )
+    stage.feed(ExecutorSaid(agent_id="a", executor_id=report.task_id, data=encode(report)))
+    stage.play("tick 0.01")
+
+
+def survivor_with_tail(*opening, term=BACKUP_TERM):
+    stage = played(*opening, *HELD_SURVIVOR[:-1])
+    report_tail(stage, "etcd-3", term, term)
+    return stage
+
+
+def test_the_change_log_is_applied_over_a_survivors_uncommitted_writes():
+    stage = survivor_with_tail(
+        "given healthy backups=yes change_log=10", "catalogue 60@50", "followed 103"
+    )
+    stage.play("found memory 103\ntick 0.01")
+    published = [(x.after, x.last) for x in stage.asked if isinstance(x, c.PublishChanges)]
+    assert published == [(100, 103)]
+
+
+def test_a_backup_from_a_later_term_is_preferred_to_a_survivors_uncommitted_writes():
+    """The later leader may have given the same revisions to other writes."""
+    stage = survivor_with_tail(
+        "given healthy backups=yes", "catalogue 60@103", term=BACKUP_TERM - 1
+    )
+    assert stage.model.record.reseed.chosen is None
+    stage.play("checked 60 103\ntick 0.01\nlent\nfetched etcd-3\ntick 0.01")
+    assert stage.model.record.reseed.chosen.revision == 103
+
+
+def test_uncommitted_writes_become_part_of_the_seed_but_not_of_the_old_clusters_backups():
+    stage = survivor_with_tail("given healthy backups=yes", "catalogue 60@103")
+    assert stage.model.record.reseed.chosen.revision == 105
+    assert not any(isinstance(command, c.PrepareUpload) for command in stage.asked)
+
+
+def test_a_snapshot_is_extended_again_if_the_target_has_more_of_the_change_log():
+    stage = played(
+        "given healthy backups=yes change_log=10", "catalogue 60@50", *HELD_SURVIVOR, "tick 0.01"
+    )
+    for place, revision in (("memory", 120), ("target", 130)):
+        stage.play(f"found {place} {revision}\ntick 0.01")
+        assert stage.model.under_way(c.PublishChanges)
+        stage.play(f"changes-published\nextended etcd-3 {revision}\ntick 0.01")
+    assert stage.model.record.reseed.chosen.revision == 130
+
+
+@pytest.mark.parametrize(("revision", "uses_backup"), [(129, False), (130, True)])
+def test_a_backup_that_may_have_newer_users_is_used_only_if_it_loses_no_write(
+    revision, uses_backup
+):
+    stage = played(
+        "given healthy backups=yes change_log=10",
+        "catalogue 60@120",
+        "followed 130",
+        *HELD_SURVIVOR,
+        "tick 0.01",
+        "found memory 130",
+        "tick 0.01",
+        "changes-published",
+        "extended etcd-3 130",
+        "tick 0.01",
+        f"rebuilt {revision}",
+    )
+    assert (stage.model.record.reseed.point is not None) is uses_backup
+
+
+def rolling_back():
+    """Return a stage whose rollback has taken its first undo backup, and is stopping etcd.
+
+    The stored change log ends at revision 100.
+    """
+    return played(
+        "given-logged",
+        "etcd etcd-1 etcd-2 etcd-3 revision=100\ntick 12",
+        "set-back 60\ntick 1\nchecked 60\ntick 1",
+        "backed-up\ntick 2",
+    )
+
+
+@pytest.mark.parametrize(("term", "only_by_name"), [(2, False), (4, True)])
+def test_an_undo_backup_counts_as_the_newest_only_if_raft_cannot_replace_its_writes(
+    term, only_by_name
+):
+    """An entry that reached a quorum only in a later term is not committed yet."""
+    stage = rolling_back()
+    stage.play("report etcd-1 held commit=10")
+    for name in ("etcd-2", "etcd-3"):
+        report_tail(stage, name, last_term=2, term=term)
+    stage.play("backed-up 105")
+    manifest = stage.stored_backups[0]
+    assert (manifest.revision, manifest.leftover) == (105, only_by_name)
+
+
+@pytest.mark.parametrize("suspect", [False, True])
+def test_the_undo_of_a_rollback_does_not_rely_on_a_suspect_change_log(suspect):
+    stage = rolling_back()
+    if suspect:
+        logs = (SuspectLog(cluster_id="c1", after=50, since=backed_up.READ_AT),)
+        stage.model = evolve(stage.model, record=evolve(stage.model.record, suspect_logs=logs))
+    for name in ("etcd-1", "etcd-2", "etcd-3"):
+        stage.play(f"report {name} held commit=10 snapshot=10\ntick 0.01")
+    assert stage.model.record.reseed.undo_pending is suspect
+    assert (stage.model.backups.run is not None) is suspect

@@ -1,0 +1,16 @@
+"""When a seed is accepted as the new cluster."""
+
+import pytest
+from attrs import evolve
+
+from tests.cluster.test_gate import HELD_SURVIVOR, played
+
+
+@pytest.mark.parametrize(("others", "cluster_id"), [(0, "c2"), (1, "c1")])
+def test_a_seed_becomes_the_cluster_only_if_it_lists_no_other_member(others, cluster_id):
+    stage = played("given healthy", *HELD_SURVIVOR, "tick 0.01")
+    learner = evolve(stage.etcd.members[0], learner=True)
+    stage.play("etcd etcd-3\nseeded etcd-3")
+    stage.etcd.members += (learner,) * others
+    stage.play("report etcd-3 seeded\ntick 1")
+    assert stage.model.record.cluster_id == cluster_id
