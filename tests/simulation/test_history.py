@@ -26,6 +26,7 @@ from etcdmesos.simulation.world import World
 from tests.support.browser import browser, needs_browser
 
 HOUR = 3600.0
+DAY = pytest.param(24 * HOUR, id="day", marks=pytest.mark.slow)
 QUIET = Options(
     seed=1,
     agents=5,
@@ -77,32 +78,38 @@ class WorldWithHistory(World):
 
 
 @pytest.fixture(scope="module")
-def day(tmp_path_factory: pytest.TempPathFactory) -> WorldWithHistory:
-    """Simulate a day on which three schedulers are killed, the first after it accepted a
-    request."""
+def world(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> WorldWithHistory:
+    """Simulate `request.param` seconds in which three schedulers are killed.
+
+    The first has just accepted a request.
+    """
+    quarter = request.param / 4
     world = WorldWithHistory(QUIET, tmp_path_factory.mktemp("history"))
     world.start()
-    world.run(6 * HOUR)
+    world.run(quarter)
     world.scheduler.post(ReplaceAsked(number=1, by="alice", member="etcd-1"))
     world.run(1.2)
     for _ in range(3):
         world.scheduler.kill()
-        world.run(6 * HOUR - 1)
+        world.run(quarter - 1)
     assert len(world.event_logs) == 4
     return world
 
 
+@pytest.mark.parametrize("world", [DAY, pytest.param(HOUR, id="hour")], indirect=True)
 def test_event_history_stays_complete_across_three_scheduler_failovers(
-    day: WorldWithHistory,
+    world: WorldWithHistory,
 ) -> None:
     """The fourth scheduler shows every phase, and the end of a request that the first accepted.
 
     The failovers do not count as outages.
     """
-    told = day.events.since(None)[0]
-    times = [entry.time - day.morning for entry in told]
+    told = world.events.since(None)[0]
+    times = [entry.time - world.morning for entry in told]
     assert times == sorted(times)
-    assert times[0] < timedelta(minutes=1) < timedelta(hours=18) < times[-1]
+    assert times[0] < timedelta(minutes=1) < timedelta(seconds=0.75 * world.clock.now) < times[-1]
     phases = [about for entry in told if "phase" in (about := entry.event.about)]
     assert [about["phase"] for about in phases[:2]] == ["bootstrapping", "healthy"]
     assert all(about.get("serving", True) for about in phases[1:])
@@ -111,17 +118,18 @@ def test_event_history_stays_complete_across_three_scheduler_failovers(
     assert (
         ended == "replace (member etcd-1), requested by alice, has ended: etcd-1 has been replaced"
     )
-    assert day.events.unfinished_orders() == []
+    assert world.events.unfinished_orders() == []
 
 
 @needs_browser
+@pytest.mark.parametrize("world", [DAY], indirect=True)
 def test_web_ui_timeline_shows_no_gap_or_outage_for_scheduler_failovers(
-    day: WorldWithHistory, tmp_path: Path
+    world: WorldWithHistory, tmp_path: Path
 ) -> None:
-    model, now = day.shown
-    begun = day.morning.timestamp() + day.clock.now - now
+    model, now = world.shown
+    begun = world.morning.timestamp() + world.clock.now - now
     model = evolve(model, settings=evolve(model.settings, wall_clock=begun))
-    app = admin_app(lambda: (model, now), Operator(lambda _: None), {}, day.events, ("healthy",))
+    app = admin_app(lambda: (model, now), Operator(lambda _: None), {}, world.events, ("healthy",))
     server = HttpServer(app, "127.0.0.1", 0)
     server.start()
     with closing(server), browser(tmp_path) as window:

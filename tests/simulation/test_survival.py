@@ -46,7 +46,7 @@ def test_a_minor_failure_needs_no_operator_and_loses_nothing(failure, seconds_ba
 
 def test_simulated_recovery_times_are_within_25_percent_of_those_on_real_mesos():
     """The figures are those of bench/outage.py in docs/reference/benchmarks.md."""
-    machine, majority = row("machine"), row("majority")
+    machine, majority = row("machine", advise=False), row("majority")
     assert machine.seconds_without_writes == 0
     assert machine.seconds_until_members_back == pytest.approx(68, rel=0.25)
     assert majority.seconds_without_writes == pytest.approx(323, rel=0.25)
@@ -68,7 +68,7 @@ def test_a_partition_causes_split_brain_only_with_automatic_reseed_after_a_timeo
     assert result.two_clusters
     assert result.lost_writes > 400
     assert result.advice.flags == "-reseed-policy=proven"
-    for safe in result.advice.effects, row("partition", auto_reseed=False, **CALM):
+    for safe in result.advice.effects, row("partition", advise=False, auto_reseed=False, **CALM):
         assert not (safe.two_clusters)
         assert not (safe.lost_writes)
         assert not (safe.operator_actions)
@@ -87,14 +87,21 @@ def test_report_shows_total_data_loss_if_all_disks_are_lost_without_backups():
 def test_automatic_restore_works_with_volumes_and_tls_enabled():
     tls = {"ca_cert_file": "ca.crt", "ca_key_file": "ca.key", "tls_optional": True}
     volumes = {"mesos_role": "etcd", "volume_size": 4096}
-    result = row("all-data", **BACKUPS, **ZOOKEEPER, **tls, **volumes, restore_policy="auto")
+    result = row(
+        "all-data", advise=False, **BACKUPS, **ZOOKEEPER, **tls, **volumes, restore_policy="auto"
+    )
     assert result.seconds_without_writes < 30
     assert result.lost_writes <= 1
 
 
 def test_without_a_change_log_the_writes_since_the_last_backup_are_lost():
     result = row(
-        "all-data", **BACKUPS, restore_policy="auto", change_log_interval=0, backup_interval=300
+        "all-data",
+        **BACKUPS,
+        restore_policy="auto",
+        change_log_interval=0,
+        backup_interval=300,
+        **CALM,
     )
     assert 200 < result.lost_writes <= 300
     assert not (result.all_data_lost)
@@ -117,7 +124,7 @@ def test_a_zone_outage_loses_all_data_if_all_members_are_in_that_zone(world, adv
 
 
 def test_the_report_on_a_zone_outage_assumes_that_the_zone_does_not_come_back():
-    result = row("zone", constraints=("rack:UNIQUE",))
+    result = row("zone", constraints=("rack:UNIQUE",), **CALM)
     assert result.seconds_without_writes < 10
     assert result.seconds_until_members_back == math.inf
     assert result.advice.flags == "-agents=6 -zones=4"
@@ -132,20 +139,21 @@ def test_without_zookeeper_a_power_cut_requires_manual_recovery():
 
 
 def test_losing_scheduler_state_causes_no_downtime_or_lost_writes():
-    result = row("record", **ZOOKEEPER)
+    result = row("record", advise=False, **CALM, **ZOOKEEPER)
     assert (result.seconds_without_writes, result.lost_writes) == (0, 0)
     assert result.operator_actions == ("-rebuild-record",)
 
 
 def test_mesos_kills_the_cluster_if_schedulers_are_down_beyond_the_failover_timeout():
-    result = row("schedulers", failover_timeout_seconds=120, **ZOOKEEPER)
+    result = row("schedulers", failover_timeout_seconds=120, **ZOOKEEPER, **CALM)
     assert result.seconds_without_writes == math.inf
     assert result.operator_actions == ("manual recovery",)
     assert result.advice.flags == "-failover-timeout-seconds=7d"
 
 
 def test_a_longer_election_timeout_means_a_longer_outage():
-    assert row("leader-machine", etcd_option=("election-timeout=8000",)).seconds_without_writes > 7
+    result = row("leader-machine", advise=False, etcd_option=("election-timeout=8000",))
+    assert result.seconds_without_writes > 7
 
 
 def test_simulating_a_cluster_with_too_few_agents_raises_an_error():
