@@ -181,7 +181,6 @@ def any_member_survives(context: Context) -> bool:
 
 def cluster_is_healthy(context: Context) -> bool:
     """Return whether all expected members serve, agree on a stable leader, and commit writes."""
-    # Check `served` too: the members of an abandoned bootstrap may look healthy until they exit.
     return context.model.record.served and assess(context.model, context.now).healthy
 
 

@@ -17,7 +17,7 @@ from etcdmesos.cluster.queries.performance import Performance, compare_members
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import MemberView, Model
-from etcdmesos.cluster.state.record import Member, Record
+from etcdmesos.cluster.state.record import Member, Record, Step
 from etcdmesos.etcd.members import Alarm, MemberHealth
 
 FRESH_INTERVALS = 3
@@ -72,9 +72,7 @@ def assess(model: Model, now: float) -> Assessment:
     }
     agreeing = _largest_agreeing_group(answers)
     quorum_agrees = bool(all_voters) and has_quorum(len(agreeing), len(all_voters))
-    serving = quorum_agrees and progressing(model, now)
-    if record.reseed is not None and record.reseed.is_rollback:
-        serving = False  # its members are being stopped, so their earlier answers are void
+    serving = quorum_agrees and progressing(model, now) and not _is_being_discarded(record)
     leader = answers[agreeing[0]].leader if serving and agreeing else ""
     none_corrupt = not any(member.corrupt for member in all_voters)
     all_voters_ok = none_corrupt and len(agreeing) == len(all_voters) >= record.target_size
@@ -89,6 +87,16 @@ def assess(model: Model, now: float) -> Assessment:
         alarms=tuple(sorted({alarm for answer in answers.values() for alarm in answer.alarms})),
         performance=performance,
     )
+
+
+def _is_being_discarded(record: Record) -> bool:
+    """Return whether a rollback or an abandoned bootstrap is stopping all members.
+
+    They may still answer probes, but clients must not be sent to them.
+    """
+    if record.reseed is not None and record.reseed.is_rollback:
+        return True
+    return not record.served and any(member.step is Step.REMOVING for member in record.members)
 
 
 def _valid_views(model: Model, members: Iterable[Member], now: float) -> dict[str, MemberView]:
