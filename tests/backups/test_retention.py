@@ -269,6 +269,7 @@ GAPS = st.sampled_from((600.0, 1800.0, 3600.0, 5 * 3600.0, DAY, 9 * DAY)) | st.f
 
 @settings(deadline=None)
 @given(st.lists(GAPS, min_size=40, max_size=120), KEEPS)
+@pytest.mark.ci
 def test_pruning_after_every_backup_leaves_exactly_what_the_rules_keep(
     gaps: list[float], keep: Keep
 ) -> None:

@@ -35,6 +35,8 @@ from tests.cluster import backed_up
 from tests.cluster.stage import Stage
 from tests.cluster.test_scripts import blocks
 
+pytestmark = pytest.mark.ci
+
 OLD_KEY, NEW_KEY = x25519.Identity.generate(), x25519.Identity.generate()
 
 

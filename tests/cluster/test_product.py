@@ -590,6 +590,6 @@ class AnyEvents(
         assert_valid_step(event, step, self.now)
 
 
-TestAnyEvents = AnyEvents.TestCase
+TestAnyEvents = pytest.mark.ci(AnyEvents.TestCase)
 # Many points to begin at, and few steps from each.
 TestAnyEvents.settings = settings(max_examples=3 * settings().max_examples, stateful_step_count=12)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import cache
+
 import pytest
 
 from etcdmesos.cluster.status.entry import HistoryKind
@@ -9,7 +11,8 @@ from tests.cluster.stage_history import StageWithHistory
 from tests.cluster.test_scripts import SCRIPTS, blocks
 
 
-def told(script: str) -> list[str]:
+@cache
+def request_entries(script: str) -> list[str]:
     """Run the script, and return its history entries about operator requests."""
     (path,) = (path for path in SCRIPTS if path.stem == script)
     stage = StageWithHistory()
@@ -59,7 +62,7 @@ def told(script: str) -> list[str]:
 def test_the_result_of_each_request_is_logged(script: str, how: str) -> None:
     """A request ends at most once, and after it was made."""
     what, _, end = how.partition(": ")
-    lines = told(script)
+    lines = request_entries(script)
     ending = f"{what}, requested by the operator, has ended: {end}"
     ends = [number for number, line in enumerate(lines) if line.startswith(ending)]
     assert ends
@@ -69,7 +72,7 @@ def test_the_result_of_each_request_is_logged(script: str, how: str) -> None:
 
 
 def test_a_refused_request_is_logged_with_the_reason() -> None:
-    refused = told("operator_forget")[0]
+    refused = request_entries("operator_forget")[0]
     assert refused.startswith(
         "the operator requested forget (cluster c), which was refused: Mesos has"
     )

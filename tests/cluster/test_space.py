@@ -17,7 +17,7 @@ MIB = 1024 * 1024
 def probed(sizes: Iterable[tuple[float, float]], more: str = "") -> Stage:
     """Probe a member with a 1000 MiB quota.  `sizes` has (file, in use) in MiB for each 10 s."""
     stage = Stage()
-    stage.play(f"given healthy size=1 quota_bytes={1000 * MIB}")
+    stage.play(f"given healthy size=1 probe_interval=5 quota_bytes={1000 * MIB}")
     for size, in_use in sizes:
         stage.play(f"etcd etcd-1 db={int(size * MIB)} in-use={int(in_use * MIB)} {more}\ntick 10")
     return stage

@@ -89,7 +89,7 @@ def is_there(quoted, path):
         return any(f"/{'/'.join(parts[:end])}\n" in paths() for end in ends if end > 1)
     if NAME.fullmatch(quoted):
         _, names, words = parsed(path)
-        return set(quoted.removesuffix("()").split(".")) <= known() | names | words
+        return not set(quoted.removesuffix("()").split(".")) - known() - names - words
     return True  # not a name: a command, for example
 
 

@@ -29,6 +29,9 @@ CORE = (
     "mesos/*",
     "protocol/*",
     "statemachine/runtime/*",
+    "adapters/test_exceeded_limits.py*",
+    "adapters/test_power_cuts.py*",
+    "cli/ctl/test_arguments.py*",
     "executor/test_any_*",
     "executor/test_chart_cells.py*",
     "executor/test_keeping_data.py*",
@@ -38,7 +41,7 @@ CORE = (
     "simulation/test_schedules.py*",
     "end_to_end/test_lifecycle.py*",
 )
-"""Whole files that need only what `make run` downloads.  Only the last one starts servers."""
+"""Whole files that need only what `make run` downloads.  Only the last one starts a cluster."""
 
 SLOW = (
     "end_to_end/*",

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -126,6 +127,7 @@ def test_a_reseed_retries_the_newest_survivor_instead_of_using_one_with_older_da
 
 
 @given(st.data())
+@pytest.mark.ci
 def test_a_reseed_under_random_faults_never_lets_two_clusters_serve(data: st.DataObject) -> None:
     """Vary the size, the members' fates, lost messages and scheduler crashes."""
     size = data.draw(st.sampled_from([1, 3, 5, 7]), "size")

@@ -62,6 +62,7 @@ def test_the_failover_example_in_the_docs_runs_and_its_assertions_hold(run):
         example["promoted_only_when_fenced"](before, step)
 
 
+@pytest.mark.ci
 def test_the_example_passes_its_exhaustive_test(run):
     run()["test_every_order"]()
 
@@ -81,6 +82,7 @@ def test_a_controller_with_a_replaced_action_still_checks_its_invariants(run):
     assert careless.without_invariants().step(*arguments).model.phase == "fencing"
 
 
+@pytest.mark.ci
 def test_the_example_passes_its_random_order_test(run):
     case = run()["TestFailover"]
     case.settings = settings(SEEDED, max_examples=100, stateful_step_count=40)
