@@ -12,6 +12,7 @@ from etcdmesos.cluster.rollout.undo import UNDONE
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.simulation.faults.operations import REDUCED_CPUS, MachineScheduled
 from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.simulated.backups.storage import UNIX_START
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.quorum_risks import (
     begin_a_rollout,
@@ -51,6 +52,13 @@ def without_the_first(world: World) -> bool:
 def repaired(world: World) -> bool:
     names = [member.name for member in saved_record(world).members]
     return len(names) == 3 and "etcd-1" not in names
+
+
+def pause_has_ended(world: World) -> bool:
+    """A pause that expires while no scheduler runs stays in the record, without effect."""
+    pause = saved_record(world).pause
+    restarted = world.scheduler.process > 1
+    return pause is None or (restarted and pause.until <= UNIX_START + world.clock.now)
 
 
 def _repairs(record: Record) -> bool:
@@ -111,7 +119,7 @@ OPERATIONS = {
     "pause": Operation(
         lambda world: world.operator.pause(30),
         lambda record: record.pause,
-        lambda world: saved_record(world).pause is None,
+        pause_has_ended,
     ),
     "drained agent": Operation(drained, _marked, without_the_first),
     "maintenance": Operation(
