@@ -97,6 +97,7 @@ def explored(controller):
     return explore(controller, lambda *_: w.Model(settings=SETTINGS), environment=Host, seconds=2)
 
 
+@pytest.mark.slow
 def test_one_proxy_process_runs_and_tracks_the_cluster_in_every_interleaving():
     result = explored(CONTROLLER)
     assert result, str(result)

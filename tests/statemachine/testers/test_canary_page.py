@@ -37,6 +37,7 @@ def run(folder, name, *replaced):
 
 
 @pytest.mark.parametrize("name", ["test_every_order", "TestRandomOrders", "test_simulation"])
+@pytest.mark.slow
 def test_the_canary_examples_tests_pass_only_if_its_commands_are_ordered(name, tmp_path):
     ordered = run(tmp_path / "ordered", name)
     assert ordered.returncode == 0, ordered.stdout

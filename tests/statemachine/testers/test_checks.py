@@ -14,6 +14,9 @@ from tests.support import pages
 
 pytestmark = pytest.mark.filterwarnings("ignore::etcdmesos.simulation.trial.IdleRuns")
 
+RUNS_WITHOUT_A_BUG = 20
+"""A search for a bug stops when it finds one.  Without a bug, it uses all of its runs."""
+
 IN_THE_CANARY = {
     "a value that is not of its field's type": (
         [("updated: frozenset[str]", "updated: frozenset[int]")],
@@ -99,14 +102,20 @@ def failover(tmp_path, monkeypatch):
     ["check_done", "check_failed", "check_unknown", "command_failed", "command_unknown", "seen"],
 )
 def test_a_state_change_caused_by_a_stale_commands_outcome_is_reported(trigger, failover, finding):
-    found = finding(*failover(trigger, "source: fencing, dest: promoting"), seconds=0)
+    example = failover(trigger, "source: fencing, dest: promoting")
+    # As few runs as in the next test, which would otherwise pass without a late result.
+    found = finding(
+        *example, runs=RUNS_WITHOUT_A_BUG if trigger == "check_done" else None, seconds=0
+    )
     assert "requested while serving, ends fencing" in found
     assert f"({trigger}, failover.yaml:1" in found
 
 
 def test_a_transition_can_opt_in_to_late_command_results(failover, finding):
     entry = "source: fencing, dest: promoting, late: true"
-    assert finding(*failover("check_done", entry), seconds=0, faults=0) == ""
+    assert (
+        finding(*failover("check_done", entry), runs=RUNS_WITHOUT_A_BUG, seconds=0, faults=0) == ""
+    )
 
 
 def test_hypothesis_failure_report_includes_the_steps_after_fault_injection_ended(canary, defaults):
@@ -146,7 +155,9 @@ def test_every_test_tool_reports_a_controller_that_exits_before_its_work_is_done
     def leave(context):
         return context.emit(Exit(status=0))
 
-    assert finding(bell.controller.variant(rest=leave), bell.start, Patient) == ""
+    assert (
+        finding(bell.controller.variant(rest=leave), bell.start, Patient, RUNS_WITHOUT_A_BUG) == ""
+    )
     assert "ringing" in finding(bell.controller.variant(ring=leave), bell.start, Patient)
 
 
