@@ -147,8 +147,13 @@ def _inject_faults(world: World) -> None:
         if kind.opens:
             world.inject(kind(pick=world.seed, seconds=world.options.fault_seconds))
     if not world.options.early:
-        world.clock.run_while(lambda: not healthy(world), STARTUP_TIMEOUT_SECONDS)
+        wait_for_startup(world)
     inject_random_faults(world, world.options, registered())
+
+
+def wait_for_startup(world: World) -> None:
+    """Run a new world until its cluster is healthy, or until STARTUP_TIMEOUT_SECONDS."""
+    world.clock.run_while(lambda: not healthy(world), STARTUP_TIMEOUT_SECONDS)
 
 
 def healthy(world: World) -> bool:

@@ -215,6 +215,21 @@ def draw(
     return _with_disasters(options, disasters) if disasters else options
 
 
+def allows(options: Options, group: str) -> bool:
+    """Return whether a world has the feature without which `draw` omits this group of faults.
+
+    These faults can happen in any world, but the oracles expect that feature to handle them.
+    """
+    if group == "damage":
+        return options.scheduler_config().compare_interval > 0
+    if group == "gray":
+        return options.settings().probe_jitter > 0
+    if group == "change_log":
+        config = options.scheduler_config()
+        return bool(config.backup_url and config.change_log_interval)
+    return True
+
+
 def _draw_disasters(seed: int, fault_names: list[str], allowed: Collection[str]) -> list[str]:
     """Draw up to three severe faults, such as a lost majority or record.  Most seeds get none."""
     random = Random(f"disasters {seed}")  # noqa: S311 (nothing secret)

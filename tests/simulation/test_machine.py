@@ -1,99 +1,154 @@
-"""Any faults in any order, chosen and shrunk by hypothesis, on the same world as the schedules.
+"""The cluster recovers from faults that hypothesis chooses, and a failure shrinks to a few steps.
 
-A failure prints a short program: it can be pasted into a file and run.
-`pytest --hypothesis-profile=explore tests/simulation/test_machine.py` looks much longer.
+`--hypothesis-show-statistics` shows how many examples reached each recovery.
+`HYPOTHESIS_PROFILE=fresh` draws new examples, and `explore` draws longer ones for a night.
 """
 
-from __future__ import annotations
+from typing import ClassVar
 
-from hypothesis import settings
-from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
+import pytest
+from hypothesis import Phase, settings
+from hypothesis.stateful import invariant, run_state_machine_as_test
 
-from etcdmesos.simulation.faults import Fault, registered
-from etcdmesos.simulation.options import Options
-from etcdmesos.simulation.schedule import settle
-from etcdmesos.simulation.world import World
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.simulation import faults, planted, schedule, swarm
+from etcdmesos.simulation.judging import ImpossibleWorld, Violation
+from etcdmesos.simulation.machine import ClusterMachine
 
-
-def faults() -> st.SearchStrategy[Fault]:
-    """Return a strategy for any fault.  It shrinks towards the first target and a short time."""
-    kinds = st.sampled_from(list(registered().values()))
-    return st.builds(
-        lambda kind, pick, seconds: kind(pick=pick, seconds=seconds),
-        kinds,
-        st.integers(0, 1 << 12),
-        st.sampled_from([1.0, 5.0, 30.0, 120.0]),
-    )
+RECOVERIES = ("replacement", "failover", "reseed", "restore", "rebuild")
+# Each example is a whole world, and each step is a fault.  By default, there are 60 with 4 faults.
+EXAMPLES = min(settings().max_examples, 4000)
+FAULTS = settings().stateful_step_count // 10
+pytestmark = pytest.mark.timeout(15 * EXAMPLES)
 
 
-class AnyFaults(RuleBasedStateMachine):
-    """A world that hypothesis drives.  Oracles raise as soon as an invariant is broken."""
-
-    world: World
-    settle_after = 3
-    """The world may settle only after more than this many faults.
-
-    Settling can take long, so it is repeated only after a new fault.
-    """
-
-    @initialize(
-        seed=st.integers(0, 1 << 16),
-        size=st.sampled_from([1, 3, 3, 5]),
-        spare=st.integers(0, 2),
-        single=st.booleans(),
-        elected=st.booleans(),
-        version=st.sampled_from(["3.4.23", "3.5.30"]),
-        ahead=st.sampled_from([0.0, 1.0, 5.0]),
-    )
-    def begin(
-        self,
-        seed: int,
-        size: int,
-        spare: int,
-        single: bool,
-        elected: bool,
-        version: str,
-        ahead: float,
-    ) -> None:
-        """Start a new cluster, and run it for `ahead` seconds."""
-        self.world = World(
-            Options(
-                seed=seed,
-                cluster_size=size,
-                agents=size + spare,
-                single_instance=single,
-                elected=elected,
-                etcd_version=version,
-            )
-        )
-        self.world.start()
-        self.world.run(ahead)
-
-    @rule(fault=faults())
-    def break_something(self, fault: Fault) -> None:
-        """Inject the fault, if it is possible now."""
-        self.world.inject(fault)
-
-    @rule(seconds=st.sampled_from([0.01, 0.3, 2.0, 10.0]))
-    def wait(self, seconds: float) -> None:
-        """Advance the virtual time."""
-        self.world.run(seconds)
-
-    @precondition(lambda self: sum(self.world.faults_injected.values()) > self.settle_after)
-    @rule()
-    def settle(self) -> None:
-        """Heal all faults, and check the final state."""
-        settle(self.world)
-        self.settle_after = sum(self.world.faults_injected.values())
-
-    @invariant()
-    def it_is_possible(self) -> None:
-        """Check that the simulation is in a state that could exist in reality."""
-        if hasattr(self, "world"):
-            self.world.check()
+def search(machine, examples, **changes):
+    limits = settings(max_examples=examples, stateful_step_count=1 + FAULTS, **changes)
+    run_state_machine_as_test(machine, settings=limits)
 
 
-TestAnyFaults = AnyFaults.TestCase
-# Each example is a whole world.
-TestAnyFaults.settings = settings(max_examples=settings().max_examples // 2)
+def test_the_cluster_recovers_from_any_faults():
+    search(ClusterMachine, EXAMPLES // 3)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("recovery", RECOVERIES)
+def test_the_examples_reach_each_recovery(recovery):
+    """hypothesis always tries the simplest example, which reaches the recovery that it aims at."""
+    reached = []
+
+    class Aimed(ClusterMachine):
+        recoveries = (recovery,)
+
+        def check_recovery(self):
+            super().check_recovery()
+            reached.extend(self.reached)
+
+    Aimed.__name__ = "ClusterMachine"  # the printed steps need no subclass
+    search(Aimed, EXAMPLES // len(RECOVERIES))
+    assert recovery in reached
+
+
+@pytest.mark.parametrize(
+    ("options", "fault", "expected"),
+    [
+        ({}, "EtcdKilled", set()),
+        ({}, "ClusterResized", set()),
+        ({}, "ExecutorKilled", {"replacement"}),
+        ({"volume_size": 1024.0}, "ExecutorKilled", set()),
+        ({"elected": True}, "SchedulerKilled", {"failover"}),
+        ({"elected": True}, "StandbyKilled", set()),
+        ({}, "MajorityKilled", {"reseed"}),
+        ({"change_log_interval": 10.0}, "MajorityKilled", {"reseed"}),
+        ({}, "EverybodyEnds", {"restore"}),
+        ({"backup_interval": 0.0}, "EverybodyEnds", set()),
+        ({}, "RecordLost", {"rebuild"}),
+    ],
+)
+@pytest.mark.ci
+def test_only_a_recovery_that_happened_counts(options, fault, expected):
+    state = ClusterMachine()
+    state.start(options)
+    state.cause_recovery((fault, 0, 1.0), saves=None)
+    state.teardown()
+    assert state.reached == expected
+
+
+@pytest.mark.ci
+def test_the_next_fault_can_hit_a_recovery_in_progress():
+    def phase_after(saves):
+        state = ClusterMachine()
+        state.start({})
+        state.cause_recovery(("MajorityKilled", 0, 1.0), saves)
+        return state.world.scheduler.model.phase
+
+    assert "reseeding" in map(phase_after, range(6, 16, 2))
+
+
+def test_pasted_steps_fail_if_their_fault_is_no_longer_possible():
+    state = ClusterMachine()
+    state.start({"cluster_size": 1})
+    with pytest.raises(ImpossibleWorld, match="MajorityKilled is not possible now"):
+        state.inject(("MajorityKilled", 0, 1.0), wait=1.0)
+
+
+def test_a_failed_invariant_of_a_subclass_is_not_hidden_by_the_final_check():
+    class Mine(ClusterMachine):
+        choices: ClassVar = {"config": [SchedulerConfig(master="mesos:5050", cluster_size=1)]}
+
+        @invariant()
+        def has_three_members(self):
+            assert len(self.world.etcd.processes) == 3, "too few members"
+
+        def check_recovery(self):
+            raise RuntimeError("the example has already failed")
+
+    with pytest.raises(AssertionError, match="too few members"):
+        search(Mine, 1, phases=[Phase.generate])
+
+
+def test_the_machine_allows_every_fault_that_a_seed_enables():
+    for options in map(swarm.draw, range(50)):
+        for name in options.faults:
+            assert swarm.allows(options, faults.registered()[name].group), (options.seed, name)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "recovery"),
+    [
+        ("reseeds_unasked", "reseed"),
+        ("does_not_raise_revisions", "restore"),
+        ("never_revives", "replacement"),  # only the final check finds this one
+    ],
+)
+def test_a_planted_bug_shrinks_to_steps_that_can_be_pasted(name, recovery):
+    bug = planted.registered()[name]
+    drawn = ("auto_reseed", "elected", "volume_size")  # each further option prolongs shrinking
+
+    class Buggy(ClusterMachine):
+        cores = bug.cores()
+        recoveries = (recovery,)
+        choices: ClassVar = {
+            option: values if option in drawn else values[:1]
+            for option, values in ClusterMachine.choices.items()
+        }
+
+        def check_recovery(self):
+            schedule.settle(self.world, within=200.0)  # a stuck cluster uses all of this time
+
+    with pytest.raises(Violation) as found:
+        search(Buggy, 200, phases=[Phase.generate, Phase.shrink], derandomize=True, database=None)
+    steps = [note for note in found.value.__notes__ if note.startswith("state")]
+    program = "\n".join(steps)
+    print(program)
+    _create, _start, *fault_steps, _teardown = steps
+    assert 1 <= len(fault_steps) <= 2
+
+    with pytest.raises(Violation) as replayed:
+        exec(program, {"Buggy": Buggy})  # noqa: S102
+    assert str(replayed.value) == str(found.value)
+    assert replayed.value.oracle in bug.oracles
+    assert ("teardown" in [entry.name for entry in replayed.traceback]) == (name == "never_revives")
+    Buggy.cores = None
+    exec(program, {"Buggy": Buggy})  # noqa: S102

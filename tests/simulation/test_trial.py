@@ -25,9 +25,9 @@ def example(tmp_path, monkeypatch):
     del sys.modules["failover"]
 
 
-def test_the_five_tests_of_the_documented_example_pass(example):
+def test_the_tests_of_the_documented_example_pass(example):
     tests = [test for name, test in example.items() if name.startswith("test_")]
-    assert len(tests) == 5
+    assert len(tests) == 7
     for test in tests:
         test()
 
