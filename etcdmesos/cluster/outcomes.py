@@ -142,7 +142,22 @@ def _handle_launch_result(context: Context, command: c.Command) -> Context:
     context = _decline_later(context, command.offer_ids)
     if isinstance(context.event, e.CommandUnknown):
         return _reconcile_launched_tasks(context, command)
+    if not context.model.may_change_record:
+        context = _cancel_restart_backoff(context, command)
     return _mark_tasks_dropped(context, command)
+
+
+def _cancel_restart_backoff(context: Context, command: c.Launch) -> Context:
+    """Do not count a restart against its member if the record could not be saved for it.
+
+    The backoff could otherwise outlast the time for which a reseed waits for that member.
+    """
+    restarts = dict(context.model.restarts)
+    for task in command.tasks:
+        member = context.model.record.member_of_task(task.id)
+        if member is not None and (restart := restarts.get(member.name)) is not None:
+            restarts[member.name] = evolve(restart, tries=restart.tries - 1, retry_at=context.now)
+    return context.update(restarts=restarts)
 
 
 def _reconcile_launched_tasks(context: Context, command: c.Launch) -> Context:
