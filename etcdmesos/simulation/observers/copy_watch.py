@@ -193,17 +193,20 @@ class CopyWatch:
         """
         newer = self._clusters[self._announced_index + 1 :]
         ready = [p for p in self._world.etcd.processes if p.ready and p.cluster_id in newer]
-        if not ready:
+        # The first member of a new cluster may die between the save and the next step.
+        saved = [cluster for cluster in newer if hex_id(cluster) == fact.before.record.cluster_id]
+        if not ready and not saved:
             return
         # Use the model from before the step, because clients see only what has been saved.
         urls = {m["clientURL"] for m in report.members(fact.before, fact.now) if m["serving"]}
-        for process in ready:
-            position = self._clusters.index(process.cluster_id)
-            if process.options.client_url in urls and position > self._announced_index:
+        if not urls:
+            return
+        for cluster in [p.cluster_id for p in ready if p.options.client_url in urls] or saved:
+            position = self._clusters.index(cluster)
+            if position > self._announced_index:
                 self._announced_index = position
-                cluster = hex_id(process.cluster_id)
                 now = self._world.clock.now
-                self._world.see(f.ClusterAnnounced(cluster=cluster, now=now))
+                self._world.see(f.ClusterAnnounced(cluster=hex_id(cluster), now=now))
 
     def on_command_sent(self, command: Command) -> None:
         """Note the commands that start a new cluster, let a stopped etcd run, or launch tasks."""
