@@ -7,7 +7,7 @@
 from typing import ClassVar
 
 import pytest
-from hypothesis import Phase, settings
+from hypothesis import Phase, seed, settings
 from hypothesis.stateful import invariant, run_state_machine_as_test
 
 from etcdmesos.config.scheduler import SchedulerConfig
@@ -27,25 +27,29 @@ def search(machine, examples, **changes):
     run_state_machine_as_test(machine, settings=limits)
 
 
-def test_the_cluster_recovers_from_any_faults():
-    search(ClusterMachine, EXAMPLES // 3)
-
-
-@pytest.mark.ci
 @pytest.mark.parametrize("recovery", RECOVERIES)
-def test_the_examples_reach_each_recovery(recovery):
-    """hypothesis always tries the simplest example, which reaches the recovery that it aims at."""
-    reached = []
+@pytest.mark.parametrize(
+    ("others", "examples"),
+    [
+        pytest.param(RECOVERIES, EXAMPLES // 3, id="mixed"),
+        pytest.param((), EXAMPLES, id="focused", marks=pytest.mark.ci),
+    ],
+)
+def test_the_cluster_recovers_and_the_examples_reach_each_recovery(recovery, others, examples):
+    """hypothesis always tries the simplest example, which causes the first of `recoveries`."""
+    reached = set()
 
     class Aimed(ClusterMachine):
-        recoveries = (recovery,)
+        recoveries = (recovery, *others)
 
         def check_recovery(self):
             super().check_recovery()
-            reached.extend(self.reached)
+            reached.update(self.reached)
 
     Aimed.__name__ = "ClusterMachine"  # the printed steps need no subclass
-    search(Aimed, EXAMPLES // len(RECOVERIES))
+    if settings().derandomize:
+        seed(str(Aimed.recoveries))(Aimed)  # otherwise all cases would draw the same options
+    search(Aimed, examples // len(RECOVERIES))
     assert recovery in reached
 
 
@@ -63,6 +67,7 @@ def test_the_examples_reach_each_recovery(recovery):
         ({}, "EverybodyEnds", {"restore"}),
         ({"backup_interval": 0.0}, "EverybodyEnds", set()),
         ({}, "RecordLost", {"rebuild"}),
+        ({"backup_interval": 0.0}, "RecordLostInPowerCut", set()),
     ],
 )
 @pytest.mark.ci

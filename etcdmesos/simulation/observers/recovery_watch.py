@@ -17,7 +17,7 @@ class RecoveryWatch:
     failover     another scheduler process has taken over the record of a cluster that has served
     reseed       a new cluster on a surviving member has acknowledged a write
     restore      a new cluster from a backup has acknowledged a write
-    rebuild      ZooKeeper has stored a rebuilt record
+    rebuild      ZooKeeper has stored a rebuilt record that describes the cluster
     """
 
     def __init__(self, ledger: Ledger) -> None:
@@ -49,7 +49,8 @@ class RecoveryWatch:
 
     def _see_save(self, save: f.Stored) -> None:
         last, self._last_save = self._last_save, save
-        if 0 < self._ledger.knowledge_of(save.process).rebuilt_epoch == save.record.epoch:
+        rebuilt = 0 < self._ledger.knowledge_of(save.process).rebuilt_epoch == save.record.epoch
+        if rebuilt and save.record.served:
             self.reached.add("rebuild")
         elif last is not None and last.record.served and last.process != save.process:
             self.reached.add("failover")
