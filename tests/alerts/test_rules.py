@@ -19,6 +19,7 @@ RULES = rules()
 SEVERAL_ACTIVE = "EtcdSeveralSchedulersActive"
 
 
+@pytest.mark.ci
 def test_prometheus_accepts_the_rules():
     promtool("check", "rules", "--lint-fatal", str(RULE_FILE))
 
@@ -85,11 +86,13 @@ def test_no_alert_rule_filters_the_role_metric_by_label():
     assert not [rule["alert"] for rule in RULES if "etcd_mesos_role{" in rule["expr"]]
 
 
+@pytest.mark.ci
 def test_the_alert_scenarios_cover_every_health_state_and_cluster_phase():
     assert {case.verdict for case in CASES.values()} == {state.value for state in State}
     assert {case.phase for case in CASES.values()} == set(PHASES)
 
 
+@pytest.mark.ci
 def test_every_alert_rule_fires_in_at_least_one_test_scenario():
     tested = {("ticket", SEVERAL_ACTIVE)}
     for case in (*CASES.values(), *PROXY_CASES.values(), *RESTART_CASES.values()):
@@ -99,6 +102,7 @@ def test_every_alert_rule_fires_in_at_least_one_test_scenario():
 
 
 @pytest.mark.parametrize("name", ["majority_lost", "zookeeper_down", "all_schedulers_down"])
+@pytest.mark.ci
 def test_alerts_of_two_clusters_are_independent(name):
     case, healthy = CASES[name], evolve(CASES["active_and_standby"].scrape(), name="etcd-blog")
     assert_alerts(case.scrape(), healthy, pages=case.pages, tickets=case.tickets)

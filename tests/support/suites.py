@@ -48,16 +48,19 @@ SLOW = (
     "chaos/test_driver.py*",
     "adapters/*[[-]3.4.2*",
     "proxy/*[[-]3.4.2*",
-    "simulation/simulated/*3.4.2*",
     "adapters/admin/test_dashboard.py*",
+    "alerts/*",
+    "packaging/test_deb.py*",
     "packaging/test_distributions.py*",
     "packaging/test_rebuild.py*",
     "packaging/test_statemachine.py*",
+    "local_mesos/contract/*",
+    "simulation/simulated/*",
     "simulation/test_planted_bugs.py*",
     "simulation/test_sweep.py*",
     "support/test_test_runs.py*",
 )
-"""Whole clusters, the older etcd, the browser, builds, and tests of the tests."""
+"""Whole clusters, the older etcd, the browser, alerts, builds, and tests of the test tools."""
 
 CLUSTERS_IN_CI = (
     "end_to_end/test_backups.py::test_backups_are_taken_*",
