@@ -16,7 +16,7 @@ from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.seed_candidates import candidate_of
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Leftover, Member
+from etcdmesos.cluster.state.record import Leftover, Member, Role
 from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.cluster.state.restore import RestorePoint
 
@@ -106,7 +106,7 @@ def _corrupt_leftovers(model: Model, members: Iterable[Member], now: float) -> I
 def _new_leftovers(
     model: Model, members: Iterable[Member], shared_revision: int, now: float
 ) -> Iterator[Leftover]:
-    """Return an entry that keeps the data of each former member that has a sandbox or volume.
+    """Return an entry that keeps the data of each former member that may have any.
 
     The old and the new cluster have the same history up to `shared_revision`.  It is 0 if the new
     cluster starts from unrelated data.
@@ -123,5 +123,11 @@ def _new_leftovers(
             until=unix_now + model.settings.keep_for,
         )
         for member in members
-        if member.tasks and (member.sandbox or member.volume)
+        if member.tasks and _may_have_data(model, member)
     )
+
+
+def _may_have_data(model: Model, member: Member) -> bool:
+    # A record that was rolled back may lack the sandbox of a voter that is still running.
+    may_be_voting = member.role is Role.VOTER and not model.has_exited(member)
+    return bool(member.sandbox or member.volume) or may_be_voting
