@@ -51,3 +51,81 @@ def test_the_record_of_an_earlier_framework_does_not_hide_the_running_cluster():
     state.cause_recovery(fault=("RecordLostInPowerCut", 266, 1.0), saves=None)
     state.cause_recovery(fault=("RecordRolledBack", 5, 1.0), saves=None)
     state.teardown()
+
+
+def test_a_reseed_keeps_a_running_voter_whose_sandbox_is_not_in_the_record():
+    state = ClusterMachine()
+    state.start(
+        options={
+            "spare_agents": 0,
+            "etcd_version": "3.4.23",
+            "backup_interval": 60.0,
+            "change_log_interval": 10.0,
+            "auto_reseed": False,
+            "reseed_policy": "proven",
+            "reseed_timeout": 40.0,
+            "proxy": True,
+            "probe_interval": 2.0,
+            "probe_jitter": 0.25,
+            "seed": 97,
+        }
+    )
+    state.inject(fault=("MajorityCutOff", 243, 60.0), wait=2.0)
+    state.inject(fault=("RecordRolledBack", 252, 60.0), wait=0.01)
+    state.inject(fault=("UsersSwitched", 1176, 4.0), wait=0.3)
+    state.inject(fault=("AgentDrained", 478, 60.0), wait=40.0)
+    state.inject(fault=("LaunchFails", 2806, 60.0), wait=0.3)
+    state.teardown()
+    assert any(leftover.backup for leftover in state.world.ledger.saved_record.leftovers)
+
+
+def test_a_seed_that_restarts_before_its_first_entry_still_counts_as_restored():
+    state = ClusterMachine()
+    state.start(
+        options={
+            "spare_agents": 2,
+            "single_instance": False,
+            "elected": True,
+            "change_log_interval": 10.0,
+            "restore_automatic": False,
+            "reseed_policy": "proven",
+            "reseed_timeout": 40.0,
+            "ping_timeout": 15.0,
+            "keeps_sandboxes": True,
+            "volume_size": 1024.0,
+            "etcd_user": True,
+            "compare_interval": 60.0,
+            "seed": 214,
+        }
+    )
+    state.cause_recovery(fault=("OperatorSetsBack", 65535, 60.0), saves=None)
+    state.teardown()
+    assert "restore" in state.reached
+
+
+@pytest.mark.xfail(raises=Violation, reason="the stated time is later than some missing writes")
+def test_a_restore_to_a_time_at_which_the_log_was_catching_up_states_its_real_time():
+    state = ClusterMachine()
+    state.start(
+        options={
+            "spare_agents": 0,
+            "etcd_version": "3.4.23",
+            "elected": True,
+            "backup_interval": 60.0,
+            "change_log_interval": 10.0,
+            "restore_automatic": False,
+            "auto_reseed": False,
+            "ping_timeout": 15.0,
+            "keeps_sandboxes": True,
+            "tls": True,
+            "proxy": True,
+            "probe_jitter": 0.25,
+            "seed": 192,
+        }
+    )
+    state.cause_recovery(fault=("DataDestroyed", 230, 4.0), saves=11)
+    state.cause_recovery(fault=("MajorityKilled", 189, 4.0), saves=23)
+    state.cause_recovery(fault=("MajorityKilled", 10823, 4.0), saves=7)
+    state.cause_recovery(fault=("EverybodyKilled", 18662, 15.0), saves=None)
+    state.cause_recovery(fault=("RecordLost", 405, 4.0), saves=None)
+    state.teardown()

@@ -265,15 +265,17 @@ class CopyWatch:
 
     # What happens to the data
 
-    def on_entry_applied(self, process: EtcdProcess) -> None:
-        """Note when a data directory is first used, and report a new cluster at its first entry."""
+    def on_entry_applied(self, process: EtcdProcess, token: str) -> None:
+        """Note when a data directory is first used, and report a new cluster at its first entry.
+
+        `token` is the one with which the cluster began.  A restarted seed's options have another.
+        """
         if process.directory is not None:
             self._created_at.setdefault(process.directory, self._world.clock.now)
         if process.cluster_id in self._clusters:
             return  # already reported
         if process.options.name == f.NAMESAKE:
             return  # a member of another framework that has the same name as ours
-        token = process.options.token  # etcd's --initial-cluster-token
         if token in self._abandoned_tokens:
             return
         seed_tokens = self._census_by_seed.keys()

@@ -303,7 +303,7 @@ class Observer:
         Such a commit may be a split brain, because a newer cluster has already started.
         """
         token = self._token_of(process)
-        self.copies.on_entry_applied(process)
+        self.copies.on_entry_applied(process, token)
         self.log.on_entry_applied(process, entry)
         if entry.kind is Kind.PUT and (key := entry.data[0]) not in self._committed_writes:
             cluster = hex_id(process.cluster_id)
