@@ -123,11 +123,11 @@ def _new_leftovers(
             until=unix_now + model.settings.keep_for,
         )
         for member in members
-        if member.tasks and _may_have_data(model, member)
+        if member.tasks and _may_have_data(member)
     )
 
 
-def _may_have_data(model: Model, member: Member) -> bool:
+def _may_have_data(member: Member) -> bool:
     # A record that was rolled back may lack the sandbox of a voter that is still running.
-    may_be_voting = member.role is Role.VOTER and not model.has_exited(member)
+    may_be_voting = member.role is Role.VOTER and not member.tasks[-1].ended
     return bool(member.sandbox or member.volume) or may_be_voting

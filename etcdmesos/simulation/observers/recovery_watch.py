@@ -37,7 +37,8 @@ class RecoveryWatch:
             case f.ClusterBegan(seeded=True):
                 # A reseed may also start from a backup, if that is as new as the survivor's data.
                 record = self._ledger.saved_record
-                restores = fact.from_backup and record is not None and record.reseed is None
+                reseed = record.reseed if record is not None else None
+                restores = fact.from_backup and (reseed is None or reseed.cluster_was_serving)
                 self._seeded_clusters[fact.cluster] = "restore" if restores else "reseed"
                 self._voter_removed = False
             case f.WriteAcknowledged() if fact.cluster in self._seeded_clusters:
