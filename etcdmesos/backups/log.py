@@ -374,7 +374,11 @@ class Log:
         empty = (ref for ref in spanning if ref.extent.after == ref.extent.last)
         intact = list(self._read_intact(with_writes))
         for segment in intact:
-            point = max(point, _point_in_segment(segment, at))
+            reached = _point_in_segment(segment, at)
+            # After a gap in time, as in a failover, the first revisions to arrive may be old.
+            may_be_behind = reached.revision == point.revision and point.at < segment.extent.since
+            if not may_be_behind:
+                point = max(point, reached)
         for ref in empty:
             point = max(point, LogPoint(ref.extent.last, at))
         if spanning and not intact and point.at < at:

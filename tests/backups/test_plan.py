@@ -95,6 +95,17 @@ def store():
     return Store()
 
 
+@pytest.mark.parametrize(("resumed_at", "stated"), [(1100, 1100.5), (1130, 1100)])
+def test_a_restore_states_the_start_of_a_pause_in_the_log_until_a_revision_arrives(
+    store, resumed_at, stated
+):
+    """The first revisions that the next scheduler receives may have been written in the pause."""
+    store.run("prod", 1000)
+    store.run("prod", resumed_at, revision=101)
+    plan = store.plan(Moment(time=resumed_at + 0.5))
+    assert (plan.revision, plan.at) == (101, stated)
+
+
 @pytest.mark.parametrize("at", [None, END, Moment(time=1050), Moment(revision=50)])
 def test_a_restore_uses_another_frameworks_backup_only_on_explicit_request(store, at):
     [staging] = store.run("staging", 1010, owner="staging")
