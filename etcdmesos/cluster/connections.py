@@ -11,7 +11,11 @@ from collections.abc import Collection
 from attrs import evolve
 
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
-from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt, new_cluster_blocker
+from etcdmesos.cluster.queries.new_cluster import (
+    is_half_rebuilt,
+    name_conflict_blocker,
+    new_cluster_blocker,
+)
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.commands import (
     DeleteRecord,
@@ -91,6 +95,7 @@ def poll_master_state(context: Context, *, needed: bool = False) -> Context:
         needed
         or context.model.store.rebuilding
         or new_cluster_blocker(context.model)
+        or _may_have_been_replaced(context.model)
         or _agent_list_needed(context.model)
         or any(context.model.has_exited(member) for member in members_without_config)
     )
@@ -120,6 +125,16 @@ def _read_state_with_backoff(
     wait = min(mesos.read_state_wait * 2 or settings.reconcile_first, max_wait)
     updated = evolve(mesos, read_state_at=context.now + wait, read_state_wait=wait)
     return context.update(mesos=updated).ask(command)
+
+
+def _may_have_been_replaced(model: Model) -> bool:
+    """Return whether another framework with this name may run in place of a lost cluster."""
+    if model.phase != "lost":
+        return False
+    if model.mesos.master_state is None:
+        # A restart reads the state first, but none begins while other tasks use the members' ports.
+        return bool(model.restart_shortages)
+    return name_conflict_blocker(model) is not None
 
 
 def _agent_list_needed(model: Model) -> bool:

@@ -1,9 +1,7 @@
 """Steps with which ClusterMachine has found a bug.  Paste the steps of a new failure here."""
 
-import pytest
-
+from etcdmesos.cluster.reason import Code
 from etcdmesos.simulation import schedule
-from etcdmesos.simulation.judging import Violation
 from etcdmesos.simulation.machine import ClusterMachine
 
 
@@ -39,18 +37,19 @@ def test_a_rollback_replaces_the_old_cluster_even_if_its_seed_dies_at_the_last_s
     state.teardown()
 
 
-@pytest.mark.xfail(
-    raises=Violation,
-    strict=True,
-    reason="a scheduler with a record does not look for a later framework of the same name",
-)
 def test_the_record_of_an_earlier_framework_does_not_hide_the_running_cluster():
     state = ClusterMachine()
     state.start(options={"cluster_size": 1, "backup_interval": 0.0})
     state.cause_recovery(fault=("ExecutorKilled", 0, 1.0), saves=None)
     state.cause_recovery(fault=("RecordLostInPowerCut", 266, 1.0), saves=None)
     state.cause_recovery(fault=("RecordRolledBack", 5, 1.0), saves=None)
+    state.check_recovery()
+    assert Code.FRAMEWORK_NAME_TAKEN in state.world.operator.reason_codes()
+
+    state.world.records.restore(None)  # as the manual advises
+    state.world.run(60.0)
     state.teardown()
+    assert schedule.healthy(state.world)
 
 
 def test_a_reseed_keeps_a_running_voter_whose_sandbox_is_not_in_the_record():
@@ -103,7 +102,6 @@ def test_a_seed_that_restarts_before_its_first_entry_still_counts_as_restored():
     assert "restore" in state.reached
 
 
-@pytest.mark.xfail(raises=Violation, reason="the stated time is later than some missing writes")
 def test_a_restore_to_a_time_at_which_the_log_was_catching_up_states_its_real_time():
     state = ClusterMachine()
     state.start(

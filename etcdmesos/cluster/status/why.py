@@ -29,6 +29,7 @@ from etcdmesos.cluster.queries.members import (
     seconds_silent,
     statuses,
 )
+from etcdmesos.cluster.queries.new_cluster import name_conflict_blocker
 from etcdmesos.cluster.queries.own_data import restart_blocker
 from etcdmesos.cluster.queries.quorum import has_quorum, learner, voters
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
@@ -404,6 +405,9 @@ def _closed_reasons(model: Model, now: float) -> Iterator[Reason]:
 
 def _lost_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield why a cluster whose members are all dead is not back yet, and what data is left."""
+    # The record may be from before another framework took this cluster's place.
+    if (name_conflict := name_conflict_blocker(model)) is not None:
+        yield name_conflict
     if (cannot_restart := restart_blocker(model, now)) is not None:
         yield cannot_restart
     else:
