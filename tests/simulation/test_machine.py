@@ -35,6 +35,7 @@ def search(machine, examples, **changes):
         pytest.param((), EXAMPLES, id="focused", marks=pytest.mark.ci),
     ],
 )
+@pytest.mark.hypothesis  # `make test-slow` repeats it with new examples
 def test_the_cluster_recovers_and_the_examples_reach_each_recovery(recovery, others, examples):
     """hypothesis always tries the simplest example, which causes the first of `recoveries`."""
     reached = set()
