@@ -29,6 +29,7 @@ from etcdmesos.simulation.engine.virtual_world import FaultPlan
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.judging import ImpossibleWorld
 from etcdmesos.simulation.simulated.etcd import EtcdClient
+from etcdmesos.simulation.simulated.etcd.bulk_data import LINK_BYTES_PER_SECOND
 from etcdmesos.simulation.simulated.mesos.options import AgentSpec, zone_name
 from etcdmesos.simulation.simulated.scheduler.configuration import (
     MASTER,
@@ -41,7 +42,9 @@ from etcdmesos.statemachine.step import Event, Step
 __all__ = ["Cores", "Options", "real_cores"]
 
 _SETTING = {"replaced_by": "config"}
-_POSITIVE = ("probe_interval", "ping_timeout", "write_pause", "fault_pause", "fault_seconds")
+_POSITIVE = (
+    "probe_interval", "ping_timeout", "write_pause", "fault_pause", "fault_seconds", "link_rate",
+)  # fmt: skip
 
 
 @frozen
@@ -107,6 +110,12 @@ class Options(FaultPlan):
     """Whether faults begin before the cluster has been healthy."""
     write_pause: float = 2.0
     """The average time between two writes of the client."""
+    database_keys: int = 0
+    """The number of keys besides the clients' writes.  Hashing blocks a member 1 s per million."""
+    database_bytes: int = 0
+    """The size of the database without the clients' writes."""
+    link_rate: float = LINK_BYTES_PER_SECOND
+    """The bytes per second at which snapshots and backups are transferred."""
     static_clients: bool = False
     """Whether the client writes to the addresses that it knows while no member is announced."""
     operator: bool = True

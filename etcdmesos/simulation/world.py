@@ -26,6 +26,7 @@ from etcdmesos.simulation.options import Cores, Options, real_cores
 from etcdmesos.simulation.oracles import Ledger, registered
 from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT, Storage
 from etcdmesos.simulation.simulated.etcd import EtcdWorld
+from etcdmesos.simulation.simulated.etcd.bulk_data import BulkData
 from etcdmesos.simulation.simulated.executor.host import ExecutorHosts
 from etcdmesos.simulation.simulated.external_members import ExternalMembers
 from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo, MesosOptions
@@ -81,6 +82,9 @@ class World(VirtualWorld):
         self.listeners: list[Callable[[Fact], None]] = []
         """The hooks that receive each fact after the oracles have accepted it."""
         self.etcd = EtcdWorld(self.clock, self.network, self.hosts, self.random)
+        self.etcd.bulk_data = BulkData(
+            keys=options.database_keys, size=options.database_bytes, link_rate=options.link_rate
+        )
         self.operator = Operator(self)
         self.observer = Observer(self)
         self.storage = self._backup_storage()

@@ -93,6 +93,7 @@ class UploadPort:
     ) -> None:
         self._storage = storage
         self._etcds = hosts.etcd.processes
+        self._bulk_data = hosts.etcd.bulk_data
         self._host = container.host
         self._sandbox = container.sandbox
         self._post = post
@@ -169,6 +170,7 @@ class UploadPort:
             UploadedSnapshot(snapshot=snapshot, learner=learner, taken_at=self._storage.clock.now)
         )
         upload.remaining_seconds = self._storage.random.uniform(*_TRANSFER_SECONDS)
+        upload.remaining_seconds += self._bulk_data.transfer_seconds
         self._advance(upload)
 
     def _advance(self, upload: _Upload) -> None:
@@ -245,13 +247,17 @@ class UploadPort:
 
 
 def download(
-    command: FetchSnapshot, storage: Storage, endpoint: str, raise_if_cancelled: Callable[[], None]
+    command: FetchSnapshot,
+    storage: Storage,
+    endpoint: str,
+    raise_if_cancelled: Callable[[], None],
+    extra_seconds: float,
 ) -> Generator[float, None, Snapshot]:
     """Download a snapshot.  Yield the seconds that each step takes, and return the snapshot.
 
-    Raises OfflineFailure.
+    A large database takes `extra_seconds` longer.  Raises OfflineFailure.
     """
-    published = yield from _transfer(command, storage, endpoint, raise_if_cancelled)
+    published = yield from _transfer(command, storage, endpoint, raise_if_cancelled, extra_seconds)
     return _verified_snapshot(command, storage, published)
 
 
@@ -275,6 +281,7 @@ def _transfer(
     storage: Storage,
     endpoint: str,
     raise_if_cancelled: Callable[[], None],
+    extra_seconds: float = 0.0,
 ) -> Generator[float, None, PublishedDownload]:
     """Simulate a download from a scheduler's temporary URL, and return what the URL serves.
 
@@ -282,7 +289,7 @@ def _transfer(
     """
     deadline = storage.clock.now + command.seconds
     idle = 0.0
-    remaining = storage.random.uniform(*_TRANSFER_SECONDS)
+    remaining = extra_seconds + storage.random.uniform(*_TRANSFER_SECONDS)
     started = False
     while True:
         yield _STEP_SECONDS

@@ -38,6 +38,8 @@ class Progress:
     """Whether the last append is still unanswered."""
     sent_commit: int = 0
     """The commit index last sent in this epoch."""
+    snapshot_epoch: int | None = None
+    """The link epoch in which the transfer of a large snapshot began, until it ends."""
 
 
 class Leadership:
@@ -100,19 +102,35 @@ class Leadership:
         epoch = self._runtime.link_epoch(peer)  # grows each time the peer reconnects
         if not epoch:
             return  # the link is down
+        if self.is_sending_snapshot(peer):
+            return
         progress.epoch = epoch
         progress.awaiting_reply = True
         progress.sent_commit = 0
         previous = progress.next - 1
         previous_term = log.term_at(previous)
-        if previous_term is None:
-            seconds = self._runtime.random.uniform(*_SNAPSHOT_SECONDS)
+        transfer_seconds = self._runtime.snapshot_transfer_seconds()
+        # The log of a large database never goes back to its first entry.
+        if previous_term is None or (transfer_seconds and not previous):
+            if transfer_seconds:
+                progress.snapshot_epoch = epoch
+                self._send_heartbeat(peer)
+            seconds = transfer_seconds + self._runtime.random.uniform(*_SNAPSHOT_SECONDS)
             self._runtime.call_after(seconds, self._send_snapshot, peer, progress, epoch)
             return
         entries = log.entries_after(previous, _MAX_ENTRIES_PER_APPEND)
         self._runtime.send(
             peer, type(raft).on_append, raft.term, previous, previous_term, entries, raft.commit
         )
+
+    def is_sending_snapshot(self, peer: int) -> bool:
+        """Return whether a large snapshot is on its way to `peer`.  A broken link aborts it."""
+        progress = self.progress.get(peer)
+        return progress is not None and progress.snapshot_epoch == self._runtime.link_epoch(peer)
+
+    def _send_heartbeat(self, peer: int) -> None:
+        """Make a peer follow this leader while it waits for a snapshot."""
+        self._runtime.send(peer, type(self._raft).on_commit, self._raft.term, 0)
 
     def _send_snapshot(self, peer: int, progress: Progress, epoch: int) -> None:
         """Send a peer the whole applied state, unless its link or the leadership has changed.
@@ -122,6 +140,7 @@ class Leadership:
         """
         raft, state = self._raft, self._raft.state
         if not self._ended and progress.epoch == epoch and self.progress.get(peer) is progress:
+            progress.snapshot_epoch = None
             arguments = raft.term, state.applied, state.applied_term, state.copy()
             self._runtime.send(peer, type(raft).on_snapshot, *arguments)
 
@@ -250,7 +269,9 @@ class Leadership:
             peer = runtime.peer(peer_id)
             follows = peer is not None and peer.leader == raft.id and peer.term == raft.term
             reconnected = epoch != progress.epoch
-            if reconnected or (not follows and not progress.awaiting_reply):
+            if not follows and self.is_sending_snapshot(peer_id):
+                self._send_heartbeat(peer_id)
+            elif reconnected or (not follows and not progress.awaiting_reply):
                 self._send_append(peer_id, progress)
         self._update_quorum_timer()
 

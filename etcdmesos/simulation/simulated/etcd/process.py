@@ -114,6 +114,14 @@ class EtcdProcess:
     def cluster_id(self) -> int:
         return self.directory.cluster_id if self.directory is not None else 0
 
+    @property
+    def receiving_snapshot(self) -> bool:
+        """Return whether the leader is sending its database to this member."""
+        leader = self.peer(self.raft.leader) if self.serving_peers else None
+        if leader is None or leader.leadership is None:
+            return False
+        return leader.leadership.is_sending_snapshot(self.member_id)
+
     def local_members(self) -> tuple[Member, ...]:
         """Return the member list that the peer port serves, without quorum and perhaps stale."""
         return (
@@ -335,6 +343,10 @@ class EtcdProcess:
         """Return a number that grows each time the peer reconnects, or 0 if its link is down."""
         link = self.links.link(peer_id)
         return link.epoch if link is not None else 0
+
+    def snapshot_transfer_seconds(self) -> float:
+        """Return how long it takes to send a snapshot to a peer, or 0 for a small database."""
+        return self.world.bulk_data.transfer_seconds
 
     def save(self, callback: Callable[[], None]) -> None:
         """Save the log and hard state, then call `callback`.  Exit if the disk is full."""

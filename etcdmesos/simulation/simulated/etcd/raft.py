@@ -21,7 +21,7 @@ from typing import Any
 from etcdmesos.simulation.engine.clock import Timer
 from etcdmesos.simulation.simulated.etcd.data_directory import HardState
 from etcdmesos.simulation.simulated.etcd.leadership import Leadership
-from etcdmesos.simulation.simulated.etcd.log import Entry, Kind, RaftLog
+from etcdmesos.simulation.simulated.etcd.log import CONFIGURATION_KINDS, Entry, Kind, RaftLog
 from etcdmesos.simulation.simulated.etcd.members import quorum
 from etcdmesos.simulation.simulated.etcd.runtime import RaftRuntime, Role, Timing
 from etcdmesos.simulation.simulated.etcd.state import State
@@ -61,6 +61,8 @@ class Raft:
         """
         self.leadership: Leadership | None = None
         self.election_timer: Timer | None = None
+        self.database_locked = False
+        """Whether committed entries must wait to be applied.  Votes and appends continue."""
         self._votes: dict[int, bool] = {}
         self._no_heartbeats_since: float | None = None
         self._first_election_timeout: float | None = None
@@ -139,6 +141,9 @@ class Raft:
         """Start an election.  `transfer` marks a leadership transfer, which skips the pre-vote."""
         if self.role is Role.LEADER or self.id not in self.state.voters:
             return
+        unapplied = map(self.log.entry, range(self.state.applied + 1, self.commit + 1))
+        if any(entry.kind in CONFIGURATION_KINDS for entry in unapplied):
+            return  # its list of voters is out of date
         if self.pre_vote and not transfer:
             self._become_pre_candidate()
         else:
@@ -358,6 +363,12 @@ class Raft:
             )
             return
         self.commit = commit
+        self.apply_committed()
+
+    def apply_committed(self) -> None:
+        """Apply all committed entries, unless the database is locked."""
+        if self.database_locked:
+            return
         state, log = self.state, self.log
         while state.applied < self.commit and self.state is state:
             index = state.applied + 1

@@ -70,6 +70,10 @@ class RaftRuntime(Protocol):
         """
         ...
 
+    def snapshot_transfer_seconds(self) -> float:
+        """Return how long it takes to send a snapshot to a peer, or 0 for a small database."""
+        ...
+
     def save(self, callback: Callable[[], None]) -> None:
         """Save the current log and hard state to disk, then call `callback`."""
         ...

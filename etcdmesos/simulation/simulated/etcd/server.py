@@ -7,6 +7,7 @@ then, if their clients still wait.  Membership changes are in `members.Reconfigu
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from attrs import evolve
@@ -34,6 +35,8 @@ _SNAPSHOT_BYTES_PER_SECOND = 200e6
 _HTTP_PAGE_CALLS = ("told_health", "told_list", "healthy")
 _PEER_URL_CALLS = ("told_health", "told_list")
 """The calls that use the peer URL, at least in part."""
+_CALLS_WITHOUT_DATABASE = ("status", "told_health", "told_list", "move_leader")
+"""The calls that are handled while the database is locked.  Status then waits for it briefly."""
 _OPEN_CALLS_IN_OLD_VERSIONS = ("status", "progress", "list_members")
 
 
@@ -86,6 +89,9 @@ class Server:
         self._leader = 0
         self._committing = False
         """The database waits for a slow disk, which blocks Status."""
+        self.locked_until = 0.0
+        """The time at which the last lock on the database ends."""
+        self._after_unlock: list[Callable[[], None]] = []
         self._peer_port = _PeerPort()
         self._handlers: dict[str, Callable[..., None]] = {
             "status": self._status,
@@ -148,9 +154,33 @@ class Server:
         if lacks_login and not self._allowed_without_login(request):
             self._deny_access(request, exchange)
             return
-        if exchange.deadline - self._process.clock.now > REQUEST_SECONDS:
+        client_waits_longer = exchange.deadline - self._process.clock.now > REQUEST_SECONDS
+        if client_waits_longer and request.call != "hash":
             self._process.call_after(REQUEST_SECONDS, self.answer, exchange, members.TIMED_OUT)
-        self._handlers[request.call](exchange, *request.arguments)
+        handle = partial(self._handlers[request.call], exchange, *request.arguments)
+        if self._process.raft.database_locked and request.call not in _CALLS_WITHOUT_DATABASE:
+            self._after_unlock.append(handle)
+        else:
+            handle()
+
+    def lock_database(self, seconds: float, done: Callable[[], None]) -> None:
+        """Apply no entry and answer no read for `seconds`, then call `done`."""
+        if not seconds:
+            done()
+            return
+        self._process.raft.database_locked = True
+        self.locked_until = self._process.clock.now + seconds
+        self._after_unlock.insert(0, done)
+        self._process.world.report_event(self._process, f"locks its database for {seconds:g} s")
+        self._process.call_after(seconds, self._unlock_database)
+
+    def _unlock_database(self) -> None:
+        """Catch up, and serve the waiting requests until one locks the database again."""
+        raft = self._process.raft
+        raft.database_locked = False
+        raft.apply_committed()
+        while self._after_unlock and not raft.database_locked:
+            self._after_unlock.pop(0)()
 
     def _learner_serves(self, request: Request) -> bool:
         """Return whether a learner serves `request`.
@@ -309,8 +339,10 @@ class Server:
     # Calls
 
     def _status(self, exchange: Exchange) -> None:
-        """Handle Status.  It is delayed while a slow disk blocks the database's commit."""
-        if self._committing:
+        """Handle Status.  It is delayed while a slow disk or a lock blocks the database."""
+        if self._process.raft.database_locked:
+            self._after_unlock.append(partial(self._status, exchange))
+        if self._database_blocked:
             self._process.call_after(_STATUS_SECONDS, self._late_status, exchange)
         else:
             self.answer(exchange, self._health())
@@ -318,10 +350,18 @@ class Server:
     def _late_status(self, exchange: Exchange) -> None:
         """Answer a Status call that the database delayed, and report whether it still blocks."""
         health = self._health()
-        if self._committing:  # the database is still blocked, in a commit to a slow disk
+        if self._database_blocked:
             # The real client then falls back to etcd's metrics, which have no alarms or errors.
             health = evolve(health, alarms=(), errors=(), database_blocked=True)
         self.answer(exchange, health)
+
+    @property
+    def _database_blocked(self) -> bool:
+        return self._committing or self._process.raft.database_locked
+
+    @property
+    def _db_size(self) -> int:
+        return self._process.raft.state.db_size + self._process.world.bulk_data.size
 
     @property
     def process(self) -> EtcdProcess:
@@ -345,8 +385,8 @@ class Server:
             commit_index=raft.commit,
             applied_index=state.applied,
             revision=state.revision,
-            db_size=state.db_size,
-            db_size_in_use=state.db_size,
+            db_size=self._db_size,
+            db_size_in_use=self._db_size,
             learner=process.member_id in state.learners,
             alarms=tuple(alarms),
             errors=() if raft.leader else ("etcdserver: no leader",),
@@ -359,8 +399,7 @@ class Server:
 
     def _put(self, exchange: Exchange, key: str, size: int) -> None:
         """Handle Put.  A write that exceeds the quota fails and raises the NOSPACE alarm."""
-        state = self._process.raft.state
-        if state.db_size + size > self._process.options.quota_bytes:
+        if self._db_size + size > self._process.options.quota_bytes:
             alarm = ("activate", self._process.member_id, NOSPACE)
             self.propose_and_answer(exchange, Kind.ALARM, alarm, lambda _: members.NO_SPACE)
         else:
@@ -405,14 +444,15 @@ class Server:
         process.call_after(seconds, self.answer, exchange, snapshot)
 
     def _hash(self, exchange: Exchange, revision: int) -> None:
-        """Handle HashKV up to `revision` (0 for the newest)."""
+        """Handle HashKV up to `revision` (0 for the newest).  It locks the database."""
         state = self._process.raft.state
         revision = revision or state.revision
         if revision > state.revision:
             self.answer(exchange, members.FUTURE_REVISION)
             return
         data_hash = DataHash(revision=revision, compact_revision=0, value=state.hash_at(revision))
-        self.answer(exchange, (hex_id(self._process.cluster_id), data_hash))
+        respond = partial(self.answer, exchange, (hex_id(self._process.cluster_id), data_hash))
+        self.lock_database(self._process.world.bulk_data.hash_seconds, respond)
 
     def _move_leader(self, exchange: Exchange, transferee: int) -> None:
         process, raft = self._process, self._process.raft

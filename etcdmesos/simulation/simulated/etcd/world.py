@@ -20,6 +20,7 @@ from etcdmesos.simulation.engine.hosts import Host, Hosts
 from etcdmesos.simulation.engine.network import CallFailure, Network, address_of
 from etcdmesos.simulation.invariants import ImpossibleWorld
 from etcdmesos.simulation.simulated.etcd.boot import Boot
+from etcdmesos.simulation.simulated.etcd.bulk_data import BulkData
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 from etcdmesos.simulation.simulated.etcd.log import Entry
 from etcdmesos.simulation.simulated.etcd.members import CORRUPT as CORRUPT_CLUSTER
@@ -45,6 +46,7 @@ class EtcdWorld:
         self.network = network
         self.hosts = hosts
         self.random = random
+        self.bulk_data = BulkData()
         self.full_disks: set[str] = set()
         """The hosts whose disks have no free block."""
         self.slow_replays: dict[str, float] = {}

@@ -118,6 +118,7 @@ class ReseedPort:
         self._sandbox = container.sandbox
         self._version = Version(hosts.version)
         self._random = hosts.etcd.random
+        self._transfer_seconds = hosts.etcd.bulk_data.transfer_seconds
         self._watcher = hosts.watcher
         self._storage = hosts.storage
         self._post = post
@@ -294,7 +295,11 @@ class ReseedPort:
         yield self._draw_duration(_READ_SECONDS)
         assert self._storage is not None, "this world has no backup target"
         snapshot = yield from download(
-            command, self._storage, self._host.name, self._raise_if_cancelled
+            command,
+            self._storage,
+            self._host.name,
+            self._raise_if_cancelled,
+            self._transfer_seconds,
         )
         written = self.write_snapshot(command.path, snapshot, applied_index=0)  # 0 means unknown
         saved = evolve(written, size=command.size, revision=command.revision)

@@ -21,6 +21,7 @@ from etcdmesos.simulation.simulated.etcd import (
     Version,
     restore,
 )
+from etcdmesos.simulation.simulated.etcd.bulk_data import BulkData
 from etcdmesos.simulation.simulated.etcd.log import Kind
 from etcdmesos.simulation.simulated.etcd.members import hex_id
 from tests.simulation.simulated.etcd.simulated import World
@@ -388,3 +389,37 @@ def test_an_idle_cluster_schedules_no_events() -> None:
     world.run(10.0)
     assert world.clock.next_time() is None
     assert all(p.raft.log.entries[-1].kind is Kind.PUBLISH for p in world.processes.values())
+
+
+def test_hashing_blocks_a_member_for_a_second_per_million_keys() -> None:
+    world = World()
+    world.etcd.bulk_data = BulkData(keys=9_000_000)
+    world.bootstrap(3)
+    leader, (follower, _) = leader_and_followers(world)
+    hashes: list[Any] = []
+    started_at = world.clock.now
+    world.client_with_timeout(20.0).hash_at(url(leader), 0, hashes.append)
+    world.run(0.1)
+    assert world.ask(world.client.put, url(follower), "a") == 2
+    status = world.ask(world.client.status, url(leader))
+    assert status.database_blocked
+    assert status.applied_index < status.commit_index
+    read = world.ask(world.client.get, url(leader), "a", serializable=True)
+    assert isinstance(read, GatewayError)
+    world.until(lambda: hashes)
+    assert round(world.clock.now - started_at) == 9
+    assert world.ask(world.client.get, url(leader), "a") == 2
+
+
+def test_a_new_member_receives_a_large_database_at_the_rate_of_the_link() -> None:
+    world = World()
+    world.etcd.bulk_data = BulkData(size=400_000_000, link_rate=10e6)
+    world.bootstrap(3)
+    world.run(6.0)
+    world.ask(world.client.add_member, url(0), ("http://h3:2380",))
+    learner = world.start(3, range(4), initial_cluster_state="existing")
+    world.run(39.0)
+    assert learner.receiving_snapshot
+    assert not learner.raft.state.applied
+    world.until(lambda: learner.ready, 10.0)
+    assert not learner.receiving_snapshot
