@@ -140,6 +140,8 @@ class Options(FaultPlan):
     """Whether the proxy's `-admin-urls` has the schedulers' first addresses."""
     proxy_firewalled: bool = False
     """Whether the proxy can never reach the admin port, even after the faults have stopped."""
+    heavy_reader: bool = False
+    """Whether the proxy's application makes the member that it uses answer 1 to 3 s late."""
 
     config: SchedulerConfig | None = None
     """The scheduler's configuration, with its real timeouts.  It replaces all arguments below,
@@ -251,6 +253,8 @@ def _check_values(options: Options) -> None:
         # `_SETTING` marks the options that `config` replaces.
         if options.config and argument.metadata == _SETTING and value != argument.default:
             raise BadUsage(f"Options.{name} cannot be used with config: change the config instead")
+    if options.heavy_reader and not options.proxy:
+        raise BadUsage("Options.heavy_reader requires proxy")
     if unknown := sorted(set(options.faults) - set(registered())):
         raise BadUsage(f"Options.faults: {unknown[0]!r} is not one of faults.registered()")
 

@@ -32,6 +32,7 @@ from etcdmesos.simulation.simulated.external_members import ExternalMembers
 from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo, MesosOptions
 from etcdmesos.simulation.simulated.mesos.world import SimulatedMesos
 from etcdmesos.simulation.simulated.operator import Operator, SameNameFramework, Workload
+from etcdmesos.simulation.simulated.proxy.heavy_reader import HeavyReader
 from etcdmesos.simulation.simulated.proxy.host import ProxyHost
 from etcdmesos.simulation.simulated.scheduler.host import SchedulerHost
 from etcdmesos.simulation.simulated.zookeeper.client import Client
@@ -164,6 +165,8 @@ class World(VirtualWorld):
             scheduler.start()
         if self.proxy is not None:
             self.proxy.start()
+            if self.options.heavy_reader:
+                HeavyReader(self, self.proxy)
         if self.options.restore_answered:  # the operator answers a status that asks for a restore
             self.operator.restore_when_asked()
 

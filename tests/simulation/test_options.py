@@ -59,6 +59,7 @@ def test_a_reseed_policy_can_be_given_as_text(policy):
         ({"reseed_timeout": "4m"}, "reseed_timeout must be a finite number"),
         ({"agents": -1}, "agents must not be negative"),
         ({"write_pause": 0}, "write_pause must be more than 0"),
+        ({"heavy_reader": True}, "heavy_reader requires proxy"),
         ({"cluster_size": 8}, "must be 1 to 7"),
         ({"constraints": "zone"}, "must be FIELD:OPERATOR"),
         ({"etcd_version": "latest"}, "not an etcd version"),

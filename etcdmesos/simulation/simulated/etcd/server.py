@@ -89,6 +89,8 @@ class Server:
         self._leader = 0
         self._committing = False
         """The database waits for a slow disk, which blocks Status."""
+        self.load_delay = 0.0
+        """The seconds for which a request waits behind a heavy client's.  Raft does not wait."""
         self.locked_until = 0.0
         """The time at which the last lock on the database ends."""
         self._after_unlock: list[Callable[[], None]] = []
@@ -125,7 +127,10 @@ class Server:
     def receive(self, request: Request, exchange: Exchange) -> None:
         """Receive a client's request, and handle it as soon as the process runs."""
         self._open_exchanges[exchange] = None
-        self._process.run_or_defer(self._accept, (request, exchange))
+        if self.load_delay:
+            self._process.call_after(self.load_delay, self._accept, request, exchange)
+        else:
+            self._process.run_or_defer(self._accept, (request, exchange))
 
     def _accept(self, request: Request, exchange: Exchange) -> None:
         """Serve a client's request, or queue it until this member is ready."""

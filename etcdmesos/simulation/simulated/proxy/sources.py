@@ -125,7 +125,7 @@ class SimulatedSources:
             self._time_out(MEMBER_TIMEOUT)
         if member.member_id in member.raft.state.learners:
             raise Unavailable("rpc not supported for learner")
-        wait = max(0.0, member.server.locked_until - self._world.clock.now)
+        wait = max(member.server.load_delay, member.server.locked_until - self._world.clock.now)
         if wait > MEMBER_TIMEOUT:
             self._time_out(MEMBER_TIMEOUT)
         self.elapsed += wait
