@@ -79,6 +79,8 @@ class Fsyncs:
 
     count: int
     seconds: float
+    cpu_seconds: float = 0.0
+    """The CPU time that etcd used meanwhile, or 0 if it is unknown."""
 
     @property
     def mean(self) -> float:

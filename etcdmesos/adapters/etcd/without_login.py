@@ -38,7 +38,8 @@ _METRIC = re.compile(
 
 
 _FSYNCS = re.compile(
-    rb"^etcd_disk_wal_fsync_duration_seconds_(sum|count) (\d+(?:\.\d+)?(?:e[-+]\d\d)?)$",
+    rb"^(?:etcd_disk_wal_fsync_duration_seconds|process)_(sum|count|cpu_seconds_total)"
+    rb" (\d+(?:\.\d+)?(?:e[-+]\d\d)?)$",
     re.MULTILINE,
 )
 
@@ -207,15 +208,19 @@ def read_v2_usage(
 def read_fsyncs(
     client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
 ) -> Fsyncs:
-    """Return the count and total time of the WAL fsyncs since etcd started.
+    """Return the count and total time of the WAL fsyncs since etcd started, and its CPU time.
 
     Raises GatewayError.
     """
     response = send_request(client_url, "/metrics", deadline, tls_identity=tls_identity)
     totals = dict(_FSYNCS.findall(response.body))
-    if totals.keys() != {b"sum", b"count"}:
+    if not totals.keys() >= {b"sum", b"count"}:
         raise GatewayError(Outcome.NOT_ETCD, "/metrics lacks etcd_disk_wal_fsync_duration_seconds")
-    return Fsyncs(count=int(float(totals[b"count"])), seconds=float(totals[b"sum"]))
+    return Fsyncs(
+        count=int(float(totals[b"count"])),
+        seconds=float(totals[b"sum"]),
+        cpu_seconds=float(totals.get(b"cpu_seconds_total", 0)),
+    )
 
 
 def read_command_line_options(

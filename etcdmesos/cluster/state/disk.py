@@ -36,6 +36,8 @@ class Disk:
     """The differences between the last readings, oldest first.  None of them is empty."""
     slow: bool = False
     """Whether the disk became slow, and has not been fast since."""
+    cpus: float = 0.0
+    """How many CPUs etcd used between the last two readings."""
 
     def with_reading(self, totals: Fsyncs, now: float) -> Self:
         """Return the disk's state after a new reading of etcd's fsync totals."""
@@ -43,6 +45,8 @@ class Disk:
         before = self.totals
         if before is None:
             return disk
+        elapsed = max(READ_INTERVAL_SECONDS, now - (self.next_read_at - READ_INTERVAL_SECONDS))
+        disk = evolve(disk, cpus=max(0.0, totals.cpu_seconds - before.cpu_seconds) / elapsed)
         delta = Fsyncs(count=totals.count - before.count, seconds=totals.seconds - before.seconds)
         if delta.count <= 0 or delta.seconds < 0:
             return disk  # no fsync has finished, or etcd has restarted
