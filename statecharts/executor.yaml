@@ -50,6 +50,7 @@ events:
   seed_restored: The member's data was replaced with the snapshot.
   backup_moved: Part of a backup was uploaded.
   backup_sent: The whole backup was uploaded to its target.
+  log_measured: The executor has measured the growth of etcd's raft log.
   log_searched: The executor has checked whether etcd 3.7 can start from the member's log.
   copy_read: The cluster id and the revision were read from the data directory.
   save_failed: The record was not saved.
@@ -71,6 +72,7 @@ transitions:
   - {trigger: backup_moved, source: *living, before: handle_backup_progress, why: the scheduler tracks the progress of the upload}
   - {trigger: backup_sent, source: *living, before: handle_backup_sent, why: the scheduler must verify the upload}
 
+  - {trigger: log_measured, source: [starting, running], before: handle_log_measured, why: large values must not fill the memory}
   - {trigger: log_searched, source: *living, before: handle_log_searched, why: the scheduler is waiting for the result}
 
   - {trigger: copy_read, source: *living, before: report_copy, why: the scheduler is waiting for the result}
@@ -141,8 +143,8 @@ reconcile:
   # The actions that may send commands to the agent and to etcd in each phase.
   - {source: waiting, actions: [keep_subscribed, send_due_update], why: the task arrives through the subscription}
   - {source: preparing, actions: [plan_certificate, plan_preparation, plan_backup, plan_reseed_report, plan_backup_report, plan_copy_report, keep_subscribed, send_due_update], why: prepare to start etcd before reporting any task status}
-  - {source: starting, actions: [plan_certificate, plan_start, plan_probe, plan_snapshot, plan_removal, plan_status_update, plan_backup, plan_reseed_report, plan_backup_report, plan_copy_report, keep_subscribed, send_due_update], why: report TASK_STARTING as soon as etcd may be running}
-  - {source: running, actions: [plan_certificate, plan_probe, plan_snapshot, plan_removal, plan_status_update, plan_backup, plan_log_check, plan_tool_download, plan_reseed_report, plan_backup_report, plan_copy_report, keep_subscribed, send_due_update], why: monitor etcd and report its health}
+  - {source: starting, actions: [plan_certificate, plan_start, plan_probe, plan_log_memory, plan_snapshot, plan_removal, plan_status_update, plan_backup, plan_reseed_report, plan_backup_report, plan_copy_report, keep_subscribed, send_due_update], why: report TASK_STARTING as soon as etcd may be running}
+  - {source: running, actions: [plan_certificate, plan_probe, plan_log_memory, plan_snapshot, plan_removal, plan_status_update, plan_backup, plan_log_check, plan_tool_download, plan_reseed_report, plan_backup_report, plan_copy_report, keep_subscribed, send_due_update], why: monitor etcd and report its health}
   - {source: restarting, actions: [plan_certificate, plan_restart, plan_status_update, plan_backup, plan_reseed_report, plan_backup_report, plan_copy_report, keep_subscribed, send_due_update], why: wait for the restart delay to pass}
   - {source: retired, actions: [plan_certificate, plan_status_update, plan_backup, plan_reseed_report, plan_backup_report, plan_copy_report, keep_subscribed, send_due_update], why: only the scheduler releases the data}
   - {source: holding, actions: [plan_certificate, plan_hold, plan_status_update, plan_backup, plan_reseed_report, plan_backup_report, plan_copy_report, keep_subscribed, send_due_update], why: "etcd is stopped first, then its data is examined"}
@@ -154,6 +156,7 @@ reconcile:
   - {source: ended, actions: exit_executor, why: nothing is left to do}
 
 ignored:
+  - {trigger: log_measured, source: [waiting, preparing, restarting, retired, holding, held, measuring, seeding, stopping, reporting, ended], why: "etcd is not running, or is being stopped"}
   - {trigger: kill_asked, source: waiting, why: the agent itself handles a KILL that arrives before LAUNCH}
   - {trigger: [kill_asked, shutdown_asked], source: reporting, why: "etcd has already exited, and the final status is being reported"}
   - {trigger: [etcd_prepared, data_missing], source: [stopping, reporting], why: the preparation started before the task was asked to stop}

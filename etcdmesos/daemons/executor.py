@@ -13,6 +13,7 @@ from etcdmesos.adapters.backups.upload import BackupUpload
 from etcdmesos.adapters.mesos.executor import MesosExecutor
 from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess, MemberProbe
 from etcdmesos.adapters.sandbox.lock import lock_sandbox
+from etcdmesos.adapters.sandbox.log_meter import LogMeter
 from etcdmesos.adapters.sandbox.member_identity import MemberIdentity
 from etcdmesos.adapters.sandbox.own_data import attach_volume
 from etcdmesos.adapters.sandbox.record import SandboxRecord
@@ -86,7 +87,8 @@ class Executor(Daemon):
         etcd = EtcdProcess(
             post, sandbox=sandbox, binary=binary, tls_identity=identity, inherited=inherited
         )
-        attach(runtime, self._etcd, etcd, MemberProbe(post, identity))
+        log_meter = LogMeter(post, sandbox, identity)
+        attach(runtime, self._etcd, etcd, MemberProbe(post, identity), log_meter)
         attach(runtime, self._mesos, MesosExecutor(post))
         runtime.attach(
             Reseed(post, sandbox=sandbox, binary=binary, tls_identity=identity, inherited=inherited)

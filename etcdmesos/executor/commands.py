@@ -160,6 +160,17 @@ class ProbeMember(Paced):
 
 
 @frozen(kw_only=True)
+class MeasureLog(Command):
+    """List the files of the running etcd's write-ahead log.  Results in LogMeasured."""
+
+    run: int
+    data_directory: str
+    """The path relative to the sandbox."""
+    peer_url: str = ""
+    """If it is set, also probe the voters that etcd lists at this URL."""
+
+
+@frozen(kw_only=True)
 class SearchLog(Command):
     """Search the running etcd's log for entries that 3.7 cannot read.  Results in LogSearched."""
 

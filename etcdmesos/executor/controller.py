@@ -19,6 +19,7 @@ from etcdmesos.executor import (
     crashes,
     events,
     holding,
+    log_memory,
     observe,
     orders,
     plans,
@@ -216,6 +217,7 @@ def final_update_acknowledged_or_timed_out(context: Context) -> bool:
 
 ACTIONS: Mapping[str, Callable[[Context], Context]] = functions_defined_in(
     *(agent, backups, certificates, copies, crashes, holding, observe, orders, plans, snapshots),
+    log_memory,
     termination,
 )
 """The actions that `statecharts/executor.yaml` can name.  Each is in the module of its subject."""

@@ -40,6 +40,7 @@ __all__ = [
     "KeptRemoved",
     "KeyMade",
     "KillAsked",
+    "LogMeasured",
     "LogRead",
     "LogSearched",
     "MemberProbed",
@@ -206,6 +207,20 @@ class MemberProbed(Event):
     ends = c.ProbeMember
     run: int
     health: MemberHealth
+
+
+@frozen(kw_only=True)
+class LogMeasured(Event):
+    """The files of the write-ahead log were listed."""
+
+    ends = c.MeasureLog
+    run: int
+    first_indexes: tuple[int, ...]
+    """The raft index at which each file begins."""
+    voters: tuple[str, ...] = ()
+    """The ids of all voters, if they were requested and etcd listed them."""
+    statuses: tuple[MemberHealth, ...] = ()
+    """The status of each voter that responded."""
 
 
 @frozen(kw_only=True)

@@ -312,6 +312,21 @@ class BackupState:
 
 
 @frozen(kw_only=True)
+class LogGrowth:
+    """How much raft log one run of etcd has added to its memory."""
+
+    run: int = 0
+    newest_file: int = 0
+    """The raft index at which the newest file of the write-ahead log begins."""
+    file_ends: tuple[int, ...] = ()
+    """The index after each full file whose entries are in memory.  The file may be deleted."""
+    leader: str = ""
+    spare_since: float | None = None
+    """Since when the other voters could serve without this member.  They are probed, and `leader`
+    is known, only while the log is large."""
+
+
+@frozen(kw_only=True)
 class LogCheck:
     """The scheduler's question whether the next minor version of etcd could start on the data."""
 
@@ -351,6 +366,9 @@ class Model(Stateful):
     reseed: Reseed = field(factory=Reseed)
     backup: BackupState = field(factory=BackupState)
     log_check: LogCheck = field(factory=LogCheck)
+    log_growth: LogGrowth = field(factory=LogGrowth)
+    last_run_with_long_log: int = 0
+    """The run of etcd whose raft log grew too large for the memory, or 0."""
     members_requested: bool = False
     """Whether the last DescribeCopy asked for the member list.  Older schedulers cannot decode
     it."""

@@ -71,6 +71,7 @@ def plan_start(context: Context) -> Context:
                 memory=model.memory,
                 disk=disk_bytes,
                 version=model.etcd_version,
+                large_values=bool(model.last_run_with_long_log),
             ),
             memory=int(model.memory * ETCD_MEMORY_SHARE),
             after=_peer_to_wait_for(model.spec) if is_first_start else None,
@@ -170,12 +171,25 @@ RAFT_LOG_MEMORY_SHARE = 0.55
 """The share of the container's memory for log entries that followers may still request."""
 MAX_REQUEST_BYTES = 1.5 * 1024**2
 """etcd's own limit for the size of a request."""
+CATCH_UP_OPTION = "snapshot-catchup-entries"
+"""Versions of etcd that lack this option always keep 5,000 entries for followers."""
+CATCH_UP_ENTRIES = 10_000
+"""These last 50 s at 200 writes a second.  A member with 3 million keys restarts in about 30 s."""
+MIN_MEMORY_FOR_LONG_LOG = 1024**3
+"""Large values could fill less memory before the executor reacts."""
 
 HOST_WHITELIST_OPTION = "--host-whitelist="
 
 
 def command_line(
-    spec: MemberSpec, data_directory: str, *, key_file: str, memory: int, disk: int, version: str
+    spec: MemberSpec,
+    data_directory: str,
+    *,
+    key_file: str,
+    memory: int,
+    disk: int,
+    version: str,
+    large_values: bool = False,
 ) -> tuple[str, ...]:
     """Return all arguments for a member's etcd.  The scheduler's start-up test uses them too.
 
@@ -185,7 +199,7 @@ def command_line(
     set_by_operator = set(map(option_name, spec.options))
     log_limits = [
         argument
-        for argument in raft_log_arguments(memory, disk, version)
+        for argument in raft_log_arguments(memory, disk, version, large_values=large_values)
         if option_name(argument) not in set_by_operator
     ]
     return (
@@ -230,35 +244,55 @@ def member_arguments(spec: MemberSpec, data_directory: str) -> tuple[str, ...]:
     return (*(f"--{name}={value}" for name, value in basic_options.items()), *options)
 
 
-def raft_log_arguments(memory: int, disk: int, version: str) -> tuple[str, ...]:
+def raft_log_arguments(
+    memory: int, disk: int, version: str, *, large_values: bool = False
+) -> tuple[str, ...]:
     """Return the options that fit etcd's raft log into the container's memory and disk.
 
     Both limits are in bytes, and 0 means unlimited or unknown.  By default, etcd keeps 5,000 to
     105,000 entries in memory and up to 100,000 on disk, whatever their size.  Large values would
     get it killed, and again after every restart.  A follower that has missed more entries than are
-    kept in memory receives the whole database.
+    kept in memory receives the whole database, so the log is long until `log_memory` has seen
+    `large_values`.
     """
     if not memory and not disk:
         return ()
-    entries_in_memory = int(memory * RAFT_LOG_MEMORY_SHARE / MAX_REQUEST_BYTES)
-    entries_on_disk = int(disk * RECENT_LOG_SHARE / MAX_REQUEST_BYTES)
-    max_entries = 10_000
+    count = snapshot_count(memory, disk)
+    options = [f"--snapshot-count={count}"]
     if memory:
-        # The remaining two thirds are left for the entries with which followers catch up.
-        max_entries = min(max_entries, entries_in_memory // 3)
-    if disk:
-        max_entries = min(max_entries, entries_on_disk)
-    snapshot_count = max(max_entries, 10)
-    options = [f"--snapshot-count={snapshot_count}"]
-    if memory:
-        # Versions of etcd that lack this option always keep 5,000 such entries.
-        catch_up_entries = min(max(entries_in_memory - snapshot_count, 20), 5_000)
-        options += option_arguments("snapshot-catchup-entries", catch_up_entries, version)
+        entries = CATCH_UP_ENTRIES
+        if large_values or memory < MIN_MEMORY_FOR_LONG_LOG:
+            entries = min(max(_largest_entries_in(memory) - count, 20), entries)
+        options += option_arguments(CATCH_UP_OPTION, entries, version)
     if disk:
         wal_files = DiskBudget(size=disk).kept_log_files
         if wal_files < DEFAULT_KEPT_LOG_FILES:
             options.append(f"--max-wals={wal_files}")
     return tuple(options)
+
+
+def snapshot_count(memory: int, disk: int) -> int:
+    """Return how many entries etcd may write between snapshots.  It loads them when it starts."""
+    count = 10_000
+    if memory:
+        # The remaining two thirds are left for the entries with which followers catch up.
+        count = min(count, _largest_entries_in(memory) // 3)
+    if disk:
+        count = min(count, int(disk * RECENT_LOG_SHARE / MAX_REQUEST_BYTES))
+    return max(count, 10)
+
+
+def _largest_entries_in(memory: int) -> int:
+    """Return how many entries of the largest size fit into the log's share of `memory`."""
+    return int(memory * RAFT_LOG_MEMORY_SHARE / MAX_REQUEST_BYTES)
+
+
+def log_may_outgrow_memory(spec: MemberSpec, memory: int, version: str) -> bool:
+    """Return whether etcd starts with a longer log than it would get for large values."""
+    if not memory or CATCH_UP_OPTION in map(option_name, spec.options):
+        return False
+    short_log = raft_log_arguments(memory, 0, version, large_values=True)
+    return raft_log_arguments(memory, 0, version) != short_log
 
 
 def tls_arguments(spec: MemberSpec, key_file: str, version: str) -> tuple[str, ...]:

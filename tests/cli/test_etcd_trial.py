@@ -71,7 +71,7 @@ def test_derived_raft_log_options_are_accepted_and_fit_the_memory_limit(
     version: str, memory: int
 ) -> None:
     """The retained entries fit even if each has the maximum size of 1.5 MiB."""
-    options = raft_log_arguments(memory * MEBIBYTE, 0, version)
+    options = raft_log_arguments(memory * MEBIBYTE, 0, version, large_values=True)
     check(version, *options)
     kept = sum(int(option.partition("=")[2]) for option in options)
     assert 0 < kept * 1.5 < memory * 2 / 3

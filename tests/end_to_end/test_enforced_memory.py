@@ -16,10 +16,8 @@ from tests.end_to_end.stand import BIN, etcd_process, until
 from tests.support.waiting import LIMIT
 
 MIB = 1024 * 1024
-LIMIT_BYTES = 400 * MIB
 VALUE = 1_250_000
-WRITES = 450
-"""The writes total more than the memory limit, so they cannot all stay in memory."""
+PUTS = 450
 
 
 @contextmanager
@@ -52,8 +50,10 @@ def removed(group):
     return True
 
 
-def test_etcd_survives_writes_that_total_more_than_its_memory_limit(tmp_path):
-    with memory_group(LIMIT_BYTES) as group:
+@pytest.mark.parametrize(("limit", "restarts"), [(400 * MIB, 0), (1024 * MIB, 1)])
+def test_etcd_survives_writes_that_total_more_than_its_memory_limit(tmp_path, limit, restarts):
+    """With enough memory for a long log, the executor restarts etcd once, with a short log."""
+    with memory_group(limit) as group:
         executor = tmp_path / "executor"
         executor.write_text(
             f'#!/bin/sh\necho $$ >{group}/cgroup.procs\nexec {BIN}/etcd-mesos-executor "$@"\n'
@@ -62,15 +62,21 @@ def test_etcd_survives_writes_that_total_more_than_its_memory_limit(tmp_path):
         with stand(tmp_path) as here:
             scheduler = here.scheduler("-cluster-size=1", f"-executor-bin={executor}")
             (member,) = healthy(scheduler)["members"]
-            etcd = etcd_process(tmp_path, member["name"])
             address = member["clientURL"].removeprefix("http://")
+            rpc = etcd3.etcdrpc
+            put = rpc.PutRequest(key=b"key", value=os.urandom(VALUE))
+            # A branch that does not run fills the log, but not the database's quota.
+            txn = rpc.TxnRequest(failure=[rpc.RequestOp(request_put=put)])
             with grpc.insecure_channel(address, options=CHANNEL_OPTIONS) as channel:
-                client = etcd3.etcdrpc.KVStub(channel)
-                for number in range(WRITES):
-                    key = str(number % 16).encode()
-                    put = etcd3.etcdrpc.PutRequest(key=key, value=os.urandom(VALUE))
-                    client.Put(put, timeout=LIMIT)
-            assert etcd_process(tmp_path, member["name"]) == etcd
+                client = rpc.KVStub(channel)
+                for number in range(int(1.3 * limit / VALUE)):
+                    call, request = (client.Put, put) if number < PUTS else (client.Txn, txn)
+                    with suppress(grpc.RpcError):
+                        call(request, timeout=LIMIT, wait_for_ready=True)
+                client.Put(put, timeout=LIMIT, wait_for_ready=True)
+            log = Path(f"/proc/{etcd_process(tmp_path, member['name'])}/cwd/stderr").read_text()
+            assert log.count("etcd is running as process") == 1 + restarts
+            assert ("restarting etcd with a short raft log" in log) == bool(restarts)
 
 
 def test_enforced_memory_is_the_lowest_limit_of_a_cgroup_and_its_parents(tmp_path):

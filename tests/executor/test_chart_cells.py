@@ -257,6 +257,7 @@ def examples(name: str, world: World) -> Iterator[Event]:
         ],
         "snapshot_extended": [ev.SnapshotExtended(snapshot=SAVED)],
         "kept_removed": [ev.KeptRemoved(paths=("aside/etcd-1-1",))],
+        "log_measured": [ev.LogMeasured(run=run + 1, first_indexes=(0,))],
         "log_searched": [ev.LogSearched(obstacle=said) for said in ("", "entry 4")],
         "copy_read": [ev.CopyRead(), ev.CopyRead(cluster_id="c1", revision=7)],
         "log_read": [ev.LogRead(end=LogEnd(commit_index=7))],

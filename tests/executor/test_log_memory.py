@@ -1,0 +1,139 @@
+"""Members keep a long raft log, and take turns to shorten it if large values fill their memory."""
+
+import signal
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.executor import events as ev
+from etcdmesos.executor.commands import MeasureLog, Prepare, SignalEtcd, StartEtcd
+from tests.executor.world import SPEC, World, health, launched
+
+GIB = 1024**3
+LONG, SHORT = 10_000, 500
+SMALL, LARGE = 300_000, 50
+"""How many entries fill a file of the write-ahead log."""
+LOADING_SECONDS = 10
+
+
+class Member(World):
+    """An executor whose etcd shares its log with the rest of `cluster`."""
+
+    def __init__(self, cluster, name, memory=2 * GIB, version="3.5.30", options=()):
+        super().__init__()
+        self.cluster, self.name = cluster, name
+        self.health = evolve(health(leader="a"), member_id=name)
+        self.catch_up_entries = []
+        self.down_until = 0
+        self.boot()
+        self.feed(launched(evolve(SPEC, options=options)))
+        self.pending.remove(*self.of(Prepare))
+        self.feed(ev.EtcdPrepared(version=version, memory=memory))
+        self.settle()
+
+    def end(self, command):
+        if isinstance(command, MeasureLog):
+            self.pending.remove(command)
+            self.feed(self.cluster.measure(command))
+            return
+        super().end(command)
+        if isinstance(command, StartEtcd):
+            options = [option for option in command.arguments if "catchup" in option]
+            self.catch_up_entries += [int(option.partition("=")[2]) for option in options]
+        if isinstance(command, SignalEtcd):
+            self.down_until = self.now + LOADING_SECONDS
+            self.cluster.stops.append((self.name, command.signal, len(self.cluster.serving())))
+            if self.etcd_run is not None:
+                self.etcd_exits(-command.signal)
+
+
+class Cluster:
+    """Members whose leader is "a"."""
+
+    def __init__(self, names="abc", **options):
+        self.files = [0]
+        self.stops = []
+        """The member, the signal, and the number of members that still served."""
+        self.members = [Member(self, name, **options) for name in names]
+
+    def serving(self):
+        return tuple(member.health for member in self.members if member.now >= member.down_until)
+
+    def measure(self, command):
+        event = ev.LogMeasured(run=command.run, first_indexes=tuple(self.files[-5:]))
+        if not command.peer_url:
+            return event
+        voters = tuple(member.name for member in self.members)
+        return evolve(event, voters=voters, statuses=self.serving())
+
+    def write(self, files, entries, seconds_each=1):
+        for _ in range(files):
+            if len(self.serving()) > len(self.members) / 2:
+                self.files.append(self.files[-1] + entries)
+            self.wait(seconds_each)
+
+    def wait(self, seconds):
+        for _ in range(2 * seconds):
+            for member in self.members:
+                member.pass_time(0.5)
+            # All members measure at the same moment, before any of them stops.
+            for member in self.members:
+                for command in member.of(MeasureLog):
+                    member.end(command)
+            for member in self.members:
+                member.settle()
+
+
+def test_members_keep_a_long_log_while_large_values_are_rare():
+    cluster = Cluster()
+    for _ in range(4):
+        cluster.write(2, SMALL)
+        cluster.write(5, LARGE)
+    assert [member.catch_up_entries for member in cluster.members] == [[LONG]] * 3
+
+
+def test_large_values_restart_each_member_once_and_the_leader_last():
+    cluster = Cluster()
+    cluster.write(3, SMALL)
+    cluster.write(35, LARGE, seconds_each=4)
+    assert cluster.stops == [(name, signal.SIGTERM, 2) for name in "bca"]
+    assert [member.catch_up_entries for member in cluster.members] == [[LONG, SHORT]] * 3
+
+
+def test_members_wait_for_a_missing_voter_and_then_still_take_turns():
+    cluster = Cluster()
+    missing = cluster.members[2]
+    missing.down_until = missing.now + 30
+    cluster.write(12, LARGE, seconds_each=2)
+    assert not cluster.stops
+    cluster.wait(40)
+    assert cluster.stops == [(name, signal.SIGTERM, 2) for name in "bca"]
+
+
+def test_a_burst_stops_the_followers_before_their_memory_is_full_but_not_the_leader_too():
+    cluster = Cluster()
+    cluster.write(18, LARGE)
+    assert cluster.stops == [("b", signal.SIGTERM, 2), ("c", signal.SIGKILL, 1)]
+
+
+def test_a_single_member_restarts_only_at_the_limit():
+    cluster = Cluster("a")
+    cluster.write(18, LARGE)
+    assert not cluster.stops
+    cluster.write(5, LARGE)
+    assert cluster.members[0].catch_up_entries == [LONG, SHORT]
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"memory": 0},
+        {"memory": GIB // 2},
+        {"version": "3.5.13"},
+        {"options": ("--experimental-snapshot-catchup-entries=9000",)},
+    ],
+)
+def test_etcd_is_not_restarted_if_its_log_would_not_get_shorter(options):
+    cluster = Cluster("a", **options)
+    cluster.write(25, LARGE)
+    assert not cluster.stops
