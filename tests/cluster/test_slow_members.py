@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from attrs import evolve
+from attrs import asdict, evolve
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -12,6 +12,7 @@ from etcdmesos.cluster.state.settings import PROBE_JITTER
 from etcdmesos.cluster.state.slowness import ResponseTimes
 from etcdmesos.cluster.status import v1
 from tests.cluster.stage import Stage
+from tests.cluster.stage_etcd import Etcd
 
 NAMES = ("etcd-1", "etcd-2", "etcd-3")
 ALL = ",".join(NAMES)
@@ -145,6 +146,46 @@ def test_a_brief_gap_in_probe_responses_does_not_delay_replacing_a_slow_member(
     assert cluster.members_with("slow") == []
     cluster.suffer("delay-etcd-2=200", 130)
     assert cluster.members_with("leaving") == leaving
+
+
+def test_clients_stay_if_the_slowness_has_followed_them():
+    cluster = Cluster.healthy()
+    cluster.suffer("delay-etcd-2=200", 30)
+    assert cluster.members_with("draining") == ["etcd-2"]
+    cluster.suffer("delay-etcd-3=200", 400)
+    assert cluster.members_with("slow") == ["etcd-3"]
+    assert cluster.members_with("draining") == cluster.members_with("leaving") == []
+
+
+def test_clients_are_moved_off_slow_members_only_three_times():
+    cluster = Cluster.healthy()
+    drained = []
+    for name in ("etcd-2", "etcd-3") * 2:
+        cluster.suffer(f"delay-{name}=200", 110)
+        drained += cluster.members_with("draining")
+    assert drained == ["etcd-2", "etcd-3", "etcd-2"]
+
+
+@pytest.mark.parametrize(
+    ("leader_cpus", "follower_cpus", "slow"),
+    [(0.9, 0.1, []), (0.1, 0.05, ["etcd-1"]), (0.3, 0.6, ["etcd-1"])],
+)
+def test_a_leader_that_responds_late_is_slow_only_if_it_gets_little_cpu(
+    leader_cpus, follower_cpus, slow
+):
+    cluster = Cluster.healthy()
+
+    class WorkingEtcd(Etcd):
+        def _fsyncs(self, probe):
+            cpus = leader_cpus if probe.member == "etcd-1" else follower_cpus
+            totals = super()._fsyncs(probe)
+            return totals and evolve(totals, cpu_seconds=cpus * (cluster.now - started_at))
+
+    started_at = cluster.now
+    cluster.etcd = WorkingEtcd(**asdict(cluster.etcd, recurse=False))
+    log = cluster.suffer("delay-etcd-1=200", 35)
+    assert cluster.members_with("slow") == cluster.members_with("draining") == slow
+    assert len(actions(log)) == len(slow)
 
 
 def test_only_two_replacements_are_started_while_members_keep_being_slow():

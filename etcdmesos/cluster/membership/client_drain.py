@@ -59,7 +59,7 @@ def _too_slow_for_clients(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` is slow, and a majority of faster voters can take its clients."""
     state = assess(model, now)
     slow = state.performance.slow
-    if member.name not in slow or not model.settings.repair_slow_members:
+    if member.name not in slow or member.name not in model.slow_period.drained:
         return False
     return has_quorum(sum(name not in slow for name in state.agreeing), state.voters)
 

@@ -1,7 +1,7 @@
-"""This planner moves leadership away from a slow member, and replaces one that stays slow.
+"""This planner moves leadership and clients off a slow member, and replaces one that stays slow.
 
 Every write waits for the leader, but a slow follower does not delay a quorum of the others.  The
-cause may also be the clients' load, which would make the next member just as slow.  So both actions
+cause may also be the clients' load, which would make the next member just as slow.  So all actions
 are limited until all members have been fast for a while.
 """
 
@@ -16,6 +16,7 @@ from etcdmesos.cluster.membership.leader_transfer import (
     transfer_leadership,
 )
 from etcdmesos.cluster.queries.health import Assessment, assess, fresh_view
+from etcdmesos.cluster.queries.performance import is_busy
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.commands import ProbeProgress
 from etcdmesos.cluster.state.model import Context, Model
@@ -23,13 +24,14 @@ from etcdmesos.cluster.state.record import BY_SLOWNESS, Member
 from etcdmesos.cluster.state.slowness import SlowPeriod
 
 MAX_TRANSFERS = 3
+MAX_DRAINS = 3
 MAX_REPLACEMENTS = 2
 RESET_LIMITS_AFTER_SECONDS = 3600.0
 """The limits are reset after this long without a slow member."""
 COOLDOWN_SECONDS = 600.0
 """A slow leader is left alone for this long after a transfer that did not help."""
 TRIAL_SECONDS = 90.0
-"""A transfer did not help if the new leader is slow within this time."""
+"""A transfer or a drain did not help if the slowness moves to another member within this time."""
 RETRY_SECONDS = 5.0
 """A failed transfer is retried after this long."""
 REPLACE_AFTER_SECONDS = 300.0
@@ -38,22 +40,35 @@ REPLACE_AFTER_SECONDS = 300.0
 
 def plan_slow_members(context: Context) -> Context:
     """Track the slow members, and move the leadership or start a replacement when that is due."""
+    context = _excuse_busy_members(context)
     state = assess(context.model, context.now)
     context = _cancel_needless_replacements(_track_slow_members(context, state), state)
     model = context.model
     slow_members = [m for m in model.record.members if m.name in state.performance.slow_or_stuck]
     if not slow_members or not model.settings.repair_slow_members:
         return context
+    context = _move_clients(context, frozenset(state.performance.slow))
     if any(in_progress(model, operation, context.now) for operation in Operation):
         return context
     for member in slow_members:
         if member.id == state.leader:
             return _move_leadership(context, member, state)
-    due = next_slow_replacement(model, state)
+    due = next_slow_replacement(context.model, state)
     if due is None:
         return context
     member, due_at = due
     return context if context.now < due_at else _mark_for_replacement(context, member)
+
+
+def _excuse_busy_members(context: Context) -> Context:
+    """Forget the late responses of each member whose work explains them."""
+    views = context.model.member_views
+    excused = {
+        name: evolve(view, responses=view.responses.excused())
+        for name, view in views.items()
+        if any(view.responses.late) and is_busy(view, views.values())
+    }
+    return context.update(member_views={**views, **excused}) if excused else context
 
 
 def _track_slow_members(context: Context, state: Assessment) -> Context:
@@ -78,6 +93,21 @@ def _is_briefly_silent(context: Context, name: str) -> bool:
     if member is None or fresh_view(model, member, context.now) is not None:
         return False
     return context.now - model.member_view(name).latest_at < model.settings.member_timeout
+
+
+def _move_clients(context: Context, slow: frozenset[str]) -> Context:
+    """Drain the `slow` members, unless the slowness has followed the clients of the last drain."""
+    period = context.model.slow_period
+    if slow <= period.drained or period.drains >= MAX_DRAINS:
+        return context
+    slow_since = min(period.slow_since[name] for name in slow - period.drained)
+    if slow.isdisjoint(period.drained):
+        if slow_since <= period.drained_at + TRIAL_SECONDS:
+            return context  # the slowness has followed the clients
+    elif context.now < slow_since + TRIAL_SECONDS:
+        return context  # wait to see whether the drained members recover
+    period = evolve(period, drained=slow, drains=period.drains + 1, drained_at=context.now)
+    return context.update(slow_period=period)
 
 
 def _move_leadership(context: Context, leader: Member, state: Assessment) -> Context:
@@ -137,6 +167,8 @@ def next_slow_replacement(model: Model, state: Assessment) -> tuple[Member, floa
     for member in members:
         if member.name not in period.slow_since or member.id == state.leader:
             continue
+        if member.name not in period.drained:
+            continue  # its clients may be the cause
         if member.leaving or member.outside is not None:
             continue  # it is already being replaced, or runs outside Mesos
         if member.name in period.replaced:

@@ -8,6 +8,7 @@ gives the result to the verdict, the gate, the planners and the proxies.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from statistics import median_low
 
 from attrs import frozen
 
@@ -18,6 +19,8 @@ from etcdmesos.cluster.state.slowness import SLOWDOWN_FACTOR
 
 LAGGING_AFTER_SECONDS = 1.0
 """A healthy member applies a committed entry within this time."""
+BUSY_CPUS = 0.25
+"""A member that uses fewer CPUs has too little work to explain late responses."""
 
 
 @frozen(kw_only=True)
@@ -85,6 +88,11 @@ def compare_members(
         stalling_disks=stalling,
         stall_is_prolonged=any(views[name].disk.slow or name in stuck for name in stalling),
     )
+
+
+def is_busy(view: MemberView, members: Iterable[MemberView]) -> bool:
+    """Return whether a member uses much CPU.  A starved one uses little, or less than its peers."""
+    return view.disk.cpus >= max(BUSY_CPUS, median_low(member.disk.cpus for member in members))
 
 
 def _shows_slowness(view: MemberView) -> bool:

@@ -45,7 +45,7 @@ class Disk:
         before = self.totals
         if before is None:
             return disk
-        elapsed = max(READ_INTERVAL_SECONDS, now - (self.next_read_at - READ_INTERVAL_SECONDS))
+        elapsed = max(1.0, now - (self.next_read_at - READ_INTERVAL_SECONDS))
         disk = evolve(disk, cpus=max(0.0, totals.cpu_seconds - before.cpu_seconds) / elapsed)
         delta = Fsyncs(count=totals.count - before.count, seconds=totals.seconds - before.seconds)
         if delta.count <= 0 or delta.seconds < 0:

@@ -45,6 +45,10 @@ class ResponseTimes:
         delays = (*self.delays, delay)[-KEPT_SAMPLES:]
         return evolve(self, delays=delays, late=late, slow=sum(late) >= threshold)
 
+    def excused(self) -> Self:
+        """Return the same samples, with none counted as late."""
+        return evolve(self, late=(False,) * len(self.late), slow=False)
+
     @property
     def median_late_seconds(self) -> float:
         """Return the median seconds of the responses that were much slower than the peers'."""
@@ -64,5 +68,10 @@ class SlowPeriod:
     transfers: int = 0
     """How often leadership was moved off a slow member.  Retries are not counted."""
     transfer_tried_at: float = -math.inf
+    drained: frozenset[str] = frozenset()
+    """The names of the members that lose their clients whenever they are slow."""
+    drains: int = 0
+    drained_at: float = -math.inf
+    """How often, and when last, those members were chosen."""
     replaced: frozenset[str] = frozenset()
     """The names of the members that were marked for replacement."""
