@@ -22,9 +22,8 @@ class Advice:
     not_serving: frozenset[str] = frozenset()
     leaving: frozenset[str] = frozenset()
     draining: frozenset[str] = frozenset()
-    """These members are about to stop answering, so their current clients should move too."""
-    slow: frozenset[str] = frozenset()
-    """These draining members are slow and will not stop, so the proxy must disconnect the rest."""
+    """These members are slow or about to stop answering, so their clients should move too."""
+    leaderless: frozenset[str] = frozenset()
 
 
 @frozen(kw_only=True)
@@ -88,7 +87,7 @@ def parse_announcement(stats: Any, cluster_name: str) -> Announcement | None:
                 str(member["id"]) for member in stats["members"] if member.get("corrupt")
             ),
             voters=_parse_voters(members_by_id),
-            advice=_parse_advice(members_by_id),
+            advice=_parse_advice(members_by_id, stats.get("findings", ())),
             reseeding=stats["phase"] in SEEDING_PHASES,
             status_message=str(stats["why"]),
         )
@@ -111,8 +110,9 @@ def _parse_voters(members: Mapping[str, Any]) -> tuple[Voter, ...]:
     )
 
 
-def _parse_advice(members: Mapping[str, Any]) -> Advice:
-    """Return which members clients should avoid, from the members of /stats by ID."""
+def _parse_advice(members: Mapping[str, Any], findings: Any) -> Advice:
+    """Return which members clients should avoid, from the members by ID and findings of /stats."""
+    leaderless = {finding["member"] for finding in findings if finding["name"] == "no_leader"}
     return Advice(
         not_serving=frozenset(
             member_id for member_id, member in members.items() if member.get("serving") is False
@@ -125,10 +125,7 @@ def _parse_advice(members: Mapping[str, Any]) -> Advice:
         draining=frozenset(
             member_id for member_id, member in members.items() if member.get("draining")
         ),
-        # A slow member keeps its clients unless the scheduler has decided to drain it.
-        slow=frozenset(
-            member_id
-            for member_id, member in members.items()
-            if member.get("draining") and member.get("slow")
+        leaderless=frozenset(
+            member_id for member_id, member in members.items() if member.get("name") in leaderless
         ),
     )

@@ -36,10 +36,6 @@ def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context
     uses_tls = any(url.startswith("https:") for url in cluster.client_urls)
     return _with_cluster(context, cluster).update(
         advice=event.advice,  # the members that the scheduler wants clients to avoid
-        slow_since={
-            member_id: context.model.slow_since.get(member_id, context.now)
-            for member_id in event.advice.slow
-        },
         scheduler_failure=event.scheduler_failure,
         found_at=context.now,
         lookup_failure="",
@@ -145,7 +141,9 @@ def handle_front_checked(
     # A check also fails while the cluster is down, which is not the front's fault.  So a failure
     # counts only if a lookup has found the cluster since the previous check.
     failed_checks = running.failed_checks
-    if passed or model.lookup_failure:
+    # The check may also have waited for a busy member.
+    conditions = {health.condition for health in model.checks.values()}
+    if passed or model.lookup_failure or conditions & {Condition.BUSY, Condition.DEGRADED}:
         failed_checks = 0
     elif model.found_at > running.checked_at:
         failed_checks += 1
@@ -169,8 +167,11 @@ def handle_member_checked(
         return context
     # If the proxy can only test the connection, it relies on the scheduler's report.
     if condition is Condition.REACHABLE and endpoint.member_id in model.advice.not_serving:
-        condition = Condition.DEGRADED
+        leaderless = endpoint.member_id in model.advice.leaderless
+        condition = Condition.STUCK if leaderless else Condition.DEGRADED
     health = routing.updated_health(model.checks.get(endpoint), condition, context.now)
+    if endpoint.member_id not in model.advice.draining:
+        health = routing.drain_if_due(health, model.checks)
     return context.update(checks={**model.checks, endpoint: health})
 
 
@@ -247,34 +248,17 @@ def _members_to_omit(model: Model, cluster: Cluster) -> frozenset[str]:
     """Return the IDs of failing members that etcd's proxy or gateway would not avoid by itself.
 
     All of these servers skip a member that is down.  Only grpc-proxy skips an unresponsive member,
-    and none skips one that is slow or has no leader.  All members fail during an election, so a
+    and none skips one that is stuck or has no leader.  All members fail during an election, so a
     member counts only if it has failed for some time while another was healthy.
     """
-    undetected_conditions = {Condition.NO_LEADER}
+    undetected_conditions = {Condition.NO_LEADER, Condition.STUCK}
     if model.settings.front.kind_for(cluster) is not proxy.FrontKind.GRPC_PROXY:
         undetected_conditions.add(Condition.UNRESPONSIVE)
-    return _persistently_slow_members(model) | frozenset(
+    return frozenset(
         endpoint.member_id
         for endpoint, health in model.checks.items()
         if health.condition in undetected_conditions
         and routing.failed_alone(health, model.checks, routing.LONG_TOLERANCE_SECONDS)
-    )
-
-
-def _persistently_slow_members(model: Model) -> frozenset[str]:
-    """Return the IDs of members that have been slow for so long that clients must leave them.
-
-    There are none unless a healthy member that is not being drained can take those clients.
-    """
-    passing = {endpoint.member_id for endpoint, health in model.checks.items() if health.passing}
-    healthy_alternatives = passing - model.advice.draining  # `draining` includes the slow members
-    if not healthy_alternatives:
-        return frozenset()
-    # Measure up to the last successful lookup, because a member may have recovered since then.
-    return frozenset(
-        member_id
-        for member_id, since in model.slow_since.items()
-        if model.found_at - since >= routing.LONG_TOLERANCE_SECONDS
     )
 
 
@@ -365,15 +349,7 @@ def set_routes(context: Context) -> Context:
     model = context.model
     # The scheduler reports which members do not serve, or are about to leave.
     avoided = model.advice.not_serving | model.advice.leaving
-    # A member that fails while it is drained loses its clients like any other.
-    draining = model.advice.draining - model.advice.not_serving
-    too_slow = _persistently_slow_members(model)
-    checks = {
-        endpoint: health
-        for endpoint, health in model.checks.items()
-        if endpoint.member_id not in too_slow
-    }
-    routes = routing.routes(checks, avoided, draining)
+    routes = routing.routes(model.checks, avoided, model.advice.draining)
     if routes == model.routes or model.under_way(proxy.SetRoutes):
         return context
     return context.ask(proxy.SetRoutes(routes=routes))

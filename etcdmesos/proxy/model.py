@@ -6,7 +6,6 @@ The front is the server that clients connect to.
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping
 
 from attrs import field, frozen
 
@@ -200,8 +199,6 @@ class Model(Stateful):
     earlier_lookup_failures: frozenset[str] = frozenset()
     """The other failures since the cluster was last found, so that each is logged only once."""
     advice: Advice = field(factory=Advice)
-    slow_since: Mapping[str, float] = {}
-    """Since when the scheduler has reported each member as slow, by member ID."""
     scheduler_failure: str | None = None
     """Why the lookup did not reach the active scheduler: "" if it did, None before any result."""
     checks: Checks = field(factory=dict)

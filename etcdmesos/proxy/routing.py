@@ -1,15 +1,17 @@
 """Which members receive clients, judging by the proxy's checks and the scheduler's report.
 
-One failed check keeps new connections away from a member, because that costs nothing.  Closing
-connections interrupts requests, so it takes proof that clients are better off elsewhere.
+One late check keeps new connections away from a member, because that costs nothing.  If it
+completes no read for a while, its clients are moved between two requests.  Closing connections
+breaks requests and watches, so it takes proof that the member is broken, and not only busy.
 """
 
 from __future__ import annotations
 
 import enum
+import math
 from collections.abc import Mapping, Set
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from etcdmesos.locator.choice import Cluster
 
@@ -17,7 +19,13 @@ TOLERANCE_SECONDS = 0.5
 """A member may fail its checks for this long while another serves, because members learn the result
 of an election at slightly different times."""
 LONG_TOLERANCE_SECONDS = 5.0
-"""This tolerance applies to a member that may only be busy, and before a front is restarted."""
+"""This tolerance applies to a member that is silent or stuck, and before a front is restarted."""
+STALL_TOLERANCE_SECONDS = 120.0
+"""This tolerance applies to a member that may only be defragmenting or hashing its database."""
+DRAIN_AFTER_SECONDS = 1.75
+"""A member that fails its checks for this long is drained, in time to renew a lease of 10 s."""
+DRAIN_INTERVAL_SECONDS = 600.0
+"""That happens to each member at most once in this time, because a client may be the cause."""
 
 
 class Condition(enum.Enum):
@@ -27,13 +35,27 @@ class Condition(enum.Enum):
     """The member completed a linearizable read."""
     REACHABLE = "reachable"
     """The member accepts connections.  The proxy has no certificate with which to learn more."""
+    BUSY = "busy"
+    """The member completed the read late, or answers its clients but not the check."""
     DEGRADED = "degraded"
     """The member has a leader but reads time out, or it is reachable but reported as not
     serving."""
+    STUCK = "stuck"
+    """The member stores no log entries, or it is reachable but reported to have no leader."""
     NO_LEADER = "no leader"
     UNRESPONSIVE = "unresponsive"
     DOWN = "down"
     """The connection or the request was refused, or another server has the address."""
+
+
+_TOLERANCES = {
+    Condition.DEGRADED: STALL_TOLERANCE_SECONDS,
+    Condition.STUCK: LONG_TOLERANCE_SECONDS,
+    Condition.UNRESPONSIVE: LONG_TOLERANCE_SECONDS,
+    Condition.NO_LEADER: TOLERANCE_SECONDS,
+    Condition.DOWN: TOLERANCE_SECONDS,
+}
+"""For how long a member may fail in each way before its connections are closed."""
 
 
 @frozen(kw_only=True, order=True)
@@ -57,11 +79,20 @@ class Health:
     """The result of the last check."""
     first_at: float
     last_at: float
+    changed_at: float = -math.inf
+    """When the condition last changed."""
+    drained_at: float = -math.inf
+    """When failed checks last started a drain, which ends with their series."""
 
     @property
     def passing(self) -> bool:
         """Return whether clients can use the member."""
-        return self.condition in (Condition.SERVING, Condition.REACHABLE)
+        return self.condition not in _TOLERANCES
+
+    @property
+    def stalled(self) -> bool:
+        """Return whether the member responds, but completes no reads."""
+        return self.condition in (Condition.DEGRADED, Condition.STUCK)
 
 
 Checks = Mapping[Endpoint, Health]
@@ -76,8 +107,7 @@ class Routes:
     keep: frozenset[Endpoint] = frozenset()
     """Connections to any other endpoint are closed."""
     drain: frozenset[Endpoint] = frozenset()
-    """Clients of these endpoints are moved between two requests.  Those with their own TLS cannot
-    be moved, and stay connected regardless of `keep`."""
+    """Clients of these endpoints are moved between two requests, unless they use their own TLS."""
 
 
 def endpoints_of(cluster: Cluster | None) -> tuple[Endpoint, ...]:
@@ -93,21 +123,31 @@ def updated_health(previous: Health | None, condition: Condition, now: float) ->
 
     A new series of checks begins when the endpoint changes between passing and failing.
     """
-    health = Health(condition=condition, first_at=now, last_at=now)
-    if previous is None or previous.passing != health.passing:
-        return health
-    return Health(condition=condition, first_at=previous.first_at, last_at=now)
+    if previous is None:
+        return Health(condition=condition, first_at=now, last_at=now)
+    changed_at = previous.changed_at if condition is previous.condition else now
+    health = evolve(previous, condition=condition, last_at=now, changed_at=changed_at)
+    return health if health.passing == previous.passing else evolve(health, first_at=now)
+
+
+def drain_if_due(health: Health, checks: Checks) -> Health:
+    """Start to drain a member that keeps failing, in whatever way, while another passes."""
+    series = evolve(health, changed_at=health.first_at)
+    allowed = health.last_at >= health.drained_at + DRAIN_INTERVAL_SECONDS
+    if allowed and failed_alone(series, checks, DRAIN_AFTER_SECONDS):
+        return evolve(health, drained_at=health.last_at)
+    return health
 
 
 def failed_alone(health: Health, checks: Checks, seconds: float) -> bool:
-    """Return whether a member kept failing its checks for `seconds` while another kept passing.
+    """Return whether a member kept failing in one way for `seconds` while another kept passing.
 
     An election never makes this true, because all members fail together during it.
     """
     if health.passing:
         return False
     overlap_seconds = (
-        min(health.last_at, other.last_at) - max(health.first_at, other.first_at)
+        min(health.last_at, other.last_at) - max(health.first_at, health.changed_at, other.first_at)
         for other in checks.values()
         if other.passing
     )
@@ -116,15 +156,16 @@ def failed_alone(health: Health, checks: Checks, seconds: float) -> bool:
 
 def should_disconnect(health: Health, checks: Checks) -> bool:
     """Return whether to disconnect a member's clients, because it fails while another serves."""
-    may_only_be_busy = health.condition is Condition.DEGRADED
-    tolerance = LONG_TOLERANCE_SECONDS if may_only_be_busy else TOLERANCE_SECONDS
-    return failed_alone(health, checks, tolerance)
+    return not health.passing and failed_alone(health, checks, _TOLERANCES[health.condition])
 
 
 def has_unconfirmed_failure(checks: Checks) -> bool:
-    """Return whether a member fails its checks, but not yet clearly enough to drop its clients."""
-    return any(
-        not health.passing and not should_disconnect(health, checks) for health in checks.values()
+    """Return whether a member has just begun to fail its checks, or all members fail them."""
+    return not all(
+        health.passing
+        or should_disconnect(health, checks)
+        or failed_alone(health, checks, LONG_TOLERANCE_SECONDS)
+        for health in checks.values()
     )
 
 
@@ -132,27 +173,31 @@ def routes(checks: Checks, avoided: Set[str], draining: Set[str] = frozenset()) 
     """Return the endpoints that get new connections, and those that keep their connections.
 
     The scheduler advises against the members in `avoided`.  They are still used if no other member
-    passes its checks, because the scheduler itself may be cut off.  Degraded members are the last
+    passes its checks, because the scheduler itself may be cut off.  Stalled members are the last
     resort, so that clients can still use a slow cluster.
 
-    The members in `draining` are about to stop answering, so their clients move if they can.
+    The scheduler drains the members in `draining`.  They are expected to stall, so that closes none
+    of their connections.
     """
     passing = [endpoint for endpoint, health in checks.items() if health.passing]
-    staying = [endpoint for endpoint in passing if endpoint.member_id not in draining]
-    preferred = [endpoint for endpoint in staying if endpoint.member_id not in avoided]
-    degraded = [
-        endpoint for endpoint, health in checks.items() if health.condition is Condition.DEGRADED
-    ]
+    stalled = [endpoint for endpoint, health in checks.items() if health.stalled]
     # A draining member is no better place, so its checks do not count against the others.
-    alternatives = {endpoint: checks[endpoint] for endpoint in staying}
+    staying = {
+        endpoint: checks[endpoint] for endpoint in passing if endpoint.member_id not in draining
+    }
+    prompt = [endpoint for endpoint in staying if checks[endpoint].condition is not Condition.BUSY]
+    preferred = [endpoint for endpoint in prompt if endpoint.member_id not in avoided]
     return Routes(
-        accept=tuple(sorted(preferred or staying or passing or degraded)),
+        accept=tuple(sorted(preferred or prompt or staying or passing or stalled)),
         keep=frozenset(
             endpoint
             for endpoint, health in checks.items()
-            if not should_disconnect(health, alternatives)
+            if (health.stalled and endpoint.member_id in draining)
+            or not should_disconnect(health, staying)
         ),
         drain=frozenset(
-            endpoint for endpoint in checks if staying and endpoint.member_id in draining
+            endpoint
+            for endpoint, health in checks.items()
+            if prompt and (endpoint.member_id in draining or health.drained_at > health.first_at)
         ),
     )

@@ -21,6 +21,7 @@ from tests.adapters.locator.servers import master
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.stand import Daemon
 from tests.support.free_ports import free_port
+from tests.support.gray_failures import hung_disk, slow_disk_blocker
 from tests.support.partitions import partitioned_cluster
 from tests.support.real_etcd import VERSIONS, enable_users, etcd_cluster, etcdctl
 from tests.support.waiting import LIMIT, until
@@ -161,7 +162,30 @@ def test_health_checks_distinguish_the_ways_in_which_a_member_can_fail(
         until(is_slow_before_it_misses_its_leader)
         reaches(leader.client_url, "1", Condition.UNRESPONSIVE)
         follower.kill()
-        assert reaches(url, member_id, Condition.DOWN)[-1].reason == "connection refused"
+        until(lambda: reaches(url, member_id, Condition.DOWN)[-1].reason == "connection refused")
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_health_checks_tell_a_hung_disk_from_a_late_response(tmp_path, reaches, version):
+    if blocker := slow_disk_blocker():
+        pytest.skip(blocker)
+    with etcd_cluster(version, 3, tmp_path) as etcd:
+        leader = etcd.leading()
+        follower = next(member for member in etcd.members if member is not leader)
+        url, member_id = follower.client_url, follower.member_id()
+
+        def completes_a_late_read():
+            reaches(url, member_id, Condition.SERVING)
+            follower.signal(signal.SIGSTOP)
+            reaches(url, member_id, Condition.UNRESPONSIVE)
+            follower.signal(signal.SIGCONT)
+            results = reaches(url, member_id, Condition.SERVING)
+            return Condition.BUSY in {result.condition for result in results}
+
+        with hung_disk(follower.process.pid):
+            post(leader.client_url, "/v3/kv/put", {"key": KEY})
+            reaches(url, member_id, Condition.STUCK)
+        until(completes_a_late_read)
 
 
 def test_a_member_with_a_full_database_counts_as_serving_so_clients_can_delete_keys(

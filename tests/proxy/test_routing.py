@@ -16,7 +16,12 @@ from tests.locator.make import OTHER_ID, cluster, listed
 
 CONTROLLER = Controller()
 TIMEOUTS = (Condition.UNRESPONSIVE, Condition.DEGRADED)
-FAILURES = (Condition.NO_LEADER, Condition.UNRESPONSIVE, Condition.DOWN)
+FAILURES = {
+    Condition.NO_LEADER: 3.5,
+    Condition.DOWN: 3.5,
+    Condition.UNRESPONSIVE: 9,
+    Condition.STUCK: 9,
+}
 
 
 def numbers(endpoints):
@@ -38,7 +43,7 @@ class World:
         self.lookup = w.ClusterFound(cluster=cluster(1, 2, 3))
         self.conditions = dict.fromkeys(range(1, 6), healthy)
         self.accept, self.keep, self.closed = set(), set(), set()
-        self.fronts = []
+        self.fronts, self.drained, self.front_is_well = [], [], True
         self.now = self._wake_at = 0.0
         self._events, self._order = [], itertools.count()
         self.run(5)
@@ -70,6 +75,7 @@ class World:
                 condition = self.conditions[int(endpoint.member_id, 16)]
                 yield w.MemberChecked(endpoint=endpoint, condition=condition)
             case w.SetRoutes(routes=routes):
+                self.drained += numbers(routes.drain - self.model.routes.drain)
                 self.closed |= self.keep - numbers(routes.keep)
                 self.accept, self.keep = numbers(routes.accept), numbers(routes.keep)
                 assert self.accept <= self.keep
@@ -79,18 +85,20 @@ class World:
                 self.accept = {n for n in self.conditions if f"10.0.0.{n}:" in self.fronts[-1]}
                 yield w.FrontStarted(run=run, pid=7)
             case w.CheckFront(run=run):
-                yield w.FrontChecked(run=run, well=True)
+                yield w.FrontChecked(run=run, well=self.front_is_well)
             case w.SignalFront(run=run):
                 yield CommandDone(command=command)
                 yield w.FrontExited(run=run, wait_status=0, said="")
 
 
-@pytest.mark.parametrize("failure", FAILURES)
-def test_proxy_closes_connections_only_to_the_failed_member_even_without_a_scheduler(failure):
+@pytest.mark.parametrize(("failure", "seconds"), FAILURES.items())
+def test_proxy_closes_connections_only_to_the_failed_member_even_without_a_scheduler(
+    failure, seconds
+):
     world = World()
     world.lookup = w.ClusterNotFound(why="no scheduler", outdated=False)
     world.set(failure, 2)
-    world.run(3.5)
+    world.run(seconds)
     assert (world.accept, world.closed) == ({1, 3}, {2})
     world.set(Condition.SERVING, 2)
     world.run(3)
@@ -117,7 +125,7 @@ def test_an_etcd_leader_election_closes_no_client_connection(
         world.set(Condition.SERVING, member)
         world.run(delays.pop())
     world.run(3)
-    assert (world.accept, world.closed) == ({1, 2, 3}, set())
+    assert (world.accept, world.drained, world.closed) == ({1, 2, 3}, [], set())
 
 
 def test_proxy_closes_connections_to_a_silent_etcd_leader_only_once_a_new_one_is_elected():
@@ -127,17 +135,43 @@ def test_proxy_closes_connections_to_a_silent_etcd_leader_only_once_a_new_one_is
     world.run(60)
     assert (world.accept, world.closed) == (set(), set())
     world.set(Condition.SERVING, 2, 3)
-    world.run(2)
+    world.run(7)
     assert (world.accept, world.closed) == ({2, 3}, {1})
 
 
-def test_proxy_closes_connections_to_a_degraded_member_only_after_a_grace_period():
+@pytest.mark.parametrize(("draining", "closed"), [(ids(), {1}), (ids(1), set())])
+def test_a_stalled_member_is_drained_and_only_a_long_unplanned_stall_disconnects(draining, closed):
     world = World()
+    world.advise(draining=draining, not_serving=ids(1))
     world.set(Condition.DEGRADED, 1)
     world.run(5)
-    assert (world.accept, world.closed) == ({2, 3}, set())
-    world.run(5)
-    assert world.closed == {1}
+    assert (world.accept, world.drained) == ({2, 3}, [1])
+    world.run(100)
+    assert world.closed == set()
+    world.run(30)
+    assert world.closed == closed
+
+
+def test_a_busy_member_keeps_its_clients_but_gets_no_new_ones():
+    world = World()
+    for condition in (
+        Condition.UNRESPONSIVE,
+        Condition.BUSY,
+        Condition.DEGRADED,
+        Condition.BUSY,
+    ) * 5:
+        world.set(condition, 1)
+        world.run(2.3)
+        assert (world.accept, world.drained, world.closed) == ({2, 3}, [], set())
+
+
+def test_a_client_that_stalls_every_member_is_not_moved_for_ever():
+    world = World()
+    for member in (1, 2, 3) * 3:
+        world.set(Condition.DEGRADED, member)
+        world.run(10)
+        world.set(Condition.SERVING, member)
+    assert (world.drained, world.closed) == ([1, 2, 3], set())
 
 
 def test_proxy_keeps_using_all_members_if_all_are_degraded():
@@ -161,6 +195,9 @@ def test_the_proxy_avoids_unavailable_members_if_others_are_available(reason):
 def test_a_proxy_without_a_client_certificate_relies_on_the_scheduler_for_member_health():
     world = World(healthy=Condition.REACHABLE)
     world.advise(not_serving=ids(1))
+    world.run(30)
+    assert (world.accept, world.closed) == ({2, 3}, set())
+    world.advise(not_serving=ids(1), leaderless=ids(1))
     world.run(10)
     assert (world.accept, world.closed) == ({2, 3}, {1})
 
@@ -215,6 +252,7 @@ def test_etcds_own_proxy_is_restarted_once_to_exclude_a_member_that_has_no_leade
         (w.FrontKind.GATEWAY, Condition.UNRESPONSIVE, {2, 3}),
         (w.FrontKind.GATEWAY, Condition.DOWN, {1, 2, 3}),
         (w.FrontKind.GRPC_PROXY, Condition.UNRESPONSIVE, {1, 2, 3}),
+        (w.FrontKind.GRPC_PROXY, Condition.STUCK, {2, 3}),
         (w.FrontKind.GRPC_PROXY, Condition.DOWN, {1, 2, 3}),
     ],
 )
@@ -229,35 +267,30 @@ def test_etcds_own_proxy_is_restarted_only_if_it_cannot_avoid_a_failed_member_by
     assert world.accept == used
 
 
-def test_a_member_is_drained_only_while_it_serves_and_another_can_take_its_clients():
+def test_a_member_is_drained_only_while_another_can_take_its_clients():
     world = World()
     world.advise(draining=ids(2), leaving=ids(1, 2, 3))
     world.run(3)
     assert (world.accept, numbers(world.model.routes.drain), world.closed) == ({1, 3}, {2}, set())
-    world.advise(draining=ids(2), not_serving=ids(2))
-    world.run(3)
-    assert not world.model.routes.drain
     world.advise(draining=ids(2))
     world.set(Condition.UNRESPONSIVE, 1, 3)
     world.run(5)
     assert (world.accept, world.model.routes.drain, world.closed) == ({2}, set(), set())
 
 
-def test_proxy_drains_a_slow_member_and_then_closes_its_remaining_connections():
+def test_a_member_that_freezes_during_its_drain_loses_its_connections():
     world = World()
-    world.advise(draining=ids(2), slow=ids(2))
-    world.run(4)
-    assert (world.accept, numbers(world.model.routes.drain), world.closed) == ({1, 3}, {2}, set())
-    world.run(6)
-    assert (world.accept, world.model.routes.drain, world.closed) == ({1, 3}, set(), {2})
-    world.set(Condition.UNRESPONSIVE, 1, 3)
-    world.run(5)
-    assert world.accept == {2}
+    world.advise(draining=ids(2))
+    world.set(Condition.UNRESPONSIVE, 2)
+    world.run(10)
+    assert world.closed == {2}
 
 
 @pytest.mark.parametrize("kind", [w.FrontKind.GATEWAY, w.FrontKind.GRPC_PROXY])
-def test_etcds_own_proxy_is_restarted_once_to_exclude_a_slow_member(kind):
+def test_etcds_own_proxy_is_not_restarted_for_a_busy_member(kind):
     world = World(kind)
-    world.advise(draining=ids(2), slow=ids(2))
-    world.run(30)
-    assert (world.accept, len(world.fronts)) == ({1, 3}, 2)
+    world.front_is_well = False
+    for condition in (Condition.DEGRADED, Condition.UNRESPONSIVE) * 10:
+        world.set(condition, 2)
+        world.run(3)
+    assert len(world.fronts) == 1

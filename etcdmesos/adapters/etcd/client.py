@@ -53,9 +53,10 @@ _CLUSTER_CHANNEL_OPTIONS = (
     # A machine that loses power closes no connection, so send pings.  etcd allows one every 5 s,
     # and none while no call is active.
     ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 3_000),
+    # A busy member or a slow link can delay the response by several seconds.
+    ("grpc.keepalive_timeout_ms", 8_000),
     # Newer versions of gRPC use this timeout instead, which defaults to a minute.
-    ("grpc.http2.ping_timeout_ms", 3_000),
+    ("grpc.http2.ping_timeout_ms", 8_000),
     ("grpc.http2.max_pings_without_data", 0),
     # Such a machine does not refuse connections either, so try the next address after this time.
     ("grpc.min_reconnect_backoff_ms", 2_000),

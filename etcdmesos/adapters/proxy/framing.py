@@ -17,9 +17,19 @@ GOAWAY = bytes.fromhex("000008 07 00 00000000  7fffffff 00000000")
 begun, and opens another connection for new ones (RFC 9113, section 6.8)."""
 
 _FRAME_HEADER_BYTES = 9
+_CLIENT_PREFACE_BYTES = 24
+_DATA_TYPE = 0
+_RESET_TYPE = 3
 _GOAWAY_TYPE = 7
 _HEADER_TYPES = (1, 5, 9)  # HEADERS, PUSH_PROMISE and CONTINUATION
+_END_STREAM = 1
 _END_HEADERS = 4
+_RESET_HEADER = bytes.fromhex("000004 03 00")
+_REFUSED_STREAM = bytes.fromhex("00000007")
+"""gRPC reports this error as UNAVAILABLE, like a closed connection."""
+_RENEWAL = re.compile(rb"\0\0\0\0[\x02-\x0b]\x08")
+_RENEWAL_BYTES = 6
+"""The start of a gRPC message that has only a number in field 1, like LeaseKeepAliveRequest."""
 
 _MAX_LINE_BYTES = 16 * 1024
 _START_LINE = re.compile(
@@ -27,10 +37,47 @@ _START_LINE = re.compile(
 )
 
 
-class Http2Frames:
-    """Follows the frames that a server sends, and can insert one GOAWAY between them."""
+class LeaseRenewals:
+    """Follows the frames that a client sends, and finds the streams on which it renews leases.
+
+    The names of methods are compressed.  But a client keeps only watches and renewals open for
+    more requests, and those requests begin differently.
+    """
 
     def __init__(self) -> None:
+        self.waiting_since: dict[bytes, float] = {}
+        """When the first unanswered renewal was sent, by stream ID."""
+        self._frame_start = b""
+        self._skip = _CLIENT_PREFACE_BYTES
+
+    def feed(self, data: bytes, now: float) -> None:
+        """Scan the client's next bytes."""
+        data = self._frame_start + data
+        position = self._skip
+        while (payload := position + _FRAME_HEADER_BYTES) <= len(data):
+            end = payload + int.from_bytes(data[position : position + 3])
+            if len(data) < min(end, payload + _RENEWAL_BYTES):
+                break
+            frame_type, flags = data[position + 3 : position + 5]
+            stream = data[position + 5 : payload]
+            if frame_type == _RESET_TYPE or flags & _END_STREAM:
+                self.waiting_since.pop(stream, None)
+            elif frame_type == _DATA_TYPE and _RENEWAL.match(data, payload, end):
+                self.waiting_since.setdefault(stream, now)
+            position = end
+        self._frame_start = data[position:]
+        self._skip = max(0, position - len(data))
+
+    def note_response(self, stream: bytes) -> None:
+        """Note that the server has responded on `stream`."""
+        self.waiting_since.pop(stream, None)
+
+
+class Http2Frames:
+    """Follows the frames that a server sends, and can insert others between them."""
+
+    def __init__(self) -> None:
+        self.renewals = LeaseRenewals()
         self._header = b""
         self._payload_remaining = 0
         self._may_insert_frame = False  # the server's first frame must be SETTINGS
@@ -43,15 +90,16 @@ class Http2Frames:
         reconnects.
         """
         position = 0
-        while not self._goaway_sent:
+        while True:
             # Skip the frame's payload, which may continue beyond `data`.
             position += self._payload_remaining
             self._payload_remaining = max(0, position - len(data))
             if self._payload_remaining:
                 break
-            if go_away and self._may_insert_frame and not self._header:
+            if go_away and not self._goaway_sent and self._at_boundary:
                 self._goaway_sent = True
-                return data[:position] + GOAWAY + data[position:]
+                data = data[:position] + GOAWAY + data[position:]
+                position += len(GOAWAY)
             # Collect the next frame's header, which may arrive in several pieces.
             header_end = position + _FRAME_HEADER_BYTES - len(self._header)
             self._header += data[position:header_end]
@@ -60,6 +108,20 @@ class Http2Frames:
             position = header_end
             self._begin_frame()
         return data
+
+    def refuse_renewals(self, sent_before: float) -> bytes:
+        """Return frames for the client that end the streams with an old, unanswered renewal."""
+        if not (self._goaway_sent and self._at_boundary):
+            return b""
+        waiting = self.renewals.waiting_since
+        streams = [stream for stream, since in waiting.items() if since <= sent_before]
+        for stream in streams:
+            self.renewals.note_response(stream)
+        return b"".join(_RESET_HEADER + stream + _REFUSED_STREAM for stream in streams)
+
+    @property
+    def _at_boundary(self) -> bool:
+        return self._may_insert_frame and not self._header and not self._payload_remaining
 
     def _begin_frame(self) -> None:
         """Parse a complete frame header: the payload's length, and whether GOAWAY may follow."""
@@ -71,6 +133,8 @@ class Http2Frames:
         # Add no GOAWAY after the server's own: ours may name a higher stream ID, which is illegal.
         if frame_type == _GOAWAY_TYPE:
             self._goaway_sent = True
+        elif frame_type <= _RESET_TYPE:  # data, headers or an error, but not flow control
+            self.renewals.note_response(self._header[5:])
         self._header = b""
 
 

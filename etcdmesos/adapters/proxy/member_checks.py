@@ -1,6 +1,8 @@
 """Checks whether a member can serve clients, without credentials for etcd.
 
-Every proxy checks every member once a second, so connections are reused.
+Every proxy checks every member once a second, so connections are reused.  A late request is not
+abandoned: its response shows that the member is only busy, and a member that is out of file
+descriptors would accept no other connection.
 """
 
 from __future__ import annotations
@@ -9,7 +11,8 @@ import http.client
 import json
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future, wait
 from contextlib import ExitStack
 from datetime import UTC, datetime
 from typing import Any
@@ -33,11 +36,17 @@ from etcdmesos.statemachine.step import Event
 from etcdmesos.statemachine.threads import Functions
 
 TIMEOUT = 1.0
-"""Seconds to connect, and for each request."""
+"""Seconds after which a response is late."""
+_ABANDON_SECONDS = 8.0
+"""Seconds after which a late request is abandoned.  etcd itself gives up after 7 s."""
+_LATE = f"reads take over {TIMEOUT:g} s"
 _UNUSED_SECONDS = 30.0
 """Seconds after which the connection to a former member is closed."""
 _HEADERS = {"Content-Type": "application/json", "Grpc-Metadata-Hasleader": "true"}
 """With the second header, a member that has no leader reports that at once."""
+
+_Result = tuple[Condition, str]
+"""A member's condition, and the reason if it is not serving."""
 
 
 class _CheckFailed(Exception):
@@ -52,13 +61,22 @@ class MemberChecks(Functions):
     harmless = (CheckMember,)
     process = "proxy"
 
-    def __init__(self, post: Post[Event], identity: IdentityProvider | None) -> None:
-        """`identity` is the client certificate for members that require TLS."""
+    def __init__(
+        self,
+        post: Post[Event],
+        identity: IdentityProvider | None,
+        last_response_at: Callable[[Endpoint], float] | None = None,
+    ) -> None:
+        """`identity` is the client certificate for members that require TLS.
+
+        `last_response_at` returns the monotonic time at which a member last answered a client.
+        """
         super().__init__(post, {CheckMember: self._check})
         self._identity = identity
+        self._last_response_at = last_response_at
         self._lock = threading.Lock()
         # Each member's reusable probe, and when it was last used.
-        self._idle_probes: dict[Endpoint, tuple[Probe, float]] = {}
+        self._idle_probes: dict[Endpoint, tuple[_MemberProbes, float]] = {}
 
     def close(self) -> None:
         """Wait for the checks in progress, and close all connections."""
@@ -71,11 +89,16 @@ class MemberChecks(Functions):
         self._close_unused(_UNUSED_SECONDS)
         with self._lock:
             idle = self._idle_probes.pop(endpoint, None)
-        probe = idle[0] if idle else Probe(endpoint, self._identity)  # idle is (probe, last use)
+        probe, checked_at = idle or (_MemberProbes(endpoint, self._identity), time.monotonic())
         condition, reason = probe.check()
+        if condition is Condition.UNRESPONSIVE and self._has_answered_clients(endpoint, checked_at):
+            condition = Condition.BUSY
         with self._lock:
             self._idle_probes[endpoint] = probe, time.monotonic()
         return MemberChecked(endpoint=endpoint, condition=condition, reason=reason)
+
+    def _has_answered_clients(self, endpoint: Endpoint, since: float) -> bool:
+        return self._last_response_at is not None and self._last_response_at(endpoint) > since
 
     def _close_unused(self, seconds: float) -> None:
         """Close the connections to members that have not been checked for `seconds`."""
@@ -86,11 +109,75 @@ class MemberChecks(Functions):
                     probe.close()
 
 
+class _MemberProbes:
+    """Reads from one member.  While a read is late, a second connection finds out why."""
+
+    def __init__(self, endpoint: Endpoint, identity: IdentityProvider | None) -> None:
+        self._read = _BackgroundCheck(Probe(endpoint, identity, _ABANDON_SECONDS), Probe.check)
+        self._raft = _BackgroundCheck(Probe(endpoint, identity, _ABANDON_SECONDS), Probe.check_raft)
+
+    def check(self) -> _Result:
+        late = self._read.in_progress
+        condition, reason = self._read.poll()
+        if condition is Condition.UNRESPONSIVE:
+            return self._raft.poll()
+        if condition is Condition.SERVING and late:
+            return Condition.BUSY, _LATE
+        return condition, reason
+
+    def close(self) -> None:
+        self._read.close()
+        self._raft.close()
+
+
+class _BackgroundCheck:
+    """Runs a probe's check in a thread, so that it can continue after it is reported as late."""
+
+    def __init__(self, probe: Probe, check: Callable[[Probe], _Result]) -> None:
+        self._probe = probe
+        self._check = check
+        self._result: Future[_Result] | None = None
+
+    @property
+    def in_progress(self) -> bool:
+        return self._result is not None
+
+    def poll(self) -> _Result:
+        """Start a check unless one is in progress, and wait briefly for its result."""
+        timeout = TIMEOUT / 2 if self.in_progress else TIMEOUT
+        if self._result is None:
+            self._result = Future()
+            threading.Thread(target=self._run, args=(self._result,), daemon=True).start()
+        if not wait([self._result], timeout).done:
+            return Condition.UNRESPONSIVE, "timed out"
+        result, self._result = self._result, None
+        return result.result()
+
+    def _run(self, result: Future[_Result]) -> None:
+        try:
+            result.set_result(self._check(self._probe))
+        except Exception as error:
+            result.set_exception(error)
+
+    def close(self) -> None:
+        """Close the connection as soon as no check uses it."""
+        if self._result is None:
+            self._probe.close()
+        else:
+            self._result.add_done_callback(lambda _: self._probe.close())
+
+
 class Probe:
     """The connection to one member.  It is opened again after an error."""
 
-    def __init__(self, endpoint: Endpoint, identity: IdentityProvider | None) -> None:
+    def __init__(
+        self, endpoint: Endpoint, identity: IdentityProvider | None, timeout: float = TIMEOUT
+    ) -> None:
+        """`timeout` is the seconds to connect, and for each request."""
         self._endpoint = endpoint
+        self._timeout = timeout
+        # The index up to which the member had stored its log at the last `check_raft`.
+        self._stored_index: int | None = None
         self._identity = identity
         self._last_identity: Identity | None = None
         self._exit_stack = ExitStack()
@@ -108,12 +195,20 @@ class Probe:
         self._avoids_reads = None
         self._member_id_verified = False
 
-    def check(self) -> tuple[Condition, str]:
-        """Return the member's condition, and the reason if it is not serving."""
+    def check(self) -> _Result:
+        """Return the member's condition, judged by a linearizable read."""
+        return self._result_of(self._check_reads)
+
+    def check_raft(self) -> _Result:
+        """Return the condition of a member whose reads are late.  This needs no database."""
+        return self._result_of(self._check_raft)
+
+    def _result_of(self, check: Callable[[], _Result]) -> _Result:
+        """Run `check` on an open connection, and turn its errors into a result."""
         self._close_if_certificate_is_outdated()
         reused = self._http.sock is not None
         try:
-            return self._connect_and_check(), ""
+            return self._connect_and_check(check)
         except _CheckFailed as failure:
             return failure.condition, str(failure)
         except (NotConnected, OSError, http.client.HTTPException) as error:
@@ -121,7 +216,7 @@ class Probe:
             if isinstance(error.__cause__ or error, TimeoutError):
                 return Condition.UNRESPONSIVE, reason_of(error)
             # Only a new connection shows whether the member is down, and why.
-            return self.check() if reused else (Condition.DOWN, reason_of(error))
+            return self._result_of(check) if reused else (Condition.DOWN, reason_of(error))
         except (ValueError, LookupError, TypeError):
             self.close()
             return Condition.DOWN, "the response is not from etcd"
@@ -139,30 +234,45 @@ class Probe:
             self.close()
         self._last_identity = identity
 
-    def _connect_and_check(self) -> Condition:
-        """Connect if necessary, and verify the member's ID and quorum.  Raises if either fails."""
+    def _connect_and_check(self, check: Callable[[], _Result]) -> _Result:
+        """Connect if necessary, and run `check`.  Raises if either fails."""
         url = self._endpoint.url
-        limits = Limits(total=TIMEOUT)
+        limits = Limits(total=self._timeout)
         if self._endpoint.uses_tls and self._identity is None:
             # Without a client certificate, only the TCP connection can be checked.
             with open_connection(url.replace("https:", "http:", 1), limits=limits):
-                return Condition.REACHABLE
+                return Condition.REACHABLE, ""
         if self._http.sock is None:
             self.close()
             connection = open_connection(url, limits=limits, tls_identity=self._identity)
             self._http.sock = self._exit_stack.enter_context(connection)
-            self._http.sock.settimeout(TIMEOUT)
-        if self._member_id_verified:
-            self._confirm_quorum()
-            return Condition.SERVING
-        # A serializable read needs no quorum, so it also tells a slow member from a frozen one.
-        self._check_member_id(self._read(serializable=True))
+            self._http.sock.settimeout(self._timeout)
+        return check()
+
+    def _check_reads(self) -> _Result:
+        """Verify the member's ID and quorum.  Raises if either fails."""
+        if not self._member_id_verified:
+            self._check_member_id(self._read(serializable=True))
+        self._confirm_quorum()
+        return Condition.SERVING, ""
+
+    def _check_raft(self) -> _Result:
+        """Tell a member that is cut off or has a hung disk from one whose database is busy."""
         try:
-            self._confirm_quorum()
-        except TimeoutError:
-            self.close()
-            raise _CheckFailed(Condition.DEGRADED, f"reads take over {TIMEOUT:g} s") from None
-        return Condition.SERVING
+            raft = self._raft_status()
+        except (ValueError, LookupError):
+            return Condition.DEGRADED, _LATE  # it responds, which is all that is known
+        if not int(raft["lead"], 16):
+            return Condition.NO_LEADER, "the member has no leader"
+        # Raft calls an entry applied once it is in the log on disk, and queued for the database.
+        previous_index, self._stored_index = self._stored_index, raft["applied"]
+        if previous_index == raft["applied"] < raft["commit"]:
+            return Condition.STUCK, "the member stores no log entries"
+        return Condition.DEGRADED, _LATE
+
+    def _raft_status(self) -> Mapping[str, Any]:
+        _, variables = self._request("GET", "/debug/vars")
+        return dict(json.loads(variables)["raft.status"])
 
     def _check_member_id(self, header: Mapping[str, Any] | None) -> None:
         """Raise _CheckFailed unless the expected member responds at this address.
@@ -173,8 +283,7 @@ class Probe:
         if header is not None:
             member_id = int(header["member_id"])
         else:
-            _, variables = self._request("GET", "/debug/vars")
-            member_id = int(json.loads(variables)["raft.status"]["id"], 16)
+            member_id = int(self._raft_status()["id"], 16)
         if member_id != int(self._endpoint.member_id, 16):
             raise _CheckFailed(Condition.DOWN, f"member {member_id:016x} now has this address")
         self._member_id_verified = True
@@ -219,6 +328,8 @@ class Probe:
             return None
         if "etcdserver: no leader" in error or "etcdserver: leader changed" in error:
             raise _CheckFailed(Condition.NO_LEADER, "the member has no leader")
+        if "etcdserver: request timed out" in error or "deadline exceeded" in error:
+            raise _CheckFailed(Condition.UNRESPONSIVE, "timed out")
         raise _CheckFailed(Condition.DOWN, f"HTTP status {status}: {error}")
 
     def _request(self, method: str, path: str, body: bytes | None = None) -> tuple[int, bytes]:

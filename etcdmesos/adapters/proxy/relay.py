@@ -7,20 +7,20 @@ server closes while reading is paused, and it allocates 256 KiB for every idle c
 from __future__ import annotations
 
 import asyncio
+import math
 import socket
 import ssl
+import time
 from collections.abc import Callable
 
-from etcdmesos.adapters.proxy.framing import (
-    HTTP2_PREFACE,
-    TLS_HANDSHAKE,
-    Http1Messages,
-    Http2Frames,
-)
+from etcdmesos.adapters.proxy.framing import HTTP2_PREFACE, Http1Messages, Http2Frames
 
 CHUNK_BYTES = 64 * 1024
 """The most that is buffered in each direction.  It exceeds a TLS record, so OpenSSL never holds
 decrypted bytes of which the event loop is unaware."""
+_RENEWAL_TIMEOUT = 2.0
+"""A drained member has this long to renew a lease.  The client must then renew it elsewhere."""
+_RENEWAL_CHECK_INTERVAL = 0.25
 
 
 class Relay:
@@ -28,6 +28,8 @@ class Relay:
 
     def __init__(self, client: socket.socket, server: socket.socket) -> None:
         """Start reading both sockets.  `server` is the connection to the etcd member."""
+        self.last_response_at = -math.inf
+        self._renewal_timer: asyncio.TimerHandle | None = None
         self._ended = asyncio.Event()
         # Whether the client should leave this member, and whether it has been taken off it.
         self._draining = False
@@ -56,11 +58,6 @@ class Relay:
             self._stop()
         return self._detached
 
-    @property
-    def is_encrypted(self) -> bool:
-        """Return whether the client uses TLS itself, so that `drain` has no effect."""
-        return self._first_bytes.startswith(TLS_HANDSHAKE)
-
     def drain(self) -> None:
         """Let the requests in progress finish, and make the client's next ones go elsewhere."""
         self._draining = True
@@ -70,10 +67,14 @@ class Relay:
         """Note the client's protocol and where its requests end.  Return `data` unchanged."""
         self._first_bytes += data[: len(HTTP2_PREFACE) - len(self._first_bytes)]
         self._requests.feed(data)
+        if HTTP2_PREFACE.startswith(self._first_bytes):
+            self._frames.renewals.feed(data, time.monotonic())
         return data
 
     def _on_server_data(self, data: bytes) -> bytes:
         """Return the member's `data` for the client, plus an HTTP/2 GOAWAY while draining."""
+        if data:
+            self.last_response_at = time.monotonic()
         self._responses.feed(data)  # an HTTP/1 client can be moved only between responses
         # An HTTP/2 server may send frames before the client's first bytes have all arrived.
         may_be_http2 = HTTP2_PREFACE.startswith(self._first_bytes)
@@ -96,6 +97,18 @@ class Relay:
             # Closing the client's connection would race with its next request, so keep it open.
             self._detached = True
             self._stop()
+        elif self._frames.renewals.waiting_since:
+            self._refuse_late_renewals()
+
+    def _refuse_late_renewals(self) -> None:
+        """End the streams on which a lease would expire, because a stalled member renews none."""
+        if self._renewal_timer is not None:
+            self._renewal_timer.cancel()
+        self._renewal_timer = asyncio.get_running_loop().call_later(
+            _RENEWAL_CHECK_INTERVAL, self._move_client_if_draining
+        )
+        if refusals := self._frames.refuse_renewals(time.monotonic() - _RENEWAL_TIMEOUT):
+            self._to_client.send(refusals)
 
     def _all_http1_requests_answered(self) -> bool:
         return (

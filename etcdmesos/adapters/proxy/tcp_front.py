@@ -86,6 +86,12 @@ class TcpFront:
         assert isinstance(command, SetRoutes)
         self._loop.call_soon_threadsafe(self._set_routes, command.routes)
 
+    def last_response_at(self, endpoint: Endpoint) -> float:
+        """Return when the member last sent data to a connected client.  This is thread-safe."""
+        relays = self._relays.copy().values()
+        times = (relay.last_response_at for member, relay in relays if member == endpoint)
+        return max(times, default=-math.inf)
+
     def close(self) -> None:
         """Close the port and all connections."""
         if self._thread.is_alive():
@@ -114,10 +120,6 @@ class TcpFront:
             self._has_members.clear()
         for client, (endpoint, relay) in self._relays.items():
             if endpoint in routes.drain:
-                if relay.is_encrypted:
-                    # A client's own TLS hides its requests, so it cannot be moved.  Its writes wait
-                    # until the member is back from its defragmentation.
-                    continue
                 relay.drain()
             if endpoint not in routes.keep:
                 self._clients[client].cancel()

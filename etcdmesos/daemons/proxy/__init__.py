@@ -72,9 +72,12 @@ class Proxy(Daemon):
             "listen": front.listen,
         }
         identity = self._files.identity if self._files and config.cert_file else None
+        last_response_at = None
         # Without an etcd binary to run as the front, the proxy forwards TCP itself.
         if self._etcd is None:
-            runtime.attach(fronts.tcp_front(runtime.post, config, identity))
+            tcp_front = fronts.tcp_front(runtime.post, config, identity)
+            runtime.attach(tcp_front)
+            last_response_at = tcp_front.last_response_at
         else:
             log.info(
                 "-front=tcp is recommended: it supports all clients, and never closes its port"
@@ -82,7 +85,7 @@ class Proxy(Daemon):
             folder = resources.enter_context(fronts.working_folder(config.data_dir))
             runtime.attach(fronts.etcd_front(runtime.post, config, self._etcd, folder))
             details["front_log"] = str(folder / LOG_FILE)
-        attach(runtime, self._checks, MemberChecks(runtime.post, identity))
+        attach(runtime, self._checks, MemberChecks(runtime.post, identity, last_response_at))
         attach(runtime, self._locator, self._mesos_locator(runtime.post, resources))
         if config.metrics_address:
             monitor.serve(config.metrics_address, config.framework, resources)

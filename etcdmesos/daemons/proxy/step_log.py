@@ -85,11 +85,15 @@ def _log_check(event: MemberChecked, before: Model, model: Model) -> None:
     if not new.passing:
         why = event.reason or "reported by the scheduler"
         log.warning("member is not serving", extra={"url": url, "why": why})
+    elif new.condition is Condition.BUSY:
+        log.info("member is busy", extra={"url": url, "why": event.reason})
     elif old is not None:
         log.info("member is serving again", extra={"url": url})
 
 
 def _log_routes(old: Routes, new: Routes) -> None:
+    if drained := new.drain - old.drain:
+        log.info("moving clients", extra={"from": _urls(drained)})
     if closed := old.keep - new.keep:
         log.info("closed connections", extra={"to": _urls(closed)})
     if new.accept and new.accept != old.accept:

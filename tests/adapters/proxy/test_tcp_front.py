@@ -6,19 +6,20 @@ import socket
 import ssl
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 
 import pytest
-from hyperframe.frame import DataFrame, SettingsFrame
+from hyperframe.frame import DataFrame, RstStreamFrame, SettingsFrame
 
 from etcdmesos.adapters.certificates.authority import Authority, new_authority
 from etcdmesos.adapters.certificates.client_files import ClientFiles
 from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.proxy.framing import GOAWAY
+from etcdmesos.adapters.proxy.member_checks import MemberChecks
 from etcdmesos.adapters.proxy.tcp_front import TcpFront
 from etcdmesos.certificates.contents import DAY, client_contents, with_server_hosts
-from etcdmesos.proxy.model import RoutesSet, SetRoutes
-from etcdmesos.proxy.routing import Endpoint, Routes
+from etcdmesos.proxy.model import CheckMember, RoutesSet, SetRoutes
+from etcdmesos.proxy.routing import Condition, Endpoint, Routes
 from tests.adapters.etcd.peers import peer
 from tests.support.free_ports import free_port
 from tests.support.waiting import LIMIT, until
@@ -308,5 +309,38 @@ def test_a_tls_passthrough_client_stays_connected_to_a_member_that_is_being_drai
     with context.wrap_socket(network.client(b""), server_hostname="member") as client:
         client.sendall(PUT)
         server = network.server(PUT)
-        network.route(network.member(tls=True), drain=[old])
+        network.route(network.member(tls=True), keep=[old], drain=[old])
         assert works(client, server, OK)
+
+
+def test_a_drain_ends_only_the_streams_on_which_a_lease_renewal_is_not_answered(network):
+    renewal, watch = b"\0\0\0\0\x02\x08\x07", b"\0\0\0\0\x02\x1a\0"
+    requests = [
+        DataFrame(1, watch),
+        DataFrame(3, renewal),  # a compaction looks the same, but ends its stream
+        DataFrame(3, flags=["END_STREAM"]),
+        DataFrame(5, renewal),
+        DataFrame(7, renewal),
+    ]
+    network.start()
+    network.route(old := network.member())
+    client, server = network.connect(HTTP2 + b"\r\nSM\r\n\r\n")
+    assert works(client, server, SETTINGS)
+    for byte in b"".join(frame.serialize() for frame in requests):
+        assert works(server, client, bytes([byte]))
+    assert works(client, server, DataFrame(5, renewal).serialize())
+    network.route(network.member(), keep=[old], drain=[old])
+    expected = GOAWAY + RstStreamFrame(7, error_code=7).serialize()
+    assert receive(client, len(expected)) == expected
+    assert works(client, server, DataFrame(1, b"event").serialize())
+
+
+def test_a_member_that_answers_only_on_old_connections_is_busy(network):
+    network.start()
+    network.route(member := network.member())
+    connection, results = network.connect(), queue.Queue()
+    with closing(MemberChecks(results.put, None, network.front.last_response_at)) as checks:
+        for condition in (Condition.UNRESPONSIVE, Condition.BUSY):
+            checks.submit(CheckMember(endpoint=member))
+            assert results.get(timeout=LIMIT).condition is condition
+            assert works(*connection)
