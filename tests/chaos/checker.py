@@ -182,6 +182,18 @@ def early_lease_expiries(
                     yield f"a lease ended {lease.kept + lease.ttl - seen_at:.1f} s early: {lease}"
 
 
+def leases_lost_without_fault(
+    held: Sequence[Lease], periods: Sequence[tuple[float, float]]
+) -> Iterator[str]:
+    """Yield a violation for each held lease whose last TTL ran out within one of `periods`.
+
+    These are the times without a fault.  A TTL that overlaps with a fault proves nothing.
+    """
+    for lease in held:
+        if any(start <= lease.kept and lease.kept + lease.ttl < end for start, end in periods):
+            yield f"a lease was lost during planned operations: {lease}"
+
+
 def _revision(change: Change) -> int:
     return change.revision
 

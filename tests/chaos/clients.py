@@ -25,6 +25,9 @@ TIMEOUT_SECONDS = 5.0
 WATCH_SECONDS = 12.0
 """The duration of one watch.  The next watch resumes after its last revision."""
 TTL = 5
+HELD_TTL = 10
+RENEWAL_SECONDS = 2.0
+"""The interval and the timeout of the renewals of a held lease."""
 COMPACT_EVERY = 3.0
 ALL_KEYS = {"key": b"\0", "range_end": b"\0"}
 
@@ -149,30 +152,48 @@ class LeaseClient(ReadWriteClient):
 
     def use(self, etcd: Any) -> None:
         while not self._stopped.wait(self._pause):
-            begun = time.monotonic()
-            granted = etcd.leasestub.LeaseGrant(
-                rpc.LeaseGrantRequest(TTL=TTL), timeout=TIMEOUT_SECONDS
-            )
-            key = f"{LEASED_PREFIX}{self.name}-{len(self.answers)}"
-            write = Answer(True, key, copies.value(self.name, len(self.answers)), time.monotonic())
-            self._send_and_record(etcd.kvstub.Put, write, lease=granted.ID)
-            self._record_lease(granted, key, begun)
-            renew_until = begun + self._random.uniform(0.0, 4.0 * TTL)
+            lease, key = self._put_leased_key(etcd, TTL)
+            renew_until = time.monotonic() + self._random.uniform(0.0, 4.0 * TTL)
             while time.monotonic() < renew_until and not self._stopped.wait(TTL / 4):
-                begun = time.monotonic()
-                renewal = self._renew(etcd, granted.ID)
-                if renewal.TTL <= 0:
+                if not self._renew(etcd, lease, key, TIMEOUT_SECONDS):
                     break
-                self._record_lease(renewal, key, begun)
+
+    def _put_leased_key(self, etcd: Any, ttl: int) -> tuple[int, str]:
+        """Write a new key with a new lease, and return the lease's ID and the key."""
+        begun = time.monotonic()
+        granted = etcd.leasestub.LeaseGrant(rpc.LeaseGrantRequest(TTL=ttl), timeout=TIMEOUT_SECONDS)
+        key = f"{LEASED_PREFIX}{self.name}-{len(self.answers)}"
+        write = Answer(True, key, copies.value(self.name, len(self.answers)), time.monotonic())
+        self._send_and_record(etcd.kvstub.Put, write, lease=granted.ID)
+        self._record_lease(granted, key, begun)
+        return granted.ID, key
 
     def _record_lease(self, response: Any, key: str, begun: float) -> None:
         cluster = response.header.cluster_id
         self.served_at = time.monotonic()
         self.leases[cluster, key] = Lease(cluster, key, response.TTL, begun)
 
-    def _renew(self, etcd: Any, lease: int) -> Any:
+    def _renew(self, etcd: Any, lease: int, key: str, timeout: float) -> bool:
+        """Renew a lease.  Return False if it has expired."""
+        begun = time.monotonic()
         request = iter([rpc.LeaseKeepAliveRequest(ID=lease)])
-        return next(iter(etcd.leasestub.LeaseKeepAlive(request, timeout=TIMEOUT_SECONDS)))
+        renewal = next(iter(etcd.leasestub.LeaseKeepAlive(request, timeout=timeout)))
+        if renewal.TTL > 0:
+            self._record_lease(renewal, key, begun)
+        return renewal.TTL > 0
+
+
+class LeaseHolder(LeaseClient):
+    """Keeps one lease for as long as it can, across connections, as the holder of a lock does."""
+
+    _held: tuple[int, str] | None = None
+
+    def use(self, etcd: Any) -> None:
+        while not self._stopped.is_set():
+            self._held = self._held or self._put_leased_key(etcd, HELD_TTL)
+            if not self._renew(etcd, *self._held, RENEWAL_SECONDS):
+                self._held = None
+            self._stopped.wait(RENEWAL_SECONDS)
 
 
 class WatchClient(Client):

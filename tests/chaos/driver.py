@@ -27,7 +27,13 @@ from pathlib import Path
 from attrs import define, field
 
 from tests.chaos import apart
-from tests.chaos.checker import early_lease_expiries, successions, violations
+from tests.chaos.checker import (
+    early_lease_expiries,
+    leases_lost_without_fault,
+    successions,
+    violations,
+)
+from tests.chaos.clients import LeaseHolder
 from tests.chaos.cluster import OLD, Cluster, ClusterKind, NotRecovered, cluster
 from tests.chaos.evidence import Clients, clients
 from tests.chaos.faults import (
@@ -35,6 +41,7 @@ from tests.chaos.faults import (
     FLIP,
     GRAY,
     INTERRUPTIBLE,
+    PLANNED,
     SOLITARY,
     Faults,
     accident_during,
@@ -67,6 +74,9 @@ class Run:
     violations: list[str] = field(factory=list)
     known: int = 0
     """The number of leases that expired early because of a known etcd bug."""
+    planned_periods: list[tuple[float, float]] = field(factory=list)
+    """The periods that began with a healthy cluster, and had only planned operations."""
+    _planned_since: float | None = None
 
     def __str__(self) -> str:
         known = f" ({self.known} leases ended early: etcd-io/etcd#15247)" if self.known else ""
@@ -94,6 +104,7 @@ class Run:
                 self._inject_faults(running, workload, seconds)
                 running.settle()
                 workload.check_served()
+                self._end_planned_period()
                 workload.stop()
                 evidence = self._check_histories(running, workload)
             except NotRecovered as error:
@@ -117,12 +128,22 @@ class Run:
             if time.monotonic() >= began + seconds:
                 return
             self.faults += len(names)
+            if not set(names) <= set(PLANNED):
+                self._end_planned_period()
+            elif self._planned_since is None:
+                running.settle()
+                self._planned_since = time.monotonic()
             print(f"{time.monotonic() - began:6.1f} s  ", end="")
             Faults(running, random.Random(f"{self.seed}/{self.faults}")).strike(*names)
             print(flush=True)
             workload.check_served()
             due += self.every
             running.wait(due - time.monotonic())
+
+    def _end_planned_period(self) -> None:
+        if self._planned_since is not None:
+            self.planned_periods.append((self._planned_since, time.monotonic()))
+        self._planned_since = None
 
     def _draw_faults(self, running: Cluster) -> Iterator[list[str]]:
         """Yield the fault names of each turn.  Every kind has its turn before any repeats."""
@@ -149,6 +170,9 @@ class Run:
         for succession in successions(histories, answers):
             print(succession)
         self.violations += [*running.violations, *violations(histories, answers, watches, truth)]
+        held = workload.leases(LeaseHolder)
+        print(f"held leases: {len(held)}")
+        self.violations += leases_lost_without_fault(held, self.planned_periods)
         early = list(early_lease_expiries(histories, answers, leases))
         if running.kind.version == OLD:
             # Until 3.4.31, a former leader can revoke leases that clients still renew.

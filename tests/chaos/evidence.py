@@ -13,6 +13,7 @@ from tests.chaos.checker import Answer, Change, History, Lease, first_answer_tim
 from tests.chaos.clients import (
     Compactor,
     LeaseClient,
+    LeaseHolder,
     ReadWriteClient,
     WatchClient,
     count_leased_keys,
@@ -63,8 +64,8 @@ class Clients:
     def answers(self) -> list[Answer]:
         return [answer for client in self.asking for answer in client.answers]
 
-    def leases(self) -> list[Lease]:
-        lease_clients = [client for client in self.asking if isinstance(client, LeaseClient)]
+    def leases(self, kind: type[LeaseClient] = LeaseClient) -> list[Lease]:
+        lease_clients = [client for client in self.asking if isinstance(client, kind)]
         return [lease for client in lease_clients for lease in client.leases.values()]
 
     def watches(self) -> list[tuple[int, list[Change]]]:
@@ -146,6 +147,8 @@ def clients(cluster: Cluster, seed: str, pause: float) -> Iterator[Clients]:
         )
         asking = [ReadWriteClient(f"c{n}", route, seed, pause) for n, route in enumerate(routes)]
         asking += [LeaseClient(f"l{n}", route, seed, pause) for n, route in enumerate(routes)]
+        # One holder connects to the members, and one to the tcp front.
+        asking += [LeaseHolder(f"h{n}", route, seed, pause) for n, route in enumerate(routes[2:])]
         watching = [WatchClient(f"w{n}", route, seed, pause) for n, route in enumerate(routes)]
         compacting = Compactor(cluster.access, seed, watching)
         for client in (*asking, *watching, compacting):

@@ -62,6 +62,14 @@ INTERRUPTIBLE = (
     "host_drained",
 )
 """Faults that start on a healthy cluster, and during which an accident can happen."""
+PLANNED = (
+    "leader_moved",
+    "member_replaced",
+    "member_restarted",
+    "cluster_resized",
+    "cluster_rolled_out",
+)
+"""The operator's commands during which clients must keep their leases."""
 SOLITARY = (
     "power_cut",
     "power_returns_in_turn",

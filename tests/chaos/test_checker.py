@@ -13,6 +13,7 @@ from tests.chaos.checker import (
     Lease,
     early_lease_expiries,
     join_excerpts,
+    leases_lost_without_fault,
     violations,
 )
 from tests.chaos.losses import Copy, FaultLog, Outage, Rollback, Survey
@@ -105,6 +106,12 @@ def test_checker_rejects_a_lease_that_expires_early_or_never(log, kept, said):
     answers = (*WRITES, READ_LATER)
     told = found(([*LOG, *log],), answers, leases=[Lease(1, "leased-1", 5, kept)])
     assert (said in told) if said else told == ""
+
+
+@pytest.mark.parametrize(("last_renewal", "reported"), [(19, False), (25, True), (31, False)])
+def test_checker_reports_a_lost_lease_unless_a_fault_can_explain_it(last_renewal, reported):
+    held = [Lease(1, "leased-1", 10, last_renewal)]
+    assert any(leases_lost_without_fault(held, [(20, 40)])) is reported
 
 
 # Cluster 1 acknowledges revisions 2 to 7.  A fault happens at second 10, and cluster 2 first
