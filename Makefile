@@ -168,9 +168,9 @@ chaos: all etcd mesos zookeeper ## inject faults into a real cluster and check w
 	@.venv/bin/python -m tests.chaos.driver $(MINUTES) $(SEED) $(if $(filter no,$(FLIP)),--no-flip)
 
 .PHONY: disruption
-disruption: all run-etcd mesos ## measure what clients see during failures, beside plain etcd (EVENTS="rollout defrag")
+disruption: all run-etcd mesos ## measure what clients see during failures, beside plain etcd (EVENTS="rollout defrag" BENCH_FLAGS=-production)
 	@$(PYTHON) packaging/debian.py ip nft strace
-	@.venv/bin/python bench/disruption.py $(addprefix -only=,$(EVENTS)) "$$(cat $(RUN_ETCD))/etcd"
+	@.venv/bin/python bench/disruption.py $(BENCH_FLAGS) $(addprefix -only=,$(EVENTS)) "$$(cat $(RUN_ETCD))/etcd"
 
 .PHONY: check
 check: $(VENV) ## check style, types and imports, and that generated files are up to date

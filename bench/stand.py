@@ -91,6 +91,16 @@ def print_table(
         print(f"{name:8}{cells}{ratio:12.2f}")
 
 
+def print_header(*columns: str) -> None:
+    """Start a Markdown table."""
+    print_row(*columns)
+    print("|---" * len(columns) + "|", flush=True)
+
+
+def print_row(*cells: str) -> None:
+    print(f"| {' | '.join(cells)} |".replace("  ", " "), flush=True)
+
+
 def etcd_version(etcd: Path) -> str:
     """Return the first line of `etcd --version`."""
     output = subprocess.run([etcd, "--version"], capture_output=True, text=True, check=True)
@@ -309,7 +319,12 @@ def ctl(admin_port: int, folder: Path, *arguments: str) -> subprocess.CompletedP
 
 def scheduler_cpu_seconds(admin_port: int) -> float:
     """Return the CPU seconds that the scheduler with this admin port has used."""
-    fields = Path(f"/proc/{scheduler_pid(admin_port)}/stat").read_text().rpartition(")")[2].split()
+    return cpu_seconds(scheduler_pid(admin_port))
+
+
+def cpu_seconds(pid: int) -> float:
+    """Return the CPU seconds that a process has used, without its children."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     utime, stime = fields[11:13]
     return (int(utime) + int(stime)) / os.sysconf("SC_CLK_TCK")
 
@@ -386,7 +401,9 @@ def wait_until(
         time.sleep(pause)
 
 
-def retry_until_accepted(change: Callable[[], object]) -> None:
+def retry_until_accepted(
+    change: Callable[[], object], pause: float = POLL_SECONDS, limit: float = TIMEOUT_SECONDS
+) -> None:
     """Retry a change while etcd refuses it: there may be no leader, or the learner is behind."""
 
     def accepted() -> bool:
@@ -396,7 +413,7 @@ def retry_until_accepted(change: Callable[[], object]) -> None:
             return False
         return True
 
-    wait_until(accepted, "the changed cluster")
+    wait_until(accepted, "the changed cluster", pause, limit)
 
 
 def get_json(port: int, path: str) -> Any:

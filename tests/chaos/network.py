@@ -18,11 +18,12 @@ _CLONE_NEWNET = 0x40000000
 
 def create_bridge() -> None:
     # `ip` keeps the names of namespaces in /run, which must not be the machine's own.
-    _run("mount -t tmpfs run /run")
-    _run(
+    run("mount -t tmpfs run /run")
+    run(
         "ip -batch -",
         "link set lo up",
-        "link add hosts type bridge",
+        # Without a MAC address of its own, the bridge would change it when its ports change.
+        "link add hosts address 02:00:00:00:00:01 type bridge",
         "link set hosts up",
         f"address add {OWN_ADDRESS}/24 dev hosts",
     )
@@ -31,19 +32,24 @@ def create_bridge() -> None:
 def add_host(number: int) -> str:
     """Connect a new host to the bridge, and return its address."""
     host = f"{_SUBNET}.{11 + number}"
-    _run(f"ip netns add {host}")
-    _run(
+    run(f"ip netns add {host}")
+    run(
         "ip -batch -",
-        f"link add host{number} type veth peer name eth0 netns {host}",
-        f"link set host{number} master hosts up",
+        f"link add {link_of(host)} type veth peer name eth0 netns {host}",
+        f"link set {link_of(host)} master hosts up",
     )
-    _run(
+    run(
         f"ip -n {host} -batch -",
         f"address add {host}/24 dev eth0",
         "link set eth0 up",
         "link set lo up",
     )
     return host
+
+
+def link_of(host: str) -> str:
+    """Return the name of the bridge's port to `host`."""
+    return f"to-{host}"
 
 
 def cut(host: str, others: Iterable[str], *, hears: bool = False, speaks: bool = False) -> None:
@@ -67,7 +73,7 @@ def mend(host: str) -> None:
 
 
 def _nft(host: str, *commands: str) -> None:
-    _run(f"nsenter --net=/run/netns/{host} nft -f -", *commands)
+    run(f"nsenter --net=/run/netns/{host} nft -f -", *commands)
 
 
 @contextmanager
@@ -88,5 +94,5 @@ def inside(host: str) -> Iterator[None]:
             enter(f"/proc/self/fd/{original.fileno()}")
 
 
-def _run(command: str, *input_lines: str) -> None:
+def run(command: str, *input_lines: str) -> None:
     subprocess.run(command.split(), input="\n".join(input_lines), text=True, check=True)

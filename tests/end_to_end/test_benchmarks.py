@@ -35,7 +35,7 @@ SHORTEST = {
 }
 SHARED = {"memory_s3", "stand", "state_reading"}
 SHARED |= {f"proxy_{part}" for part in ("kubernetes", "throughput")}
-SHARED |= {f"disruption_{part}" for part in ("clusters", "writers")}
+SHARED |= {path.stem for path in BENCH.glob("disruption_*.py")}
 LONG = {
     "backup",
     "backup_cost",
@@ -59,8 +59,6 @@ LONG = {
     "name", [pytest.param(n, marks=pytest.mark.long if n in LONG else ()) for n in SHORTEST]
 )
 def test_a_benchmark_prints_its_figures(name):
-    if name == "disruption" and (blocker := apart.namespaces_blocker() or slow_disk_blocker()):
-        pytest.skip(blocker)
     assert_prints_figures(name)
 
 
@@ -70,7 +68,15 @@ def test_the_backup_benchmark_runs_with_webhdfs(monkeypatch):
     assert_prints_figures("backup", "-webhdfs")
 
 
+@pytest.mark.long
+def test_the_disruption_benchmark_runs_with_the_production_workload():
+    flags = "-production", "-keys=1000", "-seconds=2", "-only=distant-member"
+    assert_prints_figures("disruption", *flags)
+
+
 def assert_prints_figures(name, *flags):
+    if name == "disruption" and (blocker := apart.namespaces_blocker() or slow_disk_blocker()):
+        pytest.skip(blocker)
     etcd = str(binary(VERSIONS[-1]))
     given = [etcd if argument == "ETCD" else argument for argument in SHORTEST[name]]
     command = [sys.executable, str(BENCH / f"{name}.py"), *flags, *given]

@@ -1,0 +1,92 @@
+"""etcd-mesos and its operations, for disruption.py."""
+
+from __future__ import annotations
+
+import signal
+from abc import abstractmethod
+from pathlib import Path
+
+from attrs import fields
+from disruption_clusters import (
+    HOSTS,
+    NEW_OPTION,
+    SIZE,
+    Cluster,
+    Member,
+)
+
+from etcdmesos.adapters.etcd.http import host_and_port
+from etcdmesos.config.scheduler import SchedulerConfig
+from tests.end_to_end import schedulers
+from tests.end_to_end.credentials import token_flag
+from tests.end_to_end.stand import etcd_process
+
+
+class ManagedCluster(Cluster):
+    """Runs each operation with etcd-mesos-ctl.  Clients know only the proxy's address."""
+
+    name = "etcd-mesos"
+
+    @abstractmethod
+    def _ctl(self, *arguments: str) -> None: ...
+
+    @abstractmethod
+    def _restart_scheduler(self, flag: str) -> None: ...
+
+    def pid(self, member: Member) -> int:
+        return etcd_process(self._folder, member.name)
+
+    def roll_out(self) -> None:
+        """Restart the scheduler with a new etcd option, and let it apply that to all members."""
+        self._restart_scheduler(f"-etcd-option={NEW_OPTION}")
+        self._ctl("rollout", "start", "-wait")
+
+    def replace(self, member: Member) -> None:
+        self._ctl("replace", member.name, "-wait")
+
+    def grow_and_shrink(self) -> None:
+        for size in (HOSTS, SIZE):
+            self._ctl("resize", str(size), "-wait")
+
+    def defragment(self) -> None:
+        self._ctl("defrag")
+
+    def back_up(self) -> None:
+        self._ctl("backup", "now", "-wait")
+
+
+class MinimalCluster(ManagedCluster):
+    """etcd-mesos without TLS or backups."""
+
+    def __init__(self, etcd: Path, mesos: schedulers.Stand, proxy_port: int) -> None:
+        super().__init__(etcd, mesos.folder)
+        self._mesos = mesos
+        self._proxy_port = proxy_port
+        self._flags = (
+            "-cluster-name=bench",
+            f"-etcd-bin={etcd}",
+            token_flag(mesos.folder),
+            # The tests' schedulers probe more often than the default.
+            f"-probe-interval-seconds={fields(SchedulerConfig).probe_interval_seconds.default}",
+        )
+        self._start_scheduler()
+
+    def members(self) -> list[Member]:
+        members = self._scheduler.stats()["members"]
+        return [
+            Member(m["name"], *host_and_port(m["clientURL"])) for m in members if m["clientURL"]
+        ]
+
+    def target(self) -> str:
+        return f"ipv4:127.0.0.1:{self._proxy_port}"
+
+    def _ctl(self, *arguments: str) -> None:
+        self._scheduler.ctl(*arguments)
+
+    def _restart_scheduler(self, flag: str) -> None:
+        self._scheduler.daemon.end(signal.SIGTERM)
+        self._start_scheduler(flag)
+
+    def _start_scheduler(self, *flags: str) -> None:
+        self._scheduler = self._mesos.scheduler(*self._flags, *flags)
+        schedulers.healthy(self._scheduler)

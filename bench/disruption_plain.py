@@ -1,0 +1,159 @@
+"""Plain etcd with a careful operator, for disruption.py."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+import stand
+from disruption_clusters import (
+    LIMIT_SECONDS,
+    NEW_OPTION,
+    POLL_SECONDS,
+    SIZE,
+    Cluster,
+    Member,
+    wait_until,
+)
+
+from tests.chaos import network
+from tests.end_to_end import commands
+from tests.end_to_end.credentials import Certificates
+
+
+class PlainCluster(Cluster):
+    """Changes one member at a time.  Clients get the new endpoints right after each change."""
+
+    name = "plain etcd"
+
+    def __init__(
+        self,
+        etcd: Path,
+        folder: Path,
+        hosts: list[str],
+        tls: Certificates | None = None,
+        options: tuple[str, ...] = (),
+        snapshot: Path | None = None,
+    ) -> None:
+        super().__init__(etcd, folder)
+        self.client_tls = tls
+        self._options = options
+        members = [Member(f"plain-{number}", host, 2379, tls) for number, host in enumerate(hosts)]
+        self._voters = members[:SIZE]
+        self._spares = members[SIZE:]
+        self._processes: dict[Member, subprocess.Popen[bytes]] = {}
+        for member in self._voters:
+            if snapshot:
+                self._restore(member, snapshot)
+            self._start(member)
+
+    def members(self) -> list[Member]:
+        return list(self._voters)
+
+    def target(self) -> str:
+        return "ipv4:" + ",".join(f"{member.host}:{member.port}" for member in self.members())
+
+    def pid(self, member: Member) -> int:
+        return self._processes[member].pid
+
+    def roll_out(self) -> None:
+        """Restart each member with a new option, the leader last."""
+        for member in sorted(self._voters, key=Member.is_leader):
+            self._move_leadership_from(member)
+            self._processes[member].terminate()
+            self._processes[member].wait()
+            self._start(member, f"--{NEW_OPTION}")
+            wait_until(member.accepts_write, member.name)
+            time.sleep(2.0)  # clients reconnect before the next member stops
+
+    def replace(self, member: Member) -> None:
+        self._add(self._spares.pop(0))
+        self._remove(member)
+        self._spares.append(member)
+
+    def back_up(self) -> None:
+        self.save_snapshot()
+
+    def grow_and_shrink(self) -> None:
+        for member in self._spares:
+            self._add(member)
+        for member in self._spares:
+            self._remove(member)
+
+    def defragment(self) -> None:
+        leader = self.leader().gateway
+        leader.compact(leader.status().revision)
+        for member in sorted(self._voters, key=Member.is_leader):
+            member.gateway.defragment()
+            wait_until(member.accepts_write, member.name)
+
+    @contextmanager
+    def killed(self, member: Member) -> Iterator[None]:
+        """Kill the member's etcd, and restart it at once, as a supervisor would."""
+        with super().killed(member):
+            self._processes[member].wait()
+            self._start(member)
+            yield
+
+    def _add(self, member: Member) -> None:
+        if removed := self._processes.get(member):
+            removed.kill()
+            removed.wait()
+            shutil.rmtree(self._folder / member.name)
+        leader = self.leader().gateway
+        _retry(partial(leader.add_learner, [_peer_url(member)]))
+        self._start(member, "--initial-cluster-state=existing")
+        _retry(lambda: leader.promote(member.gateway.status().member_id))
+        wait_until(member.accepts_write, member.name)
+        self._voters.append(member)
+
+    def _remove(self, member: Member) -> None:
+        self._move_leadership_from(member)
+        _retry(partial(self.leader().gateway.remove_member, member.gateway.status().member_id))
+        self._voters.remove(member)
+
+    def _move_leadership_from(self, member: Member) -> None:
+        if member.is_leader():
+            member.gateway.move_leader(self.follower().gateway.status().member_id)
+
+    def _restore(self, member: Member, snapshot: Path) -> None:
+        etcdutl = self._etcd.with_name("etcdutl")
+        tool = etcdutl if etcdutl.exists() else self._etcd.with_name("etcdctl")
+        commands.run(tool, "snapshot", "restore", snapshot, *self._identity(member))
+
+    def _identity(self, member: Member) -> list[str]:
+        """Return the options that identify `member`, with the current voters as its peers."""
+        peers = ",".join(f"{peer.name}={_peer_url(peer)}" for peer in {*self._voters, member})
+        return [
+            f"--name={member.name}",
+            f"--data-dir={self._folder / member.name}",
+            f"--initial-advertise-peer-urls={_peer_url(member)}",
+            f"--initial-cluster={peers}",
+        ]
+
+    def _start(self, member: Member, *options: str) -> None:
+        command = [
+            str(self._etcd),
+            *self._identity(member),
+            f"--listen-peer-urls={_peer_url(member)}",
+            f"--listen-client-urls={member.url()}",
+            f"--advertise-client-urls={member.url()}",
+            "--pre-vote",
+            *self._options,
+            *options,
+        ]
+        with network.inside(member.host), (self._folder / f"{member.name}.log").open("ab") as log:
+            self._processes[member] = subprocess.Popen(command, stdout=log, stderr=log)
+
+
+def _peer_url(member: Member) -> str:
+    return member.url(2380)
+
+
+def _retry(change: Callable[[], object]) -> None:
+    stand.retry_until_accepted(change, POLL_SECONDS, LIMIT_SECONDS)
