@@ -33,6 +33,7 @@ from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd.client import cluster_client
 from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.backups.manifest import Manifest
+from etcdmesos.cluster.state.commands import HashMembers
 from etcdmesos.etcd.hashes import DataHash, compare
 
 BACKUP_NAME = "20261122T204500Z-0a0b0c0d-g1-e1"
@@ -94,7 +95,8 @@ def compare_hashes(members: Sequence[BareMember]) -> DataHash:
         member.name: Hasher(client_url(member), TIMEOUT_SECONDS, lambda call: call(""))
         for member in members
     }
-    comparison = compare(hash_members(hashers, TIMEOUT_SECONDS)[0], len(members))
+    command = HashMembers(cluster_id="", members=(), seconds=TIMEOUT_SECONDS)
+    comparison = compare(hash_members(hashers, command).hashes, len(members))
     assert comparison.majority_hash is not None, comparison
     return comparison.majority_hash
 

@@ -25,9 +25,9 @@ from etcdmesos.cluster.backups import change_log, checks, drills, endings, sched
 from etcdmesos.cluster.backups import observe as backups
 from etcdmesos.cluster.backups import retention as backup_retention
 from etcdmesos.cluster.closing import stages as closing
-from etcdmesos.cluster.corruption import alarm, comparing
+from etcdmesos.cluster.corruption import alarm
 from etcdmesos.cluster.defrag import running as defrag
-from etcdmesos.cluster.health import probes
+from etcdmesos.cluster.health import hashing, probes
 from etcdmesos.cluster.health.availability import update_availability
 from etcdmesos.cluster.health.space import keep_earlier_quota
 from etcdmesos.cluster.invariants.step import FENCED_COMMANDS, check_invariants
@@ -249,7 +249,7 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = functions_defined_in(
     *(newer, quorum_watch, reseeding, retention),
     *(restore_results, restoring, rollback, starting),
     *(leftover_orders, leftover_tasks, leftovers, rebuild, volumes),
-    *(adoption, alarm, closing, comparing, defrag, migration, probes, rollout),
+    *(adoption, alarm, closing, defrag, hashing, migration, probes, rollout),
     *(archive_record, certificates, connections, offer_plan, origin, pause, replies),
     *(sandbox_check, stopping, uninstall),
 )

@@ -198,6 +198,9 @@ class Stage(
             if isinstance(probe, FollowerCommand):
                 self.feed(self.answer_follower(probe), quiet=True)
                 continue
+            if isinstance(probe, c.HashMembers) and self.etcd.options.get("hashes") == "wait":
+                self.say(f"hash {probe.only} at {self.now:g} s")
+                continue
             self.feed(self.etcd.answer(probe), getattr(probe, "member", ""), quiet=True)
 
     def _save_failed(self, dropped: tuple[Command, ...]) -> None:
@@ -591,6 +594,14 @@ class Stage(
         fields = stats(self.model, self.now)
         for name in names:
             self.say(f"{name}: {json.dumps(fields[name])}")
+
+    def do_hashed(self, seconds: str) -> None:
+        """Answer the request that `etcd … hashes=wait` holds back, with a stall of `seconds`."""
+        assert self.model is not None
+        assert self.etcd is not None
+        command = self.model.under_way(c.HashMembers)
+        stalls = {command.only: float(seconds)}
+        self.feed(evolve(self.etcd.hashes(command), stalls=stalls), command.only)
 
     def do_draining(self) -> None:
         """Print the members that /stats shows as draining.  A proxy would move their clients."""

@@ -82,16 +82,16 @@ class Etcd:
                 return e.CommandFailed(command=command, reason="no quorum")
             return e.MembersListed(members=self.list())
         if isinstance(command, c.HashMembers):
-            return self._hashes(command)
+            return self.hashes(command)
         assert isinstance(command, c.ProbeMember)
         return self._health(command)
 
-    def _hashes(self, command: c.HashMembers) -> Event:
+    def hashes(self, command: c.HashMembers) -> e.MembersHashed:
         """Return the members' data hashes, which match unless an option says otherwise.
 
         With `differs=etcd-2,etcd-3`, each of these has different data.  With `compacted=etcd-2`,
         that member has compacted further.  With `lost=etcd-2`, it has a lower revision at the same
-        raft index.  With `hashes=fail`, every request times out.
+        raft index.  With `hashes=fail`, every request times out.  `stall=4` is the time reported.
         """
         names = [request.member for request in command.members]
         differs, compacted = (self.options.get(x, "").split(",") for x in ("differs", "compacted"))
@@ -102,14 +102,19 @@ class Etcd:
                 value=int(name.removeprefix("etcd-")) if name in (*differs, *compacted) else 100,
             )
             for name in names
-            if name in self.up and "hashes" not in self.options
+            if name in self.up and self.options.get("hashes") != "fail"
         }
-        failures = {name: "timed out" for name in names if name not in hashes}
+        failures = {name: "timed out" for name in [command.only] if name not in hashes}
         lost = self.options.get("lost", "").split(",")
         revisions = {name: 9 - int(name.removeprefix("etcd-")) * (name in lost) for name in hashes}
         positions = {name: Position(revision=(at, at)) for name, at in revisions.items()}
+        hashes = dict(command.earlier) | {n: hashes[n] for n in hashes if n == command.only}
         return e.MembersHashed(
-            cluster_id=self.cluster, hashes=hashes, positions=positions, failures=failures
+            cluster_id=self.cluster,
+            hashes=hashes,
+            positions=positions,
+            failures=failures,
+            stalls={command.only: float(self.options.get("stall", 0))},
         )
 
     def list(self) -> MemberList:

@@ -2,7 +2,6 @@
 
 A member applies no writes during HashKV, which takes a hundred times longer if its database is not
 in memory.  So each member first reads its database through the Hash call, which blocks nothing.
-Then the members are hashed one after the other.
 """
 
 from __future__ import annotations
@@ -20,14 +19,15 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.grpc_call import REFUSED_PREFIX, call_grpc
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
 from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encode_message
+from etcdmesos.cluster.state.commands import HashMembers
+from etcdmesos.cluster.state.events import MembersHashed
 from etcdmesos.etcd.errors import is_compacted
 from etcdmesos.etcd.hashes import DataHash, Position
 
-ROUNDS = 3
-"""How often to try, because a compaction between two members' hashes makes them incomparable."""
+RESPONSE_SECONDS = 4.0
+"""A member that needs longer to report its revision is too busy or too ill to be hashed."""
 CATCH_UP_SECONDS = 2.0
 _POLL_SECONDS = 0.05
-_FUTURE_REVISION_ERROR = "required revision is a future revision"
 
 # Fields of etcd's messages (rpc.proto).
 _HEADER, _CLUSTER_ID, _HEADER_REVISION = 1, 1, 3
@@ -85,17 +85,15 @@ class Hasher:
         return data_hash
 
     def hash_at_revision_of(self, other: DataHash) -> DataHash:
-        """Return the hash at the revision of `other`, after a short wait if this member lags."""
+        """Return the hash at the revision of `other`."""
         # For the compacted revision, 3.4 returns an error and 3.5 a stored hash.  So request the
         # newest revision instead.
-        revision = 0 if other.revision == other.compact_revision else other.revision
+        return self.hash_at(0 if other.revision == other.compact_revision else other.revision)
+
+    def wait_for_revision(self, revision: int) -> None:
+        """Wait a short time if this member has yet to reach `revision`."""
         deadline = time.monotonic() + CATCH_UP_SECONDS
-        while True:
-            try:
-                return self.hash_at(revision)
-            except GatewayError as error:
-                if _FUTURE_REVISION_ERROR not in str(error) or time.monotonic() > deadline:
-                    raise
+        while self.revision() < revision and time.monotonic() < deadline:
             time.sleep(_POLL_SECONDS)
 
     def count_keys(self, revision: int = 0) -> int:
@@ -197,48 +195,45 @@ def _header(response: Message) -> Message:
     return Message(response.get_bytes(_HEADER))
 
 
-def hash_members(
-    members: Mapping[str, Hasher], max_stall_seconds: float
-) -> tuple[dict[str, DataHash], dict[str, Position], dict[str, str]]:
-    """Hash the members at one revision, and return their hashes, positions and errors, by name.
+def hash_members(members: Mapping[str, Hasher], command: HashMembers) -> MembersHashed:
+    """Hash the members that `command` selects, and read the positions of all `members`.
 
     Hashes are comparable only if they cover the same range of revisions (scope).  Positions allow a
-    second comparison: of the members' revisions at the same raft index.  A member is skipped if
-    hashing would block its writes for more than `max_stall_seconds`.
+    second comparison: of the members' revisions at the same raft index.
     """
-    skipped = _warm_up_each(members, max_stall_seconds)
-    ready = {name: member for name, member in members.items() if name not in skipped}
-    # Try again if a compaction has removed the revision, or the hashes' scopes differ.
-    for _ in range(ROUNDS):
-        hashes, failures = _hash_each_once(ready)
-        compacted = {name: ready[name] for name, reason in failures.items() if is_compacted(reason)}
-        scopes = {data_hash.revision_range for data_hash in hashes.values()}
-        if not compacted and len(scopes) <= 1:
-            break
-        # The first member picks the revision, so start with those that have compacted further; a
-        # lagging member may never reach a revision that they still have.
-        ready = compacted | ready
+    hashes = dict(command.earlier)
+    stalls: dict[str, float] = {}
+    failures: dict[str, str] = {}
+    for name in [command.only] if command.only else members:
+        first = next(iter(hashes.values()), None)
+        try:
+            hashes[name], stalls[name] = _timed_hash(members[name], first, command.stall)
+        except GatewayError as error:
+            failures[name] = str(error)
+    result = partial(MembersHashed, cluster_id=command.cluster_id, stalls=stalls)
+    scopes = {data_hash.revision_range for data_hash in hashes.values()}
     # Each hash includes its scope, so with more hashes than scopes, two differ within one scope.
     hashes_conflict = len(set(hashes.values())) > len(scopes)
     # That proves nothing if no key is left: etcd then also hashes history that it is deleting.
     if hashes_conflict and all(
-        members[name].is_unreliable(data_hash) for name, data_hash in hashes.items()
+        members[name].is_unreliable(hashes[name]) for name in hashes if name in members
     ):
-        return {}, {}, dict.fromkeys(members, "a compaction may be in progress")
+        return result(hashes={}, failures=dict.fromkeys(members, "a compaction may be in progress"))
     # If all members share one scope, their compacted revisions are equal and need not be read.
     comparable = not failures and len(scopes) == 1
-    return hashes, read_positions(ready, with_compacted=not comparable), {**skipped, **failures}
+    positions = read_positions(members, with_compacted=not comparable)
+    return result(hashes=hashes, positions=positions, failures=failures)
 
 
-def _warm_up_each(members: Mapping[str, Hasher], max_stall_seconds: float) -> dict[str, str]:
-    """Prepare each member for hashing, and return the errors of those to skip, by name."""
-    skipped: dict[str, str] = {}
-    for name, member in members.items():
-        try:
-            member.warm_up(max_stall_seconds)
-        except GatewayError as error:
-            skipped[name] = str(error)
-    return skipped
+def _timed_hash(
+    member: Hasher, first: DataHash | None, max_read_seconds: float
+) -> tuple[DataHash, float]:
+    """Return the member's hash at the revision of `first`, and the seconds that it stalled."""
+    evolve(member, seconds=RESPONSE_SECONDS).wait_for_revision(first.revision if first else 0)
+    member.warm_up(max_read_seconds)
+    started_at = time.monotonic()
+    data_hash = member.hash_at(0) if first is None else member.hash_at_revision_of(first)
+    return data_hash, time.monotonic() - started_at
 
 
 def read_positions(members: Mapping[str, Hasher], *, with_compacted: bool) -> dict[str, Position]:
@@ -275,16 +270,3 @@ def read_positions(members: Mapping[str, Hasher], *, with_compacted: bool) -> di
                 compacted=(compacted, later_compacted or math.inf),
             )
     return positions
-
-
-def _hash_each_once(members: Mapping[str, Hasher]) -> tuple[dict[str, DataHash], dict[str, str]]:
-    """Hash all members at the revision of the first that responds.  Return hashes and errors."""
-    hashes: dict[str, DataHash] = {}
-    failures: dict[str, str] = {}
-    for name, member in members.items():
-        first = next(iter(hashes.values()), None)
-        try:
-            hashes[name] = member.hash_at(0) if first is None else member.hash_at_revision_of(first)
-        except GatewayError as error:
-            failures[name] = str(error)
-    return hashes, failures

@@ -45,7 +45,6 @@ from etcdmesos.cluster.state.defrag import Defragmented
 from etcdmesos.cluster.state.events import (
     MemberDefragmented,
     MemberProbed,
-    MembersHashed,
     MembersListed,
     OutsidersFound,
     ProgressMade,
@@ -390,10 +389,7 @@ class EtcdHashing(_MemberPort):
         """Hash each member's data at one revision, so that the controller can compare them."""
         assert isinstance(command, HashMembers)
         hashers = {target.member: self._hasher(target, command) for target in command.members}
-        hashes, positions, failures = hash_members(hashers, command.stall)
-        return MembersHashed(
-            cluster_id=command.cluster_id, hashes=hashes, positions=positions, failures=failures
-        )
+        return hash_members(hashers, command)
 
     def _hasher(self, member: ToMember, command: HashMembers) -> Hasher:
         login = partial(self._with_token, member, command.seconds)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.corruption.comparing import may_be_corrupt
 from etcdmesos.cluster.queries.alarms import CORRUPT
-from etcdmesos.cluster.queries.busy_members import is_being_defragmented, is_loading
+from etcdmesos.cluster.queries.busy_members import is_loading, is_stalled_as_planned
 from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.revisions import newest_visible_revision, revision_of
@@ -37,7 +37,7 @@ def member_to_back_up(model: Model, state: Assessment, now: float) -> Member | N
         and member.outside is None  # external members have no executor
         and member.id not in corrupt_ids
         and not may_be_corrupt(model, member)
-        and not is_being_defragmented(model, member)
+        and not is_stalled_as_planned(model, member)
         and not is_loading(model, member)  # its executor has yet to see it serve
         and revision_of(model, member) >= minimum_revision(model, state)
     ]

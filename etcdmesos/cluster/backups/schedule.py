@@ -22,11 +22,8 @@ from etcdmesos.cluster.backups.member_choice import (
     member_to_back_up,
     minimum_revision,
 )
-from etcdmesos.cluster.corruption.comparing import (
-    agreed_hash_since,
-    may_be_corrupt,
-    wait_for_comparison,
-)
+from etcdmesos.cluster.corruption.comparing import may_be_corrupt
+from etcdmesos.cluster.corruption.schedule import agreed_hash_since, wait_for_comparison
 from etcdmesos.cluster.leftovers.upload import retry_leftover_upload_later
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.protections import effective_protections
@@ -160,7 +157,10 @@ def _plan_backup_of_serving_member(context: Context, settings: BackupSettings) -
 
     # The waits for the hash and for the users run at the same time.
     since = context.now if view.waiting_since is None else view.waiting_since
-    context, awaits_comparison = wait_for_comparison(context, since)
+    data_hash = agreed_hash_since(model, member, since)
+    awaits_comparison = False
+    if data_hash is None:
+        context, awaits_comparison = wait_for_comparison(context, since)
     users_deadline = since + USERS_TIMEOUT_SECONDS
     awaits_users = model.settings.change_log_interval and _known_users(model) is None
     if awaits_users and context.now < users_deadline:
@@ -175,7 +175,7 @@ def _plan_backup_of_serving_member(context: Context, settings: BackupSettings) -
         min_revision=minimum_revision(model, assess(model, context.now)),
         deadline=context.now + settings.timeout_for_size(size),
         is_token_retry=view.token_refused_at is not None,
-        data_hash=agreed_hash_since(model, member, since),
+        data_hash=data_hash,
         users=_known_users(model),
         requests=view.requests,
         reason=view.reason,

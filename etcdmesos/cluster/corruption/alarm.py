@@ -10,11 +10,8 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.corruption.comparing import (
-    comparable_voters,
-    mark_corrupt,
-    request_comparison,
-)
+from etcdmesos.cluster.corruption.comparing import mark_corrupt
+from etcdmesos.cluster.corruption.schedule import comparable_voters, request_comparison
 from etcdmesos.cluster.queries.agreement import all_voters_agree, majority_agrees
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm

@@ -1,4 +1,4 @@
-"""This planner compares the hashes of the members' data, and marks corrupt members.
+"""This module compares the hashes of the members' data, and marks corrupt members.
 
 A member is corrupt when it has differed from a majority of the voters in two comparisons in a row.
 The mark is saved and never removed: a compaction may delete the wrong value, but the member still
@@ -11,29 +11,20 @@ from collections.abc import Iterable
 
 from attrs import evolve
 
+from etcdmesos.cluster.corruption.schedule import LEADER_SPARED, interval_stretch
 from etcdmesos.cluster.corruption.suspect_log import distrust_log_read_from
-from etcdmesos.cluster.queries.busy_members import copy_seconds, is_being_defragmented
-from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import quorum, voters
-from etcdmesos.cluster.queries.revisions import revision_of
-from etcdmesos.cluster.state.commands import Command, HashData, HashMembers
-from etcdmesos.cluster.state.corruption import ComparisonView, Omission
-from etcdmesos.cluster.state.events import MembersHashed
+from etcdmesos.cluster.queries.stalls import bytes_in_use
+from etcdmesos.cluster.state.commands import Command
+from etcdmesos.cluster.state.corruption import ComparisonRun, ComparisonView, HashingCost, Omission
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.etcd.hashes import Comparison, DataHash, compare
-from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
+from etcdmesos.etcd.hashes import Comparison, compare
 from etcdmesos.statemachine.asking import exponential_backoff
-from etcdmesos.statemachine.context import event_of
 
 RETRY_SECONDS = 5.0
 """Seconds until a difference is checked again, or a failed comparison is repeated.  The delay
 doubles while comparisons decide nothing."""
-HASH_TIMEOUT_SECONDS = 20.0
-"""A member has this long to return its hash, plus extra time for a large database."""
-STALL_SECONDS = 5.0
-"""A member may apply no writes for this long during a comparison, plus the time for hashing."""
-HASHED_BYTES_PER_SECOND = 512 * 1024 * 1024
 REPORT_AFTER_REPEATS = 8
 """This many comparisons in a row without a result are reported.  They take about ten minutes."""
 REPORT_AFTER_OMISSIONS = 3
@@ -43,68 +34,30 @@ LONG_OMISSION_SECONDS = 600.0
 Otherwise one short outage could be reported, because backups cause extra comparisons."""
 
 
-def plan_comparison(context: Context) -> Context:
-    """Ask the serving voters for hashes of their data, if a check for corruption is due."""
-    model, view = context.model, context.model.comparison
-    if not model.settings.compare_interval or model.under_way(HashMembers):
-        return context
-    if context.now < view.due_at:
-        return context.wake_by(view.due_at)
-    members = comparable_voters(model, context.now)
-    if not members:
-        return context
-    # The member that is furthest behind goes first, so that all others have its revision.
-    members.sort(key=lambda member: revision_of(model, member))
-    # `copy_seconds` grows with the database, so convert it from the copy rate to the hash rate.
-    hashing_seconds = copy_seconds(model) * COPY_BYTES_PER_SECOND / HASHED_BYTES_PER_SECOND
-    command = HashMembers(
-        cluster_id=model.record.cluster_id,
-        members=tuple(HashData(member=member.name, **member.connection_args) for member in members),
-        seconds=HASH_TIMEOUT_SECONDS + copy_seconds(model),
-        stall=STALL_SECONDS + hashing_seconds,
-    )
-    started = evolve(
-        view, started_at=context.now, due_at=context.now + model.settings.compare_interval
-    )
-    return context.update(comparison=started).ask(command)
-
-
-def comparable_voters(model: Model, now: float) -> list[Member]:
-    """Return the serving voters whose data can be hashed: those not corrupt or defragmenting.
-
-    The list is empty while the cluster does not serve, and during a reseed or restore.
-    """
-    state = assess(model, now)
-    record = model.record
-    if not (state.serving and record.cluster_id) or model.phase in ("reseeding", "restoring"):
-        return []
-    serving = (member for member in voters(record) if member.name in state.agreeing)
-    return [
-        member for member in serving if not (member.corrupt or is_being_defragmented(model, member))
-    ]
-
-
-def handle_members_hashed(context: Context) -> Context:
+def judge_hashes(context: Context, run: ComparisonRun) -> Context:
     """Compare the members' data hashes, and mark as corrupt those that differ twice in a row."""
-    event, model = event_of(context, MembersHashed), context.model
-    if not model.may_change_record or event.cluster_id != model.record.cluster_id:
-        return _finish_without_result(context, "the cluster has changed")
+    model = context.model
+    if not model.may_change_record or run.cluster_id != model.record.cluster_id:
+        return finish_without_result(context, "the cluster has changed")
+    if run.stalls:
+        cost = HashingCost(stalls=run.stalls, bytes_in_use=bytes_in_use(model))
+        context = context.update(comparison=evolve(model.comparison, cost=cost))
     voter_names = {member.name for member in voters(model.record)}
     result = compare(
-        {name: value for name, value in event.hashes.items() if name in voter_names},
+        {name: value for name, value in run.hashes.items() if name in voter_names},
         quorum(len(voter_names)),
-        {name: value for name, value in event.positions.items() if name in voter_names},
+        {name: value for name, value in run.positions.items() if name in voter_names},
     )
     if not result.is_conclusive:
-        failures = "; ".join(f"{name}: {failure}" for name, failure in event.failures.items())
-        return _finish_without_result(
+        failures = "; ".join(f"{name}: {text}" for name, text in sorted(run.failures.items()))
+        return finish_without_result(
             context, failures or "the history was compacted in the meantime"
         )
-    return _apply_comparison(context, event, result, voter_names)
+    return _apply_comparison(context, run, result, voter_names)
 
 
 def _apply_comparison(
-    context: Context, event: MembersHashed, result: Comparison, voter_names: set[str]
+    context: Context, run: ComparisonRun, result: Comparison, voter_names: set[str]
 ) -> Context:
     """Store the `result` of comparing the members' hashes.  Compare again to confirm a difference.
 
@@ -113,7 +66,7 @@ def _apply_comparison(
     model = context.model
     started_at = model.comparison.started_at
     previous = model.comparison
-    if previous.cluster_id != event.cluster_id:  # results from before a reseed no longer count
+    if previous.cluster_id != run.cluster_id:  # results from before a reseed no longer count
         previous = evolve(previous, last_result=Comparison(), last_agreed={})
     context = _distrust_departed_suspects(context, previous, voter_names)
     last_agreed = {name: at for name, at in previous.last_agreed.items() if name in voter_names}
@@ -127,11 +80,11 @@ def _apply_comparison(
     view = evolve(
         previous,
         last_result=result,
-        cluster_id=event.cluster_id,
+        cluster_id=run.cluster_id,
         last_result_started_at=started_at,
         last_agreed=last_agreed,
         confirmed_corrupt=differed_twice,
-        omitted=_count_omissions(model, event, result),  # the voters that could not be compared
+        omitted=_count_omissions(model, run, result),  # the voters that could not be compared
         no_majority=no_majority_twice,
         failure="",
     )
@@ -151,7 +104,7 @@ def _distrust_departed_suspects(
     return context
 
 
-def _count_omissions(model: Model, event: MembersHashed, result: Comparison) -> dict[str, Omission]:
+def _count_omissions(model: Model, run: ComparisonRun, result: Comparison) -> dict[str, Omission]:
     """Return the voters whose data hash could not be compared, with how often in a row and why."""
     view = model.comparison
     omitted = {}
@@ -160,20 +113,21 @@ def _count_omissions(model: Model, event: MembersHashed, result: Comparison) -> 
         name = member.name
         if member.corrupt or name in judged:
             continue
-        reason = event.failures.get(name, "it was not serving")
-        if name in event.hashes:
+        reason = run.failures.get(name, "it was not serving")
+        if name in run.hashes:
             reason = "its hash covers other revisions"
         previous = view.omitted.get(name, Omission(since=view.started_at))
-        omitted[name] = evolve(previous, count=previous.count + 1, reason=reason)
+        count = 0 if reason == LEADER_SPARED else previous.count + 1
+        omitted[name] = evolve(previous, count=count, reason=reason)
     return omitted
 
 
 def handle_comparison_failure(context: Context, _command: Command) -> Context:
     """Finish a comparison whose command failed, and schedule a retry."""
-    return _finish_without_result(context, getattr(context.event, "reason", ""))
+    return finish_without_result(context, getattr(context.event, "reason", ""))
 
 
-def _finish_without_result(context: Context, failure: str) -> Context:
+def finish_without_result(context: Context, failure: str) -> Context:
     """End a comparison of the members' hashes that has failed, and schedule a retry."""
     return _finish_comparison(
         context, evolve(context.model.comparison, failure=failure), repeat=True
@@ -187,15 +141,16 @@ def _finish_comparison(context: Context, view: ComparisonView, *, repeat: bool) 
     off.
     """
     repeats = view.inconclusive_count + 1 if repeat else 0
-    due_at = view.due_at
+    stretch = interval_stretch(context.model)
+    interval = stretch * context.model.settings.compare_interval
+    # `view.due_at` is set only if another comparison was requested during this one.
+    due_at = min(view.due_at, context.now + interval)
     if repeat:
         awaits_confirmation = view.last_result.differing and not view.failure
-        attempt = 1 if awaits_confirmation else repeats
-        max_delay = context.model.settings.compare_interval
-        delay = exponential_backoff(RETRY_SECONDS, max_delay, attempt)
-        due_at = min(due_at, context.now + delay)
+        backoff = exponential_backoff(stretch * RETRY_SECONDS, interval, repeats)
+        due_at = min(due_at, context.now + (RETRY_SECONDS if awaits_confirmation else backoff))
     finished = evolve(
-        view, last_attempt_at=view.started_at, inconclusive_count=repeats, due_at=due_at
+        view, run=None, last_attempt_at=view.started_at, inconclusive_count=repeats, due_at=due_at
     )
     return context.update(comparison=finished)
 
@@ -215,29 +170,6 @@ def may_be_corrupt(model: Model, member: Member) -> bool:
     return member.corrupt or member.name in model.comparison.last_result.differing
 
 
-def request_comparison(context: Context, since: float) -> Context:
-    """Make sure that a comparison of the members' hashes starts at time `since` or later."""
-    view = context.model.comparison
-    if view.started_at >= since or view.due_at <= context.now:
-        # One has already started, or is about to.
-        return context
-    return plan_comparison(context.update(comparison=evolve(view, due_at=context.now)))
-
-
-def wait_for_comparison(context: Context, since: float) -> tuple[Context, bool]:
-    """Request a comparison of the members' hashes, and return whether to wait for it.
-
-    Only a comparison that began at `since` or later counts.  The caller need not wait if it is
-    impossible, has failed, or takes too long.
-    """
-    model = context.model
-    deadline = since + 2 * (HASH_TIMEOUT_SECONDS + copy_seconds(model))
-    possible = model.settings.compare_interval and comparable_voters(model, context.now)
-    if not possible or model.comparison.last_attempt_at >= since or context.now >= deadline:
-        return context, False
-    return request_comparison(context, since).wake_by(deadline), True
-
-
 def members_disagree(model: Model) -> bool:
     """Return whether two current members had different data in the last comparison.
 
@@ -248,35 +180,6 @@ def members_disagree(model: Model) -> bool:
         all(model.record.member(name) is not None for name in pair)
         for pair in model.comparison.last_result.conflicts
     )
-
-
-def compare_before_adding(context: Context) -> tuple[Context, bool]:
-    """Compare the members' hashes unless done recently; return whether a new member must wait.
-
-    A new member copies the leader's data, so corruption must be found first.  A recent comparison
-    counts even if it failed.
-    """
-    model = context.model
-    member_count = len(comparable_voters(model, context.now))
-    if not model.settings.compare_interval or member_count < 2:
-        return context, False
-    max_duration = (member_count + 1) * (HASH_TIMEOUT_SECONDS + copy_seconds(model))
-    # A comparison is recent if it began in this phase, and no longer ago than one can take.
-    recent_since = max(model.phase_since, context.now - max_duration)
-    must_wait = model.comparison.last_attempt_at < recent_since
-    if must_wait:
-        context = request_comparison(context, recent_since)
-    return context, must_wait
-
-
-def agreed_hash_since(model: Model, member: Member, since: float) -> DataHash | None:
-    """Return the hash on which `member` agreed with a majority in the last comparison.
-
-    Return None if it did not agree, or if that comparison began before `since`.
-    """
-    view = model.comparison
-    agrees = view.last_result_started_at >= since and member.name in view.last_result.agreeing
-    return view.last_result.majority_hash if agrees else None
 
 
 def why_not_compared(model: Model) -> str:

@@ -1,7 +1,7 @@
 """This planner frees space in etcd one step at a time, and only while all members serve.
 
 A member answers no client while it is defragmented.  So each step waits until all members have
-answered a probe again, and the leader goes last.
+answered a probe again, and the leader goes last, when the others have shown how long it takes.
 
 A full run compacts all history first, and disarms NOSPACE at the end.  An early run starts while
 etcd still accepts writes.  It only reclaims free pages, so that clients keep their history.
@@ -13,13 +13,14 @@ from attrs import evolve
 
 from etcdmesos.cluster.health.space import database_usages
 from etcdmesos.cluster.membership.absence import reset_absence_timer
-from etcdmesos.cluster.membership.client_drain import wait_for_drain
 from etcdmesos.cluster.membership.next_change import next_change
 from etcdmesos.cluster.membership.planned_restart import next_member_to_stop
+from etcdmesos.cluster.membership.planned_work import wait_for_handover
 from etcdmesos.cluster.membership.replacement import Repair
 from etcdmesos.cluster.queries.alarms import NOSPACE
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.stalls import LONG_STALL_SECONDS, defrag_stall
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DefragmentMember
@@ -160,10 +161,13 @@ def _defragment_next_member(context: Context, run: DefragRun, state: Assessment)
     repair_is_due = isinstance(next_change(context.model, state, context.now), Repair)
     if repair_is_due or next_member_to_stop(context.model, state, context.now):
         return context  # these go first, and only one member is drained at a time
-    if not _has_nospace_alarm(state):  # during the alarm, a drain would only prolong the outage
-        context, must_wait = wait_for_drain(context, member)
-        if must_wait:
-            return context
+    seconds = defrag_stall(context.model)
+    # During the alarm, a drain prolongs the outage, so it is only done to save clients' leases.
+    drain = seconds >= LONG_STALL_SECONDS or not _has_nospace_alarm(state)
+    context, must_wait = wait_for_handover(context, member, seconds, drain=drain)
+    if must_wait:
+        return context
+    context = context.update(defrag=evolve(run, last_step_at=context.now))
     return gate.defragment(context, member, run.revision)
 
 
@@ -218,6 +222,7 @@ def handle_member_defragmented(context: Context) -> Context:
         return context
     context = reset_absence_timer(context, sizes.member)
     remaining = tuple(name for name in run.remaining if name != sizes.member)
+    run = evolve(run, longest_stall=max(run.longest_stall, context.now - run.last_step_at))
     advanced = evolve(run, remaining=remaining, last_step_at=context.now, done=(*run.done, sizes))
     return context.update(defrag=advanced)
 

@@ -25,12 +25,13 @@ def measure_performance(
     """Return the member's stall time, fsync times and response times, updated with `probe`.
 
     The view's other fields keep their defaults.  Samples are left out while the member is busy
-    defragmenting or sending a snapshot.
+    defragmenting, hashing or sending a snapshot.
     """
     view = model.member_view(member.name)
     peers = _fresh_peer_views(model, member, now)
     defragments = probe.health.defragmenting or is_being_defragmented(model, member)
-    busy = defragments or _sends_snapshot(model, member, probe.health)
+    hashes = model.comparison.hashing == member.name
+    busy = defragments or hashes or _sends_snapshot(model, member, probe.health)
 
     # Without the previous totals, the next reading is only a new starting point.
     disk = evolve(view.disk, totals=None) if busy else view.disk

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from etcdmesos.cluster.queries.busy_members import is_stalled_as_planned
 from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, serves
 from etcdmesos.cluster.queries.members import leader_ended, statuses
 from etcdmesos.cluster.queries.quorum import tolerated_failures, voters
@@ -120,6 +121,7 @@ def _plan_test_write(context: Context) -> Context:
 def _next_test_write(model: Model, eligible: list[Member], now: float) -> ProbeProgress:
     """Choose a test write's member and timeout.  Each retry goes through the next member."""
     performance = assess(model, now).performance
+    eligible = [m for m in eligible if not is_stalled_as_planned(model, m)] or eligible
     fast_members = [m for m in eligible if performance.keeps_up(m.name)]
     # If all are slow, begin with the leader, where a write waits for the fewest fsyncs.
     candidates = fast_members or sorted(eligible, key=lambda m: not _is_leader(model, m))

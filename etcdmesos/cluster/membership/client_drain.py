@@ -1,8 +1,8 @@
 """This module gives the proxies time to move their clients off a member that will stop answering.
 
 etcd fails the requests in progress on a member that is removed, and blocks them on one that is
-defragmented.  At a restart it sends gRPC clients away in time, but not HTTP/1 clients.  So /stats
-first shows the member as draining.  It keeps serving and voting meanwhile.
+defragmented or hashed.  At a restart it sends gRPC clients away in time, but not HTTP/1 clients.
+So /stats first shows the member as draining.  It keeps serving and voting meanwhile.
 
 The wait has a fixed length, because the scheduler cannot trust what proxies report.  It is not
 saved: a scheduler that takes over waits again.
@@ -11,7 +11,7 @@ saved: a scheduler that takes over waits again.
 from __future__ import annotations
 
 from etcdmesos.cluster.membership.departure import member_in_planned_removal, next_to_leave
-from etcdmesos.cluster.queries.busy_members import is_being_defragmented
+from etcdmesos.cluster.queries.busy_members import is_stalled_as_planned
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.reason import Code, Reason
@@ -28,6 +28,8 @@ def wait_for_drain(context: Context, member: Member) -> tuple[Context, bool]:
     now = context.now
     if member.role is not Role.VOTER or len(voters(model.record)) == 1:
         return context, False  # it has no clients, or they have nowhere to go
+    if (comparison := model.comparison.run) is not None and comparison.drained:
+        return context, True  # only one member is out of service at a time
     seconds = model.settings.drain_seconds
     current = _drain_of(model, member, now)
     done_at = now + seconds if current is None else current.done_at
@@ -38,11 +40,16 @@ def wait_for_drain(context: Context, member: Member) -> tuple[Context, bool]:
 
 def drain_in_advance(context: Context, member: Member) -> Context:
     """Start moving clients off `member` without waiting, unless another member is being drained."""
-    drain = context.model.client_drain
-    if drain is not None and drain.member != member.name and context.now < drain.expires_at:
+    if another_is_drained(context.model, member, context.now):
         return context
     context, _ = wait_for_drain(context, member)
     return context
+
+
+def another_is_drained(model: Model, member: Member, now: float) -> bool:
+    """Return whether clients are being moved off a member other than `member`."""
+    drain = model.client_drain
+    return drain is not None and drain.member != member.name and now < drain.expires_at
 
 
 def is_draining(model: Model, member: Member, now: float) -> bool:
@@ -50,7 +57,7 @@ def is_draining(model: Model, member: Member, now: float) -> bool:
     return (
         _drain_of(model, member, now) is not None
         or member.name == member_in_planned_removal(model.record)
-        or is_being_defragmented(model, member)
+        or is_stalled_as_planned(model, member)
         or _too_slow_for_clients(model, member, now)
     )
 

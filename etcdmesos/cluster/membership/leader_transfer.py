@@ -1,8 +1,8 @@
 """This module moves etcd's leadership to another member.
 
-That is done when the operator requests it, and before the leader is removed or restarted.  A
-transfer takes milliseconds, while an election takes a second or more.  It is not saved in the
-record, because the cluster serves whichever member leads.
+That is done when the operator requests it, and before the leader is removed, restarted or stalled
+for long.  A transfer takes milliseconds, while an election takes a second or more.  It is not saved
+in the record, because the cluster serves whichever member leads.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.queries.alarms import corrupt_ids
-from etcdmesos.cluster.queries.busy_members import is_being_defragmented
+from etcdmesos.cluster.queries.busy_members import is_stalled_as_planned
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state.commands import Command, MoveLeader
@@ -30,7 +30,7 @@ def best_successor(model: Model, state: Assessment, now: float) -> Member | None
 def ranked_successors(model: Model, state: Assessment, now: float) -> list[Member]:
     """Return the followers that can become the leader, best first.
 
-    The best one is not leaving, is not slow, and has applied the most log entries.
+    The best one is not suspected of corruption, leaving or slow, and has applied the most entries.
     """
     followers = [
         member
@@ -39,11 +39,12 @@ def ranked_successors(model: Model, state: Assessment, now: float) -> list[Membe
         and member.id != state.leader
         and member.step is not Step.REMOVING
         and member.id not in corrupt_ids(model, now)
-        and not is_being_defragmented(model, member)
+        and not is_stalled_as_planned(model, member)
     ]
     return sorted(
         followers,
         key=lambda m: (
+            m.name in model.comparison.last_result.differing,
             bool(m.leaving),
             not state.performance.keeps_up(m.name),
             -_applied_index(model, m),
@@ -76,8 +77,9 @@ def leader_transfer_blocker(model: Model, now: float, name: str) -> Reason | Non
         return refusal(f"{name} is already the leader")
     if name not in state.agreeing or member.step is Step.REMOVING:
         return refusal(f"{name} is not serving as a voter")
-    if is_being_defragmented(model, member):
-        return refusal(f"{name} is being defragmented and cannot answer clients")
+    if is_stalled_as_planned(model, member):
+        work = "hashed" if model.comparison.hashing == name else "defragmented"
+        return refusal(f"{name} is being {work} and cannot answer clients")
     return None
 
 

@@ -11,15 +11,14 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.backups.before_changes import reset_backup_wait, wait_for_backup
-from etcdmesos.cluster.corruption.comparing import compare_before_adding
+from etcdmesos.cluster.corruption.schedule import compare_before_adding
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.changes import (
     continue_change,
     request_add_learner,
     request_member_list,
 )
-from etcdmesos.cluster.membership.client_drain import drains_before_removal, wait_for_drain
-from etcdmesos.cluster.membership.leader_transfer import transfer_leadership_before_stop
+from etcdmesos.cluster.membership.client_drain import drains_before_removal
 from etcdmesos.cluster.membership.next_change import (
     Blocked,
     NextChange,
@@ -27,6 +26,7 @@ from etcdmesos.cluster.membership.next_change import (
     should_add_learner,
 )
 from etcdmesos.cluster.membership.planned_restart import next_member_to_stop, stop_for_restart
+from etcdmesos.cluster.membership.planned_work import wait_for_handover
 from etcdmesos.cluster.membership.removal import remove_from_record
 from etcdmesos.cluster.membership.replacement import Repair, unlisted_member_removal
 from etcdmesos.cluster.migration.members import new_external_member
@@ -156,8 +156,7 @@ def _start_next_change(context: Context, state: Assessment) -> Context:
     model = context.model
     upcoming = next_change(model, state, context.now)
     if isinstance(upcoming, Repair):
-        # Move the leadership and the clients away from a member that is to be removed.
-        context, must_wait = _wait_for_handover(context, upcoming, state)
+        context, must_wait = _prepare_removal(context, upcoming)
         if must_wait:
             return context
 
@@ -179,23 +178,16 @@ def _start_next_change(context: Context, state: Assessment) -> Context:
     return _start_prepared_change(context, upcoming, state)
 
 
-def _wait_for_handover(context: Context, repair: Repair, state: Assessment) -> tuple[Context, bool]:
+def _prepare_removal(context: Context, repair: Repair) -> tuple[Context, bool]:
     """Move the leadership away from a healthy or corrupt member before `repair` removes it.
 
     A healthy member is also drained.  Return the context, and whether the repair must wait.
     """
     member = repair.member
-    if member is None:
+    if member is None or not (repair.planned or member.corrupt):
         return context, False
-    removes_healthy_member = repair.planned
-    if removes_healthy_member or member.corrupt:
-        transferring = transfer_leadership_before_stop(context, member, state)
-        if transferring is not None:
-            return transferring, True
-    if removes_healthy_member:
-        # Wait before the change is saved, so that a failure meanwhile is repaired as usual.
-        return wait_for_drain(context, member)
-    return context, False
+    # Wait before the change is saved, so that a failure meanwhile is repaired as usual.
+    return wait_for_handover(context, member, drain=repair.planned)
 
 
 def _start_prepared_change(context: Context, upcoming: NextChange, state: Assessment) -> Context:
@@ -220,13 +212,8 @@ def _start_prepared_change(context: Context, upcoming: NextChange, state: Assess
 
 def _start_restart(context: Context, member: Member, state: Assessment) -> Context:
     """Move the leadership and the clients away from `member`, and then stop it."""
-    if (transferring := transfer_leadership_before_stop(context, member, state)) is not None:
-        return transferring
-    if member.name in state.agreeing:
-        context, must_wait = wait_for_drain(context, member)
-        if must_wait:
-            return context
-    return stop_for_restart(context, member)
+    context, must_wait = wait_for_handover(context, member, drain=member.name in state.agreeing)
+    return context if must_wait else stop_for_restart(context, member)
 
 
 def _removes_possibly_live_voter(model: Model, repair: Repair) -> bool:

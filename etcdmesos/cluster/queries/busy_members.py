@@ -1,4 +1,4 @@
-"""A member cannot answer clients while it loads or defragments its database."""
+"""A member cannot answer clients while it loads, defragments or hashes its database."""
 
 from __future__ import annotations
 
@@ -28,6 +28,13 @@ def is_being_defragmented(model: Model, member: Member) -> bool:
     """Return whether `member` is being defragmented, by this scheduler or by an operator."""
     latest = model.member_view(member.name).latest
     return _defrag_request_pending(model, member) or (latest is not None and latest.defragmenting)
+
+
+def is_stalled_as_planned(model: Model, member: Member) -> bool:
+    """Return whether `member` is being defragmented, or hashed for more than a moment."""
+    run = model.comparison.run
+    drained_for_hash = run is not None and run.hashing == member.name and run.drained
+    return drained_for_hash or is_being_defragmented(model, member)
 
 
 def _defrag_request_pending(model: Model, member: Member) -> bool:

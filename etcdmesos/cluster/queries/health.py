@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.members import ETCD_STOPPED_STATES, last_report
@@ -196,11 +196,13 @@ def _probe_is_stale(model: Model, view: MemberView, now: float) -> bool:
 def fresh_view(model: Model, member: Member, now: float) -> MemberView | None:
     """Return the probe results of `member`, or None if they are no longer valid at `now`."""
     view = model.member_view(member.name)
-    if view.latest is None or _probe_is_stale(model, view, now):
+    if view.latest is None or model.has_exited(member):
         return None
+    if model.comparison.hashing == member.name:
+        return evolve(view, stalled_since=None)  # the request for its hash has its own timeout
     since = view.failing_since
     failing = since is not None and now - since > model.settings.probe_patience
-    return None if failing or model.has_exited(member) else view
+    return None if failing or _probe_is_stale(model, view, now) else view
 
 
 def is_serving_or_leader(member: Member, health: Assessment) -> bool:

@@ -42,9 +42,12 @@ def refuses_status(model: Model, member: Member) -> bool:
 
 
 def seconds_silent(model: Model, member: Member, now: float) -> float:
-    """Return for how many seconds all probes of `member` have failed, or 0 if it answers."""
+    """Return for how many seconds all probes of `member` have failed.
+
+    The result is 0 if it answers, or if it cannot because it is being hashed.
+    """
     since = model.member_view(member.name).failing_since
-    return 0.0 if since is None else now - since
+    return 0.0 if since is None or model.comparison.hashing == member.name else now - since
 
 
 def leader_ended(model: Model, leader: str) -> bool:

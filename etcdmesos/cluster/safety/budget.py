@@ -66,7 +66,10 @@ def disruption_blocker(model: Model, now: float, name: str = "") -> Reason | Non
 def serving_ids(model: Model, now: float) -> frozenset[str]:
     """Return the etcd IDs of the voters that serve and are not corrupt."""
     # Use the reported IDs: the record has no ID for a member that was not seen before its removal.
-    healths = (model.member_view(name).latest for name in assess(model, now).agreeing)
+    views = {name: model.member_view(name) for name in assess(model, now).agreeing}
+    # A member that is silent while it is hashed has not failed, but nothing may rely on it.
+    hashing = model.comparison.hashing
+    healths = (v.latest for name, v in views.items() if name != hashing or v.failing_since is None)
     agreeing_ids = frozenset(health.member_id for health in healths if health is not None)
     return agreeing_ids - corrupt_ids(model, now)
 

@@ -332,7 +332,7 @@ class HashData(ToMember):
 
 @frozen(kw_only=True)
 class HashMembers(Paced):
-    """Ask these members for the hashes of their data, at the revision of the first one.
+    """Ask members for the hashes of their data at one revision, and for their positions.
 
     Ends in MembersHashed or a failure.
     """
@@ -342,8 +342,11 @@ class HashMembers(Paced):
     seconds: float
     """The timeout for each member."""
     stall: float = math.inf
-    """A member is skipped if hashing would keep it from applying writes for more seconds than
-    this."""
+    """A member is skipped if it needs more seconds than this just to read its database."""
+    only: str = ""
+    """The one member to hash, or "" for all."""
+    earlier: tuple[tuple[str, DataHash], ...] = ()
+    """The names and hashes of the members that were hashed before.  The first sets the revision."""
 
 
 # Certificates

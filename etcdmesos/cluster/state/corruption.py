@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from attrs import field, frozen
 
-from etcdmesos.etcd.hashes import Comparison, DataHash
+from etcdmesos.etcd.hashes import Comparison, DataHash, Position
 from etcdmesos.etcd.members import Alarm
 
 
@@ -17,7 +17,39 @@ class Omission:
 
     since: float
     count: int = 0
+    """How often in a row that was not intended."""
     reason: str = ""
+
+
+@frozen(kw_only=True)
+class ComparisonRun:
+    """A comparison in progress.  Members are given by name."""
+
+    cluster_id: str
+    remaining: tuple[str, ...]
+    """The members that have yet to be hashed, in order."""
+    hashing: str = ""
+    """The member that is being hashed now, if any."""
+    drained: bool = False
+    """Whether the clients of that member were moved to others."""
+    restarts: int = 0
+    hashes: Mapping[str, DataHash] = {}
+    positions: Mapping[str, Position] = {}
+    failures: Mapping[str, str] = {}
+    stalls: Mapping[str, float] = {}
+
+
+@frozen(kw_only=True)
+class HashingCost:
+    """For how many seconds hashing stalled each member, and how much data they had then."""
+
+    stalls: Mapping[str, float] = {}
+    bytes_in_use: int = 0
+
+    @property
+    def longest_stall(self) -> float:
+        """Return the seconds of the longest stall, or 0 if none was measured."""
+        return max(self.stalls.values(), default=0.0)
 
 
 @frozen(kw_only=True)
@@ -25,6 +57,11 @@ class ComparisonView:
     """The schedule and the results of comparing the hashes of the members' data."""
 
     due_at: float = 0.0
+    run: ComparisonRun | None = None
+    cost: HashingCost = field(factory=HashingCost)
+    """The cost of the last comparison that hashed a member."""
+    addition_waits_since: float | None = None
+    """While a new member waits for a comparison: the earliest start of one that counts."""
     started_at: float = -math.inf
     """When the last comparison began."""
     last_attempt_at: float = -math.inf
@@ -53,3 +90,8 @@ class ComparisonView:
     """While corruption is being repaired: the CORRUPT alarms, and the serving voters."""
     repair_state_changed_at: float = 0.0
     """When `repair_state` last changed."""
+
+    @property
+    def hashing(self) -> str:
+        """Return the name of the member that is being hashed, or "".  Its probes do not count."""
+        return "" if self.run is None else self.run.hashing

@@ -39,7 +39,9 @@ class DefragRun:
     remaining: tuple[str, ...]
     """The names of the members that have yet to be defragmented."""
     last_step_at: float
-    """When the last step ended."""
+    """When the last step began or ended."""
+    longest_stall: float = 0.0
+    """The most seconds that a member has needed so far."""
     done: tuple[Defragmented, ...] = ()
     disarmed: tuple[Alarm, ...] = ()
     outcome: Reason | None = None

@@ -313,9 +313,12 @@ class MembersHashed(Event):
     ends = c.HashMembers
     cluster_id: str
     hashes: Mapping[str, DataHash]
+    """The earlier hashes and the new ones."""
     failures: Mapping[str, str] = {}
-    """Why each of the other members returned no hash."""
+    """Why a member that was asked returned no hash."""
     positions: Mapping[str, Position] = {}
+    stalls: Mapping[str, float] = {}
+    """For how many seconds each new hash has stalled its member."""
 
 
 # Certificates

@@ -411,8 +411,8 @@ def _raft_progress_findings(model: Model, health: Assessment, now: float) -> Ite
     committed = _commit_index(model, health)
     for name in health.agreeing:
         latest = model.member_view(name).latest
-        if latest is None or latest.defragmenting:
-            continue  # etcd applies nothing during a defragmentation
+        if latest is None or latest.defragmenting or name == model.comparison.hashing:
+            continue  # etcd applies nothing while it defragments or hashes
         applied = latest.applied_index
         if committed - applied > MAX_APPLY_LAG_ENTRIES:
             reason = Reason(Code.MEMBER_BEHIND, member=name, applied=applied, committed=committed)

@@ -71,6 +71,8 @@ class DamageLedger:
         "Damaged" members really have had wrong data.  "Marked" ones were saved as corrupt.
         """
         command = fact.command
+        if isinstance(command, HashMembers) and command.earlier:
+            return  # it continues a comparison
         if isinstance(command, HashMembers) and knowledge.ids_in_corrupt_alarms():
             # It has checked the alarm, so it is not to blame for missing any later damage.
             self.damaged_at_comparison[fact.process] = set(self.ever_damaged)

@@ -36,7 +36,12 @@ def hashed(cluster, user=None, cluster_id="", **more):
 
 
 def compared(cluster, user=None):
-    event = hashed(cluster, user)
+    """Hash one member after the other, as the scheduler does, and compare them."""
+    earlier = ()
+    for member in cluster.members:
+        event = hashed(cluster, user, only=member.name, earlier=earlier)
+        assert event.stalls.keys() <= {member.name}
+        earlier = tuple(event.hashes.items())
     return compare(event.hashes, 2, event.positions)
 
 

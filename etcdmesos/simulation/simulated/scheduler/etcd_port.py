@@ -109,9 +109,7 @@ class EtcdPort:
         elif isinstance(command, StopWrites):
             self._stop_writes(command)
         elif isinstance(command, HashMembers):
-            Hashing(
-                evolve(self._client, timeout=command.seconds), command, self._post
-            ).hash_next_member()
+            Hashing(evolve(self._client, timeout=command.seconds), command, self._post).start()
         else:
             self._send_change(command)
 

@@ -1,15 +1,16 @@
 """Asks simulated members for the hashes of their data: the counterpart of `adapters.etcd.hashing`.
 
-A simulated hash does not depend on compactions, so one round is enough.
+A simulated hash does not depend on compactions, so all hashes can be compared.
 """
 
 from __future__ import annotations
 
 from functools import partial
 
-from attrs import define, field
+from attrs import define, evolve, field
 
 from etcdmesos.adapters.etcd.gateway import GatewayError
+from etcdmesos.adapters.etcd.hashing import CATCH_UP_SECONDS, RESPONSE_SECONDS
 from etcdmesos.cluster.state.commands import HashData, HashMembers
 from etcdmesos.cluster.state.events import MembersHashed
 from etcdmesos.etcd.hashes import DataHash, Position
@@ -35,25 +36,28 @@ class Hashing:
     _post: Post[Event]
     _hashes: dict[str, DataHash] = field(factory=dict)
     _failures: dict[str, str] = field(factory=dict)
+    _stalls: dict[str, float] = field(factory=dict)
     _first_statuses: dict[str, MemberHealth] = field(factory=dict)
     _positions: dict[str, Position] = field(factory=dict)
 
-    def hash_next_member(self) -> None:
-        """Ask the next member for the hash of its data.
+    def start(self) -> None:
+        """Ask the selected member for the hash of its data, unless it does not respond at all."""
+        self._hashes.update(self._command.earlier)
+        member = next(m for m in self._command.members if m.member == self._command.only)
 
-        After the last one, read each member's status twice, to compare their revisions.
-        """
-        command, hashes, failures = self._command, self._hashes, self._failures
-        if remaining := command.members[len(hashes) + len(failures) :]:
-            self._request_hash(remaining[0], MAX_TRIES)
-        else:
-            hashed = [member for member in command.members if member.member in hashes]
-            self._read_statuses(hashed + hashed)
+        def on_status(status: MemberHealth | GatewayError) -> None:
+            if isinstance(status, GatewayError):
+                self._on_hash(member, 0, 0.0, status)
+            else:
+                self._request_hash(member, MAX_TRIES)
+
+        evolve(self._client, timeout=RESPONSE_SECONDS).status(member.client_url, on_status)
 
     def _read_statuses(self, remaining: list[HashData]) -> None:
         """Ask each member in `remaining` for its status in turn, then post the result."""
         if remaining:
-            self._client.status(remaining[0].client_url, partial(self._on_status, remaining))
+            client = evolve(self._client, timeout=CATCH_UP_SECONDS)
+            client.status(remaining[0].client_url, partial(self._on_status, remaining))
             return
         self._post(
             MembersHashed(
@@ -61,6 +65,7 @@ class Hashing:
                 hashes=self._hashes,
                 positions=self._positions,
                 failures=self._failures,
+                stalls=self._stalls,
             )
         )
 
@@ -97,10 +102,15 @@ class Hashing:
         The first member hashes its newest revision.
         """
         revision = next((data_hash.revision for data_hash in self._hashes.values()), 0)
-        self._client.hash_at(member.client_url, revision, partial(self._on_hash, member, tries))
+        on_hash = partial(self._on_hash, member, tries, self._client.network.clock.now)
+        self._client.hash_at(member.client_url, revision, on_hash)
 
     def _on_hash(
-        self, member: HashData, tries: int, answer: tuple[str, DataHash] | GatewayError
+        self,
+        member: HashData,
+        tries: int,
+        sent_at: float,
+        answer: tuple[str, DataHash] | GatewayError,
     ) -> None:
         """Record the member's hash or failure and go on.  Retry if it lacks the revision so far."""
         if isinstance(answer, GatewayError):
@@ -114,6 +124,7 @@ class Hashing:
             cluster_id, data_hash = answer
             if cluster_id == self._command.cluster_id:
                 self._hashes[member.member] = data_hash
+                self._stalls[member.member] = self._client.network.clock.now - sent_at
             else:
                 self._failures[member.member] = "another cluster answers at this address"
-        self.hash_next_member()
+        self._read_statuses(2 * list(self._command.members))

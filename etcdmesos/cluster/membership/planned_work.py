@@ -1,0 +1,30 @@
+"""This module prepares a member for planned work during which it cannot answer clients.
+
+Restarts, removals, defragmentations and slow hashes all begin here.
+"""
+
+from __future__ import annotations
+
+import math
+
+from etcdmesos.cluster.membership.client_drain import wait_for_drain
+from etcdmesos.cluster.membership.leader_transfer import transfer_leadership_before_stop
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.stalls import LONG_STALL_SECONDS
+from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.record import Member
+
+
+def wait_for_handover(
+    context: Context, member: Member, seconds: float = math.inf, *, drain: bool = True
+) -> tuple[Context, bool]:
+    """Move the leadership and the clients off `member`, and return whether to keep waiting.
+
+    `seconds` is how long it will be away.  It keeps the leadership unless that is long, because a
+    transfer can drop the writes in progress.
+    """
+    if seconds >= LONG_STALL_SECONDS:
+        state = assess(context.model, context.now)
+        if (transferring := transfer_leadership_before_stop(context, member, state)) is not None:
+            return transferring, True
+    return wait_for_drain(context, member) if drain else (context, False)
