@@ -259,11 +259,10 @@ def raft_log_arguments(
         return ()
     count = snapshot_count(memory, disk)
     options = [f"--snapshot-count={count}"]
-    if memory:
-        entries = CATCH_UP_ENTRIES
-        if large_values or memory < MIN_MEMORY_FOR_LONG_LOG:
-            entries = min(max(_largest_entries_in(memory) - count, 20), entries)
-        options += option_arguments(CATCH_UP_OPTION, entries, version)
+    entries = CATCH_UP_ENTRIES
+    if memory and (large_values or memory < MIN_MEMORY_FOR_LONG_LOG):
+        entries = min(max(_largest_entries_in(memory) - count, 20), entries)
+    options += option_arguments(CATCH_UP_OPTION, entries, version)
     if disk:
         wal_files = DiskBudget(size=disk).kept_log_files
         if wal_files < DEFAULT_KEPT_LOG_FILES:

@@ -7,6 +7,7 @@ from attrs import evolve
 
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import MeasureLog, Prepare, SignalEtcd, StartEtcd
+from etcdmesos.executor.plans import raft_log_arguments
 from tests.executor.world import SPEC, World, health, launched
 
 GIB = 1024**3
@@ -137,3 +138,7 @@ def test_etcd_is_not_restarted_if_its_log_would_not_get_shorter(options):
     cluster = Cluster("a", **options)
     cluster.write(25, LARGE)
     assert not cluster.stops
+
+
+def test_the_log_is_also_long_where_memory_is_not_enforced():
+    assert "--snapshot-catchup-entries=10000" in raft_log_arguments(0, 4 * GIB, "3.6.0")

@@ -23,6 +23,7 @@ _IGNORED_FLAGS = (
     "cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "peer-cert-file",
     "peer-key-file", "peer-trusted-ca-file", "peer-cert-allowed-hostname",
     "experimental-peer-skip-client-san-verification", "peer-skip-client-san-verification",
+    "experimental-snapshot-catchup-entries", "snapshot-catchup-entries",
 )  # fmt: skip
 
 
