@@ -37,6 +37,10 @@ from etcdmesos.statemachine.threads import Functions
 
 TIMEOUT = 1.0
 """Seconds after which a response is late."""
+_POLL_SECONDS = 0.5
+"""How long a check waits for each request, once the read is late."""
+_RECENT_SECONDS = 1.4
+"""A response to a client counts for this long, which spans the time between two failed checks."""
 _ABANDON_SECONDS = 8.0
 """Seconds after which a late request is abandoned.  etcd itself gives up after 7 s."""
 _LATE = f"reads take over {TIMEOUT:g} s"
@@ -89,15 +93,16 @@ class MemberChecks(Functions):
         self._close_unused(_UNUSED_SECONDS)
         with self._lock:
             idle = self._idle_probes.pop(endpoint, None)
-        probe, checked_at = idle or (_MemberProbes(endpoint, self._identity), time.monotonic())
+        probe = idle[0] if idle else _MemberProbes(endpoint, self._identity)
         condition, reason = probe.check()
-        if condition is Condition.UNRESPONSIVE and self._has_answered_clients(endpoint, checked_at):
+        if condition is Condition.UNRESPONSIVE and self._answers_clients(endpoint):
             condition = Condition.BUSY
         with self._lock:
             self._idle_probes[endpoint] = probe, time.monotonic()
         return MemberChecked(endpoint=endpoint, condition=condition, reason=reason)
 
-    def _has_answered_clients(self, endpoint: Endpoint, since: float) -> bool:
+    def _answers_clients(self, endpoint: Endpoint) -> bool:
+        since = time.monotonic() - _RECENT_SECONDS
         return self._last_response_at is not None and self._last_response_at(endpoint) > since
 
     def _close_unused(self, seconds: float) -> None:
@@ -118,9 +123,9 @@ class _MemberProbes:
 
     def check(self) -> _Result:
         late = self._read.in_progress
-        condition, reason = self._read.poll()
+        condition, reason = self._read.poll(_POLL_SECONDS if late else TIMEOUT)
         if condition is Condition.UNRESPONSIVE:
-            return self._raft.poll()
+            return self._raft.poll(_POLL_SECONDS)
         if condition is Condition.SERVING and late:
             return Condition.BUSY, _LATE
         return condition, reason
@@ -142,9 +147,8 @@ class _BackgroundCheck:
     def in_progress(self) -> bool:
         return self._result is not None
 
-    def poll(self) -> _Result:
-        """Start a check unless one is in progress, and wait briefly for its result."""
-        timeout = TIMEOUT / 2 if self.in_progress else TIMEOUT
+    def poll(self, timeout: float) -> _Result:
+        """Start a check unless one is in progress, and wait `timeout` seconds for its result."""
         if self._result is None:
             self._result = Future()
             threading.Thread(target=self._run, args=(self._result,), daemon=True).start()

@@ -78,6 +78,8 @@ def _log_check(event: MemberChecked, before: Model, model: Model) -> None:
     old, new = before.checks.get(event.endpoint), model.checks.get(event.endpoint)
     if new is None or (old is not None and old.condition is new.condition):
         return
+    if old is not None and {old.condition, new.condition} == {Condition.BUSY, Condition.DEGRADED}:
+        return  # these alternate with every late read
     url = event.endpoint.url
     # REACHABLE means that the proxy lacks a certificate, and can only test the connection.
     if old is None and event.condition is Condition.REACHABLE:

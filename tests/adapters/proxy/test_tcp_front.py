@@ -340,7 +340,10 @@ def test_a_member_that_answers_only_on_old_connections_is_busy(network):
     network.route(member := network.member())
     connection, results = network.connect(), queue.Queue()
     with closing(MemberChecks(results.put, None, network.front.last_response_at)) as checks:
-        for condition in (Condition.UNRESPONSIVE, Condition.BUSY):
+
+        def check():
             checks.submit(CheckMember(endpoint=member))
-            assert results.get(timeout=LIMIT).condition is condition
-            assert works(*connection)
+            return results.get(timeout=LIMIT).condition
+
+        assert check() is Condition.UNRESPONSIVE
+        until(lambda: works(*connection) and check() is Condition.BUSY)
