@@ -119,7 +119,7 @@ def test_a_client_fails_over_to_a_member_where_its_token_has_expired(etcd: EtcdC
 def test_a_client_fails_over_from_an_unresponsive_member(etcd: EtcdCluster) -> None:
     """A machine that loses power closes no connections.
 
-    The failover takes about 15 s, where gRPC alone would wait for over a minute.
+    The failover takes about 20 s, where gRPC alone would wait for over a minute.
     """
     with client(etcd) as ours:
         ours.put("key", "before")
