@@ -106,7 +106,7 @@ class DeployedCluster(ManagedCluster):
     def _start(self, program: str, *flags: str) -> subprocess.Popen[bytes]:
         command = [BIN / f"etcd-mesos-{program}", f"-config={self._config}/{program}.yaml", *flags]
         with (self._logs / f"{program}.log").open("ab") as log:
-            return subprocess.Popen(command, stdout=log, stderr=log)
+            return subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
 
 
 @contextmanager

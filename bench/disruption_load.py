@@ -207,16 +207,10 @@ def _send_requests(
                 tally.send("read", client.kv.Range, get, timeout)
 
 
-def _raise_priority() -> None:
-    """Let this thread keep its pace when etcd uses all cores, as on a client's own machine."""
-    with suppress(PermissionError):
-        os.nice(-15)
-
-
 @contextmanager
 def in_background(stopped: threading.Event, *jobs: Callable[[], None]) -> Iterator[None]:
     """Run each job in a thread.  After the block, set `stopped`, and raise any job's error."""
-    with ThreadPoolExecutor(len(jobs), initializer=_raise_priority) as pool:
+    with ThreadPoolExecutor(len(jobs)) as pool:
         runs = [pool.submit(job) for job in jobs]
         try:
             yield

@@ -148,7 +148,10 @@ class PlainCluster(Cluster):
             *options,
         ]
         with network.inside(member.host), (self._folder / f"{member.name}.log").open("ab") as log:
-            self._processes[member] = subprocess.Popen(command, stdout=log, stderr=log)
+            # Linux divides the CPU between sessions, and each Mesos task has its own too.
+            self._processes[member] = subprocess.Popen(
+                command, stdout=log, stderr=log, start_new_session=True
+            )
 
 
 def _peer_url(member: Member) -> str:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import logging
+import os
 import shutil
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -49,6 +50,7 @@ def measure(
     logs: Path | None,
 ) -> None:
     """Print the clients' table and the costs.  Exit with status 1 if a row is missing."""
+    _prioritize_clients()
     logs = logs or folder / "logs"
     logs.mkdir(parents=True, exist_ok=True)
     logging.basicConfig(
@@ -141,6 +143,13 @@ class Run:
             logging.exception("could not measure %s", what)
             print(f"bench: {what}: {error!r}", file=sys.stderr)
             self.failed.append(what)
+
+
+def _prioritize_clients() -> None:
+    """Let the clients keep their rate when etcd uses all cores.  Linux schedules by session."""
+    os.setsid()
+    with suppress(OSError):
+        Path("/proc/self/autogroup").write_text("-7")
 
 
 def _apply(event: Operation | Failure, cluster: Cluster) -> str:
