@@ -375,6 +375,13 @@ class Code(enum.Enum):
     )
     AGENT_UNREACHABLE = "{member} answers, but Mesos cannot reach its agent ({state}[: {said}])"
     MEMBER_SILENT = "{member} does not answer ({said})"
+    SCHEDULER_PATH_BROKEN = (
+        "{member} works with its peers, but the scheduler cannot reach it at {url} ({said}): check "
+        "the routes and firewalls between them"
+    )
+    MEMBER_CATCHING_UP = (
+        "{member} is catching up with the leader[: it has received {size} of a snapshot]"
+    )
     MEMBER_NOT_REPORTED = "Mesos has not reported on {member} yet[: {because}]"
     MEMBER_LAUNCHING = "{member} is being launched[: {because}]"
     MEMBER_STARTING = "{member} is starting[: {said}][: {because}]"

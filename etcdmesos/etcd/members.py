@@ -89,6 +89,22 @@ class Fsyncs:
 
 
 @frozen(kw_only=True)
+class FollowerProgress:
+    """The leader's view of its replication to one member."""
+
+    match_index: int
+    """The member has stored the log up to this index."""
+    commit_index: int
+    """The leader's commit index at the same moment."""
+    receives_snapshot: bool = False
+
+    @property
+    def lag(self) -> int:
+        """Return how many committed entries the member lacks."""
+        return self.commit_index - self.match_index
+
+
+@frozen(kw_only=True)
 class ListedMember:
     """One entry of etcd's member list.
 

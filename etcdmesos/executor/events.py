@@ -237,6 +237,8 @@ class CopyRead(Event):
     ends = c.ReadCopy
     cluster_id: str = ""
     revision: int = 0
+    incoming_bytes: int = 0
+    """The size of the snapshots that etcd has not finished receiving."""
     members: tuple[ListedMember, ...] = ()
 
 

@@ -372,6 +372,8 @@ class Model(Stateful):
     members_requested: bool = False
     """Whether the last DescribeCopy asked for the member list.  Older schedulers cannot decode
     it."""
+    incoming_requested: bool = False
+    """Whether it asked for the size of an incoming snapshot, which they cannot decode either."""
     copy_report_due: bool = False
     """Whether a scheduler waits for a CopyReport."""
     fetch_tool_at: float | None = None

@@ -96,7 +96,11 @@ def handle_message(context: Context) -> Context:
         return context.update(log_message=f"ignored a command for another task, {command.task_id}")
     # These two do not touch the data, so they are answered whatever their epoch is.
     if isinstance(command, DescribeCopy):
-        return context.update(copy_report_due=True, members_requested=command.with_members)
+        return context.update(
+            copy_report_due=True,
+            members_requested=command.with_members,
+            incoming_requested=command.with_incoming,
+        )
     if isinstance(command, DescribeCertificates):
         return handle_describe_certificates(context, command)
     if command.epoch < record.epoch:

@@ -239,6 +239,8 @@ class DescribeCopy(Order):
 
     with_members: bool = False
     """Also report the stored member list.  Executors of earlier versions then do not answer."""
+    with_incoming: bool = False
+    """Also report `incoming_bytes`.  Executors of earlier versions then do not answer."""
 
 
 @frozen(kw_only=True)
@@ -266,6 +268,8 @@ class CopyReport:
     """Why etcd is down, in one line."""
     members: tuple[ListedMember, ...] = ()
     """The member list in the database file, if it was requested."""
+    incoming_bytes: int = 0
+    """How much of a leader's snapshot etcd has received so far, if that was requested."""
 
     @property
     def disk_full(self) -> bool:
@@ -567,6 +571,8 @@ _LEFT_OUT_WHILE_EMPTY = (
     "tail",
     "with_members",
     "members",
+    "with_incoming",
+    "incoming_bytes",
 )
 """Fields that were added later.  Earlier versions reject a message that has an unknown field."""
 

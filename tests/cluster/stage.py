@@ -583,6 +583,20 @@ class Stage(
         event = e.ExecutorSaid(agent_id="a", executor_id=task_id, data=encode(report))
         self.feed(event, f"{task} has revision {report.revision}")
 
+    def do_receives(self, task: str, *mebibytes: str) -> None:
+        """Report the size of an incoming snapshot, once every 50 s: `receives etcd-2 10 20 30`."""
+        task_id = _task_id(task)
+        for size in mebibytes:
+            earlier = len(self.asked)
+            self.do_tick("50")
+            messages = [x for x in self.asked[earlier:] if isinstance(x, c.SendMessage)]
+            if any(x.executor_id == task_id and b"with_incoming" in x.data for x in messages):
+                report = CopyReport(
+                    task_id=task_id, epoch=1, generation=1, incoming_bytes=int(size) << 20
+                )
+                event = e.ExecutorSaid(agent_id="a", executor_id=task_id, data=encode(report))
+                self.feed(event, quiet=True)
+
     def do_seeded(self, name: str) -> None:
         """Make the member `name` serve as a new single-member cluster."""
         assert self.etcd is not None

@@ -9,7 +9,14 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.etcd.hashes import DataHash, Position
-from etcdmesos.etcd.members import UNKNOWN_MEMBER_ID, Alarm, Fsyncs, ListedMember, MemberList
+from etcdmesos.etcd.members import (
+    UNKNOWN_MEMBER_ID,
+    Alarm,
+    FollowerProgress,
+    Fsyncs,
+    ListedMember,
+    MemberList,
+)
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import make
 
@@ -200,8 +207,28 @@ class Etcd:
         # `delay-etcd-2=300`: it takes that many milliseconds to respond.
         delay = float(self.options.get(f"delay-{probe.member}", 1)) / 1000 if probe.timed else None
         return e.MemberProbed(
-            member=probe.member, health=health, fsyncs=self._fsyncs(probe), delay=delay
+            member=probe.member,
+            health=health,
+            fsyncs=self._fsyncs(probe),
+            delay=delay,
+            followers=self._followers()
+            if probe.with_followers and health.leader == health.member_id
+            else None,
         )
+
+    def _followers(self) -> dict[str, FollowerProgress]:
+        """Return the leader's view of the members.
+
+        With `replicated=etcd-2`, that member stores every write, even if it is not up.  With
+        `replays=etcd-2`, it reduces a long backlog.  With `snapshot=etcd-2`, it is sent a snapshot.
+        """
+        index = self.committed
+        progress = {
+            "replicated": FollowerProgress(match_index=index, commit_index=index),
+            "replays": FollowerProgress(match_index=index, commit_index=1_000_000),
+            "snapshot": FollowerProgress(match_index=1, commit_index=index, receives_snapshot=True),
+        }
+        return {self._id(self.options[x]): progress[x] for x in progress if x in self.options}
 
     def _fsyncs(self, probe: c.ProbeMember) -> Fsyncs | None:
         """Count one fsync, and return the totals if `probe` asks for them.

@@ -76,9 +76,14 @@ def test_a_follower_with_a_hung_disk_blocks_a_restart_and_is_replaced(trouble):
     assert removal.startswith("remove etcd-2")
 
 
+def test_a_large_database_does_not_delay_the_replacement_of_a_stuck_member():
+    [removal] = actions(Cluster.healthy().suffer(f"stuck=etcd-2 db={700 * 2**20}", 80))
+    assert removal.startswith("remove etcd-2")
+
+
 def test_a_stuck_member_has_time_to_receive_a_large_snapshot():
     cluster = Cluster.healthy()
-    assert actions(cluster.suffer(f"stuck=etcd-2 db={700 * 2**20}", 120)) == []
+    assert actions(cluster.suffer(f"stuck=etcd-2 snapshot=etcd-2 db={700 * 2**20}", 120)) == []
 
 
 @pytest.mark.parametrize(

@@ -128,3 +128,5 @@ def test_the_cluster_id_and_revision_are_read_from_the_data_directory(
             assert read() == ev.CopyRead(cluster_id=cluster_id, revision=42, members=(listed,))
             (member.folder / "data/member/snap/db").write_bytes(b"\xff" * 9000)
             assert read() == ev.CopyRead(cluster_id=cluster_id)
+            (member.folder / "data/member/snap/tmp123").write_bytes(bytes(500))
+            assert read().incoming_bytes == 500

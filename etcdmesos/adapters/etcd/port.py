@@ -24,7 +24,7 @@ from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError
 from etcdmesos.adapters.etcd.response_time import response_delay
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.adapters.etcd.without_login import read_fsyncs
+from etcdmesos.adapters.etcd.without_login import read_followers, read_fsyncs
 from etcdmesos.cluster.state.commands import (
     AddLearner,
     AllowWrites,
@@ -216,7 +216,13 @@ class EtcdAdapter(_MemberPort):
         fsyncs = (
             self._read_fsyncs(command, Deadline.from_now(timeout)) if command.with_fsyncs else None
         )
-        return MemberProbed(member=command.member, health=health, fsyncs=fsyncs, delay=delay)
+        followers = None
+        if command.with_followers and health.leader == health.member_id:
+            deadline = Deadline.from_now(timeout)
+            followers = read_followers(command.client_url, deadline, gateway.tls_identity)
+        return MemberProbed(
+            member=command.member, health=health, followers=followers, fsyncs=fsyncs, delay=delay
+        )
 
     def _read_fsyncs(self, command: ToMember, deadline: Deadline) -> Fsyncs | None:
         """Return the member's fsync metrics, or None on an error, which must not fail the probe."""

@@ -21,6 +21,7 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import (
     UNKNOWN_MEMBER_ID,
     Alarm,
+    FollowerProgress,
     Fsyncs,
     ListedMember,
     MemberHealth,
@@ -221,6 +222,24 @@ def read_fsyncs(
         seconds=float(totals[b"sum"]),
         cpu_seconds=float(totals.get(b"cpu_seconds_total", 0)),
     )
+
+
+def read_followers(
+    client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
+) -> Mapping[str, FollowerProgress]:
+    """Return each member's progress by ID, or nothing unless this member leads and responds."""
+    try:
+        raft = _read_debug_vars(client_url, deadline, tls_identity)["raft.status"]
+        return {
+            _padded_id(member_id): FollowerProgress(
+                match_index=int(progress["match"]),
+                commit_index=int(raft["commit"]),
+                receives_snapshot=progress["state"] == "StateSnapshot",
+            )
+            for member_id, progress in raft["progress"].items()
+        }
+    except (GatewayError, ValueError, KeyError, TypeError, AttributeError):
+        return {}
 
 
 def read_command_line_options(

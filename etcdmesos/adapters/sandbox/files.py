@@ -24,6 +24,14 @@ class SandboxError(EtcdMesosError):
     """A file operation or download in the sandbox failed.  The one-line message says why."""
 
 
+def incoming_snapshot_bytes(data_directory: Path) -> int:
+    """Return the size of the temporary files in which etcd receives a leader's snapshots."""
+    try:
+        return sum(path.stat().st_size for path in data_directory.glob("member/snap/tmp*"))
+    except OSError:
+        return 0  # a transfer has just ended
+
+
 def free_bytes(folder: Path) -> int:
     """Return the bytes available on the disk of `folder`.  Raises OSError."""
     disk = os.statvfs(folder)

@@ -37,6 +37,7 @@ from etcdmesos.adapters.sandbox.files import (
     SandboxError,
     disk_usage,
     free_bytes,
+    incoming_snapshot_bytes,
     move,
     remove,
     require_free_space,
@@ -317,13 +318,13 @@ class Reseed(Port):
         Values that cannot be read are left empty.
         """
         data = self._sandbox / command.data_directory
-        cluster_id = ""
-        revision = 0
+        copy = CopyRead(incoming_bytes=incoming_snapshot_bytes(data))
         with suppress(UnreadableLog, UnreadableDatabase):
             _, cluster_id = read_ids(data)
-            revision = read_revision(data)
-            return CopyRead(cluster_id=cluster_id, revision=revision, members=read_members(data))
-        return CopyRead(cluster_id=cluster_id, revision=revision)
+            copy = evolve(copy, cluster_id=cluster_id)
+            copy = evolve(copy, revision=read_revision(data))
+            copy = evolve(copy, members=read_members(data))
+        return copy
 
     # The running member
 

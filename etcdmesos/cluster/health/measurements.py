@@ -11,10 +11,12 @@ from etcdmesos.cluster.health.probes import next_multiple_of_interval
 from etcdmesos.cluster.queries.busy_members import is_being_defragmented
 from etcdmesos.cluster.queries.health import fresh_view
 from etcdmesos.cluster.queries.quorum import learner, voters
+from etcdmesos.cluster.queries.replication import is_catching_up
 from etcdmesos.cluster.state.backups import BackupStage
 from etcdmesos.cluster.state.events import MemberProbed
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.replication import Replication
 from etcdmesos.cluster.state.slowness import SAMPLE_INTERVAL_SECONDS
 from etcdmesos.etcd.members import MemberHealth
 
@@ -25,13 +27,13 @@ def measure_performance(
     """Return the member's stall time, fsync times and response times, updated with `probe`.
 
     The view's other fields keep their defaults.  Samples are left out while the member is busy
-    defragmenting, hashing or sending a snapshot.
+    defragmenting, hashing or transferring a snapshot.
     """
     view = model.member_view(member.name)
     peers = _fresh_peer_views(model, member, now)
     defragments = probe.health.defragmenting or is_being_defragmented(model, member)
     hashes = model.comparison.hashing == member.name
-    busy = defragments or hashes or _sends_snapshot(model, member, probe.health)
+    busy = defragments or hashes or _transfers_data(model, member, probe.health, now)
 
     # Without the previous totals, the next reading is only a new starting point.
     disk = evolve(view.disk, totals=None) if busy else view.disk
@@ -47,7 +49,11 @@ def measure_performance(
             responses = responses.with_delay(probe.delay, peer_delays)
 
     stalled_since = None if defragments else _stalled_since(view, probe.health, peers, now)
-    return MemberView(stalled_since=stalled_since, disk=disk, responses=responses)
+    up_to_date = probe.health.is_serving_voter and stalled_since is None
+    replication = Replication() if up_to_date else view.replication
+    return MemberView(
+        stalled_since=stalled_since, replication=replication, disk=disk, responses=responses
+    )
 
 
 def _fresh_peer_views(model: Model, member: Member, now: float) -> list[MemberView]:
@@ -57,12 +63,15 @@ def _fresh_peer_views(model: Model, member: Member, now: float) -> list[MemberVi
     return [view for view in views if view is not None]
 
 
-def _sends_snapshot(model: Model, member: Member, health: MemberHealth) -> bool:
-    """Return whether the member may be sending its database, for a backup or to a learner."""
+def _transfers_data(model: Model, member: Member, health: MemberHealth, now: float) -> bool:
+    """Return whether the member sends a backup, catches up, or leads one that catches up."""
     backup = model.backups.run
     if backup is not None and backup.member == member.name and backup.stage is BackupStage.SENDING:
         return True
-    return health.leader == health.member_id and learner(model.record) is not None
+    if health.leader != health.member_id:
+        return is_catching_up(model, member, now)
+    members = model.record.members
+    return learner(model.record) is not None or any(is_catching_up(model, m, now) for m in members)
 
 
 def _stalled_since(

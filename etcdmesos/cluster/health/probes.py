@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from etcdmesos.cluster.health.replication import members_in_doubt, plan_snapshot_check
 from etcdmesos.cluster.queries.busy_members import is_stalled_as_planned
 from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, serves
 from etcdmesos.cluster.queries.members import leader_ended, statuses
@@ -22,7 +23,7 @@ def plan_probes(context: Context) -> Context:
     """Send the health probes that are due, and a test write through a serving member."""
     for member in context.model.record.members:
         if _worth_probing(context.model, member):
-            context = _plan_member_probe(context, member)
+            context = plan_snapshot_check(_plan_member_probe(context, member), member)
     return _plan_test_write(context)
 
 
@@ -69,6 +70,7 @@ def _plan_member_probe(context: Context, member: Member) -> Context:
             member=member.name,
             with_fsyncs=read_fsync_metrics,
             timed=time_the_response,
+            with_followers=bool(members_in_doubt(context.model)),
             **member.connection_args,
         )
     )

@@ -15,9 +15,8 @@ from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.client_drain import wait_for_drain
 from etcdmesos.cluster.membership.departure import may_leave
 from etcdmesos.cluster.membership.removal import remove_from_record
-from etcdmesos.cluster.membership.replacement import learner_timeout
+from etcdmesos.cluster.membership.replacement import learner_failure
 from etcdmesos.cluster.migration.failures import reset_failed_learners
-from etcdmesos.cluster.queries.failures import reason_to_replace
 from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import current_launch_config
@@ -169,9 +168,7 @@ def _continue_promotion(
             .update_member(promoted)
             .update(member_views={**model.member_views, member.name: view}, add_attempts=attempts)
         )
-    since = model.joining_since.get(member.name, context.now)
-    timed_out = context.now - since >= learner_timeout(model)
-    if timed_out or reason_to_replace(model, member, context.now):
+    if learner_failure(model, member, context.now):
         return context.update_record(change=None)  # the next step removes it
     contact = _member_to_contact(model, state)
     return context.ask(PromoteLearner(member=member.name, id=entry.id, **contact.connection_args))

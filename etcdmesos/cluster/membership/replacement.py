@@ -29,6 +29,7 @@ from etcdmesos.cluster.queries.busy_members import copy_seconds
 from etcdmesos.cluster.queries.failures import reason_to_replace, reasons_to_replace
 from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.queries.quorum import learner
+from etcdmesos.cluster.queries.replication import kept_until
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RemoveFromCluster
@@ -105,16 +106,14 @@ def unlisted_member_removal(record: Record, listing: MemberList) -> Repair | Non
     return None
 
 
-def learner_timeout(model: Model) -> float:
-    """Return how many seconds a learner may take from its launch until it can be promoted.
-
-    That includes the time to copy the whole database.  If the last learner was too slow, the next
-    one gets ten times as long for the copy, because the network or the disks may be that slow.
-    """
-    too_slow = any(
-        reason.code is Code.MEMBER_NEVER_SERVED for reason in model.add_attempts.last_failure
-    )
-    return model.settings.learner_limit + copy_seconds(model) * (10 if too_slow else 1)
+def _learner_timeout(model: Model, member: Member) -> float:
+    """Return how many seconds a learner that shows no progress may take to be promoted."""
+    if member.outside is None:
+        return model.settings.learner_limit + copy_seconds(model)
+    if member.step is Step.LAUNCHING:
+        return EXTERNAL_START_TIMEOUT_SECONDS
+    # An external member has no executor that could watch its snapshot, so assume a slow network.
+    return model.settings.learner_limit + 10 * copy_seconds(model)
 
 
 def _learner_repair(model: Model, state: Assessment, now: float) -> Repair | None:
@@ -125,7 +124,7 @@ def _learner_repair(model: Model, state: Assessment, now: float) -> Repair | Non
     member = learner(model.record)
     if member is None or member.step is Step.ADDING:
         return None
-    failure = _learner_failure(model, member, now)
+    failure = learner_failure(model, member, now)
     if failure is not None:
         return Repair(kind=ChangeKind.REMOVE, member=member, id=member.id, why=failure)
     if _learner_is_unneeded(model, member, now):
@@ -139,15 +138,14 @@ def _learner_repair(model: Model, state: Assessment, now: float) -> Repair | Non
     return None
 
 
-def _learner_failure(model: Model, member: Member, now: float) -> Reason | None:
+def learner_failure(model: Model, member: Member, now: float) -> Reason | None:
     """Return how the learner `member` has failed, which includes joining too slowly, or None."""
     failure = reason_to_replace(model, member, now)
     if failure is not None:
         return failure
-    awaits_start_by_operator = member.outside is not None and member.step is Step.LAUNCHING
-    timeout = EXTERNAL_START_TIMEOUT_SECONDS if awaits_start_by_operator else learner_timeout(model)
+    timeout = _learner_timeout(model, member)
     joining_for = now - model.joining_since.get(member.name, now)
-    if joining_for >= timeout:
+    if joining_for >= timeout and now >= kept_until(model, member, now):
         return Reason(Code.LEARNER_TIMEOUT, member=member.name, seconds=timeout)
     return None
 

@@ -6,6 +6,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.health.measurements import measure_performance
 from etcdmesos.cluster.health.probes import next_multiple_of_interval, next_probe_at
+from etcdmesos.cluster.health.replication import apply_leader_report
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.absence import reset_absence_timer
 from etcdmesos.cluster.membership.replacement import foreign_entries
@@ -41,6 +42,7 @@ def handle_member_probed(context: Context) -> Context:
         growth=_updated_growth(view, event.health, context.now),
     )
     context = context.update(member_views={**context.model.member_views, event.member: new_view})
+    context = apply_leader_report(context, event)
     # The member has answered, so stop the timers that count how long it has been away.
     was_lost = event.member in context.model.member_lost_at
     if was_lost and member in reachable_members(context.model):

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from attrs import evolve
 
+from etcdmesos.cluster.health.replication import apply_snapshot_report
 from etcdmesos.cluster.observe.copies import handle_copy_report
 from etcdmesos.cluster.observe.expiry import handle_certificate_report
 from etcdmesos.cluster.state import events as e
@@ -36,13 +37,15 @@ def handle_executor_report(context: Context) -> Context:
         report = orders.decode(event.data)
     except BadMessage:
         return context
-    if isinstance(report, CopyReport):
+    if isinstance(report, CopyReport) and not report.incoming_bytes:
         return handle_copy_report(context, report, event.executor_id)
-    if not isinstance(report, Report | LogReport | CertificateReport):
+    if not isinstance(report, Report | LogReport | CertificateReport | CopyReport):
         return context
     member = context.model.record.member_of_task(report.task_id)
     if member is None or member.tasks[-1].executor_id != event.executor_id:
         return context
+    if isinstance(report, CopyReport):
+        return apply_snapshot_report(context, member, report)
     if isinstance(report, CertificateReport):
         return handle_certificate_report(context, member, report)
     if isinstance(report, LogReport):

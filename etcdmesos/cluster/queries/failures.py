@@ -11,6 +11,7 @@ from etcdmesos.cluster.queries.health import FRESH_INTERVALS
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.members import seconds_silent, statuses
 from etcdmesos.cluster.queries.own_data import restarts_in_place
+from etcdmesos.cluster.queries.replication import is_catching_up, kept_until, serves_unseen
 from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Role, Step
@@ -19,7 +20,7 @@ from etcdmesos.mesos.tasks import TaskState
 
 def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None:
     """Return why `member` must be replaced, or None if it can stay."""
-    name, settings = member.name, model.settings
+    name = member.name
     if model.has_exited(member):
         if restarts_in_place(model, member, now):
             return None
@@ -28,6 +29,13 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
         return Reason(Code.MEMBER_CORRUPT, member=name)
     if has_new_address(model, member):
         return address_changed_reason(member)
+    reason = _timeout_reason(model, member, now)
+    return None if reason is None or now < kept_until(model, member, now) else reason
+
+
+def _timeout_reason(model: Model, member: Member, now: float) -> Reason | None:
+    """Return which timeout `member` has exceeded, or None."""
+    name, settings = member.name, model.settings
     if member.step in (Step.VOTER, Step.REMOVING):
         return _absence_reason(model, member, now)
     # The member has not served as a voter yet.
@@ -70,7 +78,10 @@ def replacement_due_at(model: Model, member: Member, now: float) -> float | None
     if since is None or member.step is Step.REMOVING or reason_to_replace(model, member, now):
         return None
     dead = model.has_exited(member)
+    if not dead and (is_catching_up(model, member, now) or serves_unseen(model, member, now)):
+        return None
     due_at = since + (model.settings.member_timeout if dead else _absence_timeout(model, member))
+    due_at = max(due_at, kept_until(model, member, now))
     # Look one second past the timeout, to see whether anything else would prevent the replacement.
     return due_at if reason_to_replace(model, member, due_at + 1) else None
 
@@ -112,8 +123,6 @@ def _absence_timeout(model: Model, member: Member) -> float:
         timeout = min(2 * settings.probe_patience, timeout)
     elif is_loading_or_defragmenting(model, member):
         timeout = max(timeout, settings.bootstrap_limit + copy_seconds(model))
-    elif _is_stuck(model, member):
-        timeout += copy_seconds(model)  # it applies nothing while it receives a snapshot
     # Never replace a voter while its last successful probe is still valid.
     return max(timeout, FRESH_INTERVALS * settings.probe_interval)
 

@@ -16,6 +16,7 @@ from etcdmesos.cluster.observe.tasks import record_task_death
 from etcdmesos.cluster.queries.health import assess, is_serving_or_leader
 from etcdmesos.cluster.queries.members import seconds_silent, statuses
 from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost
+from etcdmesos.cluster.queries.replication import serves_unseen
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import (
     member_blocker,
@@ -60,7 +61,7 @@ def _liveness_blocker(model: Model, member: Member, now: float) -> Reason | None
                 f"{name} is running, according to its agent ({status.state.value}): stop its task "
                 "or, if the agent is dead too, wait until Mesos reports the agent as lost"
             )
-    if is_serving_or_leader(member, assess(model, now)):
+    if is_serving_or_leader(member, assess(model, now)) or serves_unseen(model, member, now):
         return refusal(f"{name} is serving as part of the quorum")
     if seconds_silent(model, member, now) <= model.settings.probe_patience:
         return refusal(

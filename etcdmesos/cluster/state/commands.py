@@ -209,6 +209,8 @@ class ProbeMember(ToMember, Paced):
     """Whether to read the fsync totals too.  Equality ignores this, so only one probe runs."""
     timed: bool = field(default=False, eq=False, repr=False)
     """Whether to measure the member's response time too."""
+    with_followers: bool = field(default=False, eq=False, repr=False)
+    """Whether to ask a leader for the progress of the other members too."""
 
 
 @frozen(kw_only=True)

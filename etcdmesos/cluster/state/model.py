@@ -36,6 +36,7 @@ from etcdmesos.cluster.state.placement import (
     Shortage,
 )
 from etcdmesos.cluster.state.record import Leftover, Member, Pause, Record
+from etcdmesos.cluster.state.replication import Replication
 from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage, UnreadBackup
 from etcdmesos.cluster.state.restore import RestoreView, Rollback
 from etcdmesos.cluster.state.settings import Settings
@@ -194,6 +195,7 @@ class MemberView:
     growth: Growth = field(factory=Growth)
     disk: Disk = field(factory=Disk)
     responses: ResponseTimes = field(factory=ResponseTimes)
+    replication: Replication = field(factory=Replication)
 
     @property
     def stalled_for(self) -> float:

@@ -199,6 +199,16 @@ findings:
       If the other members have quorum, the scheduler restarts the member with its data or replaces it.  `etcd-mesos-ctl
       status` shows any blocker.  If members keep failing on the same machine, check that machine.  If the member cannot
       start, the message includes its last output: see [what agents need](guide/production.md#what-agents-need)
+  scheduler_path:
+    reasons: scheduler_path_broken
+    means: A member works with its peers, but the scheduler cannot reach its client port.  It is not replaced
+    do: >-
+      Allow connections from the scheduler's machine to the URL in the message.  Until then, no member is added, or
+      restarted as planned.  To remove a follower anyway, run `etcd-mesos-ctl replace NAME`
+  catching_up:
+    reasons: member_catching_up
+    means: A member is receiving a snapshot or missed writes from the leader
+    do: No action is needed.  It stays as long as it [makes progress](reference/members.md#members-that-make-progress)
   out_of_reach:
     reasons: member_unreachable, agent_unreachable
     means: Mesos cannot reach a member's agent.  The agent is down or disconnected from the master

@@ -40,8 +40,15 @@ from etcdmesos.cluster.queries.protections import weaker_protections_warning
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
+from etcdmesos.cluster.queries.replication import is_catching_up, serves_unseen
 from etcdmesos.cluster.queries.versions import running_versions, version_blocker
-from etcdmesos.cluster.reason import Code, Reason, member_death_reason, task_status_reason
+from etcdmesos.cluster.reason import (
+    Code,
+    Reason,
+    mebibytes,
+    member_death_reason,
+    task_status_reason,
+)
 from etcdmesos.cluster.state.elections import FLAPPING_WINDOW_SECONDS, MAX_TERM_RISES
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
@@ -78,6 +85,8 @@ class FindingKind(enum.Enum):
     DEAD = "dead"
     OUT_OF_REACH = "out_of_reach"
     SILENT = "silent"
+    SCHEDULER_PATH = "scheduler_path"
+    CATCHING_UP = "catching_up"
     STARTING = "starting"
     LEARNER = "learner"
     NO_LEADER = "no_leader"
@@ -249,7 +258,32 @@ def _learner_findings(model: Model, now: float) -> Iterator[Finding]:
 
 
 def diagnose_member(model: Model, member: Member, now: float) -> Finding:
-    """Return the finding that explains why the member does not serve."""
+    """Return the finding that explains why the member does not serve, or seems not to."""
+    return _diagnose_progress(model, member, now) or _diagnose_failure(model, member, now)
+
+
+def _diagnose_progress(model: Model, member: Member, now: float) -> Finding | None:
+    """Return a finding if the member makes progress that its probes do not show, or else None."""
+    name = member.name
+    view = model.member_view(name)
+    if model.has_exited(member):
+        return None
+    if is_catching_up(model, member, now):
+        received = view.replication.received_bytes
+        size = mebibytes(received) if received else ""
+        return _finding(
+            FindingKind.CATCHING_UP, Reason(Code.MEMBER_CATCHING_UP, member=name, size=size), name
+        )
+    if serves_unseen(model, member, now):
+        reason = Reason(
+            Code.SCHEDULER_PATH_BROKEN, member=name, url=member.client_url, said=view.failure
+        )
+        return _finding(FindingKind.SCHEDULER_PATH, reason, name)
+    return None
+
+
+def _diagnose_failure(model: Model, member: Member, now: float) -> Finding:
+    """Return the finding for a member that neither serves nor makes progress."""
     name = member.name
     view = model.member_view(member.name)
     status = _current_task_status(model, member)
@@ -416,7 +450,12 @@ def _raft_progress_findings(model: Model, health: Assessment, now: float) -> Ite
         applied = latest.applied_index
         if committed - applied > MAX_APPLY_LAG_ENTRIES:
             reason = Reason(Code.MEMBER_BEHIND, member=name, applied=applied, committed=committed)
-            yield _finding(FindingKind.STUCK_APPLIED_INDEX, reason, name)
+            previous = model.member_view(name).previous
+            gains = previous is not None and (
+                latest.commit_index - applied < previous.commit_index - previous.applied_index
+            )
+            kind = FindingKind.CATCHING_UP if gains else FindingKind.STUCK_APPLIED_INDEX
+            yield _finding(kind, reason, name)
 
 
 def _commit_index(model: Model, health: Assessment) -> int:

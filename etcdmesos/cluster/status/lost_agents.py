@@ -19,6 +19,7 @@ from etcdmesos.cluster.health.availability import (
 from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.members import is_silent, reachable_members, statuses
 from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.replication import is_catching_up, serves_unseen
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
@@ -78,6 +79,8 @@ def _machine_may_be_off(model: Model, member: Member, now: float) -> bool:
     The member must be silent, while Mesos either has noticed nothing yet or cannot reach its agent.
     """
     if not is_silent(model, member) or member.name in voters_hidden_from_scheduler(model, now):
+        return False
+    if serves_unseen(model, member, now) or is_catching_up(model, member, now):
         return False
     # TASK_LOST and TASK_UNKNOWN do not count: the master cannot mark an agent it has forgotten.
     return is_silent_without_report(model, member, now) or any(
