@@ -249,7 +249,23 @@ class ReseedPort:
         etcd = data.holder
         state = etcd.raft.state if isinstance(etcd, EtcdProcess) and etcd.serving_peers else backend
         members = tuple(map(listed_member, state.member_list()))
-        self.post(CopyRead(cluster_id=cluster_id, revision=backend.revision, members=members))
+        incoming = self._incoming_bytes(etcd) if isinstance(etcd, EtcdProcess) else 0
+        self.post(
+            CopyRead(
+                cluster_id=cluster_id,
+                revision=backend.revision,
+                members=members,
+                incoming_bytes=incoming,
+            )
+        )
+
+    def _incoming_bytes(self, etcd: EtcdProcess) -> int:
+        """Return a size that grows with time while `etcd` is sent a snapshot, or else 0."""
+        leader = etcd.peer(etcd.raft.leader) if etcd.serving_peers else None
+        leadership = leader.leadership if leader is not None else None
+        if leadership is None or not leadership.is_sending_snapshot(etcd.member_id):
+            return 0
+        return int(self._host.network.clock.now * 1024)
 
     def _read_log(self, command: ReadLog) -> Iterator[float]:
         """Read where the member's raft log ends, and post it.  Yields the seconds this takes."""

@@ -36,9 +36,18 @@ from etcdmesos.cluster.state.events import (
     ProgressMade,
     WritesStopped,
 )
-from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember, MemberHealth, MemberList
+from etcdmesos.etcd.members import (
+    FollowerProgress,
+    FoundCluster,
+    FoundMember,
+    ListedMember,
+    MemberHealth,
+    MemberList,
+)
 from etcdmesos.simulation.engine.network import address_of
 from etcdmesos.simulation.simulated.etcd import EtcdClient
+from etcdmesos.simulation.simulated.etcd.members import hex_id
+from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.server import REQUEST_SECONDS, Server
 from etcdmesos.simulation.simulated.etcd.world import Alarm
 from etcdmesos.simulation.simulated.scheduler.hashing import Hashing
@@ -55,6 +64,21 @@ RESPONSE_SECONDS = 0.001
 """A process that has the CPU answers a timed request in this time."""
 CHANGE_TIMEOUT = 5.0
 """The real adapter's timeout for MemberList and for changes, in seconds."""
+
+
+def _followers(process: EtcdProcess) -> dict[str, FollowerProgress]:
+    """Return the progress of the peers by ID if `process` leads, as its /debug/vars would."""
+    leadership = process.raft.leadership if process.serving_peers else None
+    if leadership is None:
+        return {}
+    return {
+        hex_id(peer): FollowerProgress(
+            match_index=progress.match,
+            commit_index=process.raft.commit,
+            receives_snapshot=leadership.is_sending_snapshot(peer),
+        )
+        for peer, progress in leadership.progress.items()
+    }
 
 
 @define(eq=False)
@@ -129,7 +153,14 @@ class EtcdPort:
         def probed(own_wait: float, health: MemberHealth) -> Event:
             fsyncs = process.writer.fsyncs if process is not None and command.with_fsyncs else None
             measured = delay + own_wait if command.timed else None
-            return MemberProbed(member=command.member, health=health, fsyncs=fsyncs, delay=measured)
+            followers = _followers(process) if process and command.with_followers else None
+            return MemberProbed(
+                member=command.member,
+                health=health,
+                followers=followers,
+                fsyncs=fsyncs,
+                delay=measured,
+            )
 
         def answered(answer: Any) -> None:
             # A scheduler that is short of CPU sees the answer late, and measures a longer delay.
