@@ -273,6 +273,15 @@ groups:
           action: "`etcd-mesos-ctl status` names the member; check the CPU and memory of its machine.
             Runbook: `etcd-mesos-ctl explain EtcdSlowMember`"
           runbook_url: docs/guide/runbooks.md#etcdslowmember
+      - alert: EtcdManyOpenFiles
+        expr: max by (job) (etcd_mesos_findings{name="open_files"}) > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: a member has used 80 % of its open files"
+          action: "`etcd-mesos-ctl status` names the member; find the client that leaks connections.
+            Runbook: `etcd-mesos-ctl explain EtcdManyOpenFiles`"
+          runbook_url: docs/guide/runbooks.md#etcdmanyopenfiles
       - alert: EtcdNearQuota
         expr: max by (job) (etcd_mesos_findings{name="near_quota"}) > 0
         for: 2m

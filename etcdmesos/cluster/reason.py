@@ -419,6 +419,14 @@ class Code(enum.Enum):
         "{member} has been stuck for over {seconds:g} s, with {applied} of {committed} entries "
         "applied"
     )
+    MANY_OPEN_FILES = (
+        "{member} has {count} open files, and accepts at most {limit} connections: look for a "
+        "client that leaks them"
+    )
+    OUT_OF_CONNECTIONS = (
+        "{member} has {count} open files and is at its limit of {limit} connections, so new "
+        "clients cannot connect: restart the client that leaks them"
+    )
     DISK_SLOW = "the disk of {member} on {hostname} is slow[: an fsync takes {milliseconds} ms]"
     LEADER_DISK_SLOW = "moving leadership to {member}, because the leader's disk is slow"
     MEMBER_SLOW = (

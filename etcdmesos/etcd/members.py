@@ -88,6 +88,28 @@ class Fsyncs:
         return self.seconds / self.count
 
 
+RESERVED_FILES = 150
+"""etcd keeps this many file descriptors for its own use (reservedInternalFDNum)."""
+
+
+@frozen(kw_only=True)
+class OpenFiles:
+    """How many files and connections a member's etcd has open, and its limit."""
+
+    count: int
+    limit: int
+
+    @property
+    def max_connections(self) -> int:
+        """Return how many connections etcd accepts from clients."""
+        return self.limit - RESERVED_FILES
+
+    @property
+    def exhausted(self) -> bool:
+        """Return whether etcd accepts no more connections, or only a few dozen."""
+        return self.count >= self.max_connections
+
+
 @frozen(kw_only=True)
 class FollowerProgress:
     """The leader's view of its replication to one member."""

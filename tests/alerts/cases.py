@@ -301,6 +301,14 @@ finding("drill_cannot_run", opening("drill_cannot_run", 2), tickets="EtcdBackupD
 SLOW = "given healthy\netcd etcd-1 etcd-2 etcd-3 {}-etcd-2=300\ntick 40"
 story("slow_disk", SLOW.format("fsync"), "at_risk", "healthy", tickets="EtcdSlowDisk")
 story("slow_member", SLOW.format("delay"), "at_risk", "healthy", tickets="EtcdSlowMember")
+finding("open_files", opening("open_files", 2), tickets="EtcdManyOpenFiles")
+story(
+    "out_of_connections",
+    opening("open_files", 3),
+    "at_risk",
+    "healthy",
+    tickets="EtcdManyOpenFiles",
+)
 finding("near_quota", opening("defrag_early", 2), tickets="EtcdNearQuota")
 finding("no_etcd_user", opening("users_on", 1), tickets="EtcdRefusesItsScheduler")
 finding("other_etcd", opening("heal_with_another_etcd", 1), tickets="EtcdOfAnotherVersion")

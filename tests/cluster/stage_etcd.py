@@ -16,6 +16,7 @@ from etcdmesos.etcd.members import (
     Fsyncs,
     ListedMember,
     MemberList,
+    OpenFiles,
 )
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import make
@@ -211,6 +212,9 @@ class Etcd:
             health=health,
             fsyncs=self._fsyncs(probe),
             delay=delay,
+            open_files=OpenFiles(
+                count=int(self.options.get(f"files-{probe.member}", 30)), limit=1150
+            ),
             followers=self._followers()
             if probe.with_followers and health.leader == health.member_id
             else None,

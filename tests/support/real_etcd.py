@@ -116,12 +116,18 @@ class EtcdProcess:
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(
-        self, initial_cluster: str, *, state: str = "new", options: tuple[str, ...] = ()
+        self,
+        initial_cluster: str,
+        *,
+        state: str = "new",
+        options: tuple[str, ...] = (),
+        max_files: int = 0,
     ) -> None:
         """Start the process; returns before it serves."""
         self.folder.mkdir(parents=True, exist_ok=True)
         # setpriv asks the kernel to kill etcd if the test's process dies without clean-up.
         command = [
+            *(("prlimit", f"--nofile={max_files}") if max_files else ()),
             *("setpriv", "--pdeathsig", "KILL", str(binary(self.version))),
             *("--name", self.name, "--data-dir", str(self.folder / "data")),
             *("--listen-client-urls", self.client_url, "--advertise-client-urls", self.client_url),

@@ -21,6 +21,7 @@ from etcdmesos.adapters.etcd.http import (
     Deadline,
     GatewayError,
     Outcome,
+    Sender,
     host_and_port,
     send_request,
 )
@@ -100,6 +101,7 @@ class Gateway:
     tls_identity: IdentityProvider | None = field(default=None, repr=False, eq=False)
     """The TLS identity for an https:// URL."""
     max_response_bytes: int = DEFAULT_MAX_RESPONSE_BYTES
+    send: Sender = field(default=send_request, repr=False, eq=False)
 
     def __attrs_post_init__(self) -> None:
         """Raise BadUsage unless `client_url` is a valid URL."""
@@ -150,7 +152,7 @@ class Gateway:
             if blocked and time.monotonic() < status_deadline.until - _CLOCK_TOLERANCE_SECONDS:
                 raise  # it failed before its deadline, so it did not hang after all
             return health_without_login(
-                self.client_url, deadline, error, self.tls_identity, blocked=blocked
+                self.client_url, deadline, error, self.tls_identity, blocked=blocked, send=self.send
             )
 
     def list_members(self, *, allow_partial: bool = False) -> MemberList:
@@ -246,9 +248,7 @@ class Gateway:
 
     def _version(self, name: str, deadline: Deadline) -> str:
         """Return the field `name` of /version, or "" if it is not a version number."""
-        response = send_request(
-            self.client_url, "/version", deadline, tls_identity=self.tls_identity
-        )
+        response = self.send(self.client_url, "/version", deadline, tls_identity=self.tls_identity)
         version = _parse_or_raise(lambda: str(json.loads(response.body)[name]))
         return version if version[:1].isdigit() else ""
 
@@ -318,6 +318,11 @@ class Gateway:
         alarm_fields = {"memberID": _decimal_id(alarm.member_id), "alarm": alarm.kind}
         self.call("/v3/maintenance/alarm", {"action": action, **alarm_fields})
 
+    def metrics(self) -> bytes:
+        """Return the text of /metrics.  Raises GatewayError."""
+        deadline = Deadline.from_now(self.timeout)
+        return self.send(self.client_url, "/metrics", deadline, tls_identity=self.tls_identity).body
+
     def quota(self) -> int:
         """Return the member's database quota in bytes, or 0 if unknown.  Raises GatewayError."""
         return read_quota(self.client_url, Deadline.from_now(self.timeout), self.tls_identity)
@@ -359,7 +364,7 @@ class Gateway:
         if token:
             headers["Authorization"] = token
         body = json.dumps(request).encode()
-        response = send_request(
+        response = self.send(
             self.client_url,
             path,
             deadline,

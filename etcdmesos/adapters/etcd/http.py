@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import enum
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Self
 from urllib.parse import urlsplit
 
@@ -80,6 +80,10 @@ class HttpResponse:
     headers: Mapping[str, str]
     """The header values, by lower-case name."""
     body: bytes
+
+
+Sender = Callable[..., HttpResponse]
+"""`send_request`, or a function with the same arguments that uses an existing connection."""
 
 
 def host_and_port(client_url: str) -> tuple[str, int]:

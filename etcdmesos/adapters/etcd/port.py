@@ -10,6 +10,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -23,8 +24,13 @@ from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError
 from etcdmesos.adapters.etcd.response_time import response_delay
+from etcdmesos.adapters.etcd.spare_connection import SpareConnection
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.adapters.etcd.without_login import read_followers, read_fsyncs
+from etcdmesos.adapters.etcd.without_login import (
+    parse_fsyncs,
+    parse_open_files,
+    read_followers,
+)
 from etcdmesos.cluster.state.commands import (
     AddLearner,
     AllowWrites,
@@ -50,7 +56,6 @@ from etcdmesos.cluster.state.events import (
     ProgressMade,
     WritesStopped,
 )
-from etcdmesos.etcd.members import Fsyncs
 from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
@@ -135,6 +140,8 @@ class EtcdAdapter(_MemberPort):
         """
         super().__init__(post, _Pool(parallel), user, tls_identity, external_tls_identity)
         self._issue_trial_identity = trial
+        self._spares: dict[str, SpareConnection] = {}
+        """The spare connections, by client URL."""
         self._probe_timeout = probe_timeout
         self._progress_timeout = progress_timeout
         self._change_timeout = change_timeout
@@ -148,6 +155,28 @@ class EtcdAdapter(_MemberPort):
         """Start `command` without blocking.  The first one also triggers the import of gRPC."""
         self._import_due.set()
         super().submit(command)
+
+    def close(self) -> None:
+        """Wait for the probes in progress, and close the spare connections."""
+        super().close()
+        for spare in list(self._spares.values()):
+            spare.close()
+
+    def _routed_gateway(self, command: ToMember, timeout: float) -> Gateway:
+        """Return a client that reaches the command's member even if it is out of connections."""
+        return self._spare(command).route(self._gateway(command, timeout))
+
+    def _spare(self, command: ToMember) -> SpareConnection:
+        return self._spares.get(command.client_url) or SpareConnection()
+
+    def _keep_spare(self, client_url: str, spare: SpareConnection) -> None:
+        """Store a member's spare connection.  If it is new, release those of former members."""
+        if client_url not in self._spares:
+            for url, other in list(self._spares.items()):
+                if other.close_if_broken():
+                    self._spares.pop(url, None)
+        if self._spares.setdefault(client_url, spare) is not spare or self._closed:
+            spare.close()
 
     def _interrupt_commands(self) -> None:
         # The port is closing.  Wake the delayed import of gRPC, so that it ends at once.
@@ -186,7 +215,7 @@ class EtcdAdapter(_MemberPort):
                 token = self._user.token if self._user else ""
                 return ProgressMade(member=member, user_token=token)
             case ListMembers():
-                gateway = self._gateway(command, self._change_timeout)
+                gateway = self._routed_gateway(command, self._change_timeout)
                 members = gateway.list_members()
                 return MembersListed(
                     members=evolve(members, cluster_version=cluster_version_or_empty(gateway))
@@ -209,27 +238,34 @@ class EtcdAdapter(_MemberPort):
         gateway = self._gateway(command, self._probe_timeout)
         timeout = self._probe_timeout / 2
         delay = None
-        if command.timed:
+        spare = self._spare(command)
+        if command.timed and not spare.exhausted_files:
             # This comes first, because a starved process is fast just after it has responded.
             delay = response_delay(command.client_url, timeout, gateway.tls_identity)
-        health = gateway.probe()
-        fsyncs = (
-            self._read_fsyncs(command, Deadline.from_now(timeout)) if command.with_fsyncs else None
-        )
+        if command.outside:
+            health = gateway.probe()  # it may lack the JSON gateway, which a spare connection needs
+        else:
+            health = spare.probe(gateway)
+            self._keep_spare(command.client_url, spare)
+        gateway = self._routed_gateway(command, timeout)
+        metrics = b""
+        if command.with_fsyncs:
+            with suppress(GatewayError):  # a missing measurement must not fail the probe
+                metrics = gateway.metrics()
         followers = None
         if command.with_followers and health.leader == health.member_id:
             deadline = Deadline.from_now(timeout)
-            followers = read_followers(command.client_url, deadline, gateway.tls_identity)
+            followers = read_followers(
+                command.client_url, deadline, gateway.tls_identity, gateway.send
+            )
         return MemberProbed(
-            member=command.member, health=health, followers=followers, fsyncs=fsyncs, delay=delay
+            member=command.member,
+            health=health,
+            followers=followers,
+            fsyncs=parse_fsyncs(metrics),
+            open_files=spare.exhausted_files or parse_open_files(metrics),
+            delay=delay,
         )
-
-    def _read_fsyncs(self, command: ToMember, deadline: Deadline) -> Fsyncs | None:
-        """Return the member's fsync metrics, or None on an error, which must not fail the probe."""
-        try:
-            return read_fsyncs(command.client_url, deadline, self._tls_identity_for(command))
-        except GatewayError:
-            return None
 
     def _check_progress(self, command: ProbeProgress) -> None:
         """Check that a quorum commits a harmless proposal.  Raises GatewayError and BadUsage.
@@ -243,8 +279,14 @@ class EtcdAdapter(_MemberPort):
             timeout = max(timeout, _ETCD_REQUEST_SECONDS)
         client_url = command.client_url
         tls_identity = self._tls_identity_for(command)
-        anonymous = self._anonymous_gateway(command, timeout)
+        spare = self._spare(command)
+        anonymous = spare.route(self._anonymous_gateway(command, timeout))
         try:
+            if spare.exhausted_files:
+                from etcdmesos.adapters.etcd.progress import prove_progress_through
+
+                prove_progress_through(self._routed_gateway(command, timeout))
+                return
             if self._user is None:
                 prove(client_url, timeout, "", tls_identity)
                 return
@@ -267,7 +309,7 @@ class EtcdAdapter(_MemberPort):
     def _change_membership(self, command: Command) -> None:
         """Add, promote or remove a member, or transfer the leadership.  Raises GatewayError."""
         assert isinstance(command, AddLearner | PromoteLearner | RemoveMember | MoveLeader)
-        gateway = self._gateway(command, self._change_timeout)
+        gateway = self._routed_gateway(command, self._change_timeout)
         if isinstance(command, AddLearner):
             gateway.add_learner([command.peer_url])
         elif isinstance(command, PromoteLearner):

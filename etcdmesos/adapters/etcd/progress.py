@@ -15,7 +15,7 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 
 # etcd3 must come from `client`, which replaces its messages before importing it.
 from etcdmesos.adapters.etcd.client import etcd3, member_client
-from etcdmesos.adapters.etcd.gateway import GatewayError, Outcome
+from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, Outcome
 
 NO_LEASE = 0
 """The one lease id that can't exist: in a grant it means "choose one for me", and etcd's lessor
@@ -50,17 +50,31 @@ def prove_progress(
             _raise_unless_committed(cause.code(), cause.details() or "", timeout)
 
 
+def prove_progress_through(gateway: Gateway) -> None:
+    """Do the same as `prove_progress` through the JSON gateway.  Raises GatewayError."""
+    try:
+        gateway.call("/v3/lease/revoke", {"ID": str(NO_LEASE)})
+    except GatewayError as error:
+        if not _was_committed(error.code, str(error)):
+            raise
+
+
+def _was_committed(code: int | None, details: str) -> bool:
+    """Return whether etcd raises this error only when it applies the committed write probe."""
+    if code == grpc.StatusCode.NOT_FOUND.value[0]:
+        return "lease not found" in details
+    # Under the CORRUPT alarm etcd refuses changes while applying them: after a quorum's commit.
+    return code == grpc.StatusCode.DATA_LOSS.value[0] and "corrupt cluster" in details
+
+
 def _raise_unless_committed(code: grpc.StatusCode, details: str, timeout: float) -> None:
     """Raise GatewayError unless this gRPC error shows that the write probe was committed.
 
     The probe revokes a lease that cannot exist, so even its success is an error.
     """
-    if code is grpc.StatusCode.NOT_FOUND and "lease not found" in details:
-        return
-    # Under the CORRUPT alarm etcd refuses changes while applying them: after a quorum's commit.
-    if code is grpc.StatusCode.DATA_LOSS and "corrupt cluster" in details:
-        return
     code_number = code.value[0]
+    if _was_committed(code_number, details):
+        return
     if details.startswith("etcdserver:"):
         raise GatewayError(Outcome.UNKNOWN, " ".join(details.split()), code_number)
     # etcd receives the deadline too.  If it expires there first, 3.4 returns UNKNOWN and 3.5 resets

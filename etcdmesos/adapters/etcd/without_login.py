@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome, send_request
+from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome, Sender, send_request
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import (
     UNKNOWN_MEMBER_ID,
@@ -26,6 +26,7 @@ from etcdmesos.etcd.members import (
     ListedMember,
     MemberHealth,
     MemberList,
+    OpenFiles,
     V2Api,
 )
 
@@ -45,6 +46,11 @@ _FSYNCS = re.compile(
 )
 
 
+_OPEN_FILES = re.compile(
+    rb"^process_(open|max)_fds (\d{1,20}(?:\.\d+)?(?:e\+\d\d)?)$", re.MULTILINE
+)
+
+
 _ALARM = re.compile(r"ALARM (\w+)")
 
 
@@ -61,6 +67,7 @@ def health_without_login(
     tls_identity: IdentityProvider | None = None,
     *,
     blocked: bool = False,
+    send: Sender = send_request,
 ) -> MemberHealth:
     """Read a member's status from its HTTP endpoints, after the Status call has failed.
 
@@ -68,7 +75,7 @@ def health_without_login(
     database is known to be `blocked`.  Raises `access_error`, the error of Status, on failure.
     """
     try:
-        variables = _read_debug_vars(client_url, deadline, tls_identity)
+        variables = _read_debug_vars(client_url, deadline, tls_identity, send)
         raft = variables["raft.status"]
         # The member is alive, so allow it more time.  It must not seem dead because it is slow.
         deadline = Deadline.from_now(deadline.seconds)
@@ -76,11 +83,13 @@ def health_without_login(
             _option_values(variables["cmdline"], _PEER_URLS)[0], deadline, tls_identity
         )
         metrics, version = _parse_metrics(
-            send_request(client_url, "/metrics", deadline, tls_identity=tls_identity).body
+            send(client_url, "/metrics", deadline, tls_identity=tls_identity).body
         )
         member_id, leader = _padded_id(raft["id"]), _padded_id(raft["lead"])
         defragmenting = metrics.get("etcd_disk_defrag_inflight", 0) == 1
-        alarms = None if blocked or defragmenting else _alarms(client_url, deadline, tls_identity)
+        alarms = (
+            None if blocked or defragmenting else _alarms(client_url, deadline, tls_identity, send)
+        )
         entry = listing.by_id(member_id)
         return MemberHealth(
             cluster_id=listing.cluster_id,
@@ -206,17 +215,19 @@ def read_v2_usage(
         raise GatewayError(Outcome.NOT_ETCD, f"/v2/keys: HTTP status {response.status}") from error
 
 
-def read_fsyncs(
-    client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
-) -> Fsyncs:
-    """Return the count and total time of the WAL fsyncs since etcd started, and its CPU time.
+def parse_open_files(metrics: bytes) -> OpenFiles | None:
+    """Return etcd's open files from the text of /metrics, or None if it lacks them."""
+    values = {name: int(float(value)) for name, value in _OPEN_FILES.findall(metrics)}
+    if values.keys() != {b"open", b"max"}:
+        return None
+    return OpenFiles(count=values[b"open"], limit=values[b"max"])
 
-    Raises GatewayError.
-    """
-    response = send_request(client_url, "/metrics", deadline, tls_identity=tls_identity)
-    totals = dict(_FSYNCS.findall(response.body))
+
+def parse_fsyncs(metrics: bytes) -> Fsyncs | None:
+    """Return the totals of the WAL fsyncs and of CPU time, or None if /metrics lacks them."""
+    totals = dict(_FSYNCS.findall(metrics))
     if not totals.keys() >= {b"sum", b"count"}:
-        raise GatewayError(Outcome.NOT_ETCD, "/metrics lacks etcd_disk_wal_fsync_duration_seconds")
+        return None
     return Fsyncs(
         count=int(float(totals[b"count"])),
         seconds=float(totals[b"sum"]),
@@ -225,11 +236,14 @@ def read_fsyncs(
 
 
 def read_followers(
-    client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
+    client_url: str,
+    deadline: Deadline,
+    tls_identity: IdentityProvider | None = None,
+    send: Sender = send_request,
 ) -> Mapping[str, FollowerProgress]:
     """Return each member's progress by ID, or nothing unless this member leads and responds."""
     try:
-        raft = _read_debug_vars(client_url, deadline, tls_identity)["raft.status"]
+        raft = _read_debug_vars(client_url, deadline, tls_identity, send)["raft.status"]
         return {
             _padded_id(member_id): FollowerProgress(
                 match_index=int(progress["match"]),
@@ -276,12 +290,12 @@ def members_at_peer_url(
 
 
 def _alarms(
-    client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None
+    client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None, send: Sender
 ) -> tuple[Alarm, ...] | None:
     """Return the alarm that /health names, if any, or None if a blocked database makes it hang."""
     try:
         # A serializable check needs no quorum.
-        response = send_request(
+        response = send(
             client_url, "/health?serializable=true", deadline, tls_identity=tls_identity
         )
     except GatewayError:
@@ -293,10 +307,13 @@ def _alarms(
 
 
 def _read_debug_vars(
-    client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None
+    client_url: str,
+    deadline: Deadline,
+    tls_identity: IdentityProvider | None,
+    send: Sender = send_request,
 ) -> Mapping[str, Any]:
     variables: Mapping[str, Any] = json.loads(
-        send_request(client_url, "/debug/vars", deadline, tls_identity=tls_identity).body
+        send(client_url, "/debug/vars", deadline, tls_identity=tls_identity).body
     )
     return variables
 

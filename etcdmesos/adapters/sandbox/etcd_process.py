@@ -17,6 +17,7 @@ from pathlib import Path
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import Deadline
+from etcdmesos.adapters.etcd.spare_connection import SpareConnection
 from etcdmesos.adapters.etcd.without_login import members_at_peer_url
 from etcdmesos.adapters.processes.child_process import (
     CannotStart,
@@ -333,7 +334,7 @@ CLOSE_TIMEOUT = 2.5
 class MemberProbe(Port):
     """A CommandPort for ProbeMember.
 
-    A probe takes at most twice `PROBE_TIMEOUT` seconds, plus name resolution.
+    A probe takes at most five times `PROBE_TIMEOUT` seconds, plus name resolution.
     """
 
     carries_out = (ProbeMember,)
@@ -344,8 +345,14 @@ class MemberProbe(Port):
     def __init__(self, post: Post[Event], tls_identity: IdentityProvider | None = None) -> None:
         super().__init__(post, OrderedWorker("member-probe"))
         self._tls_identity = tls_identity
+        self._spare = SpareConnection()
+
+    def close(self) -> None:
+        """Wait for the probe in progress, and close the spare connection."""
+        super().close()
+        self._spare.close()
 
     def _carry_out(self, command: Command) -> Event:
         assert isinstance(command, ProbeMember)
         gateway = Gateway(command.client_url, PROBE_TIMEOUT, tls_identity=self._tls_identity)
-        return MemberProbed(run=command.run, health=gateway.probe())
+        return MemberProbed(run=command.run, health=self._spare.probe(gateway))

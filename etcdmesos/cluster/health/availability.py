@@ -20,6 +20,7 @@ from etcdmesos.cluster.queries.health import (
     writes_stopped_at,
 )
 from etcdmesos.cluster.queries.members import down_reason, refuses_status, seconds_silent, statuses
+from etcdmesos.cluster.queries.open_files import members_out_of_connections
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
@@ -156,12 +157,14 @@ def _record_outdated(model: Model) -> bool:
 def _state_with_commits(model: Model, now: float) -> State:
     """Return the state of a cluster that commits writes: healthy, at risk, or not yet known."""
     performance = assess(model, now).performance
-    # Members have different data, a new cluster has only its first member, or members are slow.
+    # Members have different data, a new cluster has only its first member, or members are slow
+    # or out of connections.
     if (
         members_disagree(model)
         or seed_serves(model, now)
         or performance.slow
         or performance.stall_is_prolonged
+        or members_out_of_connections(model, now)
     ):
         return State.AT_RISK
     if assess(model, now).healthy:

@@ -38,6 +38,7 @@ def handle_member_probed(context: Context) -> Context:
         latest_at=context.now,
         leaderless_since=_leaderless_since(view, event.health, context.now),
         previous=view.latest,
+        open_files=event.open_files or view.open_files,
         next_probe_at=next_probe_at(context.model, event.member, context.now),
         growth=_updated_growth(view, event.health, context.now),
     )

@@ -28,7 +28,14 @@ from etcdmesos.cluster.state.defrag import Defragmented
 from etcdmesos.cluster.state.reseed import Continuation
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.etcd.hashes import DataHash, Position
-from etcdmesos.etcd.members import FollowerProgress, FoundCluster, Fsyncs, MemberHealth, MemberList
+from etcdmesos.etcd.members import (
+    FollowerProgress,
+    FoundCluster,
+    Fsyncs,
+    MemberHealth,
+    MemberList,
+    OpenFiles,
+)
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
 from etcdmesos.mesos.tasks import TaskStatus
@@ -260,6 +267,8 @@ class MemberProbed(Event):
     """The fsync totals since the member's etcd started, or None if they were not read."""
     delay: float | None = field(default=None, repr=False)
     """The seconds that etcd took to respond, without the network; None if that was not measured."""
+    open_files: OpenFiles | None = field(default=None, repr=False)
+    """etcd's open files, or None if they were not read."""
     followers: Mapping[str, FollowerProgress] | None = field(default=None, repr=False)
     """The progress of each member by ID, if this one leads and was asked for it."""
 

@@ -41,7 +41,7 @@ from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage, UnreadBackup
 from etcdmesos.cluster.state.restore import RestoreView, Rollback
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.slowness import ResponseTimes, SlowPeriod
-from etcdmesos.etcd.members import MemberHealth, MemberList
+from etcdmesos.etcd.members import MemberHealth, MemberList, OpenFiles
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
 from etcdmesos.mesos.tasks import ALIVE, TaskState, TaskStatus
@@ -195,6 +195,7 @@ class MemberView:
     growth: Growth = field(factory=Growth)
     disk: Disk = field(factory=Disk)
     responses: ResponseTimes = field(factory=ResponseTimes)
+    open_files: OpenFiles | None = None
     replication: Replication = field(factory=Replication)
 
     @property

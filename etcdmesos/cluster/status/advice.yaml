@@ -246,6 +246,10 @@ findings:
     do: >-
       Check the CPU and memory of its machine, and its CPU share (`-sandbox-cpu-limit`); see
       [slow members](reference/slow-members.md)
+  open_files:
+    reasons: many_open_files, out_of_connections
+    means: A member's open files have reached 80 % of the connections that etcd accepts.  At 100 % new clients cannot connect
+    do: Restart the client that leaks connections, or [raise the limit](guide/runbooks.md#etcdmanyopenfiles)
   near_quota:
     reasons: quota_nearly_reached
     means: A member's database uses 80 % of its quota or more.  At 100 % etcd refuses writes

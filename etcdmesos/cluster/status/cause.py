@@ -8,6 +8,7 @@ from etcdmesos.cluster.membership.departure import member_in_planned_removal
 from etcdmesos.cluster.queries.busy_members import is_being_defragmented
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import seconds_silent
+from etcdmesos.cluster.queries.open_files import members_out_of_connections
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.model import Model
@@ -28,9 +29,16 @@ def incident_cause(model: Model, now: float) -> str:
         _describe_alarms(model, now)
         or _describe_absent_members(model, now)
         or _describe_missing_members(model)
-        or describe_slowness(model, now)
+        or describe_overload(model, now)
     )
     return " ".join(text.split())
+
+
+def describe_overload(model: Model, now: float) -> str:
+    """Return a clause on the members that are out of connections or slow, or "" if none is."""
+    if names := members_out_of_connections(model, now):
+        return f"{', '.join(names)} cannot accept new connections"
+    return describe_slowness(model, now)
 
 
 def _name_and_host(member: Member) -> str:

@@ -35,6 +35,7 @@ from etcdmesos.cluster.queries.health import (
 )
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.mixed_versions import mixed_versions_warning
+from etcdmesos.cluster.queries.open_files import open_file_warnings
 from etcdmesos.cluster.queries.own_data import missing_etcd_blocker, volume_role_blocker
 from etcdmesos.cluster.queries.protections import weaker_protections_warning
 from etcdmesos.cluster.queries.quorum import voters
@@ -97,6 +98,7 @@ class FindingKind(enum.Enum):
     STUCK_APPLIED_INDEX = "stuck_applied_index"
     SLOW_DISK = "slow_disk"
     SLOW_MEMBER = "slow_member"
+    OPEN_FILES = "open_files"
     NEAR_QUOTA = "near_quota"
     RESEED_SPACE = "reseed_space"
     NOSPACE = "nospace"
@@ -161,6 +163,7 @@ def findings(
         *_raft_progress_findings(model, health, now),
         *_findings_by_member(FindingKind.SLOW_DISK, slow_disk_warnings(model, now)),
         *_findings_by_member(FindingKind.SLOW_MEMBER, slow_member_warnings(model, now)),
+        *_findings_by_member(FindingKind.OPEN_FILES, open_file_warnings(model, now)),
         *_findings_by_member(FindingKind.MEMORY, raised_memory_warnings(model)),
         *_access_findings(model),
         *_member_list_findings(model),

@@ -19,9 +19,8 @@ from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.status.cause import incident_cause
+from etcdmesos.cluster.status.cause import describe_overload, incident_cause
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind, verdict_label
-from etcdmesos.cluster.status.performance import describe_slowness
 from etcdmesos.units import counted, iso, iso_ms
 
 
@@ -76,11 +75,11 @@ def _describe_members_up(model: Model, state: State, now: float) -> str:
     if state is not State.AT_RISK:
         return f"{counted(up_count, 'member')} up"
     size = max(len(all_voters), model.record.target_size)
-    slowness = describe_slowness(model, now)
+    overload = describe_overload(model, now)
     if not has_quorum(up_count, len(all_voters)):
         # The probes contradict the test write, so a count of members would only confuse.
-        return f"a recent test write succeeded, but {slowness or 'too few members are up'}"
-    return f"{up_count} of {size} members up" + (f", but {slowness}" if slowness else "")
+        return f"a recent test write succeeded, but {overload or 'too few members are up'}"
+    return f"{up_count} of {size} members up" + (f", but {overload}" if overload else "")
 
 
 def _why_down(model: Model, now: float) -> str:

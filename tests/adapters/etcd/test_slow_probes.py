@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import queue
 import signal
+import socket
 import threading
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 
 import pytest
 
 from etcdmesos.adapters.certificates.identity import identity_from_files
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
+from etcdmesos.adapters.etcd.http import host_and_port
 from etcdmesos.adapters.etcd.port import EtcdAdapter
 from etcdmesos.adapters.etcd.response_time import response_delay
 from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.sandbox.etcd_process import MemberProbe
 from etcdmesos.cli import ctl
-from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
+from etcdmesos.cluster.state.commands import ListMembers, ProbeMember, ProbeProgress
 from etcdmesos.cluster.state.events import MemberProbed, ProgressMade
+from etcdmesos.executor import commands as executor_commands
 from tests.support.gray_failures import slow_disk, slow_disk_blocker
 from tests.support.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster
 from tests.support.waiting import until
@@ -90,3 +94,62 @@ def test_the_measured_response_time_includes_the_time_that_etcd_was_frozen(membe
     assert response_delay(member.client_url, 0.1) is None
     threading.Timer(1.0, member.signal, [signal.SIGCONT]).start()
     assert response_delay(member.client_url, PATIENCE) > response_delay(member.client_url, PATIENCE)
+
+
+def test_the_leader_reports_how_much_of_its_log_each_member_has(member):
+    probe = ProbeMember(member="m", client_url=member.client_url, with_followers=True)
+    event = result_of(probe, probe_timeout=PATIENCE)
+    assert event.followers[member.member_id()].match_index >= event.health.commit_index
+
+
+@pytest.mark.parametrize(("version", "secured"), [(VERSIONS[0], False), (VERSIONS[-1], True)])
+def test_a_member_that_is_out_of_connections_answers_unless_it_is_frozen(
+    version, secured, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    events = queue.SimpleQueue()
+
+    def succeeds(port, command):
+        port.submit(command)
+        event = events.get(timeout=2 * PATIENCE)
+        return not hasattr(event, "reason") and event
+
+    with etcd_cluster(version, 0, tmp_path / "etcd") as cluster, ExitStack() as stack:
+        cluster.members.append(member := cluster.new_member())
+        user, identity, tls = None, None, ()
+        if secured:
+            ctl.run(["ca", "init"], {})
+            ctl.run(["client-cert", "m", "-serves=127.0.0.1"], {})
+            user = EtcdUser(lambda: ("root", "secret"))
+            identity = identity_from_files("ca.crt", "m.crt", "m.key")
+            tls = "--cert-file=m.crt", "--key-file=m.key"
+            member.client_url = member.client_url.replace("http:", "https:")
+        url = member.client_url
+        member.start(f"{member.name}={member.peer_url}", options=tls, max_files=200)
+        scheduler = stack.enter_context(
+            closing(EtcdAdapter(events.put, user=user, tls_identity=identity))
+        )
+        executor = stack.enter_context(closing(MemberProbe(events.put, identity)))
+        probe = ProbeMember(member="m", client_url=url, with_fsyncs=True)
+        local_probe = executor_commands.ProbeMember(run=1, client_url=url)
+
+        def open_files():
+            until(lambda: succeeds(executor, local_probe), "the executor gets a status")
+            return until(lambda: getattr(succeeds(scheduler, probe), "open_files", None), "a probe")
+
+        assert not open_files().exhausted
+        if secured:
+            enable_users(version, url, "root:secret", "--cacert=ca.crt")
+        with ExitStack() as leaked:
+            for _ in range(70):
+                leaked.enter_context(socket.create_connection(host_and_port(url)))
+            assert open_files().exhausted
+
+            member.signal(signal.SIGSTOP)
+            assert not succeeds(scheduler, probe)
+            member.signal(signal.SIGCONT)
+
+            write = ProbeProgress(member="m", client_url=url)
+            until(lambda: succeeds(scheduler, write), "a test write is committed")
+            until(lambda: succeeds(scheduler, ListMembers(client_url=url)), "members are listed")
+        until(lambda: not open_files().exhausted, "the connections are closed")
