@@ -346,7 +346,7 @@ def test_close_fails_all_pending_commands_and_ends_all_threads() -> None:
 
 
 def test_probes_leave_no_grpc_channel_open(one: EtcdCluster, probes: Probes) -> None:
-    """Each probe closes what it opened: no connection to the member is left."""
+    """Each probe closes what it opened: only the spare connection to the member is left."""
     import grpc
 
     [member] = one.members
@@ -357,7 +357,7 @@ def test_probes_leave_no_grpc_channel_open(one: EtcdCluster, probes: Probes) -> 
     open_channels = [o for o in gc.get_objects() if isinstance(o, grpc.Channel)]
     assert open_channels == []
     port = f":{int(member.client_url.rsplit(':', 1)[1]):04X}"
-    until(lambda: not connections_to(port), "every connection is closed")
+    until(lambda: len(connections_to(port)) == 1, "every other connection is closed")
 
 
 def connections_to(port: str) -> list[str]:
