@@ -613,6 +613,17 @@ class RepairBegun(Fact):
 
 
 @frozen(kw_only=True)
+class Disrupted(Fact):
+    """A connection is closed, a member is stopped or removed, or the leadership is moved."""
+
+    action: str
+    after_fault: bool
+    """The world has had a fault."""
+    after_request: bool
+    """An operator has sent a request, or started a scheduler with other flags."""
+
+
+@frozen(kw_only=True)
 class HeadlineRead(Fact):
     """An operator reads the first line of `status`."""
 

@@ -292,6 +292,8 @@ def _test_config(options: Options) -> SchedulerConfig:
 def _test_settings(options: Options, settings: Settings) -> Settings:
     """Override settings beyond what flags allow, so that a short run reaches many states."""
     tls, backups = settings.tls, settings.backups
+    # The scheduler adds time for a backup's size, but a simulated backup's file is always small.
+    limit = 120.0 + options.database_bytes / options.link_rate
     return evolve(
         settings,
         constraints=parse(options.constraints),  # they may name simulated agents
@@ -308,5 +310,5 @@ def _test_settings(options: Options, settings: Settings) -> Settings:
         reseed_again_most=60.0,
         tls=tls and evolve(tls, lifetime=3600.0),
         backups=backups and evolve(backups, interval=options.backup_interval, again_first=10.0),
-        restore=evolve(settings.restore, attempts=5, again_most=60.0, limit=120.0, not_again=300.0),
+        restore=evolve(settings.restore, attempts=5, again_most=60.0, limit=limit, not_again=300.0),
     )

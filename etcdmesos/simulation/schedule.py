@@ -89,6 +89,7 @@ def run(
     `cores` is the code under test, by default the real one.  `write` receives each trace line.
     """
     world = World(options, cores, write)
+    world.observer.harm.sees_all_faults = True
 
     def scenario() -> None:
         world.start()

@@ -13,6 +13,7 @@ from typing import Any
 
 from attrs import evolve
 
+from etcdmesos.adapters.backups.change_log.tail import TAIL_BYTES
 from etcdmesos.cluster.state.settings import ReseedPolicy
 from etcdmesos.simulation.engine.virtual_world import (
     FAULT_DURATIONS,
@@ -106,6 +107,16 @@ GRAY_FAILURE_SHARE = 0.2
 """The share of the short worlds that have gray failures.  The other worlds probe too seldom."""
 PROBE_JITTER = 0.25
 """The real scheduler's value.  Without it, every probe may hit a starved member's time slice."""
+FAULT_FREE_SHARE = 0.06
+"""Worlds with a large database, a proxy and no fault."""
+FAULT_FREE_SECONDS = (90, 90, 150, 400)
+"""About how long these worlds run.  A slow member would be replaced after 5 minutes."""
+LARGE_SHARE = 0.08
+"""The share of the other worlds that have a large database."""
+DATABASE_KEYS = (300_000, 3_000_000, 8_000_000)
+BYTES_PER_KEY = 100
+LINK_RATES = (6e6, 100e6)
+"""Bytes per second: about 50 Mbit/s and 1 Gbit/s."""
 
 
 def draw(
@@ -212,7 +223,9 @@ def draw(
         options = _with_change_log(options, groups["change_log"])
     options = _with_proxy(options, groups["proxy"])
     options = _with_gray_failures(options, groups["gray"])
-    return _with_disasters(options, disasters) if disasters else options
+    options = _with_disasters(options, disasters) if disasters else options
+    # Size and load make members seem slow, so they are left out together with gray failures.
+    return _with_load(options) if groups["gray"] else options
 
 
 def allows(options: Options, group: str) -> bool:
@@ -298,6 +311,48 @@ def _with_gray_failures(options: Options, fault_names: list[str]) -> Options:
         probe_jitter=PROBE_JITTER,
         fault_pause=random.choice((15.0, 30.0, 60.0)),
         faults={**options.faults, **dict.fromkeys(fault_names, weight)},
+    )
+
+
+def _with_load(options: Options) -> Options:
+    """Give some worlds a large database and a heavy reader, and remove all faults from a few."""
+    random = Random(f"load {options.seed}")  # noqa: S311 (nothing secret)
+    if random.random() < FAULT_FREE_SHARE:
+        options = _without_faults(options, random)
+    elif random.random() >= LARGE_SHARE:
+        return options
+    keys = random.choice(DATABASE_KEYS)
+    return evolve(
+        options,
+        database_keys=keys,
+        database_bytes=keys * BYTES_PER_KEY,
+        link_rate=random.choice(LINK_RATES),
+        heavy_reader=options.proxy and random.random() < 0.5,
+        volume_size=options.volume_size and max(VOLUME_SIZES_MIB),
+    )
+
+
+def _without_faults(options: Options, random: Random) -> Options:
+    """Return a world that has only clients and routine work, and the real scheduler's probes."""
+    pause = 10
+    return evolve(
+        options,
+        faults={},
+        # With no fault to draw, the run consists of the pauses.
+        faults_wanted=random.choice(FAULT_FREE_SECONDS) // pause,
+        fault_pause=pause,
+        early=False,
+        outsiders=0,
+        neighbour=False,
+        backups_lost=False,
+        restore_from=False,
+        operator=False,
+        proxy=True,
+        probe_interval=2.0,
+        probe_jitter=PROBE_JITTER,
+        write_pause=1.0,
+        tail_bytes=TAIL_BYTES,
+        compare_interval=random.choice((10.0, 60.0)),
     )
 
 

@@ -28,7 +28,7 @@ from etcdmesos.statemachine.step import Event, Step
 
 SEEDS = range(12)
 QUICK_SEEDS = SEEDS[:4]
-COVERING_SEEDS = (13, 25, 57)
+COVERING_SEEDS = (13, 25, 52, 135)
 """Seeds that run the oracles that SEEDS miss.  If they no longer do, more seeds are tried."""
 MAX_SEEDS = 300
 

@@ -408,7 +408,8 @@ class CopyWatch:
         folders = (
             sandbox_of(stored.path)
             for stored in self._intact_directories()
-            if self._is_in_use(stored.data)
+            # A learner has no data until its first entries or its snapshot have arrived.
+            if self._is_in_use(stored.data) and stored.data.log.last_index
         )
         return any("volumes/" in folder or folder in held for folder in folders)
 

@@ -30,6 +30,7 @@ from etcdmesos.simulation.observers.client_watch import ClientWatch
 from etcdmesos.simulation.observers.copy_watch import CopyWatch
 from etcdmesos.simulation.observers.damage_watch import DamageWatch
 from etcdmesos.simulation.observers.gray_watch import GrayWatch
+from etcdmesos.simulation.observers.harm_watch import HarmWatch
 from etcdmesos.simulation.observers.log_watch import LogWatch
 from etcdmesos.simulation.observers.member_watch import MemberWatch
 from etcdmesos.simulation.options import Cores
@@ -94,6 +95,7 @@ class Observer:
         self.log = LogWatch(world)
         self.clients = ClientWatch(world)
         self.gray = GrayWatch(world)
+        self.harm = HarmWatch(world)
         self._newest_generation = 0
         """The highest generation of which an etcd was started."""
         self._generations: dict[str, int] = {}

@@ -9,6 +9,7 @@ from etcdmesos.simulation.oracles import (  # noqa: F401 - their oracles registe
     corruption,
     data,
     gray,
+    harm,
     headline,
     links,
     members,

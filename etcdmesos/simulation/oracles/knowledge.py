@@ -41,6 +41,8 @@ FRESH_INTERVALS = 3
 """A member's response to a probe is valid for this many probe intervals."""
 STUCK_SECONDS = 5.0
 """A member that is behind and applies nothing for this long does not serve."""
+BLOCKING_HASH_SECONDS = 1.0
+"""A hash that takes this long can make a probe fail."""
 CORRUPT = "CORRUPT"
 STARTED = (TaskState.STARTING, TaskState.RUNNING)
 
@@ -267,6 +269,13 @@ def _on_member_probed(
         knowledge.quorum_possible_at = knowledge.now
     if event.health.is_serving_voter:
         _note_quorum_members(knowledge, event.health, before.record, settings)
+
+
+def _on_members_hashed(knowledge: SchedulerKnowledge, event: e.MembersHashed) -> None:
+    """Count a hash that has blocked its member as the answer to the probes that it delayed."""
+    for name, seconds in event.stalls.items():
+        if seconds >= BLOCKING_HASH_SECONDS and (probe := knowledge.last_probes.get(name)):
+            knowledge.last_probes[name] = ProbeResponse(knowledge.now, probe.health)
 
 
 def _reports_live_leader(
@@ -550,6 +559,7 @@ _EVENT_HANDLERS: dict[type[Event], Callable[[SchedulerKnowledge, Any], None]] = 
     e.TaskUpdated: _on_task_update,
     e.ExecutorSaid: _on_executor_message,
     e.ProgressMade: _on_progress,
+    e.MembersHashed: _on_members_hashed,
     e.MembersListed: _on_member_list,
     CommandDone: _on_command_finished,
     CommandUnknown: _on_command_finished,

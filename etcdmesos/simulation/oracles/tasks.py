@@ -120,7 +120,9 @@ def no_stray_survives(_ledger: Ledger, fact: Settled) -> Iterator[str]:
 @oracle(Invariant.STRAYS, Settled)
 def former_members_are_stopped(ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that, at the end of a run, tasks that only keep a former member's data run no etcd."""
-    for leftover in fact.model.record.leftovers if fact.model is not None else ():
+    if fact.model is None or fact.model.store.rebuilding:
+        return  # an unfinished rebuild has not decided which tasks are members
+    for leftover in fact.model.record.leftovers:
         if leftover.task.id in fact.alive and leftover.task.executor_id in ledger.running_etcds:
             yield f"{leftover.name} is no longer a member, but its etcd still runs"
 

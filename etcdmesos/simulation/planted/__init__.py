@@ -10,6 +10,7 @@ from etcdmesos.simulation.planted import (  # noqa: F401 - their bugs register t
     corruption,
     executors,
     gray,
+    harm,
     intents,
     losses,
     places,

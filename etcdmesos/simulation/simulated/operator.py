@@ -192,6 +192,11 @@ class Operator:
         self._polls_restores = False
         self._polls_record = False
 
+    @property
+    def has_sent_requests(self) -> bool:
+        """Return whether the operator has ever sent a request to the scheduler."""
+        return self._request_number > 0
+
     def add(self, through: EtcdProcess, peer_url: str, *, learner: bool) -> None:
         """Run `etcdctl member add` against the etcd `through`.  The new member never starts."""
         self.manual_changes.add(peer_url)

@@ -7,7 +7,13 @@ from attrs import evolve
 from etcdmesos.simulation import facts as f
 
 RESEED = f.RepairBegun(repair="a reseed", slow_disks=True, intact_for=31.0)
+REMOVAL = f.Disrupted(action="the scheduler removes etcd-1", after_fault=False, after_request=False)
 CASES = {
+    "no_disruption_without_a_fault": (
+        (evolve(REMOVAL, after_fault=True), evolve(REMOVAL, after_request=True)),
+        (REMOVAL,),
+        "the scheduler removes etcd-1, but there was no fault and no request",
+    ),
     "a_stuck_member_does_not_serve": (
         (f.ServingReported(member="etcd-1", stuck_for=15.0),),
         (f.ServingReported(member="etcd-1", stuck_for=16.0),),

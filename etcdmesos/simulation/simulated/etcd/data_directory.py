@@ -295,6 +295,10 @@ class WalWriter:
         self.fsyncs = Fsyncs(count=0, seconds=0.0)
         """The totals of the completed fsyncs, as in etcd's metrics."""
 
+    def count_cpu_time(self, seconds: float) -> None:
+        """Add to the process's CPU time, which probes read together with the fsyncs."""
+        self.fsyncs = evolve(self.fsyncs, cpu_seconds=self.fsyncs.cpu_seconds + seconds)
+
     def save(self, callback: Callable[[], None]) -> None:
         """Save the current log and hard state to disk, then call `callback`."""
         self._waiting.append(callback)
@@ -338,7 +342,9 @@ class WalWriter:
         """Count the fsync, run its callbacks, and start the next one if saves are waiting."""
         self._current_write = None
         seconds = self._process.clock.now - self._fsync_started_at
-        self.fsyncs = Fsyncs(count=self.fsyncs.count + 1, seconds=self.fsyncs.seconds + seconds)
+        self.fsyncs = evolve(
+            self.fsyncs, count=self.fsyncs.count + 1, seconds=self.fsyncs.seconds + seconds
+        )
         if self._process.blocked_on_fsync:
             self._process.set_blocked_on_fsync(False)
         for callback in callbacks:

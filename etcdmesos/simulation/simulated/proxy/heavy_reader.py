@@ -30,6 +30,8 @@ class HeavyReader:
         previous, self._member = self._member, self._proxy.connected_member()
         if previous is not None:
             previous.server.load_delay = 0.0
+            if not (previous.paused or previous.host.starved):
+                previous.writer.count_cpu_time(READ_INTERVAL)
         if self._member is not None:
             self._member.server.load_delay = self._random.uniform(*DELAY_SECONDS)
             if self._member is not previous:

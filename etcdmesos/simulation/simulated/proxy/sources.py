@@ -84,8 +84,9 @@ class SimulatedSources:
 
     def member_list(self, url: str) -> MemberList:
         """Return the member list from `url`, confirmed by a quorum.  Raises Unavailable."""
-        leader = self._committing_leader(self._responding_voter(url))
-        if leader is None:
+        member = self._responding_voter(url)
+        leader = self._committing_leader(member)
+        if leader is None or self._stays_locked(member) or member.server.load_delay:
             self._time_out(MEMBER_TIMEOUT)
         members = tuple(map(listed_member, leader.raft.state.member_list()))
         return MemberList(cluster_id=hex_id(leader.cluster_id), members=members)
@@ -100,10 +101,22 @@ class SimulatedSources:
             return Condition.NO_LEADER
         if hex_id(member.member_id) != endpoint.member_id:
             return Condition.DOWN  # another member now has this address
-        if self._committing_leader(member) is None or member.host.disk.delay > MEMBER_TIMEOUT:
+        condition = self._read_result(member)
+        if condition is not Condition.SERVING:
             self.elapsed += MEMBER_TIMEOUT
+        return condition
+
+    def _read_result(self, member: EtcdProcess) -> Condition:
+        """Return what a linearizable read shows about a member that knows a leader."""
+        if member.host.disk.delay > MEMBER_TIMEOUT:
+            return Condition.STUCK
+        if self._committing_leader(member) is None or self._stays_locked(member):
             return Condition.DEGRADED
-        return Condition.SERVING
+        return Condition.BUSY if member.server.load_delay else Condition.SERVING
+
+    def _stays_locked(self, member: EtcdProcess) -> bool:
+        """Return whether the member's database is locked for longer than a request waits."""
+        return member.server.locked_until > self._world.clock.now + MEMBER_TIMEOUT
 
     def connect(self, url: str) -> EtcdProcess | None:
         """Return the etcd process that accepts the proxy's connection to `url`, if any."""
@@ -125,10 +138,6 @@ class SimulatedSources:
             self._time_out(MEMBER_TIMEOUT)
         if member.member_id in member.raft.state.learners:
             raise Unavailable("rpc not supported for learner")
-        wait = max(member.server.load_delay, member.server.locked_until - self._world.clock.now)
-        if wait > MEMBER_TIMEOUT:
-            self._time_out(MEMBER_TIMEOUT)
-        self.elapsed += wait
         return member
 
     def _committing_leader(self, member: EtcdProcess) -> EtcdProcess | None:

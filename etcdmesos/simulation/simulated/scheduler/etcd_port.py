@@ -148,7 +148,9 @@ class EtcdPort:
         network = self._client.network
         server = network.listener(*address_of(command.client_url))
         process = server.process if isinstance(server, Server) else None
-        delay = RESPONSE_SECONDS + (process.host.cpu_wait() if process is not None else 0.0)
+        delay = RESPONSE_SECONDS
+        if process is not None:
+            delay += process.host.cpu_wait() + process.server.load_delay
 
         def probed(own_wait: float, health: MemberHealth) -> Event:
             fsyncs = process.writer.fsyncs if process is not None and command.with_fsyncs else None

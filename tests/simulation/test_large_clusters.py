@@ -1,0 +1,44 @@
+"""A large or busy cluster without a fault keeps its clients, its members and its leader."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.simulation.simulated.proxy.heavy_reader import HeavyReader
+from tests.simulation.scenarios.large_clusters import (
+    a_large_database_is_compared,
+    fault_free_cluster,
+)
+from tests.simulation.scenarios.slow_members import leader
+
+
+def test_comparing_a_large_database_disrupts_no_client() -> None:
+    world = a_large_database_is_compared()
+    assert world.scheduler.model.comparison.last_result.agreeing
+
+
+@pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
+def test_a_heavy_reader_stays_on_its_member(leads: bool) -> None:
+    world = fault_free_cluster()
+    world.run(10.0)
+    busy = world.proxy.connected_member()
+    other = next(process for process in world.etcd.processes if process is not busy)
+    if leads != (busy is leader(world)):
+        leader(world).raft.leadership.transfer_to((busy if leads else other).member_id)
+    world.run(5.0)
+    HeavyReader(world, world.proxy)
+    for _ in range(12):
+        world.run(10.0)
+        assert world.proxy.connected_member() is busy
+    assert leads == (busy is leader(world))
+
+
+def test_the_load_follows_a_heavy_reader_to_another_member() -> None:
+    world = fault_free_cluster(heavy_reader=True)
+    world.observer.harm.sees_all_faults = False
+    world.run(10.0)
+    first = world.proxy.connected_member()
+    first.kill()
+    world.run(10.0)
+    busy = [process for process in (first, *world.etcd.processes) if process.server.load_delay]
+    assert busy == [world.proxy.connected_member()]
