@@ -24,6 +24,8 @@ class Advice:
     draining: frozenset[str] = frozenset()
     """These members are slow or about to stop answering, so their clients should move too."""
     leaderless: frozenset[str] = frozenset()
+    leader: str = ""
+    """Heavy clients should avoid this member."""
 
 
 @frozen(kw_only=True)
@@ -128,4 +130,5 @@ def _parse_advice(members: Mapping[str, Any], findings: Any) -> Advice:
         leaderless=frozenset(
             member_id for member_id, member in members.items() if member.get("name") in leaderless
         ),
+        leader=next((key for key, member in members.items() if member.get("leader")), ""),
     )

@@ -349,7 +349,7 @@ def set_routes(context: Context) -> Context:
     model = context.model
     # The scheduler reports which members do not serve, or are about to leave.
     avoided = model.advice.not_serving | model.advice.leaving
-    routes = routing.routes(model.checks, avoided, model.advice.draining)
+    routes = routing.routes(model.checks, avoided, model.advice.draining, model.advice.leader)
     if routes == model.routes or model.under_way(proxy.SetRoutes):
         return context
     return context.ask(proxy.SetRoutes(routes=routes))

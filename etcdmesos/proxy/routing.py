@@ -169,7 +169,9 @@ def has_unconfirmed_failure(checks: Checks) -> bool:
     )
 
 
-def routes(checks: Checks, avoided: Set[str], draining: Set[str] = frozenset()) -> Routes:
+def routes(
+    checks: Checks, avoided: Set[str], draining: Set[str] = frozenset(), leader: str = ""
+) -> Routes:
     """Return the endpoints that get new connections, and those that keep their connections.
 
     The scheduler advises against the members in `avoided`.  They are still used if no other member
@@ -178,6 +180,9 @@ def routes(checks: Checks, avoided: Set[str], draining: Set[str] = frozenset()) 
 
     The scheduler drains the members in `draining`.  They are expected to stall, so that closes none
     of their connections.
+
+    A heavy client on the `leader` delays the renewal of everyone's leases.  So the leader is
+    drained as soon as it is late, and is spared the clients of a late follower.
     """
     passing = [endpoint for endpoint, health in checks.items() if health.passing]
     stalled = [endpoint for endpoint, health in checks.items() if health.stalled]
@@ -187,6 +192,14 @@ def routes(checks: Checks, avoided: Set[str], draining: Set[str] = frozenset()) 
     }
     prompt = [endpoint for endpoint in staying if checks[endpoint].condition is not Condition.BUSY]
     preferred = [endpoint for endpoint in prompt if endpoint.member_id not in avoided]
+    late = {
+        endpoint.member_id
+        for endpoint, health in checks.items()
+        if health.stalled or health.condition is Condition.BUSY
+    }
+    if late - draining:
+        preferred = [each for each in preferred if each.member_id != leader] or preferred
+    drained = draining | (late & {leader})
     return Routes(
         accept=tuple(sorted(preferred or prompt or staying or passing or stalled)),
         keep=frozenset(
@@ -198,6 +211,6 @@ def routes(checks: Checks, avoided: Set[str], draining: Set[str] = frozenset()) 
         drain=frozenset(
             endpoint
             for endpoint, health in checks.items()
-            if prompt and (endpoint.member_id in draining or health.drained_at > health.first_at)
+            if prompt and (endpoint.member_id in drained or health.drained_at > health.first_at)
         ),
     )

@@ -294,3 +294,17 @@ def test_etcds_own_proxy_is_not_restarted_for_a_busy_member(kind):
         world.set(condition, 2)
         world.run(3)
     assert len(world.fronts) == 1
+
+
+def test_a_heavy_client_is_moved_off_the_leader_and_is_not_sent_back():
+    world = World()
+    world.advise(leader=listed(1).id)
+    world.run(5)
+    assert world.accept == {1, 2, 3}
+    world.set(Condition.BUSY, 1)
+    world.run(1.5)
+    assert (world.drained, world.accept) == ([1], {2, 3})
+    world.set(Condition.SERVING, 1)
+    world.set(Condition.BUSY, 2)
+    world.run(60)
+    assert (world.drained, world.accept, world.closed) == ([1], {3}, set())
