@@ -98,7 +98,8 @@ FLAGS = (
               "that is slow or applies no writes, and replace it if that lasts; if false, such a "
               "member is only reported"),
         _flag("compare-interval", f.duration, "how often to compare the members' data to detect "
-              "corruption; 0 disables all comparisons, including those made for backups",
+              "corruption; large databases are compared less often; 0 disables all comparisons, "
+              "including those made for backups",
               usual_minimum=60),
         _flag("plain-metrics", f.boolean, "give new members an extra port that serves only "
               "/metrics and /health, without TLS or client certificates"),

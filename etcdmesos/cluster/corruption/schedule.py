@@ -12,7 +12,7 @@ from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.busy_members import copy_seconds, is_being_defragmented
 from etcdmesos.cluster.queries.health import assess, health_unknown
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
-from etcdmesos.cluster.queries.stalls import LONG_STALL_SECONDS, hash_stall
+from etcdmesos.cluster.queries.stalls import BRIEF_STALL_SECONDS, LONG_STALL_SECONDS, hash_stall
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.etcd.hashes import DataHash
@@ -143,10 +143,16 @@ def compare_before_adding(context: Context) -> tuple[Context, bool]:
 
 
 def _is_recent_and_complete(model: Model, now: float) -> bool:
-    """Return whether the last comparison began lately, in this phase, and spared no leader."""
+    """Return whether the last comparison began lately, and spared no leader.
+
+    If comparing is cheap, it must also have begun in this phase.
+    """
     view = model.comparison
     spared = any(omission.reason == LEADER_SPARED for omission in view.omitted.values())
-    is_recent = view.started_at >= max(model.phase_since, now - _max_duration(model))
+    is_cheap = all(hash_stall(model, m) < BRIEF_STALL_SECONDS for m in voters(model.record))
+    if is_cheap and view.started_at < model.phase_since:
+        return False
+    is_recent = view.started_at >= now - _max_duration(model)
     return is_recent and (view.run is not None or not spared)
 
 
