@@ -227,8 +227,8 @@ class Invariant(enum.Enum):
     SLOW = """Only a member that really is slow is replaced, or loses the leadership, for slowness.
         Slow disks on all members cause no replacement and no reseed."""
     HARMLESS = """Without a fault or an operator's request, no client is disconnected, no member is
-        stopped or removed, and the leadership is not moved. A large database and a heavy load are
-        not faults."""
+        stopped or removed, and the leadership is not moved, except for the daily check of a large
+        database's leader. A large database and a heavy load are not faults."""
 
     def __init__(self, *parts: str) -> None:
         """Take the invariant's text, optionally preceded by the ID under which it was released."""

@@ -54,13 +54,17 @@ def minimum_revision(model: Model, state: Assessment) -> int:
     """Return the revision that a backup must reach: the newest that clients may have seen.
 
     A corrupt member may have reported a revision that the cluster never had.  So if all intact
-    voters serve, the result is capped at the newest revision among them.
+    voters serve, and have answered since, the result is capped at the newest revision among them.
     """
     newest_seen = newest_visible_revision(model)
     intact = [member for member in voters(model.record) if not member.corrupt]
     hashes_were_compared = model.comparison.cluster_id == model.record.cluster_id
     # `agreeing` names the voters that serve: they apply writes and agree on the leader.
-    if hashes_were_compared and all(member.name in state.agreeing for member in intact):
+    if hashes_were_compared and all(
+        member.name in state.agreeing
+        and model.member_view(member.name).latest_at >= model.revision_saved_at
+        for member in intact
+    ):
         intact_revisions = (revision_of(model, member) for member in intact)
         return min(newest_seen, max(intact_revisions, default=newest_seen))
     return newest_seen

@@ -23,7 +23,12 @@ from etcdmesos.cluster.backups.member_choice import (
     minimum_revision,
 )
 from etcdmesos.cluster.corruption.comparing import may_be_corrupt
-from etcdmesos.cluster.corruption.schedule import agreed_hash_since, wait_for_comparison
+from etcdmesos.cluster.corruption.schedule import (
+    agreed_hash_since,
+    is_spared,
+    max_duration,
+    wait_for_comparison,
+)
 from etcdmesos.cluster.leftovers.upload import retry_leftover_upload_later
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.protections import effective_protections
@@ -155,8 +160,11 @@ def _plan_backup_of_serving_member(context: Context, settings: BackupSettings) -
     if member is None:
         return _set_waiting_since(context, None)  # a probe will show when there is one
 
-    # The waits for the hash and for the users run at the same time.
     since = context.now if view.waiting_since is None else view.waiting_since
+    if _should_wait_for_follower(model, member, since, context.now):
+        return _set_waiting_since(context, since)
+
+    # The waits for the hash and for the users run at the same time.
     data_hash = agreed_hash_since(model, member, since)
     awaits_comparison = False
     if data_hash is None:
@@ -183,6 +191,13 @@ def _plan_backup_of_serving_member(context: Context, settings: BackupSettings) -
     )
     started = evolve(view, requested=False, token_refused_at=None, waiting_since=None)
     return _prepare_upload(context.update(backups=started), run, size)
+
+
+def _should_wait_for_follower(model: Model, member: Member, since: float, now: float) -> bool:
+    """Return whether to pass over `member`, because checking its backup needs a leader transfer."""
+    if not model.settings.compare_interval or len(assess(model, now).agreeing) == 1:
+        return False
+    return is_spared(model, member, now) and now < since + max_duration(model)
 
 
 def _known_users(model: Model) -> Users | None:

@@ -111,7 +111,7 @@ def wait_for_comparison(context: Context, since: float) -> tuple[Context, bool]:
     impossible, has failed, or takes too long.
     """
     model, now = context.model, context.now
-    deadline = since + _max_duration(model)
+    deadline = since + max_duration(model)
     # The members disagree for a moment after the comparison has moved the leadership.
     settles = model.comparison.run is not None and health_unknown(model, assess(model, now), now)
     possible = settles or can_compare(model, now)
@@ -120,7 +120,7 @@ def wait_for_comparison(context: Context, since: float) -> tuple[Context, bool]:
     return request_comparison(context, since).wake_by(deadline), True
 
 
-def _max_duration(model: Model) -> float:
+def max_duration(model: Model) -> float:
     """Return the seconds in which a comparison ends even if every voter times out."""
     return (len(voters(model.record)) + 1) * hash_timeout(model)
 
@@ -135,7 +135,7 @@ def compare_before_adding(context: Context) -> tuple[Context, bool]:
     if not model.settings.compare_interval or len(comparable_voters(model, now)) < 2:
         return context, False
     since = model.comparison.addition_waits_since
-    was_abandoned = since is not None and now >= since + 2 * _max_duration(model)
+    was_abandoned = since is not None and now >= since + 2 * max_duration(model)
     if since is None or was_abandoned:
         since = model.comparison.started_at if _is_recent_and_complete(model, now) else now
     context, must_wait = wait_for_comparison(_set_addition_wait(context, since), since)
@@ -152,7 +152,7 @@ def _is_recent_and_complete(model: Model, now: float) -> bool:
     is_cheap = all(hash_stall(model, m) < BRIEF_STALL_SECONDS for m in voters(model.record))
     if is_cheap and view.started_at < model.phase_since:
         return False
-    is_recent = view.started_at >= now - _max_duration(model)
+    is_recent = view.started_at >= now - max_duration(model)
     return is_recent and (view.run is not None or not spared)
 
 

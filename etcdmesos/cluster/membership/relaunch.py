@@ -179,6 +179,8 @@ def _relaunch(context: Context, restart: RestartPlan) -> Context:
     member = _restarted_member(model, restart, settings, context.now)
     # The member's view is dropped below, so save the highest revision that was seen.
     record = evolve(model.record.with_member(member), highest_revision=highest_revision(model))
+    if record.highest_revision > model.record.highest_revision:
+        context = context.update(revision_saved_at=context.now)
     if seed_of(record) == member:
         # This member starts the new cluster of a reseed or restore.  Its saved ID is from the old
         # cluster, and the new ID is not known yet, so the executor is given none.
