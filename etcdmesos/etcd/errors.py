@@ -71,6 +71,11 @@ def is_auth_disabled_error(message: str) -> bool:
     return "authentication is not enabled" in message
 
 
+def is_unanswered(message: str) -> bool:
+    """Return whether the error `message` means that etcd took a request, but sent no response."""
+    return "no answer" in message
+
+
 def is_compacted(message: str) -> bool:
     """Return whether the error `message` means that the requested revision was compacted."""
     return "required revision has been compacted" in message

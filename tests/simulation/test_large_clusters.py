@@ -18,7 +18,7 @@ def test_comparing_a_large_database_disrupts_no_client() -> None:
 
 
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
-def test_a_heavy_reader_stays_on_its_member(leads: bool) -> None:
+def test_a_heavy_reader_stays_on_one_follower(leads: bool) -> None:
     world = fault_free_cluster()
     world.run(10.0)
     busy = world.proxy.connected_member()
@@ -27,9 +27,14 @@ def test_a_heavy_reader_stays_on_its_member(leads: bool) -> None:
         leader(world).raft.leadership.transfer_to((busy if leads else other).member_id)
     world.run(5.0)
     HeavyReader(world, world.proxy)
+    world.run(10.0)
+    follower = world.proxy.connected_member()
+    assert follower is not leader(world)
+    assert leads or follower is busy
     for _ in range(12):
         world.run(10.0)
-        assert world.proxy.connected_member() is busy
+        assert world.proxy.connected_member() is follower
+        assert world.scheduler.model.phase == "healthy"
     assert leads == (busy is leader(world))
 
 

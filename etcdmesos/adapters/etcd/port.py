@@ -235,13 +235,15 @@ class EtcdAdapter(_MemberPort):
 
     def _probe(self, command: ProbeMember) -> MemberProbed:
         """Read the member's status and the requested measurements.  Raises GatewayError."""
-        gateway = self._gateway(command, self._probe_timeout)
-        timeout = self._probe_timeout / 2
+        timeout = self._probe_timeout * (2 if command.patient else 1)
+        gateway = self._gateway(command, timeout)
         delay = None
         spare = self._spare(command)
         if command.timed and not spare.exhausted_files:
             # This comes first, because a starved process is fast just after it has responded.
-            delay = response_delay(command.client_url, timeout, gateway.tls_identity)
+            delay = response_delay(
+                command.client_url, self._probe_timeout / 2, gateway.tls_identity
+            )
         if command.outside:
             health = gateway.probe()  # it may lack the JSON gateway, which a spare connection needs
         else:
@@ -254,7 +256,7 @@ class EtcdAdapter(_MemberPort):
                 metrics = gateway.metrics()
         followers = None
         if command.with_followers and health.leader == health.member_id:
-            deadline = Deadline.from_now(timeout)
+            deadline = Deadline.from_now(timeout / 2)
             followers = read_followers(
                 command.client_url, deadline, gateway.tls_identity, gateway.send
             )

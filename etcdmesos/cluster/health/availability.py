@@ -16,6 +16,7 @@ from etcdmesos.cluster.queries.health import (
     assess,
     detection_seconds,
     fresh_view,
+    may_only_be_late,
     progressing,
     writes_stopped_at,
 )
@@ -93,7 +94,7 @@ def seed_serves(model: Model, now: float) -> bool:
 
 
 def _retrying_test_write(model: Model, now: float) -> bool:
-    """Return whether the last test write may have failed only because one member hangs.
+    """Return whether the last test write may have failed only because a member hangs or is busy.
 
     That is assumed while an earlier write succeeded recently, and a quorum still has a leader.
     """
@@ -104,7 +105,11 @@ def _retrying_test_write(model: Model, now: float) -> bool:
         return False
     probe_timeout = settings.probe_patience
     max_age = FRESH_INTERVALS * settings.probe_interval + probe_timeout
-    with_leader = sum(_has_leader(model, member, now) for member in members)
+    with_leader = sum(
+        _has_leader(model, m, now) or may_only_be_late(model, model.member_view(m.name), now)
+        for m in members
+        if not model.has_exited(m)
+    )
     return now - last_commit_at <= max_age and has_quorum(with_leader, len(members))
 
 

@@ -10,6 +10,7 @@ from attrs import evolve
 from etcdmesos.cluster.health.probes import next_multiple_of_interval
 from etcdmesos.cluster.queries.busy_members import is_being_defragmented
 from etcdmesos.cluster.queries.health import fresh_view
+from etcdmesos.cluster.queries.performance import BUSY_CPUS
 from etcdmesos.cluster.queries.quorum import learner, voters
 from etcdmesos.cluster.queries.replication import is_catching_up
 from etcdmesos.cluster.state.backups import BackupStage
@@ -18,7 +19,11 @@ from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.replication import Replication
 from etcdmesos.cluster.state.slowness import SAMPLE_INTERVAL_SECONDS
+from etcdmesos.etcd.errors import is_unanswered
 from etcdmesos.etcd.members import MemberHealth
+
+LATE_PROBE_SECONDS = 1.0
+"""A probe that takes this long has used half of its timeout."""
 
 
 def measure_performance(
@@ -52,8 +57,20 @@ def measure_performance(
     up_to_date = probe.health.is_serving_voter and stalled_since is None
     replication = Replication() if up_to_date else view.replication
     return MemberView(
-        stalled_since=stalled_since, replication=replication, disk=disk, responses=responses
+        answers_late=_answers_late(view, probe.health, now),
+        stalled_since=stalled_since,
+        replication=replication,
+        disk=disk,
+        responses=responses,
     )
+
+
+def _answers_late(view: MemberView, health: MemberHealth, now: float) -> bool:
+    """Return whether the member needs more time for its probes.  That does not help a hung disk."""
+    waits_idly = health.database_blocked and view.disk.cpus < BUSY_CPUS
+    if view.latest is None or health.defragmenting or waits_idly:
+        return False
+    return is_unanswered(view.failure) or now - view.next_probe_at >= LATE_PROBE_SECONDS
 
 
 def _fresh_peer_views(model: Model, member: Member, now: float) -> list[MemberView]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.health.replication import members_in_doubt, plan_snapshot_check
 from etcdmesos.cluster.queries.busy_members import is_stalled_as_planned
-from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, serves
+from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, may_only_be_late, serves
 from etcdmesos.cluster.queries.members import leader_ended, statuses
 from etcdmesos.cluster.queries.quorum import tolerated_failures, voters
 from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
@@ -54,6 +54,9 @@ def _plan_member_probe(context: Context, member: Member) -> Context:
     due = view.next_probe_at
     if (interval := _election_probe_interval(context.model, view, context.now)) is not None:
         due = min(due, view.latest_at + interval)
+    may_be_late = may_only_be_late(context.model, view, context.now)
+    if may_be_late and view.failing_since == context.now:
+        due = context.now  # repeat the first missed probe at once, with more time
     if context.now < due:
         return context.wake_by(due)
     responds = view.latest is not None and view.failing_since is None and not view.refusal
@@ -70,6 +73,7 @@ def _plan_member_probe(context: Context, member: Member) -> Context:
             member=member.name,
             with_fsyncs=read_fsync_metrics,
             timed=time_the_response,
+            patient=may_be_late or view.answers_late,
             with_followers=bool(members_in_doubt(context.model)),
             **member.connection_args,
         )
@@ -124,7 +128,11 @@ def _next_test_write(model: Model, eligible: list[Member], now: float) -> ProbeP
     """Choose a test write's member and timeout.  Each retry goes through the next member."""
     performance = assess(model, now).performance
     eligible = [m for m in eligible if not is_stalled_as_planned(model, m)] or eligible
-    fast_members = [m for m in eligible if performance.keeps_up(m.name)]
+    fast_members = [
+        m
+        for m in eligible
+        if performance.keeps_up(m.name) and not model.member_view(m.name).answers_late
+    ]
     # If all are slow, begin with the leader, where a write waits for the fewest fsyncs.
     candidates = fast_members or sorted(eligible, key=lambda m: not _is_leader(model, m))
     member = candidates[model.write_probe.tries % len(candidates)]

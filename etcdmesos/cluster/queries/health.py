@@ -18,6 +18,7 @@ from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Record, Step
+from etcdmesos.etcd.errors import is_unanswered
 from etcdmesos.etcd.members import Alarm, MemberHealth
 
 FRESH_INTERVALS = 3
@@ -203,6 +204,13 @@ def fresh_view(model: Model, member: Member, now: float) -> MemberView | None:
     since = view.failing_since
     failing = since is not None and now - since > model.settings.probe_patience
     return None if failing or _probe_is_stale(model, view, now) else view
+
+
+def may_only_be_late(model: Model, view: MemberView, now: float) -> bool:
+    """Return whether a member that had a leader has only just begun to leave probes unanswered."""
+    if view.failing_since is None or view.latest is None or not view.latest.leader:
+        return False
+    return is_unanswered(view.failure) and now - view.failing_since <= model.settings.probe_patience
 
 
 def is_serving_or_leader(member: Member, health: Assessment) -> bool:

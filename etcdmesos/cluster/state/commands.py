@@ -211,6 +211,8 @@ class ProbeMember(ToMember, Paced):
     """Whether to measure the member's response time too."""
     with_followers: bool = field(default=False, eq=False, repr=False)
     """Whether to ask a leader for the progress of the other members too."""
+    patient: bool = field(default=False, eq=False, repr=False)
+    """Whether to wait twice as long as usual, because the member may only be busy."""
 
 
 @frozen(kw_only=True)

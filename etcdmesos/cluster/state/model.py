@@ -178,6 +178,8 @@ class MemberView:
     latest: MemberHealth | None = None
     """The status from the last successful probe, which arrived at `latest_at`."""
     latest_at: float = 0.0
+    answers_late: bool = False
+    """Whether the last probe took so long that requests with the usual timeout may fail."""
     stalled_since: float | None = None
     """Since when the member has been behind without applying an entry, or its database blocked."""
     previous: MemberHealth | None = None

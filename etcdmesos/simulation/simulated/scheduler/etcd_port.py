@@ -173,7 +173,10 @@ class EtcdPort:
             else:
                 post(answer)
 
-        self._client.status(command.client_url, answered)
+        client = self._client
+        if command.patient:
+            client = evolve(client, timeout=2 * client.timeout)
+        client.status(command.client_url, answered)
 
     def _list_members(self, command: ListMembers) -> None:
         """List the members after a linearizable read, because etcd 3.4's list may be stale."""
