@@ -32,7 +32,7 @@ NOT_OUR_FLAGS = {"-k", "-m", "-n", "-x", "-rP", "-resumed", "-closed"}
 BENCH_FLAGS = {
     flag
     for script in ROOT.glob("bench/*.py")
-    for flag in re.findall(r'add_argument\(\s*"(-[\w-]+)', script.read_text())
+    for flag in re.findall(r'\badd(?:_argument)?\(\s*"(-[\w-]+)', script.read_text())
 }
 
 PROGRAM = rf"etcd-mesos-({'|'.join(FLAGS)})"

@@ -140,7 +140,8 @@ def test_concurrent_deletes_and_compactions_cause_no_false_hash_mismatch(cluster
     agreed = 0
     try:
         while client.is_alive() and (agreed < 50 or len(compactions) < 15):
-            found = compared(cluster)
+            event = hashed(cluster)  # all at once, to fit between two compactions
+            found = compare(event.hashes, 2, event.positions)
             assert not found.differing
             assert not found.differs_without_majority
             agreed += found.majority_hash is not None
