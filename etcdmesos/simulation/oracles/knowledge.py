@@ -132,6 +132,8 @@ class SchedulerKnowledge:
     """Whether no membership change has been in progress since that list was read."""
     pending_change: MembershipCommand | None = None
     """The membership change that was requested and has no outcome yet."""
+    hashing_since: dict[str, float] = field(factory=dict)
+    """When a hash that has no outcome yet was requested, by member name."""
     rebuilt_epoch: int = 0
     """The epoch of the last record that this process has rebuilt."""
     requested_learners: set[str] = field(factory=set)
@@ -171,6 +173,7 @@ def learn_from_step(knowledge: SchedulerKnowledge, fact: f.Stepped, settings: Se
     knowledge.now = fact.now
     if before.store.rebuilding and not isinstance(event, RecordLoaded):
         _learn_from_rebuild(knowledge, fact)
+    _track_hashing(knowledge, fact)
     handler = _EVENT_HANDLERS.get(type(event))
     if handler is not None:
         handler(knowledge, event)
@@ -185,6 +188,16 @@ def learn_from_step(knowledge: SchedulerKnowledge, fact: f.Stepped, settings: Se
         _on_task_dead(knowledge, before.record, event.status.task_id)
     elif isinstance(event, e.ExecutorSaid):
         _forget_commit_of_stopped_cluster(knowledge, before.record)
+
+
+def _track_hashing(knowledge: SchedulerKnowledge, fact: f.Stepped) -> None:
+    """Note which member the scheduler has asked for a hash, until that request ends."""
+    ended = getattr(fact.event, "command", fact.event)
+    if isinstance(ended, e.MembersHashed | c.HashMembers):
+        knowledge.hashing_since = {}
+    for command in fact.step.commands:
+        if isinstance(command, c.HashMembers):
+            knowledge.hashing_since = {command.only: fact.now}
 
 
 def _learn_from_rebuild(knowledge: SchedulerKnowledge, fact: f.Stepped) -> None:

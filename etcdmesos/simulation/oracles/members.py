@@ -557,7 +557,10 @@ def _count_agreeing_members(
     for member in model.record.members:
         probe = knowledge.last_probes.get(member.name)
         dead = any(task.id in knowledge.proven_dead for task in member.tasks)
-        if probe is None or dead or now - probe.at > max_age or not probe.health.is_serving_voter:
+        if probe is None or dead or not probe.health.is_serving_voter:
+            continue
+        # A member cannot answer while it is hashed, so its last probe does not age meanwhile.
+        if knowledge.hashing_since.get(member.name, now) - probe.at > max_age:
             continue
         votes[probe.health.cluster_id, probe.health.leader] += 1
     return max(votes.values(), default=0)
