@@ -21,6 +21,7 @@ from etcdmesos.cluster.closing.stages import handle_closing_alarm_outcome
 from etcdmesos.cluster.corruption.comparing import handle_comparison_failure
 from etcdmesos.cluster.corruption.suspect_log import handle_mark_suspect_log_outcome
 from etcdmesos.cluster.defrag.running import handle_defrag_outcome
+from etcdmesos.cluster.health.measurements import LATE_PROBE_SECONDS
 from etcdmesos.cluster.health.probes import next_probe_at
 from etcdmesos.cluster.membership.leader_transfer import handle_leader_transfer_outcome
 from etcdmesos.cluster.membership.sandbox_check import handle_sandbox_not_listed
@@ -101,13 +102,14 @@ def _handle_progress_probe_failure(context: Context, _command: c.Command) -> Con
     """Record that etcd did not commit the test write, and schedule another via the next member."""
     write_probe = context.model.write_probe
     failing_since = context.now if write_probe.failing_since is None else write_probe.failing_since
+    retry_at = next_probe_at(context.model, member="", now=context.now, failing_since=failing_since)
+    if not write_probe.tries and context.now - write_probe.next_probe_at >= LATE_PROBE_SECONDS:
+        retry_at = context.now  # one busy member must not make the last success expire
     failed_view = evolve(
         write_probe,
         failing_since=failing_since,
         failure=_error_message(context),
-        next_probe_at=next_probe_at(
-            context.model, member="", now=context.now, failing_since=failing_since
-        ),
+        next_probe_at=retry_at,
         tries=write_probe.tries + 1,
     )
     return context.update(write_probe=failed_view)

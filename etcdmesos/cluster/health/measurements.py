@@ -96,13 +96,16 @@ def _stalled_since(
 ) -> float | None:
     """Return since when the member has been stuck, or None if it is not.
 
-    It is stuck if its database is blocked, or if it lags behind the commit index and applies
-    nothing.
+    It is stuck if it applies nothing while its database is blocked, or while it lags behind the
+    commit index.
     """
     since = now if view.stalled_since is None else view.stalled_since
+    advanced = view.latest is None or view.latest.applied_index != health.applied_index
     if health.database_blocked:
-        # Its applied index proves nothing, because a test write does not touch the database.
-        return since
+        if advanced and view.disk.cpus >= BUSY_CPUS:
+            return None  # Status waits behind the clients' requests, and not for the disk
+        # Otherwise only a new revision is progress: a test write does not touch the database.
+        return now if view.latest and health.revision > view.latest.revision else since
     if not health.is_serving_voter:
         return None
     answers = (health, *(peer.latest for peer in peers))
@@ -110,5 +113,4 @@ def _stalled_since(
     committed = max(answer.commit_index for answer in same_cluster)
     if health.applied_index >= committed:
         return None
-    advanced = view.latest is None or view.latest.applied_index != health.applied_index
     return now if advanced else since  # It lags, but any progress restarts the clock.
