@@ -455,7 +455,8 @@ def _raft_progress_findings(model: Model, health: Assessment, now: float) -> Ite
             reason = Reason(Code.MEMBER_BEHIND, member=name, applied=applied, committed=committed)
             previous = model.member_view(name).previous
             gains = previous is not None and (
-                latest.commit_index - applied < previous.commit_index - previous.applied_index
+                previous.defragmenting
+                or latest.commit_index - applied < previous.commit_index - previous.applied_index
             )
             kind = FindingKind.CATCHING_UP if gains else FindingKind.STUCK_APPLIED_INDEX
             yield _finding(kind, reason, name)
