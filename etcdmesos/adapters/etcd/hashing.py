@@ -212,17 +212,21 @@ def hash_members(members: Mapping[str, Hasher], command: HashMembers) -> Members
             failures[name] = str(error)
     result = partial(MembersHashed, cluster_id=command.cluster_id, stalls=stalls)
     scopes = {data_hash.revision_range for data_hash in hashes.values()}
-    # Each hash includes its scope, so with more hashes than scopes, two differ within one scope.
-    hashes_conflict = len(set(hashes.values())) > len(scopes)
-    # That proves nothing if no key is left: etcd then also hashes history that it is deleting.
-    if hashes_conflict and all(
-        members[name].is_unreliable(hashes[name]) for name in hashes if name in members
-    ):
+    if any(_conflict_proves_nothing(members, hashes, scope) for scope in scopes):
         return result(hashes={}, failures=dict.fromkeys(members, "a compaction may be in progress"))
     # If all members share one scope, their compacted revisions are equal and need not be read.
     comparable = not failures and len(scopes) == 1
     positions = read_positions(members, with_compacted=not comparable)
     return result(hashes=hashes, positions=positions, failures=failures)
+
+
+def _conflict_proves_nothing(
+    members: Mapping[str, Hasher], hashes: Mapping[str, DataHash], scope: tuple[int, int]
+) -> bool:
+    """Return whether the hashes of `scope` differ, but may all include history being deleted."""
+    names = [name for name in hashes if hashes[name].revision_range == scope]
+    differ = len({hashes[name] for name in names}) > 1
+    return differ and all(members[n].is_unreliable(hashes[n]) for n in names if n in members)
 
 
 def _timed_hash(
