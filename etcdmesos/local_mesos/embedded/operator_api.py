@@ -72,6 +72,12 @@ class OperatorApi:
             return self._teardown(call)
         if kind == "MARK_AGENT_GONE":
             return self._mark_agent_gone(call)
+        if kind == "DRAIN_AGENT":
+            self._leader.agents.drain(self._known_agent_id(call))
+            return text_response(200)
+        if kind == "REACTIVATE_AGENT":
+            self._leader.agents.reactivate(self._known_agent_id(call))
+            return text_response(200)
         if not isinstance(kind, str) or kind not in self._read_handlers:
             text = "Failed to validate master::Call: Expecting 'type' to be present"
             raise Refused(400, text)
@@ -108,14 +114,17 @@ class OperatorApi:
         return text_response(200)
 
     def _mark_agent_gone(self, call: Json) -> Response:
-        if not calls.has_field(call, "mark_agent_gone.agent_id"):
-            text = "Failed to validate master::Call: Expecting 'mark_agent_gone' to be present"
-            raise Refused(400, text)
-        agent_id = calls.id_value(call["mark_agent_gone"]["agent_id"])
+        agent_id = _agent_id(call)
         self._leader.agents.mark_gone(agent_id)
         if agent_id not in self._records.registry.gone:
             raise Refused(404, f"Agent '{agent_id}' not found")
         return text_response(200)
+
+    def _known_agent_id(self, call: Json) -> str:
+        agent_id, registry = _agent_id(call), self._records.registry
+        if agent_id not in registry.admitted and agent_id not in registry.unreachable:
+            raise Refused(400, "Unknown agent")
+        return agent_id
 
     def _get_master(self) -> Json:
         started = self._records.start_time
@@ -148,7 +157,10 @@ class OperatorApi:
     def _get_agents(self) -> Json:
         records = self._records
         return {
-            "agents": [agent.to_operator_json()["agent"] for agent in records.agents.values()],
+            "agents": [
+                agent.to_operator_json(records.registry)["agent"]
+                for agent in records.agents.values()
+            ],
             "recovered_agents": [agent.info for agent in records.recovered.values()],
         }
 
@@ -193,6 +205,14 @@ class OperatorApi:
             for role in roles
         ]
         return {"roles": result} if result else {}
+
+
+def _agent_id(call: Json) -> str:
+    """Return the ID of the agent that the call names.  Raises Refused if it names none."""
+    name = call["type"].lower()
+    if not calls.has_field(call, f"{name}.agent_id"):
+        raise Refused(400, f"Failed to validate master::Call: Expecting '{name}' to be present")
+    return calls.id_value(call[name]["agent_id"])
 
 
 def _name_value_list(values: dict[str, Any]) -> list[Json]:

@@ -53,8 +53,7 @@ def slave(records: MasterRecords, agent: AgentRecord) -> Json:
         "used_resources": resources.summary(agent.used()),
         "offered_resources": resources.summary(records.offered(agent.id)),
         **reservations(agent.total),
-        "active": agent.connected,
-        "deactivated": False,
+        **agent.activation_json(records.registry),
         "version": VERSION["version"],
         "capabilities": AGENT_CAPABILITIES,
     }
@@ -270,7 +269,8 @@ def _int_parameter(query: dict[str, str], name: str, default: int) -> int:
 def state(records: MasterRecords, info: Json, flags: dict[str, str]) -> Json:
     """Return the body of /state.  `info` is the MasterInfo, plus the cluster's name."""
     pid, hostname = info["pid"], info["hostname"]
-    active = sum(agent.connected for agent in records.agents.values())
+    agents = [slave(records, agent) for agent in records.agents.values()]
+    active = sum(agent["active"] for agent in agents)
     return {
         **VERSION,
         "start_time": records.start_time,
@@ -292,7 +292,7 @@ def state(records: MasterRecords, info: Json, flags: dict[str, str]) -> Json:
         },
         "cluster": info["cluster"],
         "flags": flags,
-        "slaves": [slave(records, agent) for agent in records.agents.values()],
+        "slaves": agents,
         "recovered_slaves": recovered_slaves(records),
         **frameworks(records),
         "orphan_tasks": [],

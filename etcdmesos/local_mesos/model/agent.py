@@ -60,6 +60,7 @@ class Agent(Daemon):
             messages.SlaveRegistered: self._on_registered,
             messages.PingSlave: self._on_ping,
             messages.Shutdown: lambda _message: self.leave_cluster(),
+            messages.DrainSlave: lambda _message: self.executors.drain(),
             messages.UpdateFramework: self._on_framework_updated,
             messages.ApplyOperation: self._apply_operation,
             messages.RunTask: self.executors.run_task,

@@ -7,6 +7,7 @@ from typing import Any
 from etcdmesos.local_mesos.model import tasks
 from etcdmesos.local_mesos.model.frameworks import Frameworks
 from etcdmesos.local_mesos.model.messages import (
+    DrainSlave,
     KillTask,
     PingSlave,
     PongSlave,
@@ -98,7 +99,7 @@ class Agents:
         )
         self._records.agents[agent_id] = agent
         self._records.registry.admitted[agent_id] = RegistryEntry(info, request.pid, now)
-        self._publish("AGENT_ADDED", agent.to_operator_json())
+        self._publish("AGENT_ADDED", agent.to_operator_json(self._records.registry))
         self._daemon.dispatch_after(self._settings.ping_timeout, self._ping, agent)
         return agent
 
@@ -136,6 +137,8 @@ class Agents:
         for framework_id, task_id in agent.pending_kills:
             stream.send(KillTask(framework_id, task_id))
         agent.pending_kills.clear()
+        if agent_id in registry.drained:
+            stream.send(DrainSlave())
 
     def _recover_frameworks(self, agent: AgentRecord, request: RegisterSlave) -> None:
         """Add the agent's frameworks that are new to this master, and shut down removed ones."""
@@ -228,6 +231,20 @@ class Agents:
         self._publish("TASK_UPDATED", updated)
         framework.send("UPDATE", {"status": status})
 
+    # Draining
+
+    def drain(self, agent_id: str) -> None:
+        """Handle DRAIN_AGENT: kill the agent's tasks, and deactivate it, even across reboots."""
+        self._records.registry.drained.add(agent_id)
+        if (agent := self._records.agents.get(agent_id)) is not None:
+            self._rescind_offers(agent)
+            agent.stream.send(DrainSlave())
+
+    def reactivate(self, agent_id: str) -> None:
+        """Handle REACTIVATE_AGENT: offer the agent's resources again."""
+        self._records.registry.drained.discard(agent_id)
+        self._allocator.request_allocation()
+
     # Leaving
 
     def _on_stream_closed(self, stream: Stream) -> None:
@@ -293,8 +310,8 @@ class Agents:
         entry = registry.admitted.pop(agent_id, None) or registry.unreachable.pop(agent_id, None)
         if entry is None:
             return
+        # Mesos does not remove the agent from `recovered`, so it stays until the next failover.
         registry.gone[agent_id] = entry
-        self._records.recovered.pop(agent_id, None)
         text, reason = "Agent has been marked gone", "REASON_AGENT_REMOVED_BY_OPERATOR"
         agent = self._records.agents.get(agent_id)
         if agent is not None:
@@ -338,7 +355,9 @@ class Agents:
         """Mark the registry's agents unreachable if they did not reregister after a failover."""
         registry = self._records.registry
         now = self._daemon.clock.now
-        for agent_id, entry in self._records.recovered.items():
+        for agent_id, entry in list(self._records.recovered.items()):
+            if agent_id in registry.gone:
+                continue
             registry.admitted.pop(agent_id, None)
             registry.unreachable[agent_id] = RegistryEntry(entry.info, entry.pid, now)
-        self._records.recovered.clear()
+            del self._records.recovered[agent_id]

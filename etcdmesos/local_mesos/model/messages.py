@@ -89,6 +89,11 @@ class Shutdown:
 
 
 @frozen
+class DrainSlave:
+    """The agent must kill all its tasks."""
+
+
+@frozen
 class PingSlave:
     connected: bool
     """Whether the master counts the agent as connected."""

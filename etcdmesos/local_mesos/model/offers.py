@@ -121,8 +121,11 @@ class Allocator:
         the smallest dominant share comes first.
         """
         free = self._records.available(agent)
-        offered_elsewhere = agent.hostname in self._records.registry.offered_elsewhere
-        if offered_elsewhere or not is_allocatable(free):
+        registry = self._records.registry
+        if agent.hostname in registry.used_elsewhere:
+            free -= registry.used_elsewhere[agent.hostname]
+        withheld = agent.id in registry.drained or agent.hostname in registry.offered_elsewhere
+        if withheld or not is_allocatable(free):
             return None
         if len(demands) > 1:
             demands.sort(key=self._drf_sort_key)

@@ -154,13 +154,20 @@ class AgentRecord:
     def hostname(self) -> str:
         return str(self.info["hostname"])
 
-    def to_operator_json(self) -> Json:
+    def activation_json(self, registry: Registry) -> Json:
+        """Return the fields that show whether the agent's resources are offered."""
+        if self.id not in registry.drained:
+            return {"active": self.connected, "deactivated": False}
+        state = "DRAINING" if self.tasks else "DRAINED"
+        drain_info = {"state": state, "config": {"mark_gone": False}}
+        return {"active": False, "deactivated": True, "drain_info": drain_info}
+
+    def to_operator_json(self, registry: Registry) -> Json:
         """Return the agent in the format of the v1 operator API."""
         return {
             "agent": {
                 "agent_info": {**self.info, "checkpoint": True},
-                "active": self.connected,
-                "deactivated": False,
+                **self.activation_json(registry),
                 "version": VERSION["version"],
                 "pid": self.pid,
                 "registered_time": {"nanoseconds": int(self.registered_time * 1e9)},
@@ -201,10 +208,14 @@ class Registry:
     """The admitted agents, by agent ID like the next two fields."""
     unreachable: dict[str, RegistryEntry] = field(default_factory=dict)
     gone: dict[str, RegistryEntry] = field(default_factory=dict)
+    drained: set[str] = field(default_factory=set)
+    """The IDs of the agents that were drained, and have not been reactivated."""
     maintenance: dict[str, Unavailability] = field(default_factory=dict)
     """The maintenance schedule: each host's window of unavailability."""
     offered_elsewhere: set[str] = field(default_factory=set)
     """The hosts whose free resources are all on offer to an unrelated framework."""
+    used_elsewhere: dict[str, Resources] = field(default_factory=dict)
+    """The resources that an unrelated framework's tasks use, by host."""
     launches_to_refuse: int = 0
     """How many of the next launches the access control lists forbid."""
 
