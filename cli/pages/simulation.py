@@ -64,12 +64,15 @@ SUBJECTS = {
     "Mesos": ("masters",),
     "Schedulers, ZooKeeper and the record": ("schedulers", "records"),
     "Reseeds, restores and backups": ("recoveries", "targets"),
+    "Damaged and forgotten data": ("dead_ends",),
     "The change log": ("change_log",),
     "Operators, authentication and external members": ("operations",),
     "The proxy": ("proxy",),
 }
 """The modules of `simulation/faults/`, by heading.  A test fails if a module is missing."""
 NOTES = {
+    "Damaged and forgotten data": "Each of these faults happens at most once in a world.  "
+    "`World.heal` powers the machines on,\nbut leaves the damage to the scheduler and operator.",
     "Gray failures": "These faults last `seconds` plus 10 to 420 s, depending on `pick`.",
     "Membership changes": "The *next new member* must join within 60 s plus 10 times `seconds`.",
 }

@@ -21,7 +21,7 @@ from etcdmesos.simulation.engine.virtual_world import (
     HIGH_WEIGHT,
     draw_fault_weights,
 )
-from etcdmesos.simulation.faults import recoveries, registered
+from etcdmesos.simulation.faults import dead_ends, recoveries, registered
 from etcdmesos.simulation.options import Options
 
 __all__ = ["draw"]
@@ -98,6 +98,8 @@ DISASTER_ODDS = 0.5
 """A world with disasters has this many of them for each other fault."""
 PREPARED_SHARE = 0.6
 """The share of the worlds with disasters that have backups.  The same share has volumes."""
+DEAD_END_SHARE = 0.19
+"""The share of the worlds with faults and no other cluster that get a fault of `dead_ends`."""
 PROXY_SHARE = 0.2
 """The share of the short worlds that have a proxy."""
 SHORT_PAUSE_SECONDS = 15.0
@@ -225,7 +227,8 @@ def draw(
     options = _with_gray_failures(options, groups["gray"])
     options = _with_disasters(options, disasters) if disasters else options
     # Size and load make members seem slow, so they are left out together with gray failures.
-    return _with_load(options) if groups["gray"] else options
+    options = _with_load(options) if groups["gray"] else options
+    return _with_dead_end(options, groups["dead_ends"])
 
 
 def allows(options: Options, group: str) -> bool:
@@ -235,6 +238,8 @@ def allows(options: Options, group: str) -> bool:
     """
     if group == "damage":
         return options.scheduler_config().compare_interval > 0
+    if group == "dead_ends":
+        return options.keeps_sandboxes and options.operator
     if group == "gray":
         return options.settings().probe_jitter > 0
     if group == "change_log":
@@ -256,6 +261,37 @@ def _with_disasters(options: Options, fault_names: list[str]) -> Options:
     """Add these severe faults, weighted so that many other faults cannot crowd them out."""
     weight = DISASTER_ODDS * max(1.0, sum(options.faults.values())) / len(fault_names)
     return evolve(options, faults={**options.faults, **dict.fromkeys(fault_names, weight)})
+
+
+def _with_dead_end(options: Options, fault_names: list[str]) -> Options:
+    """Give some worlds one fault that damages or hides data, and the features that it needs."""
+    random = Random(f"dead end {options.seed}")  # noqa: S311 (nothing secret)
+    suitable = options.faults and not options.outsiders and not options.neighbour
+    if not fault_names or not suitable or random.random() >= DEAD_END_SHARE:
+        return options
+    name = random.choice(fault_names)
+    kind = registered()[name]
+    if kind in dead_ends.NEED_VOLUMES and not options.volume_size:
+        options = evolve(options, volume_size=max(VOLUME_SIZES_MIB))
+    if kind is dead_ends.PortsTakenAfterPowerCut:
+        options = evolve(options, volume_size=0.0)  # ports are reserved together with a volume
+    if kind in dead_ends.NEED_BACKUPS:
+        interval = options.backup_interval or 300.0
+        options = evolve(options, backup_interval=interval, backups_lost=False)
+    if kind is dead_ends.ReseededMemberDies:
+        policy = ReseedPolicy.TIMEOUT
+        options = evolve(options, auto_reseed=True, reseed_policy=policy, reseed_timeout=10.0)
+    return evolve(
+        options,
+        faults={**options.faults, name: sum(options.faults.values())},
+        # Few faults keep the run short, and the pauses leave time for all stages of this one.
+        faults_wanted=5,
+        fault_pause=max(options.fault_pause, SHORT_PAUSE_SECONDS),
+        probe_interval=max(options.probe_interval, 2.0),
+        early=False,
+        keeps_sandboxes=True,
+        operator=True,
+    )
 
 
 def _with_change_log(options: Options, fault_names: list[str]) -> Options:

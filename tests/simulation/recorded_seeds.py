@@ -30,7 +30,7 @@ def without_comparisons(seed: int) -> Options:
     With comparisons, the change log, disasters, a proxy or gray failures, the world would not show
     what its seed was recorded for.
     """
-    excluded_groups = ("damage", "change_log", "disasters", "proxy", "gray")
+    excluded_groups = ("damage", "change_log", "disasters", "dead_ends", "proxy", "gray")
     faults = [name for name, kind in registered().items() if kind.group not in excluded_groups]
     return evolve(draw(seed, faults), compare_interval=0.0, change_log_interval=0.0)
 

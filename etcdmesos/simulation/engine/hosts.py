@@ -105,6 +105,10 @@ class Disk:
         """Make `folder` a symbolic link to `target`."""
         self._links[folder] = target
 
+    def unlink(self, folder: str) -> None:
+        """Remove the symbolic link `folder`, if there is one.  Its target stays."""
+        self._links.pop(folder, None)
+
     def resolve(self, path: str) -> str:
         """Return `path` with its symbolic link resolved."""
         for folder, target in self._links.items():

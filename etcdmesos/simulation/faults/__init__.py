@@ -9,6 +9,7 @@ from etcdmesos.simulation.faults import (  # noqa: F401 - their faults register 
     addresses,
     change_log,
     corruption,
+    dead_ends,
     disks,
     etcds,
     gray,

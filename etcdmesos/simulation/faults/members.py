@@ -214,12 +214,12 @@ class PortTaken(Fault):
         port = next(
             port for port in range(first, last + 1) if network.listener(agent, port) is None
         )
-        listener = _ForeignListener()
+        listener = ForeignListener()
         network.listen(agent, port, listener)
         world.undo_after(self.seconds * 4, lambda: network.unlisten(agent, port, listener))
 
 
-class _ForeignListener:
+class ForeignListener:
     """A program that does not speak etcd's protocols."""
 
     def receive(self, _request: object, exchange: Exchange) -> None:

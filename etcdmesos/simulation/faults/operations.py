@@ -149,7 +149,7 @@ class MachineScheduled(Fault):
 
 @frozen(kw_only=True)
 class AgentDrained(Fault):
-    """A member's agent is drained: Mesos asks all its tasks to stop."""
+    """A member's agent is drained: Mesos asks all its tasks to stop.  The agent stays active."""
 
     group = "operators"
 
@@ -158,7 +158,7 @@ class AgentDrained(Fault):
 
     def inject(self, world: World) -> None:
         executor = chosen(world.executors.running, self.pick)
-        world.mesos.drain_agent(executor.container.host.name)
+        world.mesos.kill_tasks(executor.container.host.name)
 
 
 @frozen(kw_only=True)

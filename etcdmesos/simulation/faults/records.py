@@ -22,7 +22,7 @@ class RecordLost(Fault):
     group = "records"
 
     def available(self, world: World) -> bool:
-        return _has_served(world)
+        return has_served(world)
 
     def inject(self, world: World) -> None:
         """Delete the scheduler's record from ZooKeeper, and have the operator rebuild it."""
@@ -38,7 +38,7 @@ class RecordRolledBack(Fault):
     group = "records"
 
     def available(self, world: World) -> bool:
-        return _has_served(world) and bool(world.records.history)
+        return has_served(world) and bool(world.records.history)
 
     def inject(self, world: World) -> None:
         """Put an earlier record back into ZooKeeper, and have the operator rebuild it."""
@@ -54,14 +54,14 @@ class RecordLostInPowerCut(Fault):
 
     def available(self, world: World) -> bool:
         """Return whether both a loss of the scheduler's record and a power cut are possible."""
-        return _has_served(world) and PowerCut(pick=0, seconds=0.0).available(world)
+        return has_served(world) and PowerCut(pick=0, seconds=0.0).available(world)
 
     def inject(self, world: World) -> None:
         PowerCut(pick=self.pick, seconds=self.seconds).inject(world)
         RecordLost(pick=self.pick, seconds=self.seconds).inject(world)
 
 
-def _has_served(world: World) -> bool:
+def has_served(world: World) -> bool:
     """Return whether the cluster has ever served clients, and was not adopted."""
     record = world.ledger.saved_record
     return record is not None and record.served and world.outsiders is None

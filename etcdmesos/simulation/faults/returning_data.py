@@ -29,7 +29,7 @@ class DisksMountedLate(Fault):
     def inject(self, world: World) -> None:
         """Reboot members' machines without their data disks, and mount those much later."""
         outage_seconds = long_outage_seconds(world, self.pick, self.seconds)
-        for number, host in enumerate(_victims(world, self.pick)):
+        for number, host in enumerate(all_or_all_but_one(world, self.pick)):
             boot_without_disk(world, host)
             restart_agent = self.pick // 2 % 2 == 0
             world.undo_after(
@@ -52,14 +52,14 @@ class DeclaredDeadReturn(Fault):
         """Power members off, have the operator declare them dead, then power them on again."""
         # Mesos marks an agent unreachable after five missed pings.  The rest is a margin.
         detection_seconds = 6 * world.options.ping_timeout + 15.0
-        for number, host in enumerate(_victims(world, self.pick), 1):
+        for number, host in enumerate(all_or_all_but_one(world, self.pick), 1):
             world.mesos.power_off(host)
             downtime = detection_seconds + BOOT_SECONDS + number * self.seconds
             world.undo_after(downtime, partial(world.mesos.power_on, host))
         world.clock.call_after(detection_seconds, world.operator.declare_dead)
 
 
-def _victims(world: World, pick: int) -> list[str]:
+def all_or_all_but_one(world: World, pick: int) -> list[str]:
     """Return the machines of all members.  An odd `pick` spares one, unless it is the only one."""
     return hosts_with_executors(world)[pick % 2 :] or hosts_with_executors(world)
 

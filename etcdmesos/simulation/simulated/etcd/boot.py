@@ -56,8 +56,10 @@ class Boot:
         elif directory.holder is not None:
             # It waits for the lock, for ever.
             process.log.append("db file is flocked by another process, or taking too long")
-        elif directory.damaged:
+        elif directory.log_damaged:
             process.exit(1, "failed to read WAL, cannot be repaired")
+        elif directory.damaged:
+            process.panic("freepages: failed to get all reachable pages")
         elif not directory.empty and process.host.name in self._world.slow_replays:
             # Simulate a slow replay of the log: wait once, then load again.
             process.replaying = directory

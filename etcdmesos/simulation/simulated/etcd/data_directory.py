@@ -53,6 +53,8 @@ class DataDirectory:
     """Writes that the backend held when `force_new_cluster` took their entries from the log."""
     damaged: bool = False
     """Whether the files are corrupt, so that both a start and a restore from them fail."""
+    only_database_damaged: bool = False
+    """Whether the log of a `damaged` directory can still be read."""
     holder: object | None = field(default=None, repr=False)
     """The running process that has it open."""
 
@@ -60,6 +62,16 @@ class DataDirectory:
     def empty(self) -> bool:
         """Return whether no member has ever been initialized in this directory."""
         return self.member_id == 0
+
+    @property
+    def log_damaged(self) -> bool:
+        """Return whether even the log, which has the member and cluster IDs, is unreadable."""
+        return self.damaged and not self.only_database_damaged
+
+    def damage_database(self) -> None:
+        """Overwrite pages of the backend file, so that etcd panics at each start."""
+        self.only_database_damaged = not self.log_damaged
+        self.damaged = True
 
     def copy(self) -> DataDirectory:
         """Return a copy, like `cp -r`.  No process should have the directory open."""

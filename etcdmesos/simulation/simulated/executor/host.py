@@ -56,6 +56,8 @@ PROBE_TIMEOUT = 2.0
 _PREPARE_SECONDS = (0.01, 0.05)
 """The range of the time that `etcd --version` takes."""
 _FORK_SECONDS = 0.002
+_PURGE_SECONDS = 30.0
+"""etcd lists its folders this often, and exits if they are gone."""
 _SIGKILL = 9
 _SIGTERM = 15
 
@@ -153,8 +155,8 @@ class _EtcdPort:
         disk = self._host.disk
         target = disk.resolve(self._path(command.data_directory))
         existing = disk.read(target)
-        own_data = command.own_data
-        source = find_data(disk, own_data, command.data_directory) if own_data is not None else ""
+        own_data, volume = command.own_data, self._container.volume
+        source = find_data(disk, own_data, command.data_directory, volume) if own_data else ""
         busy_ports = [
             port
             for port in command.ports
@@ -242,16 +244,19 @@ class _EtcdPort:
             process.terminate()
 
 
-def find_data(disk: Disk, own: OwnData, data_directory: str) -> str:
+def find_data(disk: Disk, own: OwnData, data_directory: str, volume: str = "") -> str:
     """Return the path of the data that a member's earlier task left, or "" if it is gone.
 
     A real task that takes data over leaves a note of the new location.  Searching the whole disk
-    stands in for following those notes, which never lead to an unrelated framework.
+    stands in for following those notes, which never lead to an unrelated framework.  A task with a
+    `volume` sees no other volume.
     """
     frameworks = "", _framework_in(own.sandbox), _framework_in(own.new_sandbox)
     for path in _possible_data_paths(disk, data_directory):
+        if volume and not _framework_in(path) and not path.startswith(f"{volume}/"):
+            continue
         directory = disk.read(path)
-        if not isinstance(directory, DataDirectory) or directory.empty or directory.damaged:
+        if not isinstance(directory, DataDirectory) or directory.empty or directory.log_damaged:
             continue
         if hex_id(directory.member_id) == own.member_id:
             return path
@@ -461,6 +466,16 @@ class ExecutorHosts:
         host.disk.orphan(sandbox)
         if self.watcher is not None:
             self.watcher.on_sandbox_deleted(host, sandbox)
+
+    def delete_forgotten_sandbox(self, host: Host, sandbox: str) -> None:
+        """Delete a sandbox of an agent's former ID, even if an etcd still runs in it."""
+        self.delete_sandbox(host, sandbox)
+        for folder in ON_VOLUME:
+            host.disk.unlink(f"{sandbox}/{folder}")
+        for executor in self.running:
+            if executor.container.sandbox == sandbox and (etcd := executor.etcd) is not None:
+                reason = "failed to purge snap db file: no such file or directory"
+                etcd.call_after(etcd.random.uniform(0.0, _PURGE_SECONDS), etcd.exit, 1, reason)
 
     def delete_finished_sandboxes(self, host: Host) -> None:
         """Delete the sandboxes of all exited executors on `host`."""

@@ -238,11 +238,14 @@ class ReseedPort:
     def _read_copy(self, command: ReadCopy) -> None:
         """Read the member's copy of the cluster's data; post its cluster ID, revision, members."""
         data = self._host.disk.read(self._path(command.data_directory))
-        if not isinstance(data, DataDirectory) or data.empty or data.damaged:
+        if not isinstance(data, DataDirectory) or data.empty or data.log_damaged:
             self.post(CopyRead())
             return
-        backend = data.backend()
         cluster_id = hex_id(data.cluster_id)
+        if data.damaged:
+            self.post(CopyRead(cluster_id=cluster_id))
+            return
+        backend = data.backend()
         # The simulated backend is written only at the exit, but real etcd writes it every 100 ms.
         # Take the members from a running etcd, or a rebuild of the record would bring back removed
         # ones.  The revision is still the backend's, so it may lag.
@@ -271,14 +274,14 @@ class ReseedPort:
         """Read where the member's raft log ends, and post it.  Yields the seconds this takes."""
         yield self._draw_duration(_READ_SECONDS)
         data = self._data_directory(command.data_directory)
-        if data.damaged or data.empty:
+        if data.log_damaged or data.empty:
             raise OfflineFailure("no file of the log can be read")
         end = LogEnd(
             term=data.hard_state.term,
             commit_index=data.hard_state.commit,
             last_index=data.log.last_index,
             last_term=data.log.last_term,
-            revision=data.backend().revision,
+            revision=0 if data.damaged else data.backend().revision,
             cluster_id=hex_id(data.cluster_id),
             member_id=hex_id(data.member_id),
         )

@@ -112,9 +112,11 @@ class AgentDisk(tasks.AgentDisk):
     """The function that deletes a folder with its contents."""
 
     def wipe_agent_state(self) -> None:
-        """Discard the agent's ID, executors and updates.  The sandboxes stay."""
+        """Forget the agent's ID, executors and updates.  Sandboxes and processes stay."""
         self.agent_id = ""
-        self.completed_executors += self.executors.values()
+        for executor in self.executors.values():
+            executor.launched.clear()
+            self.completed_executors.append(executor)
         self.executors.clear()
         self.updates.clear()
 
@@ -305,7 +307,8 @@ class _Machine:
     def _on_container_exit(self, executor: Executor, wait_status: int) -> None:
         """Report the exit to the agent after a delay.  If it is down, its recovery finds out."""
         daemon = self._disk.daemon
-        if daemon is not None:
+        # An agent does not watch the containers of its former ID.
+        if daemon is not None and executor not in self._disk.completed_executors:
             exited = daemon.executors.on_exit
             daemon.dispatch(
                 daemon.dispatch_after, _REAP_DELAY_SECONDS, exited, executor, wait_status

@@ -231,9 +231,11 @@ class Master(master.Master):
                 unreachable_agents=0,
                 frameworks=(),
             )
+        # /state does not show whether a deactivated agent is connected.
+        deactivated = sorted(self._registry.drained & master_records.agents.keys())
         return MasterState(
             registered_agents=frozenset(
-                a.id for a in master_records.agents.values() if a.connected
+                a.id for a in master_records.agents.values() if a.connected or a.id in deactivated
             ),
             outstanding_agents=len(master_records.recovered),
             unreachable_agents=len(master_records.registry.unreachable),
@@ -242,6 +244,7 @@ class Master(master.Master):
                 for framework in master_records.frameworks.values()
                 if framework.info["name"] == framework_name and not self._registry.frameworks_hidden
             ),
+            withheld=dict.fromkeys(deactivated, "deactivation"),
             idle_volumes=only_volumes(
                 possible_offer(slave_full(master_records, agent), role)
                 for agent in master_records.agents.values()

@@ -213,6 +213,11 @@ class SimulatedMesos:
         """Send SIGCONT to the master."""
         self.master.resume()
 
+    def remove_framework(self, framework_id: str) -> None:
+        """Remove a framework, as its failover timeout does.  Its volumes stay."""
+        if (framework := self.master.records.frameworks.get(framework_id)) is not None:
+            self.master.dispatch(self.master.frameworks.remove, framework)
+
     def rescind_offers(self, agent: str = "") -> int:
         """Rescind all offers, or those of one agent.  Return how many there were."""
         records = self.master.records
@@ -275,8 +280,49 @@ class SimulatedMesos:
         if daemon is not None:
             daemon.resume()
 
+    def forget_agent_id(self, agent: str) -> list[str]:
+        """Kill the agent process, and delete `meta/slaves/latest`.  Return the old ID's sandboxes.
+
+        As with `--launcher=posix`, the executors keep running, but no agent accepts them again.
+        """
+        self.kill_agent(agent)
+        disk = self.disks[agent]
+        disk.wipe_agent_state()
+        return [executor.sandbox for executor in disk.completed_executors]
+
+    def delete_meta(self, agent: str) -> None:
+        """Kill the agent process, and make it forget its ID, reservations and volumes.
+
+        The volumes' folders stay, so a new volume with the same role and ID has the old data.
+        """
+        self.forget_agent_id(agent)
+        self.disks[agent].total = self.disks[agent].spec.total()
+
+    def take_ports(self, agent: str, ports: Resources) -> None:
+        """Give these ports to an unrelated framework for good."""
+        used = self.registry.used_elsewhere
+        used[agent] = used.get(agent, resources.NONE) + ports
+
+    def is_port_taken(self, agent: str, port: int) -> bool:
+        """Return whether an unrelated framework has this port."""
+        used = self.registry.used_elsewhere.get(agent, resources.NONE)
+        return used.contains(Resources(ranges={"ports": ((port, port),)}))
+
     def drain_agent(self, agent: str) -> None:
-        """Kill the agent's tasks, as DRAIN_AGENT does.  The agent stays active."""
+        """Send DRAIN_AGENT.  The agent stays deactivated until `reactivate_agent`."""
+        if agent_id := self.agent_id(agent):
+            self.master.dispatch(self.master.agents.drain, agent_id)
+
+    def reactivate_agent(self, agent: str) -> None:
+        """Send REACTIVATE_AGENT."""
+        self.master.dispatch(self.master.agents.reactivate, self.agent_id(agent))
+
+    def is_deactivated(self, agent: str) -> bool:
+        """Return whether the agent was drained, and has not been reactivated."""
+        return self.agent_id(agent) in self.registry.drained
+
+    def kill_tasks(self, agent: str) -> None:
+        """Kill the agent's tasks, as DRAIN_AGENT does, but leave the agent active."""
         daemon = self.daemon(agent)
         if daemon is not None:
             daemon.dispatch(daemon.executors.drain)

@@ -1,0 +1,212 @@
+"""Damaged data can be restored, and data that Mesos has forgotten is found.
+
+Each test prints its world's trace, which pytest shows after a failure, or with `-s`.
+"""
+
+from __future__ import annotations
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.backups.source import Source
+from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.state.events import ForgetAsked
+from etcdmesos.cluster.status.why import why
+from etcdmesos.simulation.faults import dead_ends as faults
+from etcdmesos.simulation.faults.majorities import hosts_with_executors
+from etcdmesos.simulation.faults.outages import OUTAGE_SECONDS
+from etcdmesos.simulation.faults.records import RecordLost
+from etcdmesos.simulation.options import Options
+from etcdmesos.simulation.schedule import healthy, settle, wait_for_startup
+from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
+from etcdmesos.simulation.world import World
+from tests.simulation.scenarios.quorum_risks import saved_record
+
+DEFAULTS = Options(
+    seed=1, agents=3, elected=False, keeps_sandboxes=True, ping_timeout=2.0, reseed_timeout=20.0
+)
+VOLUMES = {"volume_size": 1024.0}
+BACKUPS = {"backup_interval": 1800.0, "change_log_interval": 2.0}
+ALL, ALL_BUT_ONE = 0, 1
+"""These are values of a fault's `pick`."""
+
+all_or_all_but_one = pytest.mark.parametrize("pick", [ALL, ALL_BUT_ONE], ids=["all", "all_but_one"])
+
+
+def cluster_with_writes(**options):
+    """Return a healthy world, and writes that are old enough to be in its change log, if any."""
+    world = World(evolve(DEFAULTS, **options), write=print)
+    world.start()
+    wait_for_startup(world)
+    world.run(15.0)
+    writes = set(world.ledger.acknowledged)
+    assert writes
+    world.run(6.0)
+    return world, writes
+
+
+def status(world):
+    model = world.scheduler.model
+    return f"{model.phase}: {why(model, world.scheduler.now)}" if model else "no scheduler runs"
+
+
+def wait_until(world, condition, seconds=150.0):
+    deadline = world.clock.now + seconds
+    while not condition():
+        assert world.clock.now < deadline, status(world)
+        world.run(1.0)
+
+
+def served_keys(world):
+    return world.observer.copies.serving_cluster()[1]
+
+
+def assert_recovers(world, writes=None):
+    """Assert that clients write again, and read `writes` (by default all), before faults heal."""
+    writes = writes or set(world.ledger.acknowledged)
+    world.run(1.0)
+    before = world.workload.acknowledged
+    wait_until(world, lambda: world.workload.acknowledged > before and served_keys(world))
+    assert writes <= served_keys(world)
+    assert_ends_healthy(world, writes)
+
+
+def assert_ends_healthy(world, writes):
+    settle(world, 300.0)
+    assert healthy(world), status(world)
+    assert writes <= served_keys(world)
+
+
+def damaged_directories(world):
+    contents = (data for host in world.hosts.all() for data in host.disk.all_contents().values())
+    return {data for data in contents if isinstance(data, DataDirectory) and data.damaged}
+
+
+def etcds_without_agent(world):
+    return [
+        executor.etcd
+        for executor in world.executors.running
+        if executor.etcd is not None
+        and executor.container.agent_id != world.mesos.agent_id(executor.container.host.name)
+    ]
+
+
+@pytest.mark.parametrize("disks", [{}, VOLUMES], ids=["sandboxes", "volumes"])
+def test_former_members_become_the_cluster_when_the_reseeded_member_dies(disks):
+    world, _ = cluster_with_writes(**disks)
+    writes = set(world.ledger.acknowledged)
+    assert world.inject(faults.ReseededMemberDies(seconds=20.0))
+    wait_until(world, lambda: not world.executors.running)
+    assert_recovers(world, writes)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"cluster_size": 1, "agents": 1}, {}, VOLUMES],
+    ids=["one_member", "sandboxes", "volumes"],
+)
+@pytest.mark.parametrize("policy", ["auto", "manual"])
+def test_a_backup_is_restored_when_all_databases_are_damaged(policy, options):
+    world, writes = cluster_with_writes(restore_automatic=policy == "auto", **BACKUPS, **options)
+    assert world.inject(faults.DatabasesDamaged(pick=ALL))
+    damaged = damaged_directories(world)
+    if policy == "manual":
+        world.run(90.0)
+        world.operator.restore()
+    assert_recovers(world, writes)
+    assert damaged <= damaged_directories(world)
+
+
+def test_the_only_intact_database_becomes_the_cluster():
+    world, _ = cluster_with_writes(backup_interval=1800.0, restore_automatic=True)
+    assert world.inject(faults.DatabasesDamaged(pick=ALL_BUT_ONE))
+    assert_recovers(world)
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_etcd_does_not_start_empty_after_its_data_is_moved_aside(size):
+    world, writes = cluster_with_writes(cluster_size=size, agents=size, **BACKUPS)
+    assert world.inject(faults.DataMovedAside(pick=ALL))
+    world.run(90.0)
+    assert served_keys(world) is None
+    world.operator.restore()
+    assert_recovers(world, writes)
+
+
+@pytest.mark.parametrize(
+    ("pick", "disks"), [(0, {}), (5, {}), (0, VOLUMES)], ids=["all", "one", "volumes"]
+)
+def test_members_of_agents_with_new_ids_are_replaced_before_mesos_deletes_their_data(pick, disks):
+    world, _ = cluster_with_writes(agents=4, **disks)
+    assert world.inject(faults.AgentsGetNewIds(pick=pick, seconds=0.0))
+    assert etcds_without_agent(world)
+
+    def replaced():
+        assert sum(etcd.ready for etcd in world.etcd.processes) >= 3
+        return not etcds_without_agent(world)
+
+    wait_until(world, replaced, faults.GC_DELAY_SECONDS - 1.0)
+    assert_recovers(world)
+    assert not saved_record(world).recoveries
+
+
+@all_or_all_but_one
+def test_the_cluster_recovers_when_another_framework_takes_its_ports(pick):
+    world, _ = cluster_with_writes()
+    assert world.inject(faults.PortsTakenAfterPowerCut(pick=pick))
+    assert_recovers(world)
+
+
+@all_or_all_but_one
+def test_members_restart_on_volumes_that_their_agents_have_forgotten(pick):
+    world, _ = cluster_with_writes(**VOLUMES)
+    assert world.inject(faults.VolumesForgotten(pick=pick))
+    assert_recovers(world)
+    assert not saved_record(world).recoveries
+
+
+def test_the_volumes_of_a_removed_framework_win_over_an_older_backup():
+    world, _ = cluster_with_writes(static_clients=True, **VOLUMES, **BACKUPS)
+    assert world.inject(faults.FrameworkRemoved(seconds=20.0))
+    wait_until(world, lambda: Code.FRAMEWORK_REMOVED in world.operator.reason_codes())
+    world.scheduler.post(ForgetAsked(number=1, cluster=world.settings.cluster_name))
+    wait_until(world, lambda: world.ledger.saved_record is None)
+    world.restart_schedulers(restore=evolve(world.settings.restore, source=Source()))
+    world.run(60.0)
+    assert_ends_healthy(world, set(world.ledger.acknowledged))
+
+
+def test_the_status_advises_to_reactivate_drained_agents_after_a_reboot():
+    world, _ = cluster_with_writes(**BACKUPS)
+    assert world.inject(faults.DrainedAgentsReboot(pick=ALL))
+    wait_until(world, lambda: "reactivate" in status(world).lower())
+    for agent in world.mesos.agents:
+        world.mesos.reactivate_agent(agent)
+    assert_recovers(world)
+    assert not saved_record(world).recoveries
+
+
+def test_no_empty_cluster_starts_after_a_lost_record_while_the_target_is_unreadable():
+    world, writes = cluster_with_writes(**BACKUPS)
+    assert world.inject(faults.RecordLostWithoutTarget())
+    world.run(OUTAGE_SECONDS)
+    assert served_keys(world) is None, status(world)
+    assert_ends_healthy(world, writes)
+
+
+def test_a_rebuild_after_a_power_cut_restarts_the_majority_whose_tasks_have_failed():
+    world, _ = cluster_with_writes(**VOLUMES)
+    assert world.inject(faults.RecordLostWithAgentGone())
+    assert_recovers(world)
+
+
+def test_a_gone_agent_delays_a_rebuild_only_for_the_masters_reregister_timeout():
+    world, _ = cluster_with_writes(agents=4, probe_interval=10.0, write_pause=10.0)
+    (spare,) = set(world.mesos.agents) - set(hosts_with_executors(world))
+    world.mesos.power_off(spare)
+    world.mesos.fail_over(down=1.0)
+    world.run(5.0)
+    world.mesos.mark_agent_gone(spare)
+    assert world.inject(RecordLost())
+    wait_until(world, lambda: healthy(world), world.mesos.options.reregister_timeout + 150.0)
+    assert_recovers(world)
