@@ -36,7 +36,8 @@ class Node(WebHdfsHandler):
             self.complain(403, "IOException", "No active nodes contain this block")
         else:
             hdfs.redirects.append(host)
-            super().redirect(hdfs.datanodes[host])
+            port = hdfs.datanodes[host].server_address[1]
+            super().redirect(f"http://{hdfs.names.get(host, host)}:{port}")
 
     def take(self):
         """Handle a PUT, and record the modes of the files and folders that it creates."""
@@ -56,6 +57,8 @@ class HdfsCluster:
     def __init__(self, namenode, datanodes):
         self.access = access(f"hdfs://{USER}@{namenode.url.removeprefix('http://')}/etcd")
         self.datanodes = datanodes
+        self.names = {HOSTS[0]: "localhost"}
+        """Redirects use these names, but exclusions match only IP addresses."""
         self.modes = {"/": "755", "/etcd": "755"}
         self.errors = {}
         """The exception and message of a 403, by the NameNode's operation or for "DataNode"."""

@@ -256,9 +256,9 @@ class WebHdfsHandler(Handler):
                 path.unlink(missing_ok=True)
             self.say(200, json.dumps({"boolean": existed}).encode())
 
-    def redirect(self, datanode: FileServer | None = None) -> None:
+    def redirect(self, datanode_url: str = "") -> None:
         path = self.path.removeprefix("/webhdfs/v1")
-        self.say(307, Location=f"{(datanode or self.server).url}/data{path}")
+        self.say(307, Location=f"{datanode_url or self.server.url}/data{path}")
 
     def inside(self) -> tuple[Path, ...]:
         """Return all files below the requested folder."""

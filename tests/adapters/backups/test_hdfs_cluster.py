@@ -50,12 +50,22 @@ def test_a_stopped_datanode_is_tried_only_once_and_its_address_is_logged(hdfs, o
     read(hdfs)
     assert hdfs.redirects.count(NEAREST) == 1
     [logged] = caplog.records
-    assert f"DataNode {NEAREST}:" in logged.reason
+    assert "DataNode localhost:" in logged.reason
 
     for host in HOSTS[1:]:
         hdfs.stop(host)
-    with pytest.raises(TargetBusy, match=r"x.db at DataNode 127.0.0.\d:\d+: connection refused$"):
+    with pytest.raises(TargetBusy, match=r"x.db at DataNode [\w.]+:\d+: connection refused$"):
         operation(hdfs)
+
+
+@pytest.mark.parametrize("operation", [read, write, upload])
+@pytest.mark.parametrize("name", ["127.0.1.1", "x" * 70], ids=["another address", "no address"])
+def test_the_local_datanode_is_avoided_whatever_its_name_resolves_to(hdfs, operation, name):
+    """Debian maps a machine's own name to 127.0.1.1.  The long name never reaches DNS."""
+    write(hdfs)
+    hdfs.names[NEAREST] = name
+    hdfs.stop(NEAREST)
+    operation(hdfs)
 
 
 def test_uploads_avoid_the_datanode_of_a_failed_upload(hdfs):

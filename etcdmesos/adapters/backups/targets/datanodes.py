@@ -3,11 +3,14 @@
 A NameNode sends a client to the DataNode on the client's own machine.  If that DataNode stops, the
 NameNode keeps doing so for over ten minutes, unless the request excludes it.  An exclusion is only
 a preference: a failed DataNode is tried again if no other can serve the request.
+
+A redirect has the DataNode's host name, but a NameNode matches exclusions only by IP address.
 """
 
 from __future__ import annotations
 
 import contextlib
+import socket
 import time
 from collections.abc import Callable, Iterator
 from functools import cache
@@ -15,6 +18,9 @@ from functools import cache
 from etcdmesos.adapters.backups.target import TargetBusy, TargetFailed
 from etcdmesos.adapters.backups.targets.calls import Query
 from etcdmesos.adapters.http.client import RequestFailed
+from etcdmesos.adapters.http.host_names import addresses
+from etcdmesos.adapters.http.own_address import address_towards_any
+from etcdmesos.errors import EtcdMesosError
 from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.orders import server_of
 
@@ -28,7 +34,8 @@ _EXTRA_ATTEMPTS = 4
 class DataNodes:
     """The recent failures of one file system's DataNodes.  Any thread may use this."""
 
-    def __init__(self) -> None:
+    def __init__(self, namenodes: str) -> None:
+        self._namenodes = namenodes.split(",")
         self._failed_at: dict[str, float] = {}
         """The time of each host's last failure."""
 
@@ -39,9 +46,11 @@ class DataNodes:
         """
         excluded = self._excluded_hosts()
         attempts_left = _EXTRA_ATTEMPTS
+        own_address: set[str] = set()
         while excluded:
+            ips = ",".join(sorted(own_address.union(*map(_ipv4_addresses, excluded))))
             try:
-                location = ask_namenode({"excludedatanodes": ",".join(excluded)})
+                location = ask_namenode({"excludedatanodes": ips} if ips else {})
             except TargetBusy:
                 del excluded[0]  # perhaps all replicas are excluded
                 continue
@@ -50,6 +59,9 @@ class DataNodes:
             if _host_of(location) not in excluded or not attempts_left:
                 return location
             attempts_left -= 1
+            # Or this is the local DataNode, whose name /etc/hosts may map to a loopback address.
+            with contextlib.suppress(EtcdMesosError, UnicodeError):
+                own_address = _ipv4_addresses(address_towards_any(self._namenodes))
         return ask_namenode({})
 
     def exclude(self, location: str) -> None:
@@ -82,15 +94,22 @@ class DataNodes:
 
 
 @cache
-def datanodes_of(_namenodes: str) -> DataNodes:
+def datanodes_of(namenodes: str) -> DataNodes:
     """Return the instance that the whole process shares for these NameNodes.
 
-    The argument is only the key for `@cache`.  Many commands open their own target, and each would
-    otherwise wait for a silent DataNode again.
+    Many commands open their own target, and each would otherwise wait for a silent DataNode again.
     """
-    return DataNodes()
+    return DataNodes(namenodes)
+
+
+def _ipv4_addresses(host: str) -> set[str]:
+    """Resolve `host` if possible.  A NameNode would split an IPv6 address into host and port."""
+    try:
+        return {info[-1][0] for info in addresses(host, 0) if info[0] == socket.AF_INET}
+    except (OSError, UnicodeError):
+        return set()
 
 
 def _host_of(location: str) -> str:
-    """Return the host without its HTTP port, which a NameNode would take for the transfer port."""
+    """Return the host of a DataNode's URL."""
     return server_of(location).rsplit(":", 1)[0]
