@@ -267,7 +267,7 @@ class CopyReport:
     reason: str = field(default="", converter=truncate_text)
     """Why etcd is down, in one line."""
     members: tuple[ListedMember, ...] = ()
-    """The member list in the database file, if it was requested."""
+    """The member list in the data directory, if it was requested."""
     incoming_bytes: int = 0
     """How much of a leader's snapshot etcd has received so far, if that was requested."""
 

@@ -18,11 +18,6 @@ from etcdmesos.adapters.sandbox.files import copy_file, disk_usage
 from etcdmesos.etcd.disk_budget import disk_needed_to_run
 from etcdmesos.executor.model import LogEnd
 
-_REQUEST, _MEMBERSHIP_CHANGE = 0, 1
-"""Raft entry types: EntryNormal and EntryConfChange."""
-_ADD, _REMOVE = 0, 1
-"""Types of membership changes."""
-
 
 def bytes_needed_for_copy(data: Path, *, link: bool) -> int:
     """Return the disk space that etcd needs to run on a copy of `data`.  Raises OSError.
@@ -79,8 +74,8 @@ def _records_to_append(data: Path, end: LogEnd) -> Iterator[tuple[int, bytes]]:
     for offset, promote in enumerate((False, True), 1):
         details = {"id": member_id, "peerURLs": ["http://copy.invalid:1"], "isPromote": promote}
         # The ConfChange fields are type (2), node id (3) and context (4).
-        change = encode_message({2: _ADD, 3: member_id, 4: json.dumps(details).encode()})
-        entries.append(wal.Entry(_MEMBERSHIP_CHANGE, term, end.last_index + offset, change))
+        change = encode_message({2: wal.ADD_VOTER, 3: member_id, 4: json.dumps(details).encode()})
+        entries.append(wal.Entry(wal.MEMBERSHIP_CHANGE, term, end.last_index + offset, change))
     for entry in entries:
         yield (
             wal.ENTRY,
@@ -106,26 +101,20 @@ def _entries_undoing_removal(data: Path, end: LogEnd) -> list[wal.Entry]:
     newest_first = []
     for entry in _uncommitted_entries(data, end):
         if entry.raft_index in removals:
-            newest_first.append(entry._replace(kind=_REQUEST, data=b""))  # a no-op
+            newest_first.append(entry._replace(kind=wal.REQUEST, data=b""))  # a no-op
         elif entry.raft_index > min(removals):
             newest_first.append(entry)
     return newest_first[::-1]
 
 
 def _removes_member(entry: wal.Entry, member_id: int) -> bool:
-    if entry.kind != _MEMBERSHIP_CHANGE:
+    if entry.kind != wal.MEMBERSHIP_CHANGE:
         return False
     change = Message(entry.data)
     # The ConfChange fields are type (2) and node id (3).
-    return (change.get_int(2), change.get_int(3)) == (_REMOVE, member_id)
+    return (change.get_int(2), change.get_int(3)) == (wal.REMOVE_MEMBER, member_id)
 
 
 def _uncommitted_entries(data: Path, end: LogEnd) -> Iterator[wal.Entry]:
     """Yield the entries above the commit index, newest first.  Skip overwritten entries."""
-    next_index = end.last_index
-    for _, record in wal.read_backwards(data):
-        if next_index <= end.commit_index:
-            return
-        if record.kind == wal.ENTRY and (entry := wal.parse_entry(record)).raft_index == next_index:
-            yield entry
-            next_index -= 1
+    return wal.entries_backwards(data, last=end.last_index, after=end.commit_index)

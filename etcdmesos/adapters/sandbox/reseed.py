@@ -43,8 +43,13 @@ from etcdmesos.adapters.sandbox.files import (
     require_free_space,
     sha256_of,
 )
+from etcdmesos.adapters.sandbox.member_list import read_members
 from etcdmesos.adapters.sandbox.raft_index import known_indexes, raise_index
-from etcdmesos.adapters.sandbox.revision import UnreadableDatabase, read_members, read_revision
+from etcdmesos.adapters.sandbox.revision import (
+    UnreadableDatabase,
+    read_applied_index,
+    read_revision,
+)
 from etcdmesos.adapters.sandbox.v2_data import (
     has_v2_keys,
     last_entry_rejected_by_3_6,
@@ -366,6 +371,9 @@ class Reseed(Port):
         end = read_log_end(data)
         with suppress(UnreadableDatabase):
             end = evolve(end, revision=read_revision(data))
+            if (applied := read_applied_index(data)) > end.last_index:
+                # A zeroed block looks like the log's end, but the database has the later writes.
+                end = evolve(end, commit_index=applied, last_index=applied, last_term=0)
         return LogRead(end=end)
 
     def _snapshot_stopped_member(self, command: RunCopy) -> Event:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
@@ -12,7 +11,6 @@ from etcdmesos.adapters.etcd_files.facts import read_facts
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd import buckets
 from etcdmesos.etcd.bbolt import NotReadable
-from etcdmesos.etcd.members import ListedMember
 
 _ATTEMPTS = 5
 T = TypeVar("T")
@@ -30,22 +28,15 @@ def read_revision(data_directory: Path) -> int:
     return _read(data_directory, lambda reader: read_facts(reader).revision)
 
 
-def read_members(data_directory: Path) -> tuple[ListedMember, ...]:
-    """Return the member list of the last committed transaction.  Raises UnreadableDatabase."""
-    entries = _read(data_directory, lambda reader: list(reader.entries(buckets.MEMBERS)))
-    try:
-        return tuple(
-            ListedMember(
-                id=f"{fields['id']:016x}",
-                name=fields.get("name", ""),
-                peer_urls=tuple(fields["peerURLs"]),
-                client_urls=tuple(fields.get("clientURLs", ())),
-                learner=bool(fields.get("isLearner")),
-            )
-            for fields in (json.loads(value) for _, value in entries)
-        )
-    except (KeyError, TypeError, ValueError) as error:
-        raise UnreadableDatabase(f"the member list is damaged: {error!r}") from error
+def read_applied_index(data_directory: Path) -> int:
+    """Return the raft index of the last applied entry, or 0.  Raises UnreadableDatabase."""
+    meta = read_bucket(data_directory, buckets.META)
+    return int.from_bytes(meta.get(buckets.CONSISTENT_INDEX, b""), "big")
+
+
+def read_bucket(data_directory: Path, bucket: bytes) -> dict[bytes, bytes]:
+    """Return the entries of a small bucket.  Raises UnreadableDatabase."""
+    return _read(data_directory, lambda reader: dict(reader.entries(bucket)))
 
 
 def _read(data_directory: Path, extract: Callable[[Reader], T]) -> T:

@@ -28,6 +28,10 @@ FOLDER = "member/wal"
 """The log's path within a data directory."""
 METADATA, ENTRY, STATE, SNAPSHOT = 1, 2, 3, 5
 """Types of records."""
+REQUEST, MEMBERSHIP_CHANGE = 0, 1
+"""Raft entry types: EntryNormal and EntryConfChange."""
+ADD_VOTER, REMOVE_MEMBER, UPDATE_MEMBER, ADD_LEARNER = 0, 1, 2, 3
+"""Types of membership changes."""
 # Protobuf field numbers of raftpb.HardState and walpb.Snapshot.
 _STATE_TERM, _STATE_COMMIT = 1, 3
 _SNAPSHOT_INDEX, _SNAPSHOT_TERM = 1, 2
@@ -133,6 +137,17 @@ def read_backwards(data_directory: Path) -> Iterator[tuple[Path, Record]]:
                 del offsets[_first_torn(log, offsets) :]
             for offset in reversed(offsets):
                 yield file, record_at(log, offset)
+
+
+def entries_backwards(data_directory: Path, *, last: int, after: int) -> Iterator[Entry]:
+    """Yield the entries from index `last` down to the one above `after`.  Skip overwritten ones."""
+    next_index = last
+    for _, record in read_backwards(data_directory):
+        if next_index <= after:
+            return
+        if record.kind == ENTRY and (entry := parse_entry(record)).raft_index == next_index:
+            yield entry
+            next_index -= 1
 
 
 @contextmanager

@@ -14,7 +14,8 @@ from etcdmesos.adapters.etcd_files.database import Database, decode_entry
 from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.etcd import buckets
-from etcdmesos.executor.events import SnapshotSaved
+from etcdmesos.executor.commands import ReadLog
+from etcdmesos.executor.events import LogRead, SnapshotSaved
 from tests.adapters.etcd.peers import post
 from tests.adapters.mesos.test_agent import Posted
 from tests.adapters.sandbox.test_reseed_work import COPY, contents, put
@@ -115,6 +116,26 @@ def test_a_snapshot_of_a_data_directory_omits_wal_entries_overwritten_by_a_new_l
         end = wal.read_log_end(leader.folder / "data")
         assert (end.last_term, end.last_index) == (status.term, status.commit_index)
         assert keys_of_copy(leader) == ["committed", "new"]
+
+
+def test_a_zeroed_block_in_the_wal_does_not_make_the_data_look_older(version, tmp_path):
+    with etcd_cluster(version, 1, tmp_path) as cluster:
+        [member] = cluster.members
+        for key in ("first", "zeroed", "third"):
+            writing(key)(Gateway(member.client_url, PATIENCE))
+        older_copy = member.status().commit_index
+        put(member.client_url, "last")
+        member.process.terminate()
+        member.process.wait()
+        [log] = wal.log_files(member.folder / "data")
+        with log.open("r+b") as file:
+            file.seek(file.read(65536).index(b"zeroed"))
+            file.write(bytes(4096))
+        posted = Posted()
+        with closing(Reseed(posted, sandbox=member.folder, binary=str(binary(version)))) as work:
+            work.submit(ReadLog(data_directory="data"))
+            assert posted.next(LogRead).end.commit_index > older_copy
+        assert keys_of_copy(member) == ["first", "zeroed", "third", "last"]
 
 
 def test_a_snapshot_of_a_data_directory_has_every_write_of_a_multi_file_wal(version, tmp_path):
