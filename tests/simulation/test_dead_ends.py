@@ -165,6 +165,13 @@ def test_members_restart_on_volumes_that_their_agents_have_forgotten(pick):
     assert not saved_record(world).recoveries
 
 
+def test_the_advice_for_a_removed_framework_leads_back_to_its_volumes():
+    world, _ = cluster_with_writes(static_clients=True, **VOLUMES, **BACKUPS)
+    assert world.inject(faults.FrameworkRemoved(seconds=20.0))
+    wait_until(world, lambda: not world.executors.running)
+    assert_ends_healthy(world, set(world.ledger.acknowledged))
+
+
 def test_the_volumes_of_a_removed_framework_win_over_an_older_backup():
     world, _ = cluster_with_writes(static_clients=True, **VOLUMES, **BACKUPS)
     assert world.inject(faults.FrameworkRemoved(seconds=20.0))

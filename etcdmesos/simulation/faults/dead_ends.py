@@ -195,7 +195,7 @@ class DrainedAgentsReboot(Fault):
 
 @frozen(kw_only=True)
 class RecordLostWithoutTarget(Fault):
-    """All members' disks are lost, and the record 10 s later.  The backup target rejects requests
+    """The record and all members' disks are lost at once.  The backup target rejects requests
     for 200 s plus `seconds`, so only the master's completed tasks show that the cluster existed."""
 
     group = "dead_ends"
@@ -212,7 +212,10 @@ class RecordLostWithoutTarget(Fault):
             _reboot(world, [host], BOOT_SECONDS)
             erase_data(world, host)
             world.mesos.delete_meta(host)
-        world.undo_after(2 * BOOT_SECONDS, partial(RecordLost().inject, world))
+        # The agents must return first, or the master would still list the tasks as running.
+        for scheduler in world.schedulers:
+            scheduler.kill(downtime=2 * BOOT_SECONDS)
+        RecordLost().inject(world)
 
 
 @frozen(kw_only=True)

@@ -130,6 +130,10 @@ class Stand(ABC):
         """Kill the master, and let a new one take over."""
 
     @abstractmethod
+    def call_operator_api(self, kind: str, agent_id: str) -> None:
+        """Send DRAIN_AGENT, REACTIVATE_AGENT or MARK_AGENT_GONE."""
+
+    @abstractmethod
     def rescind(self) -> None:
         """Rescind all outstanding offers."""
 
@@ -327,6 +331,15 @@ class SimulatedStand(Stand):
     def rescind(self) -> None:
         self.mesos.rescind_offers()
 
+    def call_operator_api(self, kind: str, agent_id: str) -> None:
+        agents = self.mesos.master.agents
+        handlers = {
+            "DRAIN_AGENT": agents.drain,
+            "REACTIVATE_AGENT": agents.reactivate,
+            "MARK_AGENT_GONE": agents.mark_gone,
+        }
+        handlers[kind](agent_id)
+
     def close(self) -> None:
         """Do nothing, because the simulation has no processes or sockets."""
 
@@ -376,6 +389,11 @@ class ProcessStand(Stand):
 
     def command(self) -> str:
         return f"exec {shlex.quote(sys.executable)} -S {shlex.quote(str(TINY_EXECUTOR))}"
+
+    def call_operator_api(self, kind: str, agent_id: str) -> None:
+        call = {"type": kind, kind.lower(): {"agent_id": {"value": agent_id}}}
+        response = post_json(self.master, "/api/v1", call)
+        assert response[0] == 200, response
 
     def close(self) -> None:
         self._stack.close()

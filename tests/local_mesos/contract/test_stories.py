@@ -446,6 +446,54 @@ def test_a_new_master_reconciles_a_task_only_after_its_agent_reregisters(start: 
     session.status("away", TaskState.RUNNING, RECONCILIATION)
 
 
+def fail_over(stand: Stand, session: Session) -> None:
+    stand.fail_over()
+    session.wait(Disconnected)
+    subscribed_again(stand, session)
+
+
+def test_an_exited_task_is_listed_until_its_update_is_acknowledged(start: Start) -> None:
+    stand = start()
+    session = subscribed(stand)
+    session.launch("t", "TASK_FAILED")
+    session.status("t", TaskState.FAILED)
+    fail_over(stand, session)
+    status = session.status("t", TaskState.FAILED)
+    assert [task.state for task in state(session).frameworks[0].tasks] == [TaskState.FAILED]
+    session.do(Acknowledge(status=status))
+    assert not state(session).frameworks[0].tasks
+
+
+def test_an_agent_that_is_marked_gone_after_a_failover_stays_outstanding(start: Start) -> None:
+    """The master does not even answer a reconciliation of the agent's tasks."""
+    stand = start()
+    session = subscribed(stand)
+    agent_id = session.offer().agent_id
+    stand.kill(1)
+    fail_over(stand, session)
+    stand.call_operator_api("MARK_AGENT_GONE", agent_id)
+    assert state(session).outstanding_agents == 1
+    session.do(Reconcile(tasks=(("on-gone-agent", agent_id), ("later", "unknown-agent"))))
+    assert session.wait(TaskUpdated).status.task_id == "later"
+
+
+def test_a_drained_agent_stays_deactivated_after_a_restart(start: Start) -> None:
+    stand = start()
+    session = subscribed(stand)
+    agent_id = session.offer().agent_id
+    stand.call_operator_api("DRAIN_AGENT", agent_id)
+    session.wait(OfferRescinded)
+    stand.kill(1)
+    fail_over(stand, session)
+    stand.restart(1)
+    while not state(session).registered_agents:
+        session.none_of(OffersReceived, lambda _: True, seconds=0.1)
+    assert state(session).withheld == {agent_id: "deactivation"}
+    session.none_of(OffersReceived, lambda _: True, seconds=0.3)
+    stand.call_operator_api("REACTIVATE_AGENT", agent_id)
+    session.offer(agent_id)
+
+
 @pytest.fixture(scope="module", autouse=True)
 def unacknowledged(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Session | None]:
     """Leave an update unacknowledged on a real Mesos, if available, while the other tests run."""
