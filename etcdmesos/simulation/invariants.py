@@ -161,7 +161,8 @@ class Invariant(enum.Enum):
         """An acknowledged write is lost only if faults destroyed every copy of it, if all copies
         were unreachable for as long as the reseed policy waits, or if an operator accepted the
         loss. No reseed or automatic restore replaces a majority whose data is intact and reachable.
-        No revision is issued twice if the restore tool can raise revisions.""",
+        The last copy of such a write is never destroyed without an operator's consent. No revision
+        is issued twice if the restore tool can raise revisions.""",
     )
     CHANGE_LOG = (
         "12.1",
@@ -229,6 +230,8 @@ class Invariant(enum.Enum):
     HARMLESS = """Without a fault or an operator's request, no client is disconnected, no member is
         stopped or removed, and the leadership is not moved, except for the daily check of a large
         database's leader. A large database and a heavy load are not faults."""
+    ADVICE = """Once faults stop, an operator who does only what the status advises gets a cluster
+        with the newest usable copy. An advised command is not refused."""
 
     def __init__(self, *parts: str) -> None:
         """Take the invariant's text, optionally preceded by the ID under which it was released."""

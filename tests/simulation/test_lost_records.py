@@ -15,6 +15,7 @@ from etcdmesos.simulation.faults.masters import MasterFailsOver
 from etcdmesos.simulation.faults.records import RecordRolledBack
 from etcdmesos.simulation.faults.returning_data import mount_data_disk
 from etcdmesos.simulation.schedule import settle, uninstall
+from etcdmesos.simulation.simulated.advice_follower import LAST_RESORT_SECONDS
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.lost_records import (
     RESEED_TIMEOUT,
@@ -130,7 +131,8 @@ def test_scheduler_state_recovery_waits_for_all_members_in_strict_mode() -> None
     world.run(3 * RESEED_TIMEOUT)
     assert "the data of etcd-3 cannot be read" in status(world)
     assert not executors_by_member(world)
-    world.healed = True  # the operator stops waiting for that machine, and follows the status
+    world.operator.intervene_when_asked()
+    world.run(LAST_RESORT_SECONDS * 2)
     run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))
 
 

@@ -58,13 +58,13 @@ def test_a_lost_cluster_is_restored_when_the_operator_requests_it() -> None:
 
 
 def test_a_lost_cluster_waits_for_the_operator_by_default() -> None:
-    phase, restores, waits = ended(lost())
+    phase, restores, waits = ended(lost(operator=False))
     assert (phase, restores) == ("lost", 0)
     assert Code.RESTORE_NOT_AUTOMATIC in waits
 
 
 def test_a_damaged_backup_is_rejected_and_named_in_the_status() -> None:
-    world = lost(restore_automatic=True)
+    world = lost(restore_automatic=True, operator=False)
     newest = world.operator.restorable_backups()[-1].name
     world.inject(BackupRots(pick=1))
     phase, restores, waits = ended(world)

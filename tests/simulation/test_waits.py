@@ -102,7 +102,7 @@ def test_missing_backups_block_an_automatic_reseed_after_scheduler_state_loss() 
     assert "if this cluster had a backup, it is missing" in status(world)
     settled, model = world.observer.final_state(), world.scheduler.model
     assert not liveness_problem(settled, model)
-    assert "allows a reseed" in liveness_problem(evolve(settled, operator=True), model)
+    assert "data is usable" in liveness_problem(evolve(settled, operator=True), model)
     world.operator.reseed()
     run_until(world, lambda: phase(world) == "healthy")
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
+from etcdmesos.backups.source import LATEST
 from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -23,6 +24,7 @@ from etcdmesos.mesos.resources import volume_id
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation import facts as f
+from etcdmesos.simulation.advice_facts import LatestRequested
 from etcdmesos.simulation.engine.hosts import DiskContent, Host
 from etcdmesos.simulation.engine.network import address_of
 from etcdmesos.simulation.observers.reach_watch import ReachWatch
@@ -41,6 +43,8 @@ __all__ = ["CopyWatch"]
 
 MOUNT_DETECTION_SECONDS = 30.0
 """Nothing announces a mount, so a scheduler may act on outdated information for this long."""
+MOVE_SECONDS = 200.0
+"""This time without faults is enough to move members out of sandboxes that Mesos will delete."""
 
 
 @frozen
@@ -61,12 +65,6 @@ def _has_wrong_values(data: DataDirectory) -> bool:
 def _contains_quorum(member_ids: tuple[int, ...], voters: set[int]) -> bool:
     """Return whether `member_ids` include a majority of `voters`."""
     return len(voters.intersection(member_ids)) >= quorum(len(voters))
-
-
-def _has_outdated_address(stored: _StoredData) -> bool:
-    """Return whether the member list in this data has an outdated address for its machine."""
-    listed = stored.data.state().members.get(stored.data.member_id)
-    return listed is not None and address_of(listed.peer_urls[0])[0] != stored.host.address
 
 
 class CopyWatch:
@@ -99,6 +97,8 @@ class CopyWatch:
         """Tokens of the seeds that were restored from backups."""
         self._released_paths: set[str] = set()
         """Sandboxes whose tasks the product has ended, and data that it removes, by path."""
+        self._spare_keys: dict[str, frozenset[str]] = {}
+        """The keys that current members and backups had when each sandbox was given up."""
         self._released_volumes: set[str] = set()
         self._destroyed: list[_StoredData] = []
         """What the product destroyed while no quorum had a copy of its own."""
@@ -146,15 +146,24 @@ class CopyWatch:
         elif isinstance(request, e.RestoreAsked):
             rollback = request.over_living and serving
             self._uncopyable.clear()  # forget the keys that could not be copied before this request
-            self._world.see(
-                f.LossAccepted(request="restore -over-living" if rollback else "restore")
-            )
+            if rollback:
+                self._world.see(f.LossAccepted(request="restore -over-living"))
+            elif request.source == LATEST and request.at is None:
+                self.on_latest_requested()
+            else:
+                self._world.see(f.LossAccepted(request="restore"))
         elif isinstance(request, e.CancelRestoreAsked):
             self._world.see(f.LossAccepted(request="restore -cancel"))
         elif isinstance(request, e.UninstallAsked):
             self._world.see(f.LossAccepted(request="uninstall"))
         elif isinstance(request, e.ReleaseAsked | e.DeclareDeadAsked):
             self._write_off_members(request)
+
+    def on_latest_requested(self) -> None:
+        """Note a request to restore the latest backup, which gives up only unreachable data."""
+        reachable = (copy for copy in self.census().copies if not copy.unreachable_for)
+        keys = frozenset(key for copy in reachable for key in copy.keys)
+        self._world.see(LatestRequested(request="restore", reachable_keys=keys))
 
     def _write_off_members(self, request: e.ReleaseAsked | e.DeclareDeadAsked) -> None:
         """Stop counting the data of the members that the operator releases or declares dead.
@@ -245,13 +254,16 @@ class CopyWatch:
             # A member's executor has the id of its task.
             target = command.task_id if isinstance(command, c.Kill) else command.executor_id
             containers = (executor.container for executor in self._world.executors.running)
-            self._released_paths |= {
-                container.sandbox for container in containers if container.executor_id == target
-            }
+            for container in containers:
+                if container.executor_id == target:
+                    self.on_sandbox_given_up(container.sandbox)
 
-    def on_voluntary_exit(self, sandbox: str) -> None:
-        """Blame etcd-mesos for a later loss of `sandbox`, because its executor exits by itself."""
+    def on_sandbox_given_up(self, sandbox: str) -> None:
+        """Blame etcd-mesos for a later loss of `sandbox`, because it ends the task."""
         self._released_paths.add(sandbox)
+        if sandbox not in self._spare_keys:
+            copies = self._durable_copies(without=sandbox)
+            self._spare_keys[sandbox] = frozenset(key for copy in copies for key in copy.keys)
 
     def before_executor_deletes(self, path: str) -> None:
         """Blame etcd-mesos, and not a fault, for the coming deletion of `path`."""
@@ -330,13 +342,24 @@ class CopyWatch:
         if not host.up:
             return
         released = volume or folder in self._released_paths or path in self._released_paths
-        if not released:
+        if not released and not self._had_time_to_move(host, folder):
             return
         if _has_wrong_values(content):
             member = hex_id(content.member_id)
             now = self._world.clock.now
             self._world.see(f.DamagedDataDestroyed(member=member, now=now))
         self._report_destroyed(_StoredData(host, path, content, destroyed=True), volume=volume)
+
+    def _had_time_to_move(self, host: Host, sandbox: str) -> bool:
+        """Return whether a task still runs under its agent's former ID, long after the faults."""
+        world = self._world
+        if not world.healed or world.clock.now < world.healed_at + MOVE_SECONDS:
+            return False
+        containers = (executor.container for executor in world.executors.running)
+        return any(
+            container.sandbox == sandbox and container.agent_id != world.mesos.agent_id(host.name)
+            for container in containers
+        )
 
     def _report_destroyed(self, stored: _StoredData, *, volume: bool) -> None:
         """Report data that was deleted from a `volume` or a sandbox, and the copies that remain."""
@@ -350,6 +373,10 @@ class CopyWatch:
         if not in_use:
             # Old data matters only for recovery by hand, for which other old data serves as well.
             others += tuple(self._former_members_copies())
+            # Mesos deletes a sandbox long after its task has ended.  Faults in between are not the
+            # product's doing.
+            spare = self._spare_keys.get(sandbox_of(stored.path), frozenset())
+            copy = evolve(copy, keys=copy.keys - spare)
         if needed:
             # Remember it, so that a later loss of quorum or writes is blamed on etcd-mesos.
             self._destroyed.append(stored)
@@ -399,19 +426,32 @@ class CopyWatch:
             self._as_copy(stored).keys for stored in self._intact_directories() if stored.host.up
         )
 
-    def can_rebuild(self) -> bool:
-        """Return whether a lost record could be rebuilt from a current member's data.
-
-        That data must be on a volume, or in a running executor's sandbox.
-        """
-        held = {executor.container.sandbox for executor in self._world.executors.running}
-        folders = (
-            sandbox_of(stored.path)
-            for stored in self._intact_directories()
+    def usable_directories(self) -> Iterator[f.Copy]:
+        """Yield the data of current and former members from which a cluster could be recovered."""
+        for stored in self._intact_directories():
+            data = stored.data
+            if self._announced_index < 0 or data.cluster_id not in self._clusters:
+                continue
+            if _has_wrong_values(data) or not self._can_be_found(stored):
+                continue
             # A learner has no data until its first entries or its snapshot have arrived.
-            if self._is_in_use(stored.data) and stored.data.log.last_index
+            if data.log.last_index and (self._is_in_use(data) or self._is_left_over(stored)):
+                yield self._as_copy(stored)
+
+    def _is_left_over(self, stored: _StoredData) -> bool:
+        """Return whether this is the data of a replaced cluster's member, and was not given up."""
+        data, folder = stored.data, sandbox_of(stored.path)
+        return (
+            self._members.is_listed(data.cluster_id, data.member_id)
+            and stored.path.startswith(f"{folder}/data/")
+            and folder not in self._released_paths
         )
-        return any("volumes/" in folder or folder in held for folder in folders)
+
+    def usable_backups(self) -> Iterator[f.Copy]:
+        """Yield the backups that the scheduler could restore, with their stored change log."""
+        names = {f"the backup {b.name}" for b in self._world.operator.restorable_backups()}
+        if names:
+            yield from (copy for copy in self._durable_copies() if copy.name in names)
 
     def _intact_directories(self) -> Iterator[_StoredData]:
         """Yield the intact data directories on all machines."""
@@ -462,13 +502,15 @@ class CopyWatch:
         """Return the current members' usable data directories, and all backups."""
         return (copy for copy, _ in self._copies_by_cluster())
 
-    def _copies_by_cluster(self) -> Iterator[tuple[f.Copy, int]]:
+    def _copies_by_cluster(self, without: str = "") -> Iterator[tuple[f.Copy, int]]:
         """Yield the current members' usable data and all backups, each with its cluster ID.
 
         Data that etcd-mesos destroyed while it was needed is included, marked as destroyed.
-        Otherwise the oracles would blame its loss on a fault.
+        Otherwise the oracles would blame its loss on a fault.  The sandbox `without` is left out.
         """
         for stored in (*self._intact_directories(), *self._destroyed):
+            if without and sandbox_of(stored.path) == without:
+                continue
             uncorrupted = not _has_wrong_values(stored.data)
             if uncorrupted and self._is_in_use(stored.data) and self._can_be_found(stored):
                 yield self._as_copy(stored), stored.data.cluster_id
@@ -479,10 +521,10 @@ class CopyWatch:
             keys = frozenset(snapshot.state.keys)
             yield self._copy_at(BACKUPS, f"the backup {name}", keys), snapshot.cluster_id
 
-    def _durable_copies(self) -> Iterator[f.Copy]:
+    def _durable_copies(self, without: str = "") -> Iterator[f.Copy]:
         """Yield each existing data directory and backup, plus what the stored change log adds."""
         log = self._world.observer.log
-        for copy, cluster in self._copies_by_cluster():
+        for copy, cluster in self._copies_by_cluster(without):
             keys = copy.keys
             if self._world.initial_settings.change_log_interval:
                 keys = log.extend_keys(keys, hex_id(cluster), stored=True, in_memory=False)
@@ -543,6 +585,16 @@ class CopyWatch:
         stored = (*destroyed, *filter(self._can_be_found, self._intact_directories()))
         return {item.data.member_id: item for item in stored if item.data.cluster_id == cluster}
 
+    def _has_lost_its_address(self, stored: _StoredData) -> bool:
+        """Return whether this member can no longer listen at the peer URL that its data lists."""
+        listed = stored.data.state().members.get(stored.data.member_id)
+        if listed is None:
+            return False
+        address, port = address_of(listed.peer_urls[0])
+        mesos, host = self._world.mesos, stored.host
+        is_taken = host.name in mesos.agents and mesos.is_port_taken(host.name, port)
+        return address != host.address or is_taken
+
     def _intact_majority(self) -> tuple[str, ...]:
         """Return the machines whose data could give the current cluster a quorum, or ().
 
@@ -557,7 +609,7 @@ class CopyWatch:
         own_lists = {
             voter: set(stored[voter].data.state().voters)
             for voter in voters & stored.keys()
-            if not _has_outdated_address(stored[voter])
+            if not self._has_lost_its_address(stored[voter])
         }
         for size in range(quorum(len(voters)), len(own_lists) + 1):
             for group in itertools.combinations(sorted(own_lists), size):

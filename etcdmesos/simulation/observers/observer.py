@@ -167,7 +167,7 @@ class Observer:
                 self._world.see(f.EndedByKill(executor=task_id))
             elif not isinstance(event, ShutdownAsked) and not step.model.link.rejected:
                 # Nobody told the executor to stop, and its agent still knows it.
-                self.copies.on_voluntary_exit(before.settings.sandbox)
+                self.copies.on_sandbox_given_up(before.settings.sandbox)
         for command in step.commands:
             if isinstance(command, StartEtcd):
                 view.held = step.model.record.held is not None
@@ -461,7 +461,7 @@ class Observer:
             lost_majority=lost_majority,
             # Whether another framework has the same name.
             namesake=world.neighbour is not None,
-            rebuildable=self.copies.can_rebuild(),
+            rebuildable=any(self.copies.usable_directories()),
             commits=self._any_cluster_has_leader(),
             voters=sum(not member.learner for member in listed) if listed else None,
             listed=len(listed) if listed else None,
@@ -474,7 +474,7 @@ class Observer:
             # Whether enough data survives: a majority, or else one member to reseed from.
             sound=not lost_majority or self._has_usable_survivor(record, alive_tasks),
             operator=world.options.operator,
-            restorable=world.operator.can_restore(),
+            restorable=any(self.copies.usable_backups()),
             # Whether the simulated operator requests a restore when the status asks for one.
             restored_on_demand=world.options.restore_answered,
             never_joined=self._never_joined(record),

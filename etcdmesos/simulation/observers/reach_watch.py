@@ -180,6 +180,8 @@ class ReachWatch:
         if executors:
             return not any(executor.core.paused for executor in executors)
         # No executor runs here, so the scheduler needs an offer, and a launch that succeeds.
+        if mesos.is_deactivated(host.name):
+            return False
         return not disk.launches_to_fail and host.name not in mesos.registry.offered_elsewhere
 
     def _registered(self, agent_id: str) -> bool:

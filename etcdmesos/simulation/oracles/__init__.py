@@ -5,6 +5,7 @@ They never read the controller's plans or change the world.  For each oracle,
 """
 
 from etcdmesos.simulation.oracles import (  # noqa: F401 - their oracles register themselves
+    advice,
     change_log,
     corruption,
     data,

@@ -21,6 +21,7 @@ from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation import facts as f
+from etcdmesos.simulation.advice_facts import AdviceFollowed, LatestRequested
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.judging import Fact, Oracle, Verdict
 from etcdmesos.simulation.oracles import lost_saves
@@ -491,6 +492,8 @@ _FACT_HANDLERS: dict[type[f.Fact], Callable[[Ledger, Any], None]] = {
     f.DamageChanged: lambda ledger, fact: ledger.damage.note_damage(fact),
     f.ProxyServed: lambda ledger, fact: ledger.proxy.note_write(fact),
     f.LossAccepted: _note_accepted_loss,
+    LatestRequested: _note_accepted_loss,
+    AdviceFollowed: lambda ledger, fact: ledger.data.note_advice(fact, ledger.acknowledged),
     f.ExecutorCommandReceived: _note_certificate,
     f.DataMoved: _note_data_moved,
     f.SandboxCollected: _note_sandbox_deleted,

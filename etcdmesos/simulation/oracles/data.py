@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
+from etcdmesos.simulation.advice_facts import LatestRequested
 from etcdmesos.simulation.facts import (
     ClusterAnnounced,
     ClusterBegan,
@@ -44,9 +45,9 @@ def leaders_hold_every_write(ledger: Ledger, fact: LeaderElected) -> Iterator[st
         yield f"the new leader of {fact.token} lacks {format_keys(lost)}"
 
 
-@oracle(Invariant.NEWEST_COPY, ClusterAnnounced, WriteAcknowledged, CopyDestroyed, DataAtRest)
+@oracle(Invariant.NEWEST_COPY, ClusterAnnounced, WriteAcknowledged, DataAtRest)
 def acknowledged_writes_are_kept(
-    ledger: Ledger, fact: ClusterAnnounced | WriteAcknowledged | CopyDestroyed | DataAtRest
+    ledger: Ledger, fact: ClusterAnnounced | WriteAcknowledged | DataAtRest
 ) -> Iterator[str]:
     """Check that an acknowledged write is lost only if faults made all its copies unavailable, or
     an operator accepted the loss.  The module's docstring has the exact rules.
@@ -54,9 +55,7 @@ def acknowledged_writes_are_kept(
     A new cluster is checked when clients first use it, against the disks and backups that existed
     when the scheduler sent the command to start it.
     """
-    if isinstance(fact, CopyDestroyed):
-        yield from _check_destroyed_copy(ledger, fact)
-    elif isinstance(fact, DataAtRest):
+    if isinstance(fact, DataAtRest):
         yield from _check_final_data(ledger, fact)
     elif isinstance(fact, ClusterAnnounced) or fact.cluster not in ledger.data.clusters_with_writes:
         yield from _check_initial_data(ledger, fact.cluster)
@@ -103,6 +102,8 @@ def _consent_covers(
         in_undo_backup = write.key in began.census.undo
         fault_prevented_backup = write.key in began.census.uncopyable
         return in_undo_backup or fault_prevented_backup
+    if isinstance(consent.fact, LatestRequested) and write.key in consent.fact.reachable_keys:
+        return False
     if command != "reseed":
         # An uninstall gives up everything.  A restore excuses only a cluster made from a backup.
         return command == "uninstall" or began.from_backup
@@ -122,38 +123,24 @@ def _went_to_abandoned_reseed(ledger: Ledger, consent: Consent, write: WriteAckn
     return consent.fact.request == "reseed" and newer_than_announced and existed_at_request
 
 
-def _check_destroyed_copy(ledger: Ledger, fact: CopyDestroyed) -> Iterator[str]:
-    """Report the required writes whose last copy on disk etcd-mesos itself has destroyed."""
-    if not fact.needed:
-        return
-    if lost := _keys_without_other_copy(fact, _required_writes(ledger)):
-        yield (
-            f"the product destroyed {fact.copy.name}, "
-            f"the last copy of {_describe_lost_writes(ledger, lost)}"
-        )
-
-
-def _keys_without_other_copy(fact: CopyDestroyed, writes: Iterable[WriteAcknowledged]) -> list[str]:
-    """Return the keys of those `writes` that only the destroyed data directory had."""
-    only_here = fact.copy.keys.difference(*(other.keys for other in fact.others))
-    return [write.key for write in writes if write.key in only_here]
-
-
 @oracle(Invariant.NEWEST_COPY, CopyDestroyed)
-def lost_writes_stay_recoverable(ledger: Ledger, fact: CopyDestroyed) -> Iterator[str]:
-    """Check that etcd-mesos never destroys the last data directory with writes that a reseed or
-    restore has lost, however old it is.
+def last_copies_are_kept(ledger: Ledger, fact: CopyDestroyed) -> Iterator[str]:
+    """Check that etcd-mesos never destroys the last usable copy of an acknowledged write.
 
     It may if an operator has released that data, has requested an uninstall, or has rolled those
-    writes back and got an undo backup for them.
+    writes back and got an undo backup for them.  A reseed or a plain restore is no excuse.
     """
     data = ledger.data
-    writes = ledger.acknowledged.values()
-    lacking = (
-        w for w in writes if data.was_lost_in_recovery(w) and w.key not in data.rolled_back_keys
-    )
-    if not data.has_consent("uninstall") and (lost := _keys_without_other_copy(fact, lacking)):
-        yield f"the product destroyed {fact.copy.name}; the cluster lacks {format_keys(lost)}"
+    only_here = fact.copy.keys.difference(*(other.keys for other in fact.others))
+    lost = [
+        key
+        for key, write in ledger.acknowledged.items()
+        if key in only_here
+        and not (key in data.rolled_back_keys and data.was_lost_in_recovery(write))
+    ]
+    if lost and not data.has_consent("uninstall"):
+        writes = _describe_lost_writes(ledger, lost)
+        yield f"the product destroyed {fact.copy.name}, the last copy of {writes}"
 
 
 def _check_final_data(ledger: Ledger, fact: DataAtRest) -> Iterator[str]:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from attrs import define, field, frozen
+from collections.abc import Mapping
+
+from attrs import define, evolve, field, frozen
 
 from etcdmesos.simulation import facts as f
+from etcdmesos.simulation.advice_facts import AdviceFollowed
 
 __all__ = ["ClusterStart", "Consent", "DataLedger"]
 
@@ -46,6 +49,8 @@ class DataLedger:
     """Clusters that have acknowledged a write."""
     write_by_revision: dict[int, f.WriteAcknowledged] = field(factory=dict)
     """Writes by revision, since the last bootstrap: an empty cluster begins at revision 1."""
+    newest_copy_by_step: dict[str, f.Copy] = field(factory=dict)
+    """The newest usable copy when the operator first took each advised step after the faults."""
 
     def position(self, cluster: str) -> int:
         """Return how many clusters started before this one, or 0 if it is unknown."""
@@ -91,6 +96,13 @@ class DataLedger:
         self.consents += (
             Consent(fact, cluster_count=len(self.clusters), announced_position=announced),
         )
+
+    def note_advice(self, fact: AdviceFollowed, writes: Mapping[str, f.WriteAcknowledged]) -> None:
+        """Note the usable copy with the most `writes` that no earlier recovery has lost."""
+        wanted = {key for key, write in writes.items() if not self.was_lost_in_recovery(write)}
+        if copies := [evolve(copy, keys=copy.keys & wanted) for copy in fact.usable]:
+            newest = max(copies, key=lambda copy: len(copy.keys))
+            self.newest_copy_by_step.setdefault(fact.step, newest)
 
     def has_consent(self, request: str) -> bool:
         """Return whether the operator's consent to data loss by `request` still applies."""

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.cluster.queries.members import external_members
-from etcdmesos.cluster.queries.versions import backup_version_blocker
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.commands import PrepareUpload
 from etcdmesos.cluster.state.migration import MoveStage
@@ -26,7 +25,7 @@ from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Ledger, oracle
 from etcdmesos.simulation.oracles.knowledge import readdressed_members
 from etcdmesos.simulation.oracles.restore_ledger import decode_backup_command
-from etcdmesos.simulation.simulated.operator import NEEDS_RESEED
+from etcdmesos.simulation.simulated.advised_steps import advised_steps
 
 
 @oracle(Invariant.RESEED, Settled)
@@ -66,8 +65,8 @@ def it_does_not_spin(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
 def it_ends_well(_ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that a run ends in an acceptable state.
 
-    The cluster is healthy and etcd lists exactly its voters, or all members have exited, or it
-    waits for an operator.  In the last two cases, why() must name the lost members.
+    The cluster is healthy and etcd lists exactly its voters, or no usable copy is left, or it waits
+    for an absent operator.  In the last two cases, why() must name the lost members.
     """
     if fact.model is None:
         yield "no scheduler is running"
@@ -83,18 +82,17 @@ def liveness_problem(fact: Settled, model: Model) -> str:
     record = model.record
     if model.phase == "healthy":
         return _healthy_cluster_problem(fact, model)
-    if Code.REBUILDING_RECORD in _reason_codes(fact, model):
-        # A lost record can be rebuilt if etcd has a leader, or if a member's data still exists.
-        has_leader = fact.commits
-        possible = has_leader or fact.rebuildable
-        return "the record is not rebuilt, although a member's data is intact" if possible else ""
-    if _has_reason_to_wait(fact, model):
-        return ""
     if record.is_moving_out and record.uninstalling:
         if fact.lost_majority:
             return ""  # the cluster has left Mesos, so the scheduler cannot repair it
         serves = fact.keys is not None
         return "" if serves else "the cluster has moved out, but is not serving"
+    if problem := _dead_end_problem(fact, model):
+        return problem
+    if Code.REBUILDING_RECORD in _reason_codes(fact, model):
+        return "the record is not rebuilt, although etcd has a leader" if fact.commits else ""
+    if _has_reason_to_wait(fact, model):
+        return ""
     if model.phase == "restoring":
         # Only an operator can start a scheduler with a newer etcd.
         codes = _reason_codes(fact, model)
@@ -107,6 +105,20 @@ def liveness_problem(fact: Settled, model: Model) -> str:
         if not record.members:
             return ""  # a new cluster has failed to restore its backup, and reports why
     return _lost_members_problem(fact, model)
+
+
+def _dead_end_problem(fact: Settled, model: Model) -> str:
+    """Describe the usable copy beside which the cluster stays down, or return ""."""
+    if fact.commits or _waits_for_absent_operator(fact, model):
+        return ""
+    if fact.rebuildable:
+        return f"still {model.phase}, although a member's data is usable"
+    return f"still {model.phase}, although a backup is usable" if fact.restorable else ""
+
+
+def _waits_for_absent_operator(fact: Settled, model: Model) -> bool:
+    """Return whether the status advises a step, in a run without an operator to take it."""
+    return not fact.operator and bool(advised_steps(model, fact.now))
 
 
 def _healthy_cluster_problem(fact: Settled, model: Model) -> str:
@@ -126,10 +138,9 @@ def _has_reason_to_wait(fact: Settled, model: Model) -> bool:
         return True  # only the operator knows whose data the other framework had
     if _blocked_by_volumes(fact, model) or _blocked_by_data_mismatch(fact, model):
         return True
-    # The scheduler refuses to start empty beside an earlier cluster's backups, but it cannot
-    # restore one that a newer etcd than its own has written.
-    needs_restore = Code.EARLIER_CLUSTER_HAS_BACKUPS in _reason_codes(fact, model)
-    return needs_restore and _backup_is_too_new(model)
+    # The scheduler refuses to start beside an earlier cluster's backups, even if none is usable.
+    needs_restore = {Code.EARLIER_CLUSTER_HAS_BACKUPS, Code.ORIGIN_FLAG_USED}
+    return not fact.commits and bool(needs_restore & _reason_codes(fact, model))
 
 
 def _lost_members_problem(fact: Settled, model: Model) -> str:
@@ -146,7 +157,7 @@ def _lost_members_problem(fact: Settled, model: Model) -> str:
     # A member whose IP address has changed cannot vote, but its data allows a reseed.
     readdressed = readdressed_members(record)
     if not (lost or readdressed):
-        if _blocked_by_external_voters(fact, model):
+        if fact.lost_majority and _waits_for_absent_operator(fact, model):
             return ""
         return f"still {model.phase}, although no member is lost"
     # A cluster that has served clients must recover if a majority or a usable survivor is left.
@@ -157,15 +168,6 @@ def _lost_members_problem(fact: Settled, model: Model) -> str:
     if model.phase not in _waiting_phases(fact, model):
         return f"{model.phase} with {len(lost)} of {len(members)} members lost"
     return _unreported_loss_problem(fact, model, lost, readdressed)
-
-
-def _blocked_by_external_voters(fact: Settled, model: Model) -> bool:
-    """Return whether voters outside Mesos prevent a reseed, in a run without an operator.
-
-    They have no tasks, so only an operator can know whether they will return.
-    """
-    codes = _reason_codes(fact, model)
-    return fact.lost_majority and not fact.operator and Code.OUTSIDERS_VOTE in codes
 
 
 def _unreported_loss_problem(
@@ -185,8 +187,8 @@ def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
         waits_for_offers = Code.WAITING_FOR_OFFERS in _reason_codes(fact, model)
         return waits_for_offers and _blames_other_framework(fact, model)
     if model.phase == "restoring" and not model.record.served:
-        # So may one that starts from a backup, unless the record could be rebuilt from them.
-        return not fact.rebuildable and _blames_other_framework(fact, model)
+        # So may one that starts from a backup.
+        return _blames_other_framework(fact, model)
     # An existing cluster may be blocked by its former members' volumes, if the run has no operator
     # to release them.  Its restore must not wait for that.
     may_stay_blocked = model.phase != "restoring" and not fact.operator
@@ -196,15 +198,6 @@ def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
 def _blames_other_framework(fact: Settled, model: Model) -> bool:
     """Return whether the status says that another framework has reserved what a member needs."""
     return "has reserved" in why(model, fact.now)
-
-
-def _backup_is_too_new(model: Model) -> bool:
-    """Return whether any earlier cluster's newest backup can be restored only with a newer etcd."""
-    # `unended` has the newest backup of each cluster that was neither uninstalled nor replaced.
-    return any(
-        backup_version_blocker(model, backup.name, backup.etcd_version)
-        for backup in model.endings.unended
-    )
 
 
 def _blocked_by_data_mismatch(fact: Settled, model: Model) -> bool:
@@ -253,12 +246,7 @@ def _missed_restore_problem(fact: Settled, model: Model) -> str:
 
 def _reseed_is_blocked(fact: Settled, model: Model) -> bool:
     """Return whether no survivor has usable data, or a reseed waits for an absent operator."""
-    if not fact.sound:
-        return True
-    return not fact.operator and any(
-        reason.code in (*NEEDS_RESEED, Code.OUTSIDERS_VOTE, Code.ONLY_CORRUPT_LEFT)
-        for reason in reasons(model, fact.now)
-    )
+    return not fact.sound or _waits_for_absent_operator(fact, model)
 
 
 def _waiting_phases(fact: Settled, model: Model) -> tuple[str, ...]:

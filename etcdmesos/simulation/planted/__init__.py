@@ -8,6 +8,7 @@ from etcdmesos.simulation.planted import (  # noqa: F401 - their bugs register t
     bootstraps,
     change_log,
     corruption,
+    dead_ends,
     executors,
     gray,
     harm,

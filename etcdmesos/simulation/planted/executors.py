@@ -167,7 +167,7 @@ def takes_orders_of_an_old_epoch() -> Cores:
     return executor_with(actions={"handle_message": handle})
 
 
-@planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")
+@planted("acknowledged_writes_are_kept", "last_copies_are_kept", "intact_majorities_are_kept")
 def believes_a_peer_that_replays_its_log() -> Cores:
     """Plant a bug: after a crash the executor exits as removed if no peer lists its member,
     although a peer that is still replaying its log has an outdated list."""
@@ -195,7 +195,7 @@ def believes_a_peer_that_replays_its_log() -> Cores:
     return executor_with(actions={"plan_restart": plan, "handle_command_result": handle})
 
 
-@planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")
+@planted("acknowledged_writes_are_kept", "last_copies_are_kept", "intact_majorities_are_kept")
 def gives_up_on_a_full_disk() -> Cores:
     """Plant a bug: an executor that holds data fails its task after five restarts instead of
     retrying, and Mesos deletes the sandbox."""

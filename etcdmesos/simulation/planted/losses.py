@@ -31,7 +31,7 @@ MAJORITY_ORACLE = "intact_majorities_are_kept"
 NEVER_SECONDS = 1e9
 
 
-@planted(WRITES_ORACLE)
+@planted(WRITES_ORACLE, "last_copies_are_kept")
 def trusts_an_old_record() -> Cores:
     """Plant a bug: tasks that are newer than the record are killed as strays instead of spared, so
     restoring ZooKeeper from a backup kills serving members."""
@@ -48,7 +48,7 @@ def trusts_an_old_record() -> Cores:
     )
 
 
-@planted(WRITES_ORACLE)
+@planted(WRITES_ORACLE, "last_copies_are_kept")
 def discards_a_seed_that_serves() -> Cores:
     """Plant a bug: the first member of a reseeded cluster times out while no scheduler can observe
     it, and is discarded although it has accepted writes."""
@@ -141,7 +141,7 @@ def takes_the_undo_before_the_stop() -> Cores:
     )
 
 
-@planted("lost_writes_stay_recoverable")
+@planted("last_copies_are_kept")
 def lost_writes_expire() -> Cores:
     """Plant a bug: a former member's data is deleted a day after its return, instead of being kept
     until a backup has its writes."""

@@ -24,7 +24,7 @@ def looks_only_once() -> Cores:
     return with_patched_module(scheduler_with(), own_data, data_may_reappear=lambda *_: False)
 
 
-@planted("lost_writes_stay_recoverable")
+@planted("last_copies_are_kept")
 def releases_the_declared_dead() -> Cores:
     """Plant a bug: when a member that the operator declared dead returns, its volume is destroyed
     without a check for writes that the cluster lacks."""

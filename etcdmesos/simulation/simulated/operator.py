@@ -34,18 +34,17 @@ from etcdmesos.cluster.state.events import (
 )
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.simulation.accidents import chosen
 from etcdmesos.simulation.engine.network import address_of
 from etcdmesos.simulation.facts import NAMESAKE, ReopenForced
+from etcdmesos.simulation.simulated.advice_follower import STATUS_POLL_SECONDS, AdviceFollower
 from etcdmesos.simulation.simulated.backups.rebuild import check_and_rebuild
 from etcdmesos.simulation.simulated.backups.storage import CLUSTER, UNIX_START, SimulatedTarget
 from etcdmesos.simulation.simulated.etcd import EtcdClient, EtcdProcess
 from etcdmesos.simulation.simulated.etcd.members import hex_id
-from etcdmesos.simulation.simulated.etcd.options import Version
 from etcdmesos.simulation.simulated.etcd.world import Alarm
 from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo
 from etcdmesos.statemachine.step import Event
@@ -141,32 +140,10 @@ class Workload:
         self._ever_announced.update(dict.fromkeys(self._announced))
 
 
-# The operator sends requests to the scheduler and ignores the responses, or bypasses the scheduler
-# with etcdctl.  Manual membership changes are recorded, so that no oracle blames the scheduler for
-# them.
+# The operator sends requests to the scheduler, or bypasses it with etcdctl.  Manual membership
+# changes are recorded, so that no oracle blames the scheduler for them.
 
 
-STATUS_POLL_SECONDS = 20.0
-"""The interval at which the operator reads the scheduler's status."""
-NEEDS_RESEED = {
-    Code.AUTO_RESEED_DISABLED,
-    Code.BACKUPS_UNREADABLE,
-    Code.LEARNERS_NEED_CONSENT,
-    Code.ETCD_CRASHES,
-    Code.SECOND_CLUSTER_POSSIBLE,
-}
-NEEDS_RESTORE = {
-    Code.RESTORE_NOT_AUTOMATIC,
-    Code.RESTORE_FAILED_BEFORE,
-    Code.LOST_AGAIN,
-    Code.RESTORE_GIVEN_UP,
-}
-NEEDS_REBUILD = {
-    Code.FRAMEWORK_NAME_TAKEN,
-    Code.RECORD_OUTDATED,
-    Code.CLUSTER_EXISTED,
-    Code.EARLIER_CLUSTER_HAS_VOLUMES,
-}
 REOPEN_ATTEMPTS = 10
 RESTORE_TIME_OFFSETS = (-5.0, -0.2, 0.0, 0.2, 1.5, 5.0, 30.0)
 """The offsets in seconds from a write to the times that the operator restores to."""
@@ -181,21 +158,24 @@ class Operator:
         self.manual_changes: set[str] = set()
         """The peer URLs that the operator added, and the member IDs that the operator removed."""
         self._world = world
-        self._request_number = 0
+        self.request_number = 0
         # A separate generator, so that the operator's choices do not shift other random draws.
         self._random = Random(f"operator {world.options.seed}")  # noqa: S311 (nothing secret)
         self._client = EtcdClient(world.network, CLIENT_ENDPOINT, TIMEOUT, user=True)
         self._wanted_auth: bool | None = None
         self._wanted_size: int | None = None
-        # Whether each polling loop has been started, so that none runs twice.
         self._polls_rollouts = False
-        self._polls_restores = False
-        self._polls_record = False
+        self._follower = AdviceFollower(world)
 
     @property
     def has_sent_requests(self) -> bool:
         """Return whether the operator has ever sent a request to the scheduler."""
-        return self._request_number > 0
+        return self.request_number > 0
+
+    def send(self, request: type[e.OperatorAsked], **arguments: Any) -> None:
+        """Send a request to the active scheduler."""
+        self.request_number += 1
+        self._world.scheduler.post(request(number=self.request_number, **arguments))
 
     def add(self, through: EtcdProcess, peer_url: str, *, learner: bool) -> None:
         """Run `etcdctl member add` against the etcd `through`.  The new member never starts."""
@@ -210,18 +190,15 @@ class Operator:
 
     def reseed(self, member: str = "") -> None:
         """Send `POST /reseed` to use the data of `member`.  By default, the scheduler chooses."""
-        self._request_number += 1
-        self._world.scheduler.post(ReseedAsked(number=self._request_number, member=member))
+        self.send(ReseedAsked, member=member)
 
     def pause(self, seconds: int) -> None:
         """Send `POST /pause`."""
-        self._request_number += 1
-        self._world.scheduler.post(PauseAsked(number=self._request_number, seconds=seconds))
+        self.send(PauseAsked, seconds=seconds)
 
     def resume(self) -> None:
         """Send `POST /resume`."""
-        self._request_number += 1
-        self._world.scheduler.post(ResumeAsked(number=self._request_number))
+        self.send(ResumeAsked)
 
     def replace(self, pick: int) -> None:
         """Send `POST /replace` for a member that the random number `pick` selects.
@@ -232,21 +209,15 @@ class Operator:
         if model is None or not model.record.members:
             return
         member = model.record.members[pick % len(model.record.members)]
-        self._request_number += 1
         undo = bool(member.leaving)
-        self._world.scheduler.post(
-            ReplaceAsked(number=self._request_number, member=member.name, undo=undo)
-        )
+        self.send(ReplaceAsked, member=member.name, undo=undo)
 
     def restart(self, pick: int) -> None:
         """Send `POST /restart` for a member that the random number `pick` selects."""
         model = self._world.scheduler.model
         if model is not None and model.record.members:
             member = model.record.members[pick % len(model.record.members)]
-            self._request_number += 1
-            self._world.scheduler.post(
-                RestartAsked(number=self._request_number, member=member.name)
-            )
+            self.send(RestartAsked, member=member.name)
 
     def keep_rolling_out(self) -> None:
         """From now on, request a rolling update whenever a voter's launch config is outdated."""
@@ -256,21 +227,18 @@ class Operator:
 
     def undo_rollout(self) -> None:
         """Ask the scheduler to undo its rolling update (`POST /rollout`)."""
-        self._request_number += 1
-        self._world.scheduler.post(RolloutAsked(number=self._request_number, action="undo"))
+        self.send(RolloutAsked, action="undo")
 
     def _roll_out_if_outdated(self) -> None:
         """Poll periodically, and request a rolling update if a voter's config is outdated."""
         self._world.clock.call_after(STATUS_POLL_SECONDS, self._roll_out_if_outdated)
         model = self._world.scheduler.model
         if model is not None and model.record.rollout is None and outdated_voters(model):
-            self._request_number += 1
-            self._world.scheduler.post(RolloutAsked(number=self._request_number, action="start"))
+            self.send(RolloutAsked, action="start")
 
     def move_leader(self) -> None:
         """Send `POST /move-leader`."""
-        self._request_number += 1
-        self._world.scheduler.post(MoveLeaderAsked(number=self._request_number))
+        self.send(MoveLeaderAsked)
 
     def resize(self, size: int) -> None:
         """Send `POST /resize` from now on whenever the record's target size is not `size`."""
@@ -284,70 +252,28 @@ class Operator:
         model = self._world.scheduler.model
         size = self._wanted_size
         if model is not None and size is not None and model.record.target_size != size:
-            self._request_number += 1
-            self._world.scheduler.post(ResizeAsked(number=self._request_number, size=size))
+            self.send(ResizeAsked, size=size)
 
     def defragment(self) -> None:
         """Send `POST /defrag`."""
-        self._request_number += 1
-        self._world.scheduler.post(e.DefragAsked(number=self._request_number))
+        self.send(e.DefragAsked)
 
     def rebuild_when_asked(self) -> None:
         """From now on, follow the scheduler's advice when its saved record is lost or outdated.
 
         That is usually a restart with -rebuild-record, or a restore if only backups are left.
         """
-        if not self._polls_record:
-            self._polls_record = True
-            self._recover_record_if_needed()
-            self._start_polling_restores()
+        flags = ("-rebuild-record", "-restore-from", "-cluster-size")
+        self._follower.expect((*flags, "restore -cancel", "etcdctl member remove"))
 
-    def _recover_record_if_needed(self) -> None:
-        """Poll the scheduler's status, and follow its advice on a lost or outdated record."""
-        world = self._world
-        codes = self.reason_codes()
-        world.clock.call_after(STATUS_POLL_SECONDS, self._recover_record_if_needed)
-        model = world.scheduler.model
-        mode = world.settings.run_mode
-        if model is None or mode is RunMode.UNINSTALL:
-            return
-        size = world.settings.cluster_size
-        if codes & NEEDS_REBUILD and model.settings.run_mode is not RunMode.REBUILD:
-            world.restart_schedulers(run_mode=RunMode.REBUILD)
-        elif codes & {Code.EARLIER_CLUSTER_HAS_BACKUPS, Code.ORIGIN_FLAG_USED}:
-            # Both mean that an earlier cluster's backups forbid a new one.  Restore that cluster,
-            # from an older backup if the newest is damaged.
-            self.restore(older=True)
-        elif Code.UNREAD_COPIES_NEED_CONSENT in codes and world.healed:
-            self._relax_reseed_policy(model)
-        elif Code.MORE_MEMBERS_THAN_WANTED in codes:
-            # A rebuild refuses more members than -cluster-size.  Raise it by one on each poll
-            # until they fit.  `resize` keeps asking for the wanted size afterwards.
-            world.restart_schedulers(cluster_size=size + 1)
-            self.resize(self._wanted_size or world.initial_settings.cluster_size)
-        elif Code.FOREIGN_MEMBERS in codes:
-            self._remove_unknown_member(model)
-        elif mode is RunMode.REBUILD and model.phase == "healthy":
-            # The rebuild is done, so later schedulers start without -rebuild-record.
-            world.settings = evolve(world.settings, run_mode=RunMode.RUN)
-
-    def _relax_reseed_policy(self, model: Model) -> None:
-        """Let the scheduler continue without members whose data it cannot read.
-
-        This takes two calls: the first restarts it with -reseed-policy=timeout instead of "proven",
-        and the second acknowledges that weaker setting.
-        """
-        if model.settings.reseed_policy is ReseedPolicy.PROVEN:
-            self._world.restart_schedulers(reseed_policy=ReseedPolicy.TIMEOUT)
-        else:
-            self.acknowledge_protection()
+    def restart_with_size(self, size: int) -> None:
+        """Restart the schedulers with this -cluster-size, and later resize the cluster back."""
+        self._world.restart_schedulers(cluster_size=size)
+        self.resize(self._wanted_size or self._world.initial_settings.cluster_size)
 
     def acknowledge_protection(self) -> None:
         """Confirm the scheduler's weaker safety settings, like `acknowledge protection`."""
-        self._request_number += 1
-        self._world.scheduler.post(
-            e.AcknowledgeAsked(number=self._request_number, finding="protection")
-        )
+        self.send(e.AcknowledgeAsked, finding="protection")
 
     def _remove_unknown_member(self, model: Model) -> None:
         """Remove an etcd member that is neither running nor in the scheduler's record."""
@@ -368,8 +294,7 @@ class Operator:
     def back_up(self) -> None:
         """Send `POST /backup`."""
         self._world.observer.log.note_disturbance()
-        self._request_number += 1
-        self._world.scheduler.post(BackupAsked(number=self._request_number))
+        self.send(BackupAsked)
 
     def restore(
         self,
@@ -384,23 +309,8 @@ class Operator:
         `older` allows an older backup if the newest is damaged.  `over_living` allows rolling back
         a running cluster.  `at` is the time or revision to restore to.
         """
-        self._request_number += 1
-        request = RestoreAsked(number=self._request_number, source=source, older=older, at=at)
-        self._world.scheduler.post(evolve(request, over_living=over_living))
-        self._start_polling_restores()
-
-    def _start_polling_restores(self) -> None:
-        """Start polling, once, to cancel any restore if the lost members' data reappears."""
-        if not self._polls_restores:
-            self._polls_restores = True
-            self._cancel_if_data_is_back()
-
-    def _cancel_if_data_is_back(self) -> None:
-        """Poll the scheduler, and cancel its restore if the lost members' data has reappeared."""
-        self._world.clock.call_after(STATUS_POLL_SECONDS, self._cancel_if_data_is_back)
-        if Code.DATA_IS_BACK in self.reason_codes():
-            self._request_number += 1
-            self._world.scheduler.post(e.CancelRestoreAsked(number=self._request_number))
+        self.send(RestoreAsked, source=source, older=older, at=at, over_living=over_living)
+        self._follower.expect(["restore -cancel"])
 
     def declare_dead(self) -> None:
         """Declare the members dead whose agents have no power."""
@@ -410,8 +320,7 @@ class Operator:
             return
         off = {agent for agent in world.mesos.agents if not world.hosts[agent].up}
         if names := tuple(member.name for member in model.record.members if member.host in off):
-            self._request_number += 1
-            world.scheduler.post(e.DeclareDeadAsked(number=self._request_number, members=names))
+            self.send(e.DeclareDeadAsked, members=names)
 
     def choose_restore_moment(self, pick: int) -> Moment:
         """Choose a point to restore to: an acknowledged write's revision, or a time near it."""
@@ -435,8 +344,7 @@ class Operator:
 
     def close(self) -> None:
         """Send `POST /close`, which makes the cluster read-only."""
-        self._request_number += 1
-        self._world.scheduler.post(e.CloseAsked(number=self._request_number))
+        self.send(e.CloseAsked)
 
     def reopen(self, attempts: int = 0) -> None:
         """Poll, and send `POST /reopen` whenever `POST /close` has made the cluster read-only.
@@ -451,8 +359,7 @@ class Operator:
             return
         if force := attempts >= REOPEN_ATTEMPTS:
             world.see(ReopenForced())
-        self._request_number += 1
-        world.scheduler.post(e.ReopenAsked(number=self._request_number, force=force))
+        self.send(e.ReopenAsked, force=force)
 
     def restorable_backups(self) -> tuple[Manifest, ...]:
         """Return the intact backups that could be restored, oldest first.
@@ -474,68 +381,23 @@ class Operator:
             if backup_version_blocker(model, backup.name, backup.etcd_version) is None
         )
 
-    def can_restore(self) -> bool:
-        """Return whether this operator is set to restore a lost cluster, and has a usable backup.
-
-        A backup from a newer etcd minor version is not usable.
-        """
-        own_version = Version(self._world.options.etcd_version).minor
-        compatible = [
-            backup
-            for backup in self.restorable_backups()
-            if Version(backup.etcd_version).minor <= own_version
-        ]
-        return self._world.options.restore_answered and bool(compatible)
-
     def restore_when_asked(self) -> None:
-        """Request a restore from now on whenever the status asks for one and a backup exists.
-
-        Ask for the latest backup first.  If that restore is abandoned, name the newest intact one.
-        """
-        self._world.clock.call_after(STATUS_POLL_SECONDS, self.restore_when_asked)
-        codes = self.reason_codes()
-        if not codes & NEEDS_RESTORE:
-            return
-        backups = self.restorable_backups()
-        if backups and Code.RESTORE_GIVEN_UP in codes:
-            self.restore(backups[-1].name)
-        elif backups:
-            self.restore(older=self._world.config.restore_older)
+        """Request a restore from now on whenever the status asks for one and a backup exists."""
+        self._follower.expect(["restore"])
 
     def intervene_when_asked(self) -> None:
-        """Poll the scheduler's status from now on, and take the manual steps that it asks for.
+        """From now on, take every step that the status advises, including last resorts."""
+        self._follower.takes_last_resorts = True
+        commands = ("reseed", "restore", "release", "etcdctl member remove", "REACTIVATE_AGENT")
+        self._follower.expect(commands)
 
-        These are a reseed, the removal of a corrupt voter, and the deletion of former members'
-        data.  Voters outside Mesos that block a reseed are stopped, unless a quorum can form.
-        """
-        world = self._world
-        codes = self.reason_codes()
-        world.clock.call_after(STATUS_POLL_SECONDS, self.intervene_when_asked)
-        if codes & NEEDS_RESEED:
-            self.reseed()
-        if codes & {Code.ONLY_CORRUPT_LEFT, Code.NEWER_COPY_UNREADABLE}:
-            self._reseed_from_named_member()
+    def remove_unwanted_member(self) -> None:
+        """Remove a member that the status reports as foreign, or as having different data."""
+        codes, model = self.reason_codes(), self._world.scheduler.model
         if Code.NO_MAJORITY_AGREES in codes:
             self._remove_corrupt_voter()
-        # Keep data that has reappeared during a restore: it may be newer than the backup.
-        if Code.DATA_TAKES_ROOM in codes and Code.DATA_IS_BACK not in codes:
-            self._release_leftover_data()
-        if Code.OUTSIDERS_VOTE in codes and world.observer.final_state().lost_majority:
-            assert world.outsiders is not None
-            world.outsiders.declare_dead()
-
-    def _reseed_from_named_member(self) -> None:
-        """Send `POST /reseed` with a member that the scheduler's status suggests.
-
-        Another member's newer data is given up only if it is still unreadable after all faults have
-        ended.
-        """
-        model, now = self._world.scheduler.model, self._world.scheduler.now
-        for reason in reasons(model, now) if model is not None else ():
-            if reason.code is Code.ONLY_CORRUPT_LEFT:
-                self.reseed(self._random.choice(reason.about["members"]))
-            elif reason.code is Code.NEWER_COPY_UNREADABLE and self._world.healed:
-                self.reseed(reason.about["member"])
+        elif Code.FOREIGN_MEMBERS in codes and model is not None:
+            self._remove_unknown_member(model)
 
     def _remove_corrupt_voter(self) -> None:
         """Find a voter whose data is wrong, and remove it while all voters run."""
@@ -550,17 +412,6 @@ class Operator:
         if all_voters_run and len(running) > 1:
             other_voter = next(voter for voter in running if voter is not damaged)
             self.remove(other_voter, damaged.member_id)
-
-    def _release_leftover_data(self) -> None:
-        """Send `POST /release` to delete former members' data, if the scheduler needs the room."""
-        model, now = self._world.scheduler.model, self._world.scheduler.now
-        for reason in reasons(model, now) if model is not None else ():
-            if reason.code is Code.DATA_TAKES_ROOM:
-                self._request_number += 1
-                members = tuple(reason.about["arguments"].split())
-                self._world.scheduler.post(
-                    e.ReleaseAsked(number=self._request_number, members=members)
-                )
 
     def reason_codes(self) -> set[Code]:
         """Return the codes of the reasons for which the scheduler is waiting."""

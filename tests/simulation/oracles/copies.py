@@ -5,6 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.simulation import facts as f
+from etcdmesos.simulation.advice_facts import AdviceFollowed
 
 KEPT = "acknowledged_writes_are_kept"
 COPY = f.Copy(name="data/etcd-1 on agent-1", keys=frozenset({"k"}), member="etcd-1")
@@ -43,12 +44,18 @@ SERVES = (began("c1"), announced("c1"), wrote("k", "c1", 2))
 BESIDE_A_MAJORITY = began("c2", "k", majority=("agent-1", "agent-2"))
 VOLUME = evolve(DESTROYED, volume=True)
 FORMER = evolve(DESTROYED, in_use=False, needed=False)
+ADVISED = AdviceFollowed(step="restore", usable=(evolve(COPY, keys=frozenset()), COPY))
 
 CASES = {
-    "lost_writes_stay_recoverable": (
+    "following_the_advice_works": (
+        (*SERVES, ADVISED, began("c2", "k"), announced("c2"), at_rest("c2", "k")),
+        (*SERVES, ADVISED, *replaced(), at_rest("c2")),
+        "after `restore`, clients lack k, which data/etcd-1 on agent-1 had",
+    ),
+    "last_copies_are_kept": (
         (*SERVES, *replaced(), evolve(FORMER, others=(COPY,)), UNINSTALLS, FORMER),
         (*SERVES, *replaced(), ACCEPTED, FORMER),
-        "the product destroyed data/etcd-1 on agent-1; the cluster lacks k",
+        "the product destroyed data/etcd-1 on agent-1, the last copy of 1 of 1",
     ),
     KEPT: (
         (*SERVES, at_rest("c1", "k")),

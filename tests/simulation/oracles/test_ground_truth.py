@@ -6,11 +6,13 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.simulation import facts as f
+from etcdmesos.simulation.advice_facts import LatestRequested
 from tests.simulation.oracles import make
 from tests.simulation.oracles.copies import (
     ACCEPTED,
     COPY,
     DESTROYED,
+    FORMER,
     KEPT,
     SERVES,
     announced,
@@ -27,6 +29,7 @@ SEED_COPY = f.Copy(name="aside/failed-2 on agent-1", keys=frozenset({"k", "s"}))
 SEED_WRITTEN_TO = (began("c2", "k"), wrote("s", "c2", 1002, at=30.0))
 ANOTHER_NAMED = evolve(ACCEPTED, member="etcd-2")
 RESTORES = f.LossAccepted(request="restore")
+LATEST = LatestRequested(request="restore", reachable_keys=frozenset())
 RESTORED = (evolve(began("c2", copies=(COPY,)), from_backup=True), announced("c2"))
 
 EXCUSED = {
@@ -37,6 +40,7 @@ EXCUSED = {
     "an operator did not wait for it": (ACCEPTED, *replaced(BRIEFLY_AWAY)),
     "an operator named another member": (ANOTHER_NAMED, *replaced(COPY)),
     "an operator asked for the backup": (RESTORES, *RESTORED),
+    "it returned after the operator asked for a restore": (LATEST, *RESTORED),
     "the seed failed before clients used it": (began("c2", copies=(COPY,)), at_rest("c1", "k")),
     "it was given up before": (*replaced(LONG_AWAY), began("c3", copies=(COPY,)), announced("c3")),
     "a cluster that was cut off took it": (
@@ -45,7 +49,6 @@ EXCUSED = {
         announced("c2"),
         at_rest("c2", "k"),
     ),
-    "another copy is left": (evolve(DESTROYED, others=(COPY,)),),
     "nothing serves, and a copy is left": (at_rest("", copies=(GONE, COPY)),),
     "faults destroyed the seed that had it": (*SEED_WRITTEN_TO, at_rest("c1", "k")),
 }
@@ -61,7 +64,7 @@ REFUSED = {
         began("c3", copies=(COPY,)),
         announced("c3"),
     ),
-    "the last copy of 1 of 1": (DESTROYED,),
+    "cluster c2 started without 1": (evolve(LATEST, reachable_keys=COPY.keys), *RESTORED),
     "no copy is left of": (at_rest("", copies=(GONE,)),),
     "cluster c1 has lost": (at_rest("c1"),),
     "a seed was discarded": (ACCEPTED, *SEED_WRITTEN_TO, at_rest("c1", "k", copies=(SEED_COPY,))),
@@ -81,9 +84,14 @@ def test_oracle_rejects_an_avoidable_loss_of_acknowledged_writes(says: str) -> N
 
 
 @pytest.mark.parametrize("accepted", [ACCEPTED, evolve(ACCEPTED, member="etcd-1"), RESTORES])
-@pytest.mark.parametrize("loss", [replaced(COPY), (DESTROYED,)])
-def test_oracle_rejects_data_loss_other_than_the_one_the_operator_accepted(accepted, loss) -> None:
-    assert "1 of 1 acknowledged writes" in make.verdict(KEPT, *SERVES, accepted, *loss)
+def test_oracle_rejects_data_loss_other_than_the_one_the_operator_accepted(accepted) -> None:
+    assert "1 of 1 acknowledged writes" in make.verdict(KEPT, *SERVES, accepted, *replaced(COPY))
+    assert "the last copy" in make.verdict("last_copies_are_kept", *SERVES, accepted, DESTROYED)
+
+
+def test_a_former_members_last_copy_must_stay_although_the_seed_once_had_the_write() -> None:
+    reseeded = (*SERVES, began("c2", "k"), announced("c2"))
+    assert "the last copy" in make.verdict("last_copies_are_kept", *reseeded, FORMER)
 
 
 @pytest.mark.parametrize(("copy", "refused"), [(BRIEFLY_AWAY, False), (COPY, True)])
@@ -104,7 +112,7 @@ def test_restoring_over_a_live_cluster_must_back_up_reachable_writes(
     restored = evolve(RESTORED[0], census=evolve(RESTORED[0].census, **excuse))
     facts = (*SERVES, f.LossAccepted(request="restore -over-living"), restored, announced("c2"))
     assert bool(make.verdict(KEPT, *facts)) is not bool(excuse)
-    assert bool(make.verdict("lost_writes_stay_recoverable", *facts, DESTROYED)) is not bool(excuse)
+    assert bool(make.verdict("last_copies_are_kept", *facts, DESTROYED)) is not bool(excuse)
 
 
 def test_a_revision_that_is_issued_twice_is_a_violation() -> None:

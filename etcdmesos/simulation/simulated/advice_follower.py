@@ -1,0 +1,252 @@
+"""The part of the simulated operator that polls the status, and does what it advises.
+
+Apart from the scheduler's texts, it knows only what a person could look up: which backups pass
+`backup verify`, whether an agent is deactivated, and whether a member's etcd runs.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import TYPE_CHECKING, TypeAlias
+
+from attrs import evolve
+
+from etcdmesos.backups.moment import END
+from etcdmesos.backups.source import LATEST, Source
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.commands import AnswerOperator
+from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
+from etcdmesos.simulation.advice_facts import AdviceFollowed
+from etcdmesos.simulation.facts import Fact, Stepped
+from etcdmesos.simulation.simulated.advised_steps import AdvisedStep, advised_steps, steps_in
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+STATUS_POLL_SECONDS = 20.0
+"""The interval at which the operator reads the scheduler's status."""
+LAST_RESORT_SECONDS = 120.0
+"""How long the status must keep advising a last resort before the operator takes it."""
+_LOSSLESS = ("REACTIVATE_AGENT", "restore -cancel")
+"""The operator prefers these steps, and never waits before taking them."""
+_ONLY_WHEN_DOWN = ("restore", "reseed", "acknowledge protection")
+
+_Action: TypeAlias = "Callable[[], object] | None"
+"""Takes a step.  None means that the step is already taken, or does not apply."""
+
+
+class AdviceFollower:
+    """Takes at most one advised step in each poll."""
+
+    def __init__(self, world: World) -> None:
+        self.takes_last_resorts = False
+        """Whether to take any step that has been advised for LAST_RESORT_SECONDS."""
+        self._world = world
+        self._expected: set[str] = set()
+        self._advised_since: dict[AdvisedStep, float] = {}
+        self._attempts: Counter[AdvisedStep] = Counter()
+        self._step_by_request: dict[int, AdvisedStep] = {}
+        self._from_refusal: list[AdvisedStep] = []
+        self._has_set_restore_from = False
+
+    def expect(self, names: Iterable[str]) -> None:
+        """From now on, take the steps with these names as soon as the status asks for them."""
+        if not self._expected:
+            self._world.listeners.append(self._read_answer)
+            self._world.clock.call_after(0.0, self._poll)
+        self._expected.update(names)
+
+    def _poll(self) -> None:
+        """Read the status, and take the first step among those that were tried least often."""
+        world = self._world
+        world.clock.call_after(STATUS_POLL_SECONDS, self._poll)
+        model, now = world.scheduler.model, world.scheduler.now
+        if model is None or world.settings.run_mode is RunMode.UNINSTALL:
+            return
+        if model.phase == "healthy":
+            self._finish_recovery()
+        # Of two equal steps, the later one has the more specific message.
+        steps = list({s: s for s in (*self._from_refusal, *advised_steps(model, now))}.values())
+        self._from_refusal = []
+        if assess(model, now).serving:
+            steps = [step for step in steps if step.name not in _ONLY_WHEN_DOWN]
+        self._advised_since = {s: self._advised_since.get(s, world.clock.now) for s in steps}
+        steps.sort(key=lambda s: (s.name not in _LOSSLESS, self._attempts[s], s.last_resort))
+        for step in filter(self._is_due, steps):
+            if action := self._action(step):
+                self._take(step, action)
+                return
+
+    def _is_due(self, step: AdvisedStep) -> bool:
+        if step.name in self._expected and (step.name in _LOSSLESS or not step.last_resort):
+            return True
+        waited = self._world.clock.now - self._advised_since[step]
+        return self.takes_last_resorts and waited >= LAST_RESORT_SECONDS
+
+    def _take(self, step: AdvisedStep, action: Callable[[], object]) -> None:
+        """Take a step, and give it time to work before any last resort."""
+        operator = self._world.operator
+        self._world.say("operator", f"follows the advice: {step}")
+        if step.last_resort or not self._attempts[step]:
+            self._advised_since.clear()
+        self._attempts[step] += 1
+        self._report(step)
+        number = operator.request_number + 1
+        self._step_by_request[number] = step
+        action()
+        if operator.request_number < number:  # the step was not a request
+            del self._step_by_request[number]
+
+    def _read_answer(self, fact: Fact) -> None:
+        """Report the refusal of a command that is still advised, and note what it advises."""
+        if not isinstance(fact, Stepped) or not isinstance(fact.event, e.OperatorAsked):
+            return
+        step = self._step_by_request.pop(fact.event.number, None)
+        for answer in fact.step.commands:
+            if step and isinstance(answer, AnswerOperator) and not answer.accepted:
+                self._from_refusal = list(steps_in(answer.text))
+                self._report(step, answer.text)
+
+    def _report(self, step: AdvisedStep, refusal: str = "") -> None:
+        """Tell the oracles of a step, if faults have stopped and no cluster serves."""
+        world = self._world
+        copies = world.observer.copies
+        if world.healed and copies.serving_cluster()[1] is None:
+            usable = (*copies.usable_directories(), *copies.usable_backups())
+            world.see(AdviceFollowed(step=str(step), usable=usable, refusal=refusal))
+
+    def _finish_recovery(self) -> None:
+        """Let later schedulers start without the flags that the recovery needed."""
+        world = self._world
+        self._attempts.clear()
+        if world.settings.run_mode is RunMode.REBUILD:
+            world.settings = evolve(world.settings, run_mode=RunMode.RUN)
+        if self._has_set_restore_from:
+            self._has_set_restore_from = False
+            world.settings = evolve(world.settings, restore=world.initial_settings.restore)
+
+    def _action(self, step: AdvisedStep) -> _Action:
+        """Return the function that takes `step`, or None."""
+        operator = self._world.operator
+        forget = partial(operator.send, e.ForgetAsked, cluster=self._world.settings.cluster_name)
+        actions: dict[str, Callable[[AdvisedStep], _Action]] = {
+            "reseed": self._reseed,
+            "restore": self._restore,
+            "restore -cancel": lambda _: partial(operator.send, e.CancelRestoreAsked),
+            "declare-dead": self._declare_dead,
+            "release": self._release,
+            "forget": lambda _: forget,
+            "-forget-cluster": lambda _: forget,
+            "acknowledge protection": lambda _: operator.acknowledge_protection,
+            "-rebuild-record": self._rebuild_record,
+            "-restore-from": self._restore_from,
+            "-reseed-policy": self._set_reseed_policy,
+            "-cluster-size": self._raise_cluster_size,
+            "REACTIVATE_AGENT": self._reactivate_agents,
+            "etcdctl member remove": lambda _: operator.remove_unwanted_member,
+        }
+        return actions[step.name](step)
+
+    def _reseed(self, step: AdvisedStep) -> _Action:
+        """Reseed.  If -member has no value, try the members that the message names."""
+        flag, _, member = "".join(step.arguments[:1]).partition("=")
+        if flag == "-member" and not member:
+            names = re.findall(r"etcd-\d+", step.message)
+            if not names:
+                return None
+            member = names[self._attempts[step] % len(names)]
+        return partial(self._world.operator.reseed, member)
+
+    def _restore(self, step: AdvisedStep) -> _Action:
+        """Restore.  If the text asks for another backup, name the newest that is intact."""
+        operator = self._world.operator
+        backups = operator.restorable_backups()
+        if not backups:
+            return None
+        source = next((word for word in step.arguments if not word.startswith("-")), LATEST)
+        if "restore -older" in step.message:
+            return partial(operator.restore, older=True)
+        return partial(
+            operator.restore,
+            backups[-1].name if source == "BACKUP" or "another backup" in step.message else source,
+            over_living="-over-living" in step.arguments,
+            at=END if "-at=end" in step.message else None,
+        )
+
+    def _declare_dead(self, step: AdvisedStep) -> _Action:
+        """Declare members dead after stopping them, or after checking that they do not run."""
+        world = self._world
+        if world.outsiders is not None and "external" in step.message:
+            return world.outsiders.declare_dead
+        running = {process.options.name for process in world.etcd.processes}
+        if not step.arguments or running.intersection(step.arguments):
+            return None
+        return partial(world.operator.send, e.DeclareDeadAsked, members=step.arguments)
+
+    def _release(self, step: AdvisedStep) -> _Action:
+        send = partial(self._world.operator.send, e.ReleaseAsked, members=step.arguments)
+        return send if step.arguments else None
+
+    def _rebuild_record(self, step: AdvisedStep) -> _Action:
+        """Restart the schedulers with -rebuild-record, unless this is the cluster's first start."""
+        world = self._world
+        if step.name not in self._expected and world.ledger.data.last_announcement is None:
+            return None
+        model = world.scheduler.model
+        if model is None or model.settings.run_mode is RunMode.REBUILD:
+            return None
+        restore = world.settings.restore
+        if "without -restore-from" in step.message:
+            restore = evolve(restore, source=None)
+
+        def restart() -> None:
+            if "before a rebuild, stop the schedulers and delete this record" in step.message:
+                world.records.restore(None)
+            world.restart_schedulers(run_mode=RunMode.REBUILD, restore=restore)
+
+        return restart
+
+    def _restore_from(self, step: AdvisedStep) -> _Action:
+        """Restart the schedulers with -restore-from, and without -rebuild-record."""
+        world = self._world
+        model = world.scheduler.model
+        name = "".join(step.arguments)
+        restore = evolve(world.settings.restore, source=Source(name="" if name == LATEST else name))
+        if model is None or not name or not world.operator.restorable_backups():
+            return None
+        if (model.settings.restore, model.settings.run_mode) == (restore, RunMode.RUN):
+            return None
+
+        def restart() -> None:
+            self._has_set_restore_from = True
+            world.observer.copies.on_latest_requested()
+            world.restart_schedulers(run_mode=RunMode.RUN, restore=restore)
+
+        return restart
+
+    def _set_reseed_policy(self, step: AdvisedStep) -> _Action:
+        world = self._world
+        policy = ReseedPolicy(step.arguments[0])
+        restart = partial(world.restart_schedulers, reseed_policy=policy)
+        return None if world.settings.reseed_policy is policy else restart
+
+    def _raise_cluster_size(self, step: AdvisedStep) -> _Action:
+        size = int(step.arguments[0])
+        restart = partial(self._world.operator.restart_with_size, size)
+        return restart if size > self._world.settings.cluster_size else None
+
+    def _reactivate_agents(self, step: AdvisedStep) -> _Action:
+        """Reactivate the deactivated agents that the message names."""
+        mesos = self._world.mesos
+        words = re.findall(r"[\w-]+", step.message)
+        agents = [agent for agent in mesos.agents if agent in words and mesos.is_deactivated(agent)]
+
+        def reactivate() -> None:
+            for agent in agents:
+                mesos.reactivate_agent(agent)
+
+        return reactivate if agents else None

@@ -1,0 +1,69 @@
+"""Finds the commands and flags in what an operator reads: `status`, `explain` and refusals."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from functools import cache
+
+from attrs import field, frozen
+
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.status.advice import read_advice
+from etcdmesos.cluster.status.why import reasons
+
+_COMMANDS = "reseed|restore -cancel|restore|declare-dead|release|forget|acknowledge protection"
+_ARGUMENT = r"-[\w=-]+|latest|BACKUP|[\w-]*\d[\w-]*"
+_FLAGS = "-rebuild-record|-restore-from|-forget-cluster|-reseed-policy(?==)|-cluster-size(?==)"
+"""Flags that give up all data, such as -start-empty, are left out."""
+_STEP = re.compile(
+    rf"etcd-mesos-ctl ({_COMMANDS})((?: (?:{_ARGUMENT}))*)"
+    rf"|(?:with|and|or|set) ({_FLAGS})(?:=([\w-]+))?"
+    r"|(REACTIVATE_AGENT|etcdctl member remove)"
+)
+_CONDITION = re.compile(r"\b(if (they|no)|or (accept|run|replace|continue|stop|name|etcd))\b")
+"""The words that introduce a step which is only a second choice."""
+_COUNTDOWN = re.compile(r"\([1-9]\d* s left\)|(up to|in) [1-9]\d* s\b")
+
+_advice = cache(read_advice)
+
+
+@frozen
+class AdvisedStep:
+    """A command of etcd-mesos-ctl or another tool, or a flag to restart the schedulers with."""
+
+    name: str
+    arguments: tuple[str, ...] = ()
+    last_resort: bool = False
+    """The text offers the step only as a second choice, or only `explain` mentions it."""
+    message: str = field(default="", eq=False)
+    """The message that the step belongs to, which may name members or hosts."""
+
+    def __str__(self) -> str:
+        return " ".join((self.name, *self.arguments))
+
+
+def steps_in(message: str, explanation: str = "") -> Iterator[AdvisedStep]:
+    """Yield the steps in a message, and then those in the Markdown that explains it."""
+    text = f"{message}.  {re.sub(r'[][`]', '', explanation)}"
+    for match in _STEP.finditer(text):
+        name = match[1] or match[3] or match[5]
+        arguments = tuple((match[2] or match[4] or "").split())
+        last_resort = match.start() > len(message) or bool(_CONDITION.search(text, 0, match.end()))
+        yield AdvisedStep(name, arguments, last_resort, message)
+
+
+def advised_steps(model: Model, now: float) -> list[AdvisedStep]:
+    """Return the steps that the status advises, in the order in which it shows them.
+
+    Last resorts are left out while the cluster serves, or the status counts down to something.
+    """
+    shown = reasons(model, now)
+    can_wait = assess(model, now).serving or any(_COUNTDOWN.search(str(r)) for r in shown)
+    return [
+        step
+        for reason in shown
+        for step in steps_in(str(reason), _advice().action(reason.code))
+        if not (step.last_resort and can_wait) or step.name == "REACTIVATE_AGENT"
+    ]
