@@ -31,6 +31,10 @@ from tests.simulation.scenarios import (
 )
 from tests.simulation.scenarios.address_changes import the_newest_copies_are_readdressed
 from tests.simulation.scenarios.disk_outages import all_disks_are_full, etcds_crash_in_turn
+from tests.simulation.scenarios.last_copies import (
+    a_reseed_needs_the_operator,
+    only_former_members_are_left,
+)
 from tests.simulation.scenarios.lost_records import (
     a_minority_returns_beside_a_newer_backup,
     the_operator_waits_for_advice,
@@ -168,6 +172,8 @@ SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "never_loads_again": the_record_is_out_of_reach,
     "never_subscribes_again": the_master_is_gone_for_a_moment,
     "only_a_refusal_is_silence": a_machine_vanishes,
+    "drops_former_members_while_down": only_former_members_are_left,
+    "refuses_the_advised_reseed": a_reseed_needs_the_operator,
     "removes_beside_the_unstarted": another_dies_when_one_is_added,
     "restarts_whoever_is_to": a_restart_would_cost_the_quorum,
     "restores_again_and_again": the_newest_backup_is_damaged,

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from etcdmesos.cluster.replies import refuse
 from etcdmesos.cluster.requests.reseed import handle_reseed
-from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.safety import acts, leftovers
+from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import planted, scheduler_with
+from etcdmesos.simulation.planted.registry import planted, scheduler_with, with_safety_rules
 
 
 @planted("following_the_advice_works")
@@ -17,3 +18,15 @@ def refuses_the_advised_reseed() -> Cores:
         return handle_reseed(context) if context.model.settings.auto_reseed else refuse(context)
 
     return scheduler_with(actions={"handle_reseed": handle})
+
+
+@planted("last_copies_are_kept")
+def drops_former_members_while_down() -> Cores:
+    """Plant a bug: a former member's data is deleted because the seed once had its writes, even if
+    no cluster serves them now."""
+
+    def may_drop(model: Model, act: acts.DropLeftover, now: float) -> acts.Verdict:
+        seed_had_all = 0 < act.leftover.revision <= act.leftover.base
+        return acts.Granted() if seed_had_all else leftovers.may_drop(model, act, now)
+
+    return with_safety_rules({acts.DropLeftover: may_drop})

@@ -1,0 +1,25 @@
+"""Scenarios in which the cluster is down, and only a few copies of its data are left."""
+
+from __future__ import annotations
+
+from etcdmesos.simulation.faults.dead_ends import ReseededMemberDies
+from etcdmesos.simulation.sweep.operations import lose_data
+from tests.simulation.scenarios.quorum_risks import run_until
+from tests.simulation.scenarios.returning_data import VOLUMES, cluster_with_writes
+
+
+def only_former_members_are_left(cores=None):
+    """The reseeded member's machine is destroyed before the former members' volumes return."""
+    world = cluster_with_writes(cores, **VOLUMES)
+    world.inject(ReseededMemberDies(seconds=20.0))
+    run_until(world, lambda: not world.executors.running)
+    world.run(30.0)
+    return world
+
+
+def a_reseed_needs_the_operator(cores=None):
+    """Two of three members lose their data, and -auto-reseed=false is set."""
+    world = cluster_with_writes(cores, auto_reseed=False)
+    lose_data(world, 2)
+    world.run(30.0)
+    return world
