@@ -31,6 +31,7 @@ from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.processes import programs
+from etcdmesos.adapters.stores.traces import notes_in_state_folder
 from etcdmesos.backups.timelines import open_timelines
 from etcdmesos.cli import (
     flags,
@@ -156,6 +157,7 @@ def _run_cluster(values: FlagValues, port_reservation: ExitStack) -> int:
         _create_ca(values, work_dir / "tls")
     try:
         values["start_empty"] = values["start_empty"] or _start_empty_backups(values)
+        _forget_earlier_runs(values)
         command = None if values["mesos_only"] else _scheduler_command(values)
         configure_logging(PROGRAM, str(work_dir / "log"), values["log_format"], on_stderr=False)
         library, description = _choose_mesos(values)
@@ -262,6 +264,13 @@ def _prepare_work_dir(work_dir: str) -> Path:
     except OSError as error:
         raise BadUsage(f"-work-dir={work_dir}: {error.strerror}") from None
     return path
+
+
+def _forget_earlier_runs(values: Mapping[str, Any]) -> None:
+    """Delete the notes of earlier runs in -artifact-dir, which would block the new cluster."""
+    name = framework_name(values["cluster_name"], values["framework_name"])
+    if not values["mesos_only"] and (notes := notes_in_state_folder(values["artifact_dir"], name)):
+        notes.delete_all()
 
 
 def _start_empty_backups(values: Mapping[str, Any]) -> tuple[str, ...]:

@@ -172,9 +172,10 @@ FLAGS = (
               "(manual)"),
         _flag("restore-older", f.boolean, "if the newest backup is damaged, restore the previous "
               "one"),
-        _flag("start-empty", f.ListOf(syntax.backup_name), "give up an earlier cluster that was "
-              "never uninstalled, so that an empty one can start.  Name its newest backup, as the "
-              "status shows it; separate several with commas.  No data or backup is deleted",
+        _flag("start-empty", f.ListOf(syntax.earlier_cluster), "give up an earlier cluster that "
+              "was never uninstalled, so that a new one can start.  Name its newest backup or its "
+              "ID, as the status shows it; separate several with commas.  No data or backup is "
+              "deleted",
               takes="BACKUP"),
     ),
     *f.group(
@@ -218,7 +219,8 @@ FLAGS = (
     *f.group(
         "Programs that agents fetch",
         _flag("artifact-dir", f.text, "folder in which to keep the programs that members ran "
-              "before a rollout, so that etcd-mesos-ctl rollout undo can restore them",
+              "before a rollout, so that etcd-mesos-ctl rollout undo can restore them.  A note "
+              "there also prevents an empty start after the record is lost",
               unset="none are kept"),
         _flag("etcd-bin", f.text, "path to etcd", unset="next to this program, then on PATH"),
         _flag("etcdctl-bin", f.text, "path to etcdctl", unset="next to etcd, then on PATH"),
@@ -232,7 +234,7 @@ FLAGS = (
         _flag("forget-cluster", f.text, "archive the record of the named cluster and exit; use "
               "this after Mesos has removed the cluster's framework"),
         _flag("rebuild-record", f.boolean, "rebuild a lost record from the cluster's tasks, "
-              "volumes and member list"),
+              "volumes and member list, or restart a cluster whose framework Mesos has removed"),
     ),
     *f.GLOG,
     *f.LEGACY_DRIVER_FLAGS,

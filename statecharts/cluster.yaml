@@ -33,7 +33,7 @@ events:
   leadership_lost: Another scheduler may have become active.
   schedulers_seen: A scheduler has started or stopped.
   leader_seen: Another scheduler is active.
-  endings_read: The record store lists earlier frameworks that were uninstalled or forgotten.
+  endings_read: The record store lists earlier frameworks that have served, or were uninstalled or forgotten.
   record_exposed: The scheduler has checked whether other ZooKeeper clients can change the record.
   subscribed: The Mesos master accepted the subscription.
   disconnected: The subscription to the Mesos master was lost.
@@ -141,7 +141,7 @@ transitions:
   - {trigger: changes_published, source: '*', before: handle_changes_published, why: the scheduler can now tell the executor where to fetch the revisions}
   - {trigger: master_state_read, source: '*', before: handle_master_state_read, why: a bootstrap must take other frameworks and the agents into account}
   - {trigger: member_probed, source: '*', before: handle_member_probed, why: health is tracked in every phase}
-  - {trigger: endings_read, source: '*', before: handle_endings_read, why: their backups do not block a new cluster}
+  - {trigger: endings_read, source: '*', before: handle_endings_read, why: only a cluster that has not ended blocks a new one}
   - {trigger: record_exposed, source: '*', before: handle_record_exposed, why: the operator must be warned if the record is unprotected}
   - {trigger: certificate_signed, source: '*', before: handle_certificate_signed, why: the member's executor is waiting for the certificate}
   - {trigger: outsiders_found, source: '*', before: handle_external_cluster_found, why: the cluster is adopted as soon as all preconditions are met}

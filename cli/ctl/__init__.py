@@ -310,7 +310,7 @@ _SET_UP = (
     Command("forget", _OPERATIONS, "archive the record after Mesos removed the framework",
             ("name",), (YES,),
             details="NAME is the name of the cluster.  The next scheduler bootstraps a new "
-            "cluster.", example="mycluster"),
+            "cluster, unless agents have this one's volumes.", example="mycluster"),
 )  # fmt: skip
 
 COMMAND_GROUPS = {

@@ -74,7 +74,7 @@ def forget(client: Client, values: Values, output: Output) -> None:
         client.connection.require_token()
         loss = (
             f"This abandons cluster {values['name']} and its data.  The next scheduler bootstraps "
-            "a new cluster."
+            "a new cluster.  To keep the data, restart the scheduler with -rebuild-record instead."
         )
         confirm(loss, [_describe_newest_backup(client.get("status"))])
     show_operation(client.forget(values["name"]), output)

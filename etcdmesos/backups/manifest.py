@@ -55,6 +55,11 @@ def origin_of(framework_id: str) -> str:
     return hashlib.sha256(framework_id.encode()).hexdigest()[:8]
 
 
+def is_origin(text: str) -> bool:
+    """Return whether `text` has the form of a framework's origin."""
+    return re.fullmatch("[0-9a-f]{8}", text) is not None
+
+
 def make_backup_name(stamp: str, origin: str, generation: int, epoch: int) -> str:
     """Build a backup's name from a UTC time (20261122T204500Z) and the framework ID's hash."""
     name = f"{stamp}-{origin}-g{generation}-e{epoch}"

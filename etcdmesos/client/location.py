@@ -150,6 +150,7 @@ def split_url(url: str) -> tuple[str, str]:
 
 def own_backups_request(status: Document) -> Request:
     """Return a restore request that selects only the backups of the framework in `status`."""
+    framework_id = status.get("first_framework_id") or status["framework_id"]
     # Without a cluster yet, any framework ID with the same name will do.
-    origin = origin_of(status["framework_id"]) if status["cluster_id"] else ""
+    origin = origin_of(framework_id) if status["cluster_id"] else ""
     return Request(origin=origin, owner=status.get("framework_name", ""))

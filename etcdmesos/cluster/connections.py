@@ -15,6 +15,7 @@ from etcdmesos.cluster.queries.new_cluster import (
     is_half_rebuilt,
     name_conflict_blocker,
     new_cluster_blocker,
+    registration_blocker,
 )
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.commands import (
@@ -67,7 +68,7 @@ def _plan_subscription(context: Context) -> Context:
         return context
     if context.now < model.mesos.subscribe_at:
         return context.wake_by(model.mesos.subscribe_at)
-    blocker = None if model.record.framework_id else new_cluster_blocker(model)
+    blocker = registration_blocker(model)
     if blocker is None:
         return context.ask(Subscribe(framework_id=model.record.framework_id))
     if blocker.code in (
@@ -78,7 +79,7 @@ def _plan_subscription(context: Context) -> Context:
         # Another scheduler may have become active and created that cluster.  If so, the stored
         # record shows that it has taken over.
         context = context.ask(LoadRecord(), every=model.settings.reconcile_most)
-    return poll_master_state(context)
+    return poll_master_state(context, needed=True)
 
 
 def poll_master_state(context: Context, *, needed: bool = False) -> Context:

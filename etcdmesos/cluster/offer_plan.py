@@ -283,7 +283,7 @@ def _other_reserving_framework(offer: Offer, record: Record) -> str:
     """
     claims = (claim for resource in offer.resources if (claim := claim_of(resource)) is not None)
     return next(
-        (claim.framework_id for claim in claims if claim.framework_id != record.framework_id), ""
+        (claim.framework_id for claim in claims if claim.framework_id != record.installation_id), ""
     )
 
 

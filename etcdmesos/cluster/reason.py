@@ -41,6 +41,7 @@ class Code(enum.Enum):
     )
     FRAMEWORK_REMOVED = (
         "Mesos has removed framework {framework} of cluster {cluster} and killed all its tasks: to "
+        "restart the members with their data, restart the scheduler with -rebuild-record; to "
         "start a new cluster, first archive the record with -forget-cluster={cluster}"
     )
     FRAMEWORKS_HIDDEN = (
@@ -51,7 +52,8 @@ class Code(enum.Enum):
     FRAMEWORK_NAME_TAKEN = (
         "framework {framework} has the same name and running tasks[ ({tasks})]: start the "
         "scheduler with that cluster's record (or -rebuild-record if it is lost), or tear that "
-        "framework down"
+        "framework down[; before a rebuild, stop the schedulers and delete this record, which is "
+        "from framework {earlier}]"
     )
     FLAG_IGNORED = "{flag} has no effect on this cluster: {said}"
     PRINCIPAL_REFUSED = (
@@ -71,7 +73,8 @@ class Code(enum.Enum):
     CLUSTER_EXISTED = (
         "not starting an empty cluster, because cluster {cluster} existed before and agents may "
         "have its data: restore its record, or start the scheduler with -rebuild-record or "
-        "-restore-from; to start empty, first delete this record with -uninstall={cluster}"
+        "-restore-from[; to start empty, first delete this record with -uninstall={uninstall}]"
+        "[; to give that data up, restart the schedulers with -start-empty={origins}]"
     )
     ORIGIN_FLAG_MISSING = (
         "not starting an empty cluster, because an earlier scheduler was started with {flag}: set "
@@ -197,15 +200,18 @@ class Code(enum.Enum):
     )
     SEVERAL_FRAMEWORKS = (
         "several frameworks have tasks of cluster {cluster} ({frameworks}): tear down all but one"
+        "[, and list the others in -start-empty (their IDs, in the same order: {origins})]"
     )
     NO_TASKS_TO_REBUILD_FROM = (
         "the record cannot be rebuilt: the Mesos master reports no tasks of cluster {cluster}, "
         "and no sandbox or volume with its data; to restore a backup, replace -rebuild-record "
-        "with -restore-from=latest"
+        "with -restore-from=latest; to start empty, replace it once with -uninstall={cluster}"
     )
     READING_COPIES = (
         "waiting[ up to {left:.0f} s] to read the data of {members}, which may be the newest"
         "[: if no data can return, replace -rebuild-record with -restore-from={source}]"
+        "[: no backup is known, so if no data can return, replace -rebuild-record once with "
+        "-uninstall={cluster}, and then start empty]"
     )
     UNREAD_COPIES_NEED_CONSENT = (
         "the data of {members} cannot be read, and may be the newest: make it reachable, or "
@@ -217,8 +223,9 @@ class Code(enum.Enum):
         "missing agents, or replace -rebuild-record with -restore-from=latest"
     )
     EARLIER_CLUSTER_HAS_VOLUMES = (
-        "not starting an empty cluster, because agents have this cluster's volumes from framework "
-        "{frameworks}: start the scheduler with -rebuild-record, or destroy those volumes"
+        "not starting a new cluster, because agents have this cluster's volumes from framework "
+        "{frameworks}: to use their data, restart the scheduler with -rebuild-record and without "
+        "-restore-from or -adopt; to give it up, add -start-empty={origins}"
     )
     TASKS_NOT_LISTED = "none of {tasks} is on etcd's member list"
     MORE_MEMBERS_THAN_WANTED = (

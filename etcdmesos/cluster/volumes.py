@@ -78,7 +78,7 @@ def _volume_of(record: Record, member: Member, since: float) -> FormerMemberVolu
     """Return the record's entry for the volume of `member`, unused from the Unix time `since`."""
     return FormerMemberVolume(
         member=member.name,
-        framework_id=record.framework_id,
+        framework_id=record.installation_id,
         size=member.volume,
         agent_id=member.agent_id,
         hostname=member.hostname,

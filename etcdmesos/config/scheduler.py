@@ -206,7 +206,7 @@ def _check_syntax(config: SchedulerConfig) -> None:
     check("auto-compaction-retention", syntax.auto_compaction, [config.auto_compaction_retention])
     check("certificate-domain", syntax.domain, filter(None, [config.certificate_domain]))
     check("backup-keep", syntax.retention, [config.backup_keep])
-    check("start-empty", syntax.backup_name, config.start_empty)
+    check("start-empty", syntax.earlier_cluster, config.start_empty)
     check("adopt", syntax.client_url, config.adopt)
     check("adopt-accept", syntax.adoption_blocker, config.adopt_accept)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 
 from etcdmesos import units
-from etcdmesos.backups.manifest import is_backup_name
+from etcdmesos.backups.manifest import is_backup_name, is_origin
 from etcdmesos.backups.retention import Keep
 from etcdmesos.cluster.migration.losses import ADOPT_ACCEPT_VALUES
 from etcdmesos.cluster.state.constraints import parse as parse_constraints
@@ -66,10 +66,10 @@ def retention(text: str) -> str:
     return text
 
 
-def backup_name(text: str) -> str:
-    """Validate a backup's name, and return it unchanged."""
-    if not is_backup_name(text):
-        raise ValueError("must name backups: copy the value from etcd-mesos-ctl status")
+def earlier_cluster(text: str) -> str:
+    """Validate the name of a cluster's backup, or its framework's origin, and return it."""
+    if not (is_backup_name(text) or is_origin(text)):
+        raise ValueError("must name backups or clusters: copy the value from etcd-mesos-ctl status")
     return text
 
 

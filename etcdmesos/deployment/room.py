@@ -93,7 +93,7 @@ def _placed_members(model: Model, state: MasterState, agents: Sequence[Offer]) -
     by_id = {agent.agent_id: agent for agent in agents}
     if model.record.members:
         return [member for member in model.record.members if member.agent_id in by_id]
-    tasks = [task for framework in state.frameworks for task in framework.tasks]
+    tasks = [task for framework in state.frameworks for task in framework.live_tasks]
     return [by_id[task.agent_id] for task in tasks if task.agent_id in by_id]
 
 

@@ -9,7 +9,9 @@ This module also locates a task's sandbox, and summarises the stderr file in it.
 
 from __future__ import annotations
 
+import math
 import re
+import string
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -18,7 +20,7 @@ from attrs import define, evolve, field, frozen
 from etcdmesos.mesos.json_text import JsonStreamParser, Path
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import role_can_use
-from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.mesos.tasks import DEAD, TaskState
 from etcdmesos.untrusted_text import printable
 
 
@@ -52,9 +54,14 @@ class ListedFramework:
     """Whether the framework uses any resources.  This shows that it has tasks even if ACLs hide
     them."""
     tasks: tuple[ListedTask, ...]
-    """The tasks that have not completed, including unreachable ones."""
+    """The tasks that have not completed.  An exited task completes when that is acknowledged."""
     completed: tuple[ListedTask, ...] = ()
     """The completed tasks that the master still remembers."""
+
+    @property
+    def live_tasks(self) -> tuple[ListedTask, ...]:
+        """Return the tasks that may be running, including unreachable ones."""
+        return tuple(task for task in self.tasks if task.state not in DEAD)
 
     def with_tasks(self, tasks: Iterable[ListedTask]) -> ListedFramework:
         """Return a copy with `tasks`, which may include completed ones, as its only task list."""
@@ -80,7 +87,16 @@ class MasterState:
     idle_volumes: tuple[Offer, ...] = ()
     """Our role's persistent volumes that no task uses, as an offer per connected agent."""
     unrelated_frameworks: frozenset[str] = frozenset()
-    """The IDs of the frameworks that were torn down, or have another name."""
+    """The IDs of the frameworks that have another name, including completed ones."""
+    agents_due_at: float = math.inf
+    """When the master stops waiting for its outstanding agents, as a Unix time on its clock."""
+
+    def without_overdue_agents(self, master_time: float) -> MasterState:
+        """Return the state without the outstanding agents, if the master no longer expects them.
+
+        It marks them unreachable then, but lists one that an operator has marked gone for ever.
+        """
+        return evolve(self, outstanding_agents=0) if master_time > self.agents_due_at else self
 
 
 GPUS = "GPUs"
@@ -92,6 +108,18 @@ _COMPLETED_TASKS_KEY = "completed_tasks"
 _ALL_TASK_KEYS = (*_CURRENT_TASK_KEYS, _COMPLETED_TASKS_KEY)
 _USED_RESOURCES_KEY = "used_resources"
 _SCALAR_RESOURCES = ("cpus", "mem", "disk")
+_UNIT_SECONDS = {
+    "ns": 1e-9,
+    "us": 1e-6,
+    "ms": 1e-3,
+    "secs": 1,
+    "mins": 60,
+    "hrs": 3600,
+    "days": 86400,
+    "weeks": 604800,
+}
+_DEFAULT_REREGISTER_SECONDS = 600.0
+"""Mesos' default --agent_reregister_timeout is assumed if ACLs hide the master's flags."""
 
 
 @define
@@ -148,7 +176,9 @@ class StateParser:
         self._json = JsonStreamParser(opened=self._on_opened, piece=self._on_piece, depths=depths)
         self._lists_seen: set[str] = set()
         self._registered_agent_ids: set[str] = set()
-        self._completed_framework_ids: set[str] = set()
+        self._completed_frameworks: dict[int, dict[str, str]] = {}
+        self._elected_at = math.inf
+        self._reregister_seconds = _DEFAULT_REREGISTER_SECONDS
         self._recovered_agent_count = 0
         self._unreachable_agent_count = 0
         self._frameworks: dict[int, _FrameworkBuilder] = {}
@@ -162,6 +192,7 @@ class StateParser:
         self._json.finish()
         if missing := _REQUIRED_LISTS - self._lists_seen:
             raise KeyError(min(missing))
+        current = (framework.scalars for framework in self._frameworks.values())
         return MasterState(
             registered_agents=frozenset(self._registered_agent_ids),
             outstanding_agents=self._recovered_agent_count,
@@ -172,11 +203,12 @@ class StateParser:
                 if framework.scalars.get("name") == self._name
             ),
             withheld=self._withheld,
-            unrelated_frameworks=frozenset(self._completed_framework_ids).union(
-                framework.scalars.get("id", "")
-                for framework in self._frameworks.values()
-                if framework.scalars.get("name") != self._name
+            unrelated_frameworks=frozenset(
+                fields.get("id", "")
+                for fields in (*current, *self._completed_frameworks.values())
+                if fields.get("name") != self._name
             ),
+            agents_due_at=self._elected_at + self._reregister_seconds,
         )
 
     def _on_opened(self, path: Path, is_object: bool) -> None:
@@ -200,8 +232,12 @@ class StateParser:
                     self._registered_agent_ids.add(value["id"])
                     if why := _withheld_reason(value, self._role):
                         self._withheld[value["id"]] = why
-            case ("completed_frameworks", _, "id"):
-                self._completed_framework_ids.add(value)
+            case ("completed_frameworks", int(number), "id" | "name" as key):
+                self._completed_frameworks.setdefault(number, {})[str(key)] = value
+            case ("elected_time",):
+                self._elected_at = float(value)
+            case ("flags", "agent_reregister_timeout"):
+                self._reregister_seconds = _parse_duration(value)
             case ("recovered_slaves", _):
                 self._recovered_agent_count += 1
             case ("unreachable_slaves",):
@@ -370,6 +406,12 @@ def _withheld_reason(agent: Mapping[str, Any], role: str) -> str:
     if agent.get("unreserved_resources", {}).get("cpus"):
         return ""
     return f"reservations for {', '.join(sorted(reserved_roles))}"
+
+
+def _parse_duration(text: str) -> float:
+    """Return the seconds of a duration as Mesos prints it, such as "10mins"."""
+    number = text.rstrip(string.ascii_lowercase)
+    return float(number) * _UNIT_SECONDS[text.removeprefix(number)]
 
 
 def _parse_task(listed: Mapping[str, Any]) -> ListedTask:

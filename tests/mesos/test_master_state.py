@@ -180,3 +180,9 @@ def test_tasks_are_grouped_by_framework() -> None:
 def test_a_malformed_task_list_is_rejected_not_read_as_empty(body: bytes) -> None:
     with pytest.raises((KeyError, TypeError, ValueError)):
         read_tasks(body)
+
+
+def test_a_removed_framework_is_unrelated_only_if_it_has_another_name() -> None:
+    completed = [framework(), framework("other")]
+    state = read({"slaves": [], "frameworks": [], "completed_frameworks": completed}, "etcd-c")
+    assert state.unrelated_frameworks == {"id of other"}

@@ -368,3 +368,23 @@ def test_scheduler_state_recovery_fails_if_no_member_data_is_found() -> None:
     world.run(90.0)
     assert "the record cannot be rebuilt" in status(world)
     assert not executors_by_member(world)
+
+
+def test_a_rebuild_does_not_take_unacknowledged_exits_for_running_tasks() -> None:
+    world = cluster_on_volumes()
+    hosts = member_hosts(world)
+    world.mesos.kill_master()
+    lose_power_and_record(world, hosts, hosts[:2])
+    world.mesos.start_master()
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    world.run(3 * RESEED_TIMEOUT)
+    assert world.observer.copies.serving_cluster()[0], status(world)
+
+
+def test_a_rebuild_without_data_or_backups_advises_an_uninstall() -> None:
+    world = cluster_on_volumes()
+    lose_power_and_record(world, member_hosts(world), [])
+    world.run(3 * RESEED_TIMEOUT)
+    assert "-uninstall=" in status(world)
+    world.restart_schedulers(run_mode=RunMode.UNINSTALL)
+    run_until(world, lambda: world.scheduler.model and world.scheduler.model.framework_uninstalled)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from etcdmesos.backups.manifest import origin_of
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.options import Options
@@ -18,12 +19,17 @@ from tests.simulation.scenarios.quorum_risks import (
 )
 
 
+def give_up_exited_tasks(world: World) -> None:
+    world.restart_schedulers(start_empty=(origin_of(saved_record(world).framework_id),))
+
+
 def test_a_new_framework_may_reuse_the_task_id_of_a_removed_member() -> None:
     world = a_value_changes()
     [removed] = saved_record(world).leftovers
     for executor in list(world.executors.running):
         executor.kill()
     world.run(30.0)
+    give_up_exited_tasks(world)
     world.records.restore(None)
     settle(world, 300.0)
     assert saved_record(world).member_of_task(removed.task.id) is not None
@@ -51,6 +57,7 @@ def test_bootstrap_waits_if_the_existing_backups_need_a_newer_etcd() -> None:
     run_until(world, lambda: phase(world) == "healthy" and bool(world.storage.manifests()))
     lose_data(world, 3)
     world.run(20.0)
+    give_up_exited_tasks(world)
     world.inject(RecordLost(pick=0, seconds=0.0))
     world.run(30.0)
     settle(world, 60.0)

@@ -510,6 +510,7 @@ components:
         epoch: {type: integer, description: Goes up with every takeover by a scheduler}
         highest_revision: {type: integer, description: etcd's highest revision ever seen}
         framework_id: {type: string}
+        first_framework_id: {type: string, description: "The ID that marks the cluster's volumes and backups, even after Mesos has removed that framework."}
         knows_cluster: {type: boolean, description: "False while this scheduler lacks or doubts its record"}
         framework_name: {type: string}
         master: {type: string, description: The leading Mesos master}

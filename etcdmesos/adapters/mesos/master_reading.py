@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from email.utils import parsedate_to_datetime
 from typing import Protocol, TypeVar
 from urllib.parse import urlencode
 
@@ -115,6 +116,8 @@ class MasterReader:
         self._limits = limits or StateLimits()
         self._credentials = credentials
         self._cancellation = Cancellation()
+        self._response_date = ""
+        """The Date header of the last response, which shows the master's clock."""
 
     def read(self, paths: Sequence[str], parser: StreamingParser[T]) -> T:
         """Fetch and parse the first of `paths` that exists on the leading master.
@@ -133,6 +136,9 @@ class MasterReader:
     def state(self, framework_name: str, role: str) -> MasterState:
         """Read the master's state, and the volumes and quota of `role`.  Raises Unreadable."""
         state = self.read(STATE_PATHS, StateParser(framework_name, role))
+        with contextlib.suppress(ValueError):  # without a date, keep waiting for the agents
+            master_time = parsedate_to_datetime(self._response_date).timestamp()
+            state = state.without_overdue_agents(master_time)
         if role != "*":  # the default role has no volumes or quota
             with contextlib.suppress(NotThere):
                 agents = self.read(AGENTS_PATHS, OffersParser(role))
@@ -158,6 +164,7 @@ class MasterReader:
         while True:
             with self._get(address, paths[0], deadline) as response:
                 if response.status == 200:
+                    self._response_date = response.headers.get("date", "")
                     self._read_body(address, response, parser)
                     return
                 if response.status == 404 and len(paths) > 1:

@@ -5,6 +5,7 @@
 
 They matter when the scheduler that ends a cluster cannot mark that at the backup target.  A cluster
 without backups leaves none.  If a note is lost, the next scheduler waits for the operator.
+`traces.py` describes the other notes in this folder.
 """
 
 from __future__ import annotations
@@ -12,7 +13,8 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Collection, Iterator
 
-from etcdmesos.adapters.stores.history import HistoryStore
+from etcdmesos.adapters.stores.history import HistoryStore, names_with_suffix
+from etcdmesos.adapters.stores.traces import ClusterTraces
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.cluster.state.events import EndingsRead
 from etcdmesos.cluster.state.record import Record
@@ -37,31 +39,38 @@ class StoreWithEndings:
         notes: HistoryStore,
         settings: Settings,
         post: Post[Event],
+        local_notes: HistoryStore | None = None,
     ) -> None:
         """Wrap the record's `store`.  `notes` holds a marker per cluster: running, or ended."""
         self._store = store
         self._notes = notes
+        self._traces = ClusterTraces(notes, local_notes)
         self._settings = settings
         self._post = post
         self._origin = ""
         """The ID in backups of the cluster whose record was last loaded or saved, or ""."""
         self._open_note_written = False
         """Whether this process has marked the cluster as running ("open")."""
-        self._posted_origins: frozenset[str] = frozenset()
-        """The IDs of the ended clusters, as last posted in EndingsRead."""
+        self._posted = EndingsRead(origins=frozenset())
 
     def load(self) -> Record | None:
-        """Load the cluster's record, and report which earlier clusters an operator has ended.
+        """Load the cluster's record, and report which earlier clusters have served or ended.
 
         Each is identified by its origin, the ID in its backups.  Only a change is reported.
         """
         record = self._store.load()
-        self._origin = "" if record is None else origin_of(record.framework_id)
-        if self._settings.backups is not None:
-            with _failure_logged():
-                if (ended := self._origins_with_suffix(_ENDED)) != self._posted_origins:
-                    self._posted_origins = ended
-                    self._post(EndingsRead(origins=ended))
+        self._origin = "" if record is None else origin_of(record.installation_id)
+        ended, served = self._posted.origins, frozenset[str]()
+        if record is None or not (record.served or record.uninstalling):
+            served = self._traces.read()  # without these notes, an empty cluster might start
+        with _failure_logged():
+            if self._settings.backups is not None:
+                ended = names_with_suffix(self._notes, _ENDED)
+            if record is not None and record.served and not record.uninstalling:
+                self._traces.note_served(self._origin)  # a standby never saves
+        if (event := EndingsRead(origins=ended, served=served)) != self._posted:
+            self._posted = event
+            self._post(event)
         return record
 
     def save(self, record: Record, /) -> None:
@@ -70,13 +79,15 @@ class StoreWithEndings:
         The note is "open" once the cluster serves with backups, and "ended" from its uninstall on.
         """
         self._store.save(record)
-        self._origin = origin_of(record.framework_id)
+        self._origin = origin_of(record.installation_id)
         with _failure_logged():
             if record.served and self._settings.backups is not None and not self._open_note_written:
                 self._replace_note(self._origin, _ENDED, _OPEN)
                 self._open_note_written = True
             if record.uninstalling:
                 self._mark_ended()
+            elif record.served:
+                self._traces.note_served(self._origin)
 
     def delete(self) -> None:
         """Delete the cluster's record.  The notes on which clusters have ended remain."""
@@ -112,19 +123,15 @@ class StoreWithEndings:
 
         If its ID (`_origin`) is unknown, note that for every cluster that still counts as running.
         """
-        for origin in self._origins_with_suffix(_OPEN):
+        for origin in names_with_suffix(self._notes, _OPEN):
             if self._origin in ("", origin):
                 self._replace_note(origin, _OPEN, _ENDED)
+        self._traces.clear()
 
     def _replace_note(self, origin: str, old_suffix: str, new_suffix: str) -> None:
         """Change the note on the cluster `origin`.  Its name's suffix says "open" or "ended"."""
         self._notes.write(origin + new_suffix, b"")
         self._notes.remove(origin + old_suffix)
-
-    def _origins_with_suffix(self, suffix: str) -> frozenset[str]:
-        """Return the IDs of the clusters whose marker file has `suffix`: "-open" or "-ended"."""
-        names = self._notes.names()
-        return frozenset(name.removesuffix(suffix) for name in names if name.endswith(suffix))
 
 
 @contextlib.contextmanager

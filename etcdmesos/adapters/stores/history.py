@@ -51,6 +51,11 @@ class HistoryStore(Protocol):
         ...
 
 
+def names_with_suffix(store: HistoryStore, suffix: str) -> frozenset[str]:
+    """Return the names in `store` that end with `suffix`, without that suffix."""
+    return frozenset(name.removesuffix(suffix) for name in store.names() if name.endswith(suffix))
+
+
 class FileHistory:
     """A HistoryStore with one file per piece.  The first write creates the folder."""
 

@@ -68,7 +68,7 @@ def plan_checks(context: Context) -> Context:
     log_continues_newest = log_writer.base == newest
     stored_segments = log_writer.gapless_extent if log_continues_newest else None
     check = CheckRestorable(
-        origin=origin_of(model.record.framework_id),
+        origin=origin_of(model.record.installation_id),
         newest=newest.name if newest else "",
         older=tuple(round_robin(older_backups, model.checks.older_backup_index, count=1)),
         with_log=bool(model.settings.change_log_interval),

@@ -44,8 +44,9 @@ def find_unended_timelines(context: Context) -> Context:
 
 
 def handle_endings_read(context: Context) -> Context:
-    """Remember which earlier frameworks the record store notes as uninstalled, by ID hash."""
-    return _update_endings(context, ended_origins=event_of(context, e.EndingsRead).origins)
+    """Remember which earlier frameworks the record store notes as served or as uninstalled."""
+    event = event_of(context, e.EndingsRead)
+    return _update_endings(context, ended_origins=event.origins, served_origins=event.served)
 
 
 def handle_mark_uninstalled_outcome(context: Context, command: Command) -> Context:
@@ -100,7 +101,7 @@ def plan_endings(context: Context) -> Context:
     for backup in model.endings.unended:
         # An origin is the ID by which backups name their framework.
         origin = origin_in(backup.name)
-        of_other_framework = origin != origin_of(model.record.framework_id)
+        of_other_framework = origin != origin_of(model.record.installation_id)
         if is_abandoned(model, backup.name) and of_other_framework:
             context = _mark_uninstalled(context, origin)
     return context
@@ -112,11 +113,11 @@ def mark_backups_uninstalled(context: Context) -> tuple[Context, bool]:
     Without the marker, its series of backups (timeline) would block the next cluster of this name.
     """
     model = context.model
-    if model.settings.backups is None or not model.record.framework_id:
+    if model.settings.backups is None or not model.record.installation_id:
         return context, False
     deadline = model.endings.marker_deadline or context.now + MARK_TIMEOUT_SECONDS
     context = _update_endings(context, marker_deadline=deadline)
-    context = _mark_uninstalled(context, origin_of(model.record.framework_id))
+    context = _mark_uninstalled(context, origin_of(model.record.installation_id))
     if context.model.under_way(MarkUninstalled) and context.now < deadline:
         return context.wake_by(deadline), True
     return context, False

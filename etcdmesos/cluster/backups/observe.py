@@ -72,7 +72,7 @@ def _next_backup_at(context: Context, settings: BackupSettings, catalogue: Catal
     It is due now if there is none, as after a reseed.  A jitter that depends on the framework ID
     keeps clusters that started together from taking backups at the same time.
     """
-    origin = origin_of(context.model.record.framework_id)
+    origin = origin_of(context.model.record.installation_id)
     newest = next(backups_with_quorum(context.model), None)
     if newest is None:
         return context.now

@@ -240,7 +240,7 @@ def _prepare_upload(context: Context, run: BackupRun, size: int) -> Context:
     members = (*record.members, *former_members)
     in_image = any(member.launch_config.get("image") for member in members)
     command = PrepareUpload(
-        origin=origin_of(record.framework_id),
+        origin=origin_of(record.installation_id),
         generation=run.survivor.generation if run.survivor else record.generation,
         epoch=record.epoch,
         size=size,

@@ -30,7 +30,7 @@ def _check_deletion(model: Model, name: str) -> None:
     catalogue = model.backups.catalogue
     record = model.record
     # Each backup's name contains the hash of its framework's ID.
-    if origin_in(name) != origin_of(record.framework_id):
+    if origin_in(name) != origin_of(record.installation_id):
         raise InvariantBroken("another framework's backup would be deleted")
     listed = () if catalogue is None else catalogue.backups
     own_backups = [backup for backup in listed if origin_in(backup.name) == origin_in(name)]

@@ -77,7 +77,7 @@ def leftovers_after_restore(model: Model, point: RestorePoint, now: float) -> tu
     """Return the lost members whose data must be kept once the backup `point` is restored."""
     record = model.record
     backup = parse_backup_name(point.name)
-    is_of_this_framework = backup.origin == origin_of(record.framework_id)
+    is_of_this_framework = backup.origin == origin_of(record.installation_id)
     is_of_this_cluster = is_of_this_framework and backup.generation == record.generation
     # The revisions of another cluster's backup say nothing about the lost members' writes.
     shared_revision = point.revision if is_of_this_cluster else 0

@@ -84,6 +84,7 @@ def empty_record(model: Model, inventory: MesosInventory) -> Record:
         cluster_name=settings.cluster_name,
         framework_name=settings.framework_name,
         framework_id=inventory.framework.id,
+        first_framework_id=inventory.first_framework_id,
         epoch=max([model.record.epoch, *(label.epoch for label in labels)]) + SKIPPED_EPOCHS,
         target_size=settings.cluster_size,
         sizes_given=(settings.cluster_size,),

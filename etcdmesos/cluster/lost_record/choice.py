@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cluster.queries.copies import backup_index
 from etcdmesos.cluster.queries.known_backups import newest_quorum_backup
@@ -44,7 +45,7 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
     unread = members_with_unread_data(model)
     if newest is None:
         return Wait(_no_member_list_reason(model, unread))
-    if backup := _backup_of_later_cluster(model, newest):
+    if backup := _backup_of_later_cluster(model, newest) or _backup_of_successor(model):
         return Wait(Reason(Code.COPIES_OUTDATED, backup=backup))
     protections = effective_protections(model)  # the backup and reseed settings in force
     if protections.target and model.backups.catalogue is None:
@@ -67,7 +68,9 @@ def _no_member_list_reason(model: Model, unread: tuple[str, ...]) -> Reason:
         return Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=model.settings.cluster_name)
     # Suggest -restore-from=latest only if there is a backup that was taken with a quorum.
     source = LATEST if newest_quorum_backup(model) else ""
-    return Reason(Code.READING_COPIES, members=unread, source=source)
+    target_is_unread = effective_protections(model).target and model.backups.catalogue is None
+    to_uninstall = "" if source or target_is_unread else model.settings.cluster_name
+    return Reason(Code.READING_COPIES, members=unread, source=source, cluster=to_uninstall)
 
 
 def members_with_unread_data(model: Model) -> tuple[str, ...]:
@@ -164,6 +167,15 @@ def _backup_of_later_cluster(model: Model, copy: CopyReport) -> str:
     # backup of the copy's cluster is evidence, because the newest one is another cluster's.
     has_older_backups = bool(backups.backups_of_cluster(copy.cluster_id))
     return newest.name if has_older_backups or newest.revision > copy.revision else ""
+
+
+def _backup_of_successor(model: Model) -> str:
+    """Return the newest backup of a framework that a restore has put in this one's place, or ""."""
+    own_origin = origin_of(model.record.installation_id)
+    unended = model.endings.unended
+    if any(origin_in(backup.name) == own_origin for backup in unended):
+        return ""  # it has continued, so any restore was only a rehearsal
+    return next((b.name for b in unended if origin_in(b.restored_from) == own_origin), "")
 
 
 def _listed_names(report: CopyReport) -> set[str]:

@@ -26,6 +26,7 @@ from etcdmesos.cluster.lost_record.remains import (
 )
 from etcdmesos.cluster.observe.store import missing_ca_error
 from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
+from etcdmesos.cluster.queries.readiness import subscription_wait_reason
 from etcdmesos.cluster.queries.stale_record import newer_than_record
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Wait
@@ -90,7 +91,7 @@ def rebuild_blocker(model: Model, now: float) -> Reason:
     """Return why the record has not been rebuilt yet."""
     master_has_answered = model.mesos.subscribed or model.mesos.framework_removed
     if is_half_rebuilt(model.record) and not master_has_answered:
-        return Reason(Code.WAITING_FOR_MASTER, said=model.mesos.reason)
+        return subscription_wait_reason(model)
     inventory = find_mesos_inventory(model)
     if isinstance(inventory, Reason):
         return inventory

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve, frozen
 
+from etcdmesos.backups.manifest import origin_of
 from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.queries.new_cluster import frameworks_with_volumes, is_half_rebuilt
 from etcdmesos.cluster.queries.stale_record import member_name
@@ -29,6 +30,8 @@ class MesosInventory:
     """The master still knows this framework of the cluster, with its tasks and volumes."""
 
     framework: ListedFramework
+    first_framework_id: str = ""
+    """The removed framework whose cluster `framework` continues, or ""."""
     tasks: tuple[tuple[ListedTask, Labels], ...] = ()
     """Tasks of every generation are included, because a seed has the former cluster's labels."""
     volumes: tuple[Member, ...] = ()
@@ -41,8 +44,9 @@ class MesosInventory:
 
     @property
     def running_tasks(self) -> list[tuple[ListedTask, Labels]]:
-        """Return (task, labels) for each etcd task that Mesos does not list as completed."""
-        return [(task, labels) for task, labels in self.etcd_tasks if task in self.framework.tasks]
+        """Return (task, labels) for each etcd task that has not exited."""
+        live_tasks = self.framework.live_tasks
+        return [(task, labels) for task, labels in self.etcd_tasks if task in live_tasks]
 
     @property
     def newest_task_ids(self) -> frozenset[str]:
@@ -81,7 +85,12 @@ def find_mesos_inventory(model: Model) -> MesosInventory | Reason:
         return Reason(Code.WAITING_FOR_AGENTS, count=state.outstanding_agents)
     if len(candidates) > 1:
         ids = tuple(sorted(inventory.framework.id for inventory in candidates))
-        return Reason(Code.SEVERAL_FRAMEWORKS, frameworks=ids, cluster=cluster_name)
+        # A teardown removes a framework's tasks, but not its volumes.
+        has_tasks = any(inventory.tasks for inventory in candidates)
+        origins = () if has_tasks else tuple(map(origin_of, ids))
+        return Reason(
+            Code.SEVERAL_FRAMEWORKS, frameworks=ids, cluster=cluster_name, origins=origins
+        )
     if not candidates:
         return Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=cluster_name)
     return candidates[0]
@@ -107,7 +116,7 @@ def _likeliest_inventories(model: Model, own_inventory: MesosInventory) -> list[
     non_empty = [inventory for inventory in listed if inventory.tasks or inventory.volumes]
     if non_empty:
         return non_empty
-    # A new master knows a framework without tasks only from the labels of its volumes.
+    # Only the labels of its volumes show a framework that the master has removed or forgotten.
     if own_inventory.volumes:
         return [own_inventory]
     return [_inventory_of(model, framework_id) for framework_id in frameworks_with_volumes(model)]
@@ -129,9 +138,15 @@ def _inventory_of(model: Model, framework_id: str) -> MesosInventory:
         )
         if labels:
             tasks.append((task, labels))
-    volumes = _members_from_idle_volumes(state, framework_id)
+    first_id = max((labels.first_framework_id for _, labels in tasks), default="")
+    if framework_id == model.record.framework_id:
+        first_id = first_id or model.record.first_framework_id
+    volumes = _members_from_idle_volumes(state, first_id or framework_id)
     return MesosInventory(
-        framework=framework, tasks=tuple(sorted(tasks, key=_recency_key)), volumes=volumes
+        framework=framework,
+        first_framework_id=first_id,
+        tasks=tuple(sorted(tasks, key=_recency_key)),
+        volumes=volumes,
     )
 
 

@@ -15,6 +15,7 @@ from typing import Any
 
 from attrs import evolve
 
+from etcdmesos.backups.manifest import origin_of
 from etcdmesos.cluster.connections import poll_master_state
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.sandbox_check import check_sandboxes_of_gone_tasks
@@ -29,7 +30,7 @@ from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.launch_config import current_launch_config
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.missing_data import sandbox_shows_data
-from etcdmesos.cluster.queries.new_cluster import awaits_origin
+from etcdmesos.cluster.queries.new_cluster import awaits_origin, earlier_origins
 from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.safety import gate
@@ -109,8 +110,8 @@ def wants_offers_for_new_cluster(model: Model, now: float) -> bool:
         return False
     if record.restore is not None:
         return _restore_wants_offers(model, record.restore, now)
-    # Backups of an earlier cluster of this name that was never uninstalled forbid an empty cluster.
-    if record.unended_backups:
+    # An earlier cluster of this name that was never uninstalled forbids an empty cluster.
+    if record.unended_backups or earlier_origins(model):
         return False
     retrying_backup_listing = model.backups.failures and wait_for_backup_list(model, now)
     if retrying_backup_listing:
@@ -244,6 +245,7 @@ def launch_members_together(
         record,
         attempted_generation=member_generation,
         members=members,
+        earlier_origins=(),
         next_member=record.next_member + len(members),
         **record_changes,
     )
@@ -317,6 +319,8 @@ def _quorum_may_have_served(model: Model) -> bool:
 
 def _may_have_served_unobserved(model: Model, member: Member) -> bool:
     """Return whether `member` may have served clients without this scheduler seeing it."""
+    if origin_of(model.record.installation_id) in earlier_origins(model):
+        return True  # The record is an old copy, from before the cluster served.
     # A status without a UUID comes from the master, which does not know what etcd has done.
     master_states = {status.state for status in statuses(model, member) if not status.uuid}
     out_of_contact = not master_states.isdisjoint(MAY_RUN)
@@ -376,14 +380,14 @@ def _started_task_is_gone(model: Model) -> bool:
 
 
 def _master_lists_exit(model: Model, member: Member) -> bool:
-    """Return whether the master's completed tasks show that a task of `member` has run."""
+    """Return whether the master's tasks show that a task of `member` has run."""
     frameworks = model.mesos.master_state.frameworks if model.mesos.master_state is not None else ()
     task_ids = {task.id for task in member.tasks}
     return any(
         task.id in task_ids and task.state in (TaskState.FAILED, TaskState.KILLED)
         for framework in frameworks
         if framework.id == model.record.framework_id
-        for task in framework.completed
+        for task in (*framework.tasks, *framework.completed)
     )
 
 

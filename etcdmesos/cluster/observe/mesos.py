@@ -18,6 +18,7 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, Model, without
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.settings import RunMode
+from etcdmesos.cluster.tasks.labels import FIRST_FRAMEWORK, PREFIX
 from etcdmesos.cluster.volumes import save_unknown_volumes
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import Offer
@@ -136,8 +137,8 @@ def handle_framework_refused(context: Context) -> Context:
     """Exit with the master's error, because it has permanently rejected this framework.
 
     The exception is a framework that Mesos has removed.  The scheduler then keeps running, so that
-    the operator can see the status and decide.  If the record has no cluster yet, the scheduler
-    registers a new framework instead.
+    the operator can see the status and decide.  It registers a new framework instead if the record
+    has no cluster yet, or if it has just been started with -rebuild-record.
     """
     message = event_of(context, e.FrameworkRefused).message
     record = context.model.record
@@ -145,12 +146,20 @@ def handle_framework_refused(context: Context) -> Context:
     if removed and record.framework_id:
         # A record that is being rebuilt has no members yet, but does list the cluster's data.
         has_cluster = not is_new(record) or is_half_rebuilt(record)
-        if has_cluster or record.uninstalling:
+        if record.uninstalling or (has_cluster and not _may_replace_framework(context.model)):
             return mark_framework_removed(context, message)
+        if has_cluster:
+            context = context.update_record(first_framework_id=record.installation_id)
         return schedule_resubscribe(context.update_record(framework_id=""), message)
     return context.emit(
         c.Exit(status=1, reason=f"the Mesos master refused this framework: {message}")
     )
+
+
+def _may_replace_framework(model: Model) -> bool:
+    """Return whether the operator has asked to continue the cluster of a removed framework."""
+    # The flag must not undo a teardown that comes after it.
+    return model.settings.run_mode is RunMode.REBUILD and not model.mesos.subscription_number
 
 
 def mark_framework_removed(context: Context, message: str) -> Context:
@@ -196,10 +205,11 @@ def handle_master_state_read(context: Context) -> Context:
 
 
 def _own_tasks_and_volume_owners(record: Record, master_state: MasterState) -> Iterator[str]:
-    """Yield the ID of each task of this framework, and the member name of each unused volume."""
+    """Yield the ID of each task of this cluster, and the member name of each unused volume."""
     for framework in master_state.frameworks:
-        if framework.id == record.framework_id:
-            for task in (*framework.tasks, *framework.completed):
+        for task in (*framework.tasks, *framework.completed):
+            is_successor = task.labels.get(PREFIX + FIRST_FRAMEWORK) == record.installation_id
+            if framework.id == record.framework_id or is_successor:
                 yield task.id
     for agent in master_state.idle_volumes:
         for volume in agent.resources:

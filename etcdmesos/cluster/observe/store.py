@@ -208,7 +208,7 @@ def handle_record_archived(context: Context) -> Context:
     if settings.run_mode is RunMode.FORGET or context.model.operator_task.forget_requested:
         reason = (
             f"the record of cluster {settings.cluster_name} was archived as {name}; the next "
-            "scheduler to start will bootstrap a new cluster"
+            "scheduler to start will bootstrap a new cluster, unless agents have this one's volumes"
         )
         return context.emit(c.Exit(status=0, reason=reason))
     message = f"the unreadable record was archived as {name}"
@@ -223,7 +223,12 @@ def _merge_observed_facts(stored: Record, in_memory: Record) -> Record:
     Observations that could not be saved must be kept, because Mesos and executors report them only
     once.  Decisions that were not saved are dropped.
     """
-    stored = evolve(stored, framework_id=in_memory.framework_id or stored.framework_id)
+    if in_memory.framework_id:
+        stored = evolve(
+            stored,
+            framework_id=in_memory.framework_id,
+            first_framework_id=in_memory.first_framework_id,
+        )
     if in_memory.generation != stored.generation:
         # The observations are of another generation of the cluster, whose revisions may be higher.
         return stored

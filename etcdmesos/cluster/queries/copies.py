@@ -78,7 +78,7 @@ _EMPTY_CATALOGUE = Catalogue(read_at=0.0)
 def backup_index(model: Model) -> Installation:
     """Return an index of the complete backups that were taken under this Mesos framework ID."""
     return _build_backup_index(
-        model.backups.catalogue or _EMPTY_CATALOGUE, model.record.framework_id
+        model.backups.catalogue or _EMPTY_CATALOGUE, model.record.installation_id
     )
 
 

@@ -55,7 +55,7 @@ def lineage_backups(model: Model) -> tuple[Manifest, ...]:
     if catalogue is None:
         return ()
     # Each backup's name contains the hash of its framework's ID.
-    id_hashes = origin_of(record.framework_id), origin_in(ancestor_backup(record))
+    id_hashes = origin_of(record.installation_id), origin_in(ancestor_backup(record))
     return _backups_of_frameworks(catalogue, record.framework_name, id_hashes)
 
 
@@ -70,7 +70,7 @@ def _backups_of_frameworks(
 
 def ancestor_backup(record: Record) -> str:
     """Return the backup of another framework that this cluster was restored from, or ""."""
-    own_id_hash = origin_of(record.framework_id)
+    own_id_hash = origin_of(record.installation_id)
     newest_first = map(restored_backup, reversed(record.restores))
     return next((name for name in newest_first if name and origin_in(name) != own_id_hash), "")
 

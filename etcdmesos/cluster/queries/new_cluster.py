@@ -43,14 +43,12 @@ def frameworks_with_volumes(model: Model) -> tuple[str, ...]:
 def earlier_claims(model: Model, volumes: Iterable[Resource]) -> list[Claim]:
     """Return the reservation labels of the `volumes` that belong to an earlier framework.
 
-    Only volumes for this cluster's name count.  A framework is ignored if it was torn down, has
-    another name, or the operator has abandoned its data.
+    Only volumes for this cluster's name count.  A framework is ignored if it has another name, or
+    -start-empty gives it up.  Its removal by Mesos says nothing about its data.
     """
     state, settings = model.mesos.master_state, model.settings
-    ignored_ids = {model.record.framework_id, *(state.unrelated_frameworks if state else ())}
-    # An origin is the hash of a framework's ID, and is part of the name of each of its backups.
-    abandoned_origins = {origin_in(backup_name) for backup_name in settings.start_empty}
-    abandoned_origins.update(model.endings.ended_origins)  # uninstalled or forgotten clusters
+    ignored_ids = {model.record.installation_id, *(state.unrelated_frameworks if state else ())}
+    abandoned_origins = given_up_origins(model)
     return [
         claim
         for claim in filter(None, map(claim_of, volumes))
@@ -58,6 +56,58 @@ def earlier_claims(model: Model, volumes: Iterable[Resource]) -> list[Claim]:
         and claim.framework_id not in ignored_ids
         and origin_of(claim.framework_id) not in abandoned_origins
     ]
+
+
+def given_up_origins(model: Model) -> set[str]:
+    """Return the clusters that -start-empty names.  An origin is the hash of a framework's ID."""
+    return {origin_in(name) or name for name in model.settings.start_empty}
+
+
+def origins_seen_in_mesos(model: Model) -> set[str]:
+    """Return the earlier clusters that have tasks, even exited ones, or volumes."""
+    state = model.mesos.master_state
+    with_tasks = (
+        framework.id
+        for framework in (state.frameworks if state else ())
+        if (framework.tasks or framework.completed) and framework.id != model.record.framework_id
+    )
+    origins = set(map(origin_of, (*with_tasks, *frameworks_with_volumes(model))))
+    return origins - given_up_origins(model)
+
+
+def earlier_origins(model: Model) -> set[str]:
+    """Return the earlier clusters that have left a trace other than backups, and never ended."""
+    catalogue = model.backups.catalogue
+    remembered = {*model.record.earlier_origins, *model.endings.served_origins}
+    ended = {*model.endings.ended_origins, *(catalogue.uninstalled if catalogue else ())}
+    return origins_seen_in_mesos(model) | (remembered - ended - given_up_origins(model))
+
+
+def earlier_cluster_blocker(model: Model) -> Reason | None:
+    """Return a blocker if the trace of an earlier cluster forbids an empty one, or None."""
+    if not earlier_origins(model):
+        return None
+    return Reason(
+        Code.CLUSTER_EXISTED, cluster=model.record.cluster_name, origins=_start_empty_value(model)
+    )
+
+
+def _start_empty_value(model: Model) -> str:
+    """Return the -start-empty that gives up the earlier clusters, with those that it names now."""
+    return ",".join(sorted({*model.settings.start_empty, *earlier_origins(model)}))
+
+
+def registration_blocker(model: Model) -> Reason | None:
+    """Return why a record without a framework may not register one yet, or None."""
+    record = model.record
+    if record.framework_id:
+        return None
+    if not record.first_framework_id:
+        return new_cluster_blocker(model)
+    if model.mesos.master_state is None:
+        return Reason(Code.WAITING_FOR_MASTER_STATE)
+    # Another framework may have taken the place of the removed one already.
+    return name_conflict_blocker(model)
 
 
 def new_cluster_blocker(model: Model) -> Reason | None:
@@ -79,25 +129,33 @@ def new_cluster_blocker(model: Model) -> Reason | None:
         return Reason(Code.WAITING_FOR_AGENTS, count=master_state.outstanding_agents)
     if (name_conflict := name_conflict_blocker(model)) is not None:
         return name_conflict
-    # Old volumes block only an empty start.  Otherwise the operator has chosen the data to use.
-    if record.origin is Origin.EMPTY and (frameworks := frameworks_with_volumes(model)):
-        return Reason(Code.EARLIER_CLUSTER_HAS_VOLUMES, frameworks=frameworks)
     # Even a new record notes this, after -rebuild-record or an earlier name conflict.
-    cluster_existed = record.origin is Origin.ESTABLISHED
-    return empty_bootstrap_blocker(record) if cluster_existed else None
+    if record.origin is Origin.ESTABLISHED:
+        return empty_bootstrap_blocker(record)
+    if frameworks := frameworks_with_volumes(model):
+        origins = _start_empty_value(model)
+        return Reason(Code.EARLIER_CLUSTER_HAS_VOLUMES, frameworks=frameworks, origins=origins)
+    # Exited tasks block only an empty start: Mesos lists them long after their data is gone.
+    has_exited_tasks = record.origin is Origin.EMPTY and origins_seen_in_mesos(model)
+    return earlier_cluster_blocker(model) if has_exited_tasks else None
 
 
 def name_conflict_blocker(model: Model) -> Reason | None:
-    """Return a blocker if another framework with this name has tasks, or None."""
+    """Return a blocker if another framework with this name has tasks that may run, or None."""
     master_state = model.mesos.master_state
     if master_state is None:
         return None
     for framework in master_state.frameworks:  # only those with this name are listed
-        tasks = tuple(sorted(task.id for task in framework.tasks))
+        tasks = tuple(sorted(task.id for task in framework.live_tasks))
         # ACLs may hide the tasks, but their use of resources still shows.
         has_tasks = tasks or framework.uses_agents
         if has_tasks and framework.id != model.record.framework_id:
-            return Reason(Code.FRAMEWORK_NAME_TAKEN, framework=framework.id, tasks=tasks)
+            # A rebuild keeps the framework of a record that has a cluster.
+            has_cluster = not is_new(model.record) or is_half_rebuilt(model.record)
+            earlier = model.record.installation_id if has_cluster else ""
+            return Reason(
+                Code.FRAMEWORK_NAME_TAKEN, framework=framework.id, tasks=tasks, earlier=earlier
+            )
     return None
 
 
@@ -108,5 +166,7 @@ def empty_bootstrap_blocker(record: Record) -> Reason:
     scheduler lacks that flag.
     """
     flag = {Origin.BACKUP: "-restore-from", Origin.ADOPTED: "-adopt"}.get(record.origin)
-    code = Code.CLUSTER_EXISTED if flag is None else Code.ORIGIN_FLAG_MISSING
-    return Reason(code, cluster=record.cluster_name, flag=flag or "")
+    name = record.cluster_name
+    if flag is None:
+        return Reason(Code.CLUSTER_EXISTED, cluster=name, uninstall=name)
+    return Reason(Code.ORIGIN_FLAG_MISSING, cluster=name, flag=flag)

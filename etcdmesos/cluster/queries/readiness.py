@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.queries.new_cluster import is_new, new_cluster_blocker
+from etcdmesos.cluster.queries.new_cluster import is_new, registration_blocker
 from etcdmesos.cluster.queries.stale_record import newer_than_record
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Leadership, Model
@@ -28,10 +28,13 @@ def readiness_blocker(model: Model) -> Reason | None:
         name = model.settings.cluster_name
         framework = record.framework_id
         return Reason(Code.FRAMEWORK_REMOVED, cluster=name, framework=framework)
-    # A new framework is not registered before it may bootstrap a cluster.
-    blocker = None
-    if mesos.master_state is not None and not record.framework_id:
-        blocker = new_cluster_blocker(model)
+    return subscription_wait_reason(model)
+
+
+def subscription_wait_reason(model: Model) -> Reason:
+    """Explain why this scheduler has not subscribed to the master yet."""
+    mesos = model.mesos
+    blocker = None if mesos.master_state is None else registration_blocker(model)
     return blocker or Reason(Code.WAITING_FOR_MASTER, said=mesos.reason)
 
 

@@ -69,7 +69,7 @@ def handle_forget(context: Context) -> Context:
         return reply_refused(context, blocker)
     answer = (
         f"archiving the record of cluster {name} and exiting; the next scheduler to start will "
-        "bootstrap a new cluster"
+        "bootstrap a new cluster, unless agents have this one's volumes"
     )
     task = evolve(model.operator_task, forget_requested=True)
     return reply_accepted(context.update(operator_task=task), answer)

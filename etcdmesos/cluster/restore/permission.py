@@ -71,7 +71,7 @@ def required_origin(model: Model, source: Source) -> str:
     """
     cluster_has_existed = model.record.served
     restores_own_backup = cluster_has_existed and source.is_own_latest
-    return origin_of(model.record.framework_id) if restores_own_backup else ""
+    return origin_of(model.record.installation_id) if restores_own_backup else ""
 
 
 def expected_backup(model: Model, source: Source) -> str:
@@ -158,7 +158,7 @@ def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
 def _continues_earlier_framework(model: Model) -> bool:
     """Return whether the listed backups show that the data descends from another framework's."""
     catalogue = model.backups.catalogue
-    origin = origin_of(model.record.framework_id)
+    origin = origin_of(model.record.installation_id)
     if not catalogue:
         return False
     return any(line.origin != origin for line in RepositoryView(catalogue).lineage(origin))

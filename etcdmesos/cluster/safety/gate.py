@@ -455,7 +455,7 @@ def expired_backups(model: Model) -> tuple[str, ...]:
     protections = effective_protections(model)
     if protections.change_log_interval:
         needed |= copies.backups_holding_newest_log(model)
-    framework_hash = origin_of(model.record.framework_id)
+    framework_hash = origin_of(model.record.installation_id)
     return _deletable_backups(catalogue, settings, protections.retentions, framework_hash, needed)
 
 

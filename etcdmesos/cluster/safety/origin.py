@@ -6,11 +6,13 @@
    another framework of this name with tasks.  It never becomes `empty` again, so a scheduler that
    lacks the flag, or no longer sees those tasks, keeps waiting.  -uninstall deletes the record.
 3. The master's state shows that no cluster of this name can be running: the master hides no
-   frameworks, expects no agent to register again, and has no such framework with tasks.  Only
-   an empty cluster also waits while agents have the volumes of such a framework.
+   frameworks, expects no agent to register again, and has no such framework with running tasks.
+   No agent has the volumes of such a framework, even of a removed one.
 4. The backup target has no timeline of this framework name that never ended, except those that the
    operator has abandoned.  The record lists them, so a scheduler that cannot see them waits too.
    A target that cannot be read delays the bootstrap only for a limited time.
+5. No earlier cluster has left another trace: exited tasks, volumes that were seen before, or a note
+   beside the record or in a state folder.  Only the operator ends this wait.
 
 The third condition also applies to a new cluster that is restored or adopted.  So does the fourth,
 for the timelines that have used the same flag: a flag that stays in the configuration must not
@@ -24,10 +26,13 @@ from attrs import evolve
 from etcdmesos.backups.manifest import Manifest, origin_in
 from etcdmesos.cluster.queries.new_cluster import (
     awaits_origin,
+    earlier_cluster_blocker,
     empty_bootstrap_blocker,
+    given_up_origins,
     is_new,
     name_conflict_blocker,
     new_cluster_blocker,
+    origins_seen_in_mesos,
 )
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
@@ -48,14 +53,14 @@ def may_bootstrap_empty(model: Model, now: float) -> Verdict:
     """Decide whether to bootstrap an empty cluster.
 
     The record must be new, and must not expect data from elsewhere.  An empty cluster must not
-    replace an earlier cluster with this name, so neither Mesos nor the backups may show one.
+    replace an earlier cluster with this name, so there must be no trace of one.
     """
     record = model.record
     if (reason := new_cluster_blocker(model)) is not None:
         return Wait(reason)
     if not awaits_origin(record, Origin.EMPTY):
         return Wait(empty_bootstrap_blocker(record))
-    if (reason := earlier_backups_blocker(model)) is not None:
+    if (reason := earlier_backups_blocker(model) or earlier_cluster_blocker(model)) is not None:
         return Wait(reason)
     return wait_for_backup_list(model, now) or Granted()
 
@@ -213,10 +218,11 @@ def with_origin(record: Record, settings: Settings) -> Record:
         # only for comparison with backups, so it is not needed if they are off.
         flag = settings.origin_flag if settings.backups else ""
         record = with_backup_notes(evolve(record, unended_backups=()), origin_flag=flag)
+    if is_new(record) and settings.run_mode is RunMode.REBUILD:
+        # The cluster exists already.  A restore that has no member yet gives way to its data.
+        return evolve(record, starts_from=Origin.ESTABLISHED, restore=None)
     if not is_new(record) or record.restore is not None:
         return record
-    if settings.run_mode is RunMode.REBUILD:
-        return evolve(record, starts_from=Origin.ESTABLISHED)  # the cluster exists already
     if settings.adopt:
         return evolve(record, starts_from=Origin.ADOPTED)
     if settings.restore.source is not None:
@@ -225,16 +231,18 @@ def with_origin(record: Record, settings: Settings) -> Record:
 
 
 def note_existing_cluster(context: Context) -> Context:
-    """Forbid an empty bootstrap permanently if another framework with this name has tasks.
+    """Save in a new record that Mesos shows an earlier cluster, to forbid an empty bootstrap.
 
-    This is saved in the record, because that cluster's data still exists after its tasks have
-    exited.
+    That cluster's data still exists when Mesos has forgotten its tasks, or has lost its agents.
     """
-    model = context.model
-    if (
-        model.may_change_record
-        and awaits_origin(model.record, Origin.EMPTY)
-        and name_conflict_blocker(model) is not None
-    ):
-        return context.update_record(starts_from=Origin.ESTABLISHED)
-    return context
+    model, record = context.model, context.model.record
+    if not model.may_change_record:
+        return context
+    origins: set[str] = set()
+    if awaits_origin(record, Origin.EMPTY):
+        if name_conflict_blocker(model) is not None:
+            return context.update_record(starts_from=Origin.ESTABLISHED)
+        origins = {*record.earlier_origins, *origins_seen_in_mesos(model)} - given_up_origins(model)
+    if origins == set(record.earlier_origins):
+        return context
+    return context.update_record(earlier_origins=tuple(sorted(origins)))

@@ -171,6 +171,8 @@ class EndingsView:
     """The newest backup of each timeline that never ended, in the last list of backups."""
     ended_origins: frozenset[str] = frozenset()
     """The origins that were uninstalled or forgotten, according to the record store."""
+    served_origins: frozenset[str] = frozenset()
+    """The origins that have served and not ended, according to notes that outlast the record."""
     marked_origins: frozenset[str] = frozenset()
     """The origins that this scheduler has marked as ended at the target."""
     reading_since: float | None = None

@@ -55,6 +55,8 @@ _OPTIONAL_FIELDS: Mapping[type, tuple[str, ...]] = {
         "left_outside",
         "starts_from",
         "unended_backups",
+        "earlier_origins",
+        "first_framework_id",
         "leftovers",
         "deferred_restore",
         "corrupt_removed",

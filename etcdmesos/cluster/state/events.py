@@ -98,6 +98,8 @@ class EndingsRead(Event):
     """The record store has notes that these frameworks were uninstalled or forgotten."""
 
     origins: frozenset[str]
+    served: frozenset[str] = frozenset()
+    """The origins of the clusters that have served and not ended, unless the record shows one."""
 
 
 @frozen(kw_only=True)

@@ -375,6 +375,8 @@ class Record:
     cluster_name: str
     framework_name: str
     framework_id: str = ""
+    first_framework_id: str = ""
+    """The framework that the cluster began with, if Mesos has removed it; otherwise ""."""
     epoch: int = 0
     """Increases by one whenever a scheduler takes over."""
     sequence: int = 0
@@ -403,6 +405,8 @@ class Record:
     unended_backups: tuple[str, ...] = ()
     """The newest backup of each earlier cluster that never ended, while they block the
     bootstrap."""
+    earlier_origins: tuple[str, ...] = ()
+    """The earlier clusters whose tasks or volumes were seen, while they block the bootstrap."""
     highest_revision: int = 0
     """The highest etcd revision that a scheduler has seen and saved."""
     members: tuple[Member, ...] = ()
@@ -509,9 +513,14 @@ class Record:
         tasks = tuple(evolve(t, ended="") if t.id == task_id else t for t in member.tasks)
         return self.with_member(evolve(member, tasks=tasks))
 
+    @property
+    def installation_id(self) -> str:
+        """Return the framework ID that marks the cluster's volumes and backups."""
+        return self.first_framework_id or self.framework_id
+
     def claim_of(self, member: str) -> Claim:
         """Return the label that marks Mesos resources as reserved for the member of this name."""
-        return Claim(framework_id=self.framework_id, cluster=self.cluster_name, member=member)
+        return Claim(framework_id=self.installation_id, cluster=self.cluster_name, member=member)
 
     def member_of_task(self, task_id: str) -> Member | None:
         """Return the member that the task belongs to, or None."""

@@ -23,17 +23,21 @@ reasons:
     missing agent.  Until then, the scheduler replaces no members and takes no backups.  If the machine is permanently
     off, [declare its member dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of)
   framework_removed: >-
-    All schedulers were down for longer than `-failover-timeout-seconds`, so Mesos killed the members.  Copy the data
-    that you need [before Mesos deletes it](guide/mesos.md#how-long-a-sandbox-is-kept), and [free the
-    volumes](guide/mesos.md#clean-up-after-a-removed-framework).  Stop all other schedulers, so that none of them bootstraps an
-    empty cluster.  Then run `etcd-mesos-ctl forget` with the cluster's name, and start all schedulers with
-    [`-restore-from=latest`](guide/restoring.md)
+    All schedulers were down for longer than `-failover-timeout-seconds`, so Mesos killed the members.  Stop all
+    schedulers, and start one with `-rebuild-record` [before Mesos deletes the
+    sandboxes](guide/mesos.md#how-long-a-sandbox-is-kept).  It [restarts the members with their
+    data](guide/mesos.md#recover-from-a-removed-framework)
   record_outdated: >-
     ZooKeeper, or the directory that holds the record, was restored from a backup.  If you have no newer copy, [rebuild
     the record](guide/runbooks.md#the-record-is-lost)
   cluster_existed, origin_flag_missing: >-
     The scheduler [never starts an empty cluster](reference/reseeding.md#the-newest-copy-is-kept) when it expects existing
-    data.  The message lists your options
+    data.  Add the flag that an earlier scheduler had, or else [rebuild the record](guide/runbooks.md#the-record-is-lost).
+    The message also says how to start empty
+  earlier_cluster_has_volumes: >-
+    The volumes may be newer than any backup.  Stop all schedulers, and start one with `-rebuild-record`, without
+    `-restore-from` or `-adopt`.  To give the data up instead, add `-start-empty` as the message shows it, and [free the
+    volumes](guide/mesos.md#clean-up-after-a-removed-framework)
   earlier_cluster_has_backups, origin_flag_used, beside_earlier_cluster: >-
     [Restore that cluster, or give it up](guide/runbooks.md#an-earlier-cluster-has-backups).  Neither deletes its backups
   checking_for_backups, target_not_checked: >-
@@ -68,8 +72,8 @@ reasons:
     `-constraints`.  If it gives no cause, there are too few agents: each member needs its own.  If an agent has free
     resources that are not offered, [Mesos is withholding them](guide/mesos.md#what-is-offered)
   framework_name_taken: >-
-    If that framework runs this cluster, the record is lost: [rebuild it](guide/runbooks.md#the-record-is-lost).  Otherwise, choose a
-    different name
+    If that framework runs this cluster, the record is lost: [rebuild it](guide/runbooks.md#the-record-is-lost).  If the message
+    says so, delete the present record first.  If it runs another cluster, choose a different name
   frameworks_hidden: >-
     Allow the scheduler's principal to view all frameworks in the [Mesos ACLs](guide/mesos.md#access-control-lists)
   waiting_for_agents: Usually no action is needed.  Agents register again after the master starts
@@ -136,8 +140,9 @@ reasons:
     can return, restart the scheduler with [`-restore-from=latest`](guide/restoring.md) instead of `-rebuild-record`
   reading_copies: >-
     Start the members' agents and mount their disks.  If no member's data can return, restart the scheduler with
-    `-restore-from=latest` instead of [`-rebuild-record`](guide/runbooks.md#the-record-is-lost)
-  unread_copies_need_consent, copies_outdated, earlier_cluster_has_volumes: >-
+    `-restore-from=latest` instead of [`-rebuild-record`](guide/runbooks.md#the-record-is-lost).  If there is no backup
+    either, run it once with `-uninstall`, and then start empty
+  unread_copies_need_consent, copies_outdated: >-
     Start the members' agents and mount their disks, so that [the rebuild](guide/runbooks.md#the-record-is-lost) can read
     every copy of the data
   all_members_died, too_few_started, previous_attempt_failed, member_never_served, member_backoff, waiting_for_other_agent: >-
@@ -363,6 +368,7 @@ placeholders:
   arguments: names
   at: time
   because: cause
+  cluster_existed.uninstall: cluster name
   data_takes_room.kept: former members
   excluded: excluded agents
   given: configured version
@@ -373,6 +379,7 @@ placeholders:
   least: minimum
   left: duration
   most: maximum
+  origins: IDs
   outlook: forecast
   outsiders_option.given: configured value
   outsiders_txn_ops.given: configured value

@@ -64,6 +64,7 @@ def stats(model: Model, now: float, proxies: Sequence[SeenProxy] = ()) -> dict[s
         "generation": record.generation,
         "epoch": record.epoch,
         "framework_id": record.framework_id,
+        "first_framework_id": record.installation_id,
         "framework_name": model.settings.framework_name,
         "knows_cluster": knows_cluster(model),
         "master": model.mesos.master,

@@ -46,7 +46,7 @@ def earlier_cluster_warnings(model: Model) -> Iterator[Reason]:
 def _is_related(model: Model, backup: Manifest) -> bool:
     """Return whether `backup` is this cluster's, or either cluster was restored from the other."""
     # Frameworks are compared by the hash of their ID.
-    own_framework = origin_of(model.record.framework_id)
+    own_framework = origin_of(model.record.installation_id)
     framework = origin_in(backup.name)
     is_own_or_descendant = own_framework in (framework, origin_in(backup.restored_from))
     return is_own_or_descendant or framework == origin_in(ancestor_backup(model.record))

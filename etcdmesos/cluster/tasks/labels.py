@@ -38,6 +38,10 @@ VOLUME = "volume"
 """This label holds the size in MiB of the member's persistent volume, if it has one."""
 
 
+FIRST_FRAMEWORK = "first-framework"
+"""This label holds the ID of the cluster's first framework, if Mesos has removed that one."""
+
+
 LEFTOVER = "leftover"
 """This label replaces "member" on a task that never starts etcd."""
 
@@ -63,6 +67,8 @@ def labels_of(member: Member, record: Record) -> tuple[tuple[str, str], ...]:
     }
     if record.auto_compaction:
         labels[AUTO_COMPACTION] = record.auto_compaction
+    if record.first_framework_id:
+        labels[FIRST_FRAMEWORK] = record.first_framework_id
     if member.certified:
         labels[CERTIFIED] = "true"
     if member.metrics_port:
@@ -126,6 +132,11 @@ class Labels:
     def auto_compaction(self) -> str:
         """Return the auto-compaction setting that the task was launched with, or ""."""
         return self.texts.get(AUTO_COMPACTION, "")
+
+    @property
+    def first_framework_id(self) -> str:
+        """Return the ID of the removed framework that the cluster began with, or ""."""
+        return self.texts.get(FIRST_FRAMEWORK, "")
 
     @property
     def peer_url(self) -> str:

@@ -165,7 +165,11 @@ class Scheduler(Daemon):
         if storage.endings is not None:
             # The store and `runtime` need each other, so the lambda looks `runtime` up later.
             store = StoreWithEndings(
-                store, storage.endings, settings, lambda event: runtime.post(event)
+                store,
+                storage.endings,
+                settings,
+                lambda event: runtime.post(event),
+                storage.local_notes,
             )
         self._storage = evolve(storage, store=store)
         runtime: Runtime[Model, Record] = Runtime(

@@ -11,6 +11,7 @@ from etcdmesos.adapters.stores import endings
 from etcdmesos.adapters.stores.file import FileStore, directory_of
 from etcdmesos.adapters.stores.history import FileHistory, HistoryStore, ZooKeeperHistory
 from etcdmesos.adapters.stores.memory import MemoryStore
+from etcdmesos.adapters.stores.traces import notes_in_state_folder
 from etcdmesos.adapters.stores.zookeeper import RecordGuard, ZooKeeperStore
 from etcdmesos.adapters.zookeeper import election as zookeeper
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession
@@ -82,6 +83,7 @@ class Storage:
     election: Election | None
     history: HistoryStore | None = None
     endings: HistoryStore | None = None
+    local_notes: HistoryStore | None = None
 
 
 def open_storage(
@@ -95,8 +97,14 @@ def open_storage(
     A `store` or `election` from the caller replaces the default one.  Raises BadUsage.
     """
     name, url = setup.config.framework, setup.record_zookeeper
+    local_notes = notes_in_state_folder(setup.config.artifact_dir, name)
     if not setup.config.zk_framework_persist:
-        return Storage(store=MemoryStore() if store is None else store, election=election)
+        return Storage(
+            store=MemoryStore() if store is None else store,
+            election=election,
+            # Another scheduler could not tell this one that it has uninstalled the cluster.
+            endings=local_notes if election is None else None,
+        )
     try:
         if url is not None:
             session = sessions.session_for(url)
@@ -107,6 +115,7 @@ def open_storage(
                 election=election,
                 history=ZooKeeperHistory(session, url.path, name, _HISTORY),
                 endings=ZooKeeperHistory(session, url.path, name, endings.FOLDER),
+                local_notes=local_notes,
             )
         directory = directory_of(setup.config.zk_framework_persist)
         file_store = FileStore(directory, name)  # creates the folder, also for the history
@@ -118,6 +127,7 @@ def open_storage(
             election=election,
             history=FileHistory(directory, name, _HISTORY),
             endings=FileHistory(directory, name, endings.FOLDER),
+            local_notes=local_notes,
         )
     except BadUsage as error:
         raise BadUsage(f"-zk-framework-persist: {error}") from None

@@ -171,3 +171,18 @@ def test_closing_fails_running_queued_and_later_reads(
     for _ in range(3):
         posted.next(CommandFailed)
     posted.nothing_more()
+
+
+@pytest.mark.parametrize(
+    ("flags", "minute", "outstanding"),
+    [({}, 9, 1), ({}, 11, 0), ({"agent_reregister_timeout": "0.5hrs"}, 29, 1)],
+)
+def test_a_recovered_agent_is_expected_only_until_the_masters_timeout(
+    master, posted, reader, flags, minute, outstanding
+):
+    """Mesos never drops an agent from this list once it is marked gone."""
+    state = json.loads(EMPTY) | {"elected_time": 0.5, "flags": flags, "recovered_slaves": [{}]}
+    date = f"Date: Thu, 01 Jan 1970 00:{minute:02}:00 GMT"
+    master.on_get = lambda peer: peer.answer("200 OK", json.dumps(state).encode(), date)
+    reader().submit(READ)
+    assert posted.next(MasterStateRead).state.outstanding_agents == outstanding

@@ -1,8 +1,9 @@
-"""The notes that outlive the record of a cluster with backups."""
+"""The notes that outlive the record of a cluster."""
 
 from __future__ import annotations
 
 import contextlib
+import shutil
 
 import pytest
 from attrs import evolve
@@ -10,9 +11,10 @@ from attrs import evolve
 from etcdmesos.adapters.stores.endings import FOLDER, StoreWithEndings
 from etcdmesos.adapters.stores.file import FileStore
 from etcdmesos.adapters.stores.history import FileHistory
+from etcdmesos.adapters.stores.traces import notes_in_state_folder
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import BackupSettings, RunMode
-from etcdmesos.errors import RecordUnreadable
+from etcdmesos.errors import RecordUnreadable, StoreUnavailable
 from tests.cluster import make
 from tests.cluster.backed_up import ORIGIN
 
@@ -22,9 +24,13 @@ RECORD = Record(
 )
 
 
-def opened(folder, post=lambda _: None, **settings):
+def opened(folder, post=lambda _: None, machine="", **settings):
     notes = FileHistory(folder, "f", FOLDER)
-    store = StoreWithEndings(FileStore(folder, "f"), notes, make.settings(**settings), post)
+    local = None
+    if machine:
+        (folder / machine / "f").mkdir(parents=True, exist_ok=True)
+        local = notes_in_state_folder(str(folder / machine), "f")
+    store = StoreWithEndings(FileStore(folder, "f"), notes, make.settings(**settings), post, local)
     with contextlib.suppress(RecordUnreadable):
         store.load()
     return store
@@ -60,3 +66,53 @@ def test_discarding_scheduler_state_marks_the_cluster_as_removed_except_in_rebui
         (tmp_path / "f" / "record.json").write_text("damaged")
     opened(tmp_path, run_mode=mode).put_aside()
     assert ended(tmp_path) == (set() if mode is RunMode.REBUILD else {ORIGIN})
+
+
+def served(folder, machine=""):
+    events = []
+    opened(folder, events.append, machine)
+    return {origin for event in events for origin in event.served}
+
+
+def uninstall(store):
+    store.save(evolve(RECORD, framework_id="", served=False, uninstalling=True))
+    store.delete()
+
+
+@pytest.mark.parametrize("has_served", [True, False])
+def test_a_cluster_that_has_served_leaves_a_trace_until_it_is_uninstalled(tmp_path, has_served):
+    opened(tmp_path).save(evolve(RECORD, served=has_served))
+    (tmp_path / "f" / "record.json").unlink()
+    assert served(tmp_path) == ({ORIGIN} if has_served else set())
+    uninstall(opened(tmp_path))
+    assert not (tmp_path / "f" / FOLDER).exists()
+
+
+@pytest.mark.parametrize("machine", ["leader", "standby"])
+def test_one_state_folder_tells_all_schedulers_about_a_cluster_whose_store_was_wiped(
+    tmp_path, machine
+):
+    opened(tmp_path, machine="leader").save(RECORD)
+    opened(tmp_path, machine="standby")
+    shutil.rmtree(tmp_path / "f")
+    assert served(tmp_path, machine) == served(tmp_path) == {ORIGIN}
+
+
+@pytest.mark.parametrize("remove", [uninstall, StoreWithEndings.put_aside])
+@pytest.mark.parametrize("last_framework", ["fw-1", "restored"])
+def test_removing_a_cluster_cancels_its_traces_on_other_machines(tmp_path, remove, last_framework):
+    opened(tmp_path, machine="other").save(RECORD)
+    store = opened(tmp_path)
+    store.save(evolve(RECORD, framework_id=last_framework))
+    remove(store)
+    store.drop_notes([ORIGIN])
+    assert not served(tmp_path, "other")
+
+
+def test_unreadable_notes_delay_only_a_new_cluster(tmp_path):
+    store = opened(tmp_path)
+    (tmp_path / "f" / FOLDER).touch()
+    with pytest.raises(StoreUnavailable):
+        store.load()
+    store.save(RECORD)
+    assert store.load() == RECORD

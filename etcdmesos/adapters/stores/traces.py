@@ -1,0 +1,83 @@
+"""Notes that outlast a lost record, and show that a cluster of this name has served clients.
+
+    <framework name>/endings/<origin>-served    beside the record, until the cluster is removed
+    <framework name>/endings/<origin>-copied    beside the record: a state folder has had a copy
+    <-artifact-dir>/<framework name>/.served/<origin>    that copy
+
+An uninstall cannot reach the state folders of other schedulers.  So it leaves `-copied` behind,
+which without `-served` tells them that their copies are obsolete.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from etcdmesos.adapters.stores.history import FileHistory, HistoryStore, names_with_suffix
+from etcdmesos.backups.manifest import is_origin
+from etcdmesos.errors import StoreUnavailable
+from etcdmesos.loggers import get_logger
+
+log = get_logger(__name__)
+
+_SERVED, _COPIED = "-served", "-copied"
+
+
+def notes_in_state_folder(artifact_dir: str, framework_name: str) -> HistoryStore | None:
+    """Return the notes on this scheduler's machine, or None without -artifact-dir."""
+    # The dot keeps the folder from being deleted as an old set of programs.
+    return FileHistory(Path(artifact_dir), framework_name, ".served") if artifact_dir else None
+
+
+class ClusterTraces:
+    """Tracks the clusters that have served, by origin.  Raises StoreUnavailable for `shared`."""
+
+    def __init__(self, shared: HistoryStore, local: HistoryStore | None) -> None:
+        self._shared, self._local = shared, local
+        self._noted_origin = ""
+
+    def read(self) -> frozenset[str]:
+        """Return the clusters that have served, and were neither removed nor replaced."""
+        self._noted_origin = ""  # the note may have been lost with the record
+        self._synchronize()
+        return names_with_suffix(self._shared, _SERVED)
+
+    def note_served(self, origin: str) -> None:
+        """Note that the cluster `origin` has served, in place of all earlier ones."""
+        if origin != self._noted_origin:
+            self._shared.write(origin + _SERVED, b"")
+            self._remove(self.read() - {origin})
+            self._noted_origin = origin
+
+    def clear(self) -> None:
+        """Note that an operator has removed the cluster of this name."""
+        self._remove(self.read())
+        if not self._shared.names():
+            self._shared.delete_all()
+
+    def _remove(self, origins: frozenset[str]) -> None:
+        for origin in origins:
+            self._shared.remove(origin + _SERVED)
+        self._synchronize()
+
+    def _synchronize(self) -> None:
+        """Recreate lost notes from the state folder, and then update the copies in that folder."""
+        if self._local is None:
+            return
+        try:
+            local = frozenset(filter(is_origin, self._local.names()))
+        except StoreUnavailable as error:
+            log.warning("-artifact-dir: cannot read which clusters have served: %s", error)
+            return
+        copied = names_with_suffix(self._shared, _COPIED)
+        for origin in local - copied:
+            self._shared.write(origin + _SERVED, b"")
+        served = names_with_suffix(self._shared, _SERVED)
+        for origin in served - copied:
+            self._shared.write(origin + _COPIED, b"")
+        try:
+            for origin in served - local:
+                self._local.write(origin, b"")
+            for origin in local - served:
+                self._local.remove(origin)
+        except StoreUnavailable as error:
+            log.warning("-artifact-dir: cannot note which clusters have served: %s", error)
