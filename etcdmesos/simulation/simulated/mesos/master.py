@@ -251,8 +251,13 @@ class Master(master.Master):
                 if agent.connected
                 for role in agent.total.reserved
             ),
-            unrelated_frameworks=frozenset(master_records.completed_frameworks),
-        )
+            unrelated_frameworks=frozenset(
+                framework.id
+                for framework in master_records.completed_frameworks.values()
+                if framework.info["name"] != framework_name
+            ),
+            agents_due_at=master_records.start_time + self.settings.reregister_timeout,
+        ).without_overdue_agents(self.clock.now)
 
     def maintenance_schedule(self) -> tuple[MachineWindow, ...]:
         """Return the contents of /maintenance/schedule."""
