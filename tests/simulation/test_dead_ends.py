@@ -11,6 +11,7 @@ from attrs import evolve
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.events import ForgetAsked
+from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults import dead_ends as faults
 from etcdmesos.simulation.faults.majorities import hosts_with_executors
@@ -204,6 +205,7 @@ def test_no_empty_cluster_starts_after_a_lost_record_while_the_target_is_unreada
 def test_a_rebuild_after_a_power_cut_restarts_the_majority_whose_tasks_have_failed():
     world, _ = cluster_with_writes(**VOLUMES)
     assert world.inject(faults.RecordLostWithAgentGone())
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
     assert_recovers(world)
 
 
