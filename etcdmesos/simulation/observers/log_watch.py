@@ -312,7 +312,7 @@ class LogWatch:
         """Return the command that finds the backup for `backup fetch latest`, with optional -at."""
         record = self._world.ledger.saved_record
         # A backup's origin identifies the framework ID under which it was taken.
-        origin = origin_of(record.framework_id) if record is not None else ""
+        origin = origin_of(record.installation_id) if record is not None else ""
         has_own_backups = any(
             origin_in(backup.name) == origin for backup in self._storage.manifests()
         )

@@ -177,6 +177,8 @@ class ReachWatch:
         executors = [
             executor for executor in world.executors.running if executor.container.host is host
         ]
+        if any(executor.container.agent_id != disk.agent_id for executor in executors):
+            return False  # the agent has a new ID, so no command reaches that executor
         if executors:
             return not any(executor.core.paused for executor in executors)
         # No executor runs here, so the scheduler needs an offer, and a launch that succeeds.

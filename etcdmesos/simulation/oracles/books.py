@@ -358,7 +358,7 @@ def _note_restore(ledger: Ledger, before: Record | None, after: Record) -> None:
 
 
 def _note_record_erased(ledger: Ledger, _: f.Erased) -> None:
-    ledger.saved_record = None
+    lost_saves.note_record_replaced(ledger, f.RecordReplaced(record=None))
 
 
 def _note_etcd_start(ledger: Ledger, fact: f.EtcdStarted) -> None:

@@ -155,19 +155,19 @@ def _switch_framework_history(ledger: Ledger, record: Record) -> None:
     Each Mesos framework then needs its own history, because it numbers its members and generations
     from 1.  A record without members is ignored.
     """
-    if not _current_and_former_members(record) or record.framework_id == ledger.framework_id:
+    if not _current_and_former_members(record) or record.installation_id == ledger.framework_id:
         return
     if ledger.record_replaced:  # a fault has rolled back or deleted the record
         previous_restores = ledger.restores
         ledger.other_frameworks[ledger.framework_id] = _framework_fields(ledger)
-        saved_fields = ledger.other_frameworks.pop(record.framework_id, None)
+        saved_fields = ledger.other_frameworks.pop(record.installation_id, None)
         # A new framework starts with the fields of an empty ledger.
         fields = saved_fields or _framework_fields(type(ledger)(ledger.settings))
         for name, value in fields.items():
             setattr(ledger, name, value)
         # The loop has replaced `restores` too, but its backups and requests outlive a framework.
         ledger.restores.inherit(previous_restores)
-    ledger.framework_id = record.framework_id
+    ledger.framework_id = record.installation_id
 
 
 def _framework_fields(ledger: Ledger) -> dict[str, Any]:

@@ -108,7 +108,7 @@ class RestoreLedger:
             point = attempt.point  # the backup that the new cluster was made from
             if before.reseed is not None:
                 self.rollbacks.add(after.generation)  # it replaced members that were still running
-            own_backup = origin_in(point.name) == origin_of(after.framework_id)
+            own_backup = origin_in(point.name) == origin_of(after.installation_id)
             base = generation_in(point.name) if own_backup else 0  # 0: another framework's data
             self.ancestry[after.generation] = Ancestry(base)
         elif before.reseed is not None and after.reseeds:

@@ -157,7 +157,7 @@ def older_ones_are_allowed(ledger: Ledger, fact: Stored) -> Iterator[str]:
     latest_backup = Source()
     if point is None or restore is None or restore.source != latest_backup:
         return
-    own_origin = origin_of(record.framework_id) if record.served else ""
+    own_origin = origin_of(record.installation_id) if record.served else ""
 
     def is_eligible(backup_name: str) -> bool:
         """Accept this framework's backups, or anyone's if its cluster has never served clients."""

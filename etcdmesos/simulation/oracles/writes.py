@@ -356,7 +356,7 @@ def old_ones_go_after_newer_ones_count(ledger: Ledger, fact: BackupRemoved) -> I
         if fact.was_verified:
             yield f"{fact.name} is abandoned after it was verified"
         return
-    own_origin = origin_of(ledger.saved_record.framework_id if ledger.saved_record else "")
+    own_origin = origin_of(ledger.saved_record.installation_id if ledger.saved_record else "")
     if origin_in(fact.name) != own_origin:
         yield f"{fact.name} is deleted, but is another framework's backup"
         return

@@ -370,7 +370,7 @@ class Operator:
         record = self._world.ledger.saved_record
         if storage is None or storage.refusing or record is None:
             return ()
-        intact = storage.intact_backups(origin_of(record.framework_id) if record.served else "")
+        intact = storage.intact_backups(origin_of(record.installation_id) if record.served else "")
         model = self._world.scheduler.model
         if model is None:
             return intact
