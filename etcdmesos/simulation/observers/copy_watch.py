@@ -238,7 +238,8 @@ class CopyWatch:
         if self._undo_backup:  # taken of a running cluster that a restore is replacing
             undo = self._world.observer.log.keys_saved_with(self._undo_backup)
             census = evolve(census, undo=undo, uncopyable=frozenset(self._uncopyable))
-        return evolve(census, copies=(*census.copies, *self._copies_with_change_log()))
+        copies = (*census.copies, *self.usable_directories(), *self._copies_with_change_log())
+        return evolve(census, copies=tuple(dict.fromkeys(copies)))
 
     def _on_release_sent(self, task_id: str) -> None:
         """Note that the task's etcd may run again, if a reseed has kept it stopped."""

@@ -336,9 +336,10 @@ def _on_leadership_lost(
     knowledge.is_active = False
 
 
-def _on_framework_refused(knowledge: SchedulerKnowledge, _: e.FrameworkRefused) -> None:
+def _on_framework_refused(knowledge: SchedulerKnowledge, event: e.FrameworkRefused) -> None:
     """Note that another scheduler has taken over the framework, so this one must not subscribe."""
-    knowledge.failed_over = True
+    # A removed framework has no other scheduler, and a rebuild registers a new one.
+    knowledge.failed_over |= "has been removed" not in event.message
 
 
 def _on_subscribed(knowledge: SchedulerKnowledge, _: e.Subscribed) -> None:

@@ -170,7 +170,7 @@ def members_are_few_and_apart(ledger: Ledger, fact: Stored) -> Iterator[str]:
     agents = [m.agent_id for m in managed]
     if ledger.settings.single_instance_per_agent and len(set(agents)) < len(agents):
         yield f"two members are on one agent: {', '.join(sorted(agents))}"
-    ports = [(m.agent_id, port) for m in managed for port in (m.peer_port, m.client_port)]
+    ports = [(m.agent_id, port) for m in managed for port in (m.peer_port, m.client_port) if port]
     if len(set(ports)) < len(ports):
         yield "one port of an agent is assigned twice"
 
