@@ -19,7 +19,7 @@ states:
   restoring: The cluster is being restored from a backup, because all members are dead, the cluster is new, or the operator requested a rollback.
   paused: The operator has paused all changes.  The scheduler only monitors the members and takes backups.
   closed: Writes are stopped for a move to another data centre.  Failed members are restarted with their data, but not replaced.
-  lost: All members have stopped, and none can be restarted with its data yet.  The cluster must be restored from a backup.
+  lost: All members have stopped or have damaged data, and none can be restarted with its data yet.  The cluster must be restored from a backup.
   uninstalling: The operator is uninstalling the cluster.  Members are no longer replaced.
 
 events:
@@ -140,7 +140,7 @@ transitions:
   - {trigger: changes_found, source: '*', before: handle_changes_found, why: the change log may have newer data than any survivor}
   - {trigger: changes_published, source: '*', before: handle_changes_published, why: the scheduler can now tell the executor where to fetch the revisions}
   - {trigger: master_state_read, source: '*', before: handle_master_state_read, why: a bootstrap must take other frameworks and the agents into account}
-  - {trigger: member_probed, source: '*', before: handle_member_probed, why: health is tracked in every phase}
+  - {trigger: member_probed, source: '*', before: [handle_member_probed, check_revision], why: health is tracked in every phase}
   - {trigger: endings_read, source: '*', before: handle_endings_read, why: only a cluster that has not ended blocks a new one}
   - {trigger: record_exposed, source: '*', before: handle_record_exposed, why: the operator must be warned if the record is unprotected}
   - {trigger: certificate_signed, source: '*', before: handle_certificate_signed, why: the member's executor is waiting for the certificate}
@@ -149,7 +149,7 @@ transitions:
   - {trigger: writes_stopped, source: '*', before: handle_writes_stopped, why: this is the cluster's final revision}
   - {trigger: members_hashed, source: '*', before: handle_members_hashed, why: a member that differs from the majority is corrupt}
   - {trigger: members_listed, source: '*', before: handle_members_listed, why: etcd's member list is tracked in every phase}
-  - {trigger: progress_made, source: '*', before: handle_progress_made, why: health is tracked in every phase}
+  - {trigger: progress_made, source: '*', before: [handle_progress_made, check_revision], why: health is tracked in every phase}
   - {trigger: command_done, source: '*', before: handle_command_result, why: the command is no longer in progress}
   - {trigger: command_failed, source: '*', before: handle_command_result, why: the command is no longer in progress}
   - {trigger: command_unknown, source: '*', before: handle_command_result, why: the next plan checks whether the command is still needed}
@@ -178,6 +178,7 @@ transitions:
   - {trigger: defrag_asked, source: [healthy, degraded, reconfiguring], before: handle_defrag, why: "members are defragmented one at a time, because each stops responding until it is done"}
   - {trigger: reseed_asked, source: [healthy, degraded, reconfiguring, reseeding], before: handle_reseed, why: a surviving member may still have the data after quorum is lost}
   - {trigger: restore_asked, source: [bootstrapping, lost], before: handle_restore, why: no running member could have newer data than the backup}
+  - {trigger: restore_asked, source: [degraded, reconfiguring], conditions: backup_may_replace_members, before: handle_restore, why: "the members are stopped first, and their data is kept"}
   - {trigger: restore_asked, source: [healthy, degraded, reconfiguring], conditions: rollback_requested, before: handle_rollback, why: the scheduler takes an undo backup first}
 
   # Rejected requests.  `refuse` sends the `why` text to the operator, after the name of the phase.
@@ -232,11 +233,11 @@ reconcile:
   # The actions that may send commands in each phase.
   - {source: recovering, actions: [reset_quorum_loss_timer, reset_stage_timers, plan_record_archiving, plan_rebuild, note_existing_cluster, plan_connections, plan_restarts, plan_probes, plan_offers, plan_change_log], why: "make no changes except restarting stopped members with their data, because a new master takes minutes to report missing agents"}
   - {source: bootstrapping, actions: [note_existing_cluster, plan_connections, plan_volumes, restore_if_new, adopt_if_new, look_for_timelines, plan_endings, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
-  - {source: [healthy, degraded, reconfiguring], actions: [plan_connections, plan_closing, hold_leftovers, release_leftovers, plan_volumes, poll_certificate_expiry, restart_expired_members, plan_restarts, keep_leftovers, plan_maintenance, plan_corrupt_alarm, plan_rollout, plan_move, plan_membership, watch_quorum, plan_reseed_cleanup, plan_log_checks, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_rollback, plan_change_log, plan_backups, plan_checks, plan_log_listing, plan_drills, plan_backup_retention, plan_endings, plan_defrag, plan_slow_members, plan_comparison], why: "monitor the members, replace lost ones, and kill stray tasks"}
+  - {source: [healthy, degraded, reconfiguring], actions: [plan_connections, plan_closing, hold_leftovers, release_leftovers, plan_volumes, poll_certificate_expiry, restart_expired_members, plan_restarts, keep_leftovers, mark_members_of_new_agents, plan_maintenance, plan_corrupt_alarm, plan_rollout, plan_move, plan_membership, watch_quorum, plan_reseed_cleanup, plan_log_checks, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_rollback, plan_change_log, plan_backups, plan_checks, plan_log_listing, plan_drills, plan_backup_retention, plan_endings, plan_defrag, plan_slow_members, plan_comparison], why: "monitor the members, replace lost ones, and kill stray tasks"}
   - {source: reseeding, actions: [plan_connections, hold_leftovers, restart_seed, retry_missing_data_before_seeding, plan_reseed, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_change_log, plan_backups], why: only the reseed may change members}
-  - {source: paused, actions: [plan_connections, hold_leftovers, reset_quorum_loss_timer, set_pause_timer, poll_certificate_expiry, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_change_log, plan_backups, plan_checks, plan_log_listing, plan_drills, plan_backup_retention, plan_comparison], why: "make no changes except killing stray tasks, which could form a second cluster"}
-  - {source: closed, actions: [plan_connections, hold_leftovers, reset_quorum_loss_timer, poll_certificate_expiry, restart_expired_members, plan_restarts, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_change_log, plan_closing, plan_backups, plan_checks, plan_log_listing, plan_comparison], why: keep the data unchanged (a member that restarts with its data keeps the alarm)}
-  - {source: lost, actions: [plan_connections, hold_leftovers, track_quorum_loss, plan_restarts, request_copy_reports, plan_kills, plan_volumes, plan_offers, plan_catalogue_only, plan_change_log, restore_if_lost], why: "restart members with their data, restore a backup, and kill stray tasks"}
+  - {source: paused, actions: [plan_connections, hold_leftovers, reset_quorum_loss_timer, set_pause_timer, mark_members_of_new_agents, poll_certificate_expiry, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_change_log, plan_backups, plan_checks, plan_log_listing, plan_drills, plan_backup_retention, plan_comparison], why: "make no changes except killing stray tasks, which could form a second cluster"}
+  - {source: closed, actions: [plan_connections, hold_leftovers, reset_quorum_loss_timer, poll_certificate_expiry, restart_expired_members, plan_restarts, mark_members_of_new_agents, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_change_log, plan_closing, plan_backups, plan_checks, plan_log_listing, plan_comparison], why: keep the data unchanged (a member that restarts with its data keeps the alarm)}
+  - {source: lost, actions: [plan_connections, hold_leftovers, track_quorum_loss, plan_restarts, keep_leftovers, request_copy_reports, plan_kills, plan_volumes, plan_offers, plan_catalogue_only, plan_change_log, restore_if_lost], why: "restart members with their data, restore a backup, and kill stray tasks"}
   - {source: restoring, actions: [plan_connections, hold_leftovers, release_leftovers, plan_volumes, plan_catalogue_only, plan_endings, plan_change_log, restart_seed, plan_restore, request_copy_reports, plan_kills, plan_probes, plan_offers], why: create the first member from the backup}
   - {source: uninstalling, actions: [plan_connections, plan_uninstall, plan_kills, plan_volumes, plan_offers], why: "kill the tasks, remove the framework, and delete the record"}
 

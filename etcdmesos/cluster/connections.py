@@ -17,6 +17,7 @@ from etcdmesos.cluster.queries.new_cluster import (
     new_cluster_blocker,
     registration_blocker,
 )
+from etcdmesos.cluster.queries.own_data import exited_with_data
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.commands import (
     DeleteRecord,
@@ -98,6 +99,7 @@ def poll_master_state(context: Context, *, needed: bool = False) -> Context:
         or new_cluster_blocker(context.model)
         or _may_have_been_replaced(context.model)
         or _agent_list_needed(context.model)
+        or _agents_may_be_deactivated(context.model, context.now)
         or any(context.model.has_exited(member) for member in members_without_config)
     )
     command = ReadMasterState(subscription=mesos.subscription_number)
@@ -148,6 +150,17 @@ def _agent_list_needed(model: Model) -> bool:
         and status.state in (TaskState.LOST, TaskState.UNKNOWN)
         for member in model.record.members
         for task in member.tasks
+    )
+
+
+def _agents_may_be_deactivated(model: Model, now: float) -> bool:
+    """Return whether quorum is lost, and the agent of an exited member makes no offers."""
+    outage = model.quorum_watch
+    if outage is None or now < outage.since + model.settings.elsewhere:
+        return False
+    return any(
+        exited_with_data(model, member) and member.name not in model.restart_shortages
+        for member in model.record.members
     )
 
 

@@ -27,7 +27,7 @@ from etcdmesos.cluster.backups import retention as backup_retention
 from etcdmesos.cluster.closing import stages as closing
 from etcdmesos.cluster.corruption import alarm
 from etcdmesos.cluster.defrag import running as defrag
-from etcdmesos.cluster.health import hashing, probes
+from etcdmesos.cluster.health import hashing, lost_revisions, probes
 from etcdmesos.cluster.health.availability import update_availability
 from etcdmesos.cluster.health.space import keep_earlier_quota
 from etcdmesos.cluster.invariants.step import FENCED_COMMANDS, check_invariants
@@ -40,6 +40,7 @@ from etcdmesos.cluster.membership import (
     expiry,
     log_checks,
     maintenance,
+    new_agents,
     reconcile,
     relaunch,
     sandbox_check,
@@ -51,8 +52,14 @@ from etcdmesos.cluster.migration import adoption
 from etcdmesos.cluster.migration import stages as migration
 from etcdmesos.cluster.observe import copies, election, etcd, mesos, reports, store, tasks
 from etcdmesos.cluster.observe import expiry as expiry_reports
+from etcdmesos.cluster.queries.damage import (
+    has_damaged_data,
+    is_given_up,
+    only_doubtful_data_is_left,
+)
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.members import all_members_exited
+from etcdmesos.cluster.queries.leftovers import former_survivors
+from etcdmesos.cluster.queries.members import all_members_exited, is_unreachable
 from etcdmesos.cluster.queries.missing_data import is_searching_for_data
 from etcdmesos.cluster.queries.own_data import members_expected_back
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
@@ -142,22 +149,35 @@ def never_served(context: Context) -> bool:
 def all_members_lost(context: Context) -> bool:
     """Return whether a cluster that has served has lost all its members.
 
-    All members have exited.  None can restart with its data now, and none is expected back soon.
+    All members have exited or have damaged data.  None can restart with its data now, none is
+    expected back soon, and no former member can take their place.
     """
     model = context.model
     now = context.now
-    # A task that only searches an agent for a member's missing data does not count as running.
-    searching = _members_that_only_search(model)
-    if not model.record.served or not all_members_exited(model, ignored=searching):
+    # A task does not count if it only searches for missing data, or only keeps damaged data.
+    ignored = (*_members_that_only_search(model), *_members_with_unusable_data(model))
+    if not model.record.served or not all_members_exited(model, ignored):
         return False
     if seed_of(model.record) is not None:
         return False  # A member has been chosen to start a new cluster.
     restart = next_restart(model, now)
     # Wait for absent members, unless a restore was postponed: they had their time before that.
-    if model.record.deferred_restore is None and members_expected_back(model, now):
+    if model.record.deferred_restore is None and (
+        members_expected_back(model, now) or former_survivors(model)
+    ):
         return False
     can_restart_with_data = restart is not None and not restart.member.data_gone
     return not can_restart_with_data
+
+
+def _members_with_unusable_data(model: Model) -> list[str]:
+    """Return the names of the members that a restore could stop, or is stopping."""
+    return [
+        member.name
+        for member in model.record.members
+        if (is_given_up(member) or has_damaged_data(model, member))
+        and not is_unreachable(model, member)
+    ]
 
 
 def _members_that_only_search(model: Model) -> list[str]:
@@ -236,6 +256,11 @@ def no_restore_in_progress(context: Context) -> bool:
     return not restore_in_progress(context)
 
 
+def backup_may_replace_members(context: Context) -> bool:
+    """Return whether no running member has data that is surely better than a backup."""
+    return only_doubtful_data_is_left(context.model, context.now)
+
+
 def rollback_requested(context: Context) -> bool:
     """Return whether the event requests a restore over a running cluster (-over-living)."""
     return isinstance(context.event, events.RestoreAsked) and context.event.over_living
@@ -251,7 +276,7 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = functions_defined_in(
     *(leftover_orders, leftover_tasks, leftovers, rebuild, volumes),
     *(adoption, alarm, closing, defrag, hashing, migration, probes, rollout),
     *(archive_record, certificates, connections, offer_plan, origin, pause, replies),
-    *(sandbox_check, stopping, uninstall),
+    *(lost_revisions, new_agents, sandbox_check, stopping, uninstall),
 )
 """The chart finds its actions here by name.  Each is defined in the module of its subject."""
 CONDITIONS: Mapping[str, Callable[[Context], bool]] = globals()

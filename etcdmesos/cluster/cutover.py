@@ -43,20 +43,18 @@ def replace_cluster(
     report = last_report(model, seed)
     assert view.latest is not None
     member = evolve(
-        advance_member(seed, "seeded"),
+        advance_member(seed.at_task_address(), "seeded"),  # where the new cluster lists it
         generation=generation,
         id=view.latest.member_id,
         etcd_version=view.latest.version,
         corrupt=False,
-        # The new cluster lists the seed at its current address.
-        host=seed.address,
-        tasks=tuple(evolve(task, new_address="") for task in seed.tasks),
     )
     return context.update_record(
         generation=generation,
         cluster_id=view.latest.cluster_id,
         members=(member,),
         change=None,
+        lost_revision=0,
         quorum_lost_at=0.0,
         reseed=None,
         reseed_failures=0,

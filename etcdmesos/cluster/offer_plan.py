@@ -14,6 +14,7 @@ from etcdmesos.cluster.leftovers import tasks as leftovers
 from etcdmesos.cluster.leftovers.room import former_members_using_capacity
 from etcdmesos.cluster.membership.bootstrap import wants_offers_for_new_cluster
 from etcdmesos.cluster.membership.departure import leaving_voters
+from etcdmesos.cluster.membership.new_agents import members_serving_without_agent
 from etcdmesos.cluster.membership.reconcile import wants_offers_for_new_member
 from etcdmesos.cluster.membership.restartable import members_due_for_restart
 from etcdmesos.cluster.placement import places as placement
@@ -44,8 +45,13 @@ def plan_offers(context: Context) -> Context:
     restart_hosts = frozenset(
         member.host for member in members_due_for_restart(context.model, context.now)
     )
-    needs_offers = placing or bool(restart_hosts) or volumes_need_offers(context.model, context.now)
-    needs_offers = needs_offers or leftovers.leftovers_need_offers(context.model, context.now)
+    needs_offers = bool(
+        placing
+        or restart_hosts
+        or volumes_need_offers(context.model, context.now)
+        or leftovers.leftovers_need_offers(context.model, context.now)
+        or members_serving_without_agent(context.model, context.now)
+    )
     was_placing = context.model.offer_search.room_wanted_since is not None
     if placing != was_placing:
         context = context.update_offer_search(room_wanted_since=context.now if placing else None)

@@ -126,7 +126,16 @@ class Code(enum.Enum):
     )
     ETCD_CRASHES = (
         "etcd keeps failing on {members}, whose data may be intact: fix the cause (see "
-        "etcd-mesos-ctl logs), or run etcd-mesos-ctl reseed"
+        "etcd-mesos-ctl logs), or run etcd-mesos-ctl {command}"
+    )
+    AGENTS_DEACTIVATED = (
+        "{members} can be restarted without data loss, but Mesos offers nothing on {hosts}: "
+        "reactivate those agents with REACTIVATE_AGENT"
+    )
+    REVISIONS_LOST = (
+        "the cluster has fallen below revision {revision}, which it had reached, so backups have "
+        "stopped: run etcd-mesos-ctl restore, or accept the loss with etcd-mesos-ctl reseed "
+        "-member={member}"
     )
     COPY_NEWER = (
         "{holder} has revision {has}, but the best usable copy has only revision {kept}: repair "
@@ -188,6 +197,11 @@ class Code(enum.Enum):
         "{member} may have writes that this cluster lacks, but its data on {hostname}[ in {path}] "
         "cannot be read: {said}"
     )
+    ONLY_FORMER_MEMBERS_LEFT = (
+        "only the former members {members} are left, with revision {revision} of an earlier "
+        "cluster: if no current member can return, run etcd-mesos-ctl reseed"
+    )
+    MEMBER_RECALLED = "{member} holds the data of an earlier cluster for a reseed"
     LEFTOVER_KEPT = "{member} is kept, because it may have writes that the cluster lacks"
     DATA_TAKES_ROOM = (
         "{kept}: to make room, delete that data with etcd-mesos-ctl release {arguments}"
@@ -381,6 +395,7 @@ class Code(enum.Enum):
         "{member} is unreachable ({state}[: {said}])[ and does not answer ({answer})]"
     )
     AGENT_UNREACHABLE = "{member} answers, but Mesos cannot reach its agent ({state}[: {said}])"
+    MEMBER_UNMANAGED = "{member} still serves, but the agent on {hostname} has a new ID"
     MEMBER_SILENT = "{member} does not answer ({said})"
     SCHEDULER_PATH_BROKEN = (
         "{member} works with its peers, but the scheduler cannot reach it at {url} ({said}): check "
@@ -465,7 +480,7 @@ class Code(enum.Enum):
     )
     ONLY_CORRUPT_LEFT = (
         "only corrupt members are left ({members}): accept their data with etcd-mesos-ctl reseed "
-        "-member, or stop them and restore a backup"
+        "-member, or run etcd-mesos-ctl restore"
     )
 
     # Certificates
@@ -752,7 +767,7 @@ class Code(enum.Enum):
     ONLY_LEARNERS_LEFT = "only the learner {members} is left, and it may lack most of the data"
     LEARNERS_NEED_CONSENT = (
         "only the learner {members} is left, and it may lack most of the data: run etcd-mesos-ctl "
-        "reseed to use it, or stop it and restore a backup[ (this follows {said})]"
+        "reseed to use it, or etcd-mesos-ctl restore to use a backup[ (this follows {said})]"
     )
     SECOND_CLUSTER_POSSIBLE = (
         "waiting for you to run etcd-mesos-ctl reseed, because {members} cannot be reached and may "
@@ -805,6 +820,7 @@ class Code(enum.Enum):
     )
     RESTORING_SOON = "about to restore the cluster from a backup"
     DATA_LEFT_BEHIND = "copy the members' data now, before it is deleted: {places}"
+    DATA_DAMAGED = "the data of {members} is damaged, so etcd cannot start"
     DATA_GONE = "the data of {members} was not found"
     LOOKING_FOR_DATA = "looking again for the data of {members}"
     DATA_MAY_TURN_UP = (

@@ -87,11 +87,14 @@ def _volume_of(record: Record, member: Member, since: float) -> FormerMemberVolu
     )
 
 
-def mark_volumes_disposable(context: Context, names: Collection[str]) -> Context:
-    """Record that no cluster needs the data on the volumes of the former members `names`."""
+def end_volume_retention(context: Context, names: Collection[str], *, disposable: bool) -> Context:
+    """Stop keeping the volumes of the former members `names`.
+
+    Unless they are `disposable`, they are destroyed only while a quorum serves.
+    """
     unix_now = context.model.unix_time(context.now)
     volumes = tuple(
-        evolve(volume, until=unix_now, disposable=True) if volume.member in names else volume
+        evolve(volume, until=unix_now, disposable=disposable) if volume.member in names else volume
         for volume in context.model.record.volumes_left
     )
     return context.update_record(volumes_left=volumes)

@@ -83,6 +83,27 @@ def is_compacted(message: str) -> bool:
 
 MAX_ERROR_CHARACTERS = 300
 """The maximum number of characters in the result of `last_error_in_log`."""
+DAMAGED_LOG_MESSAGE = "the member's log is damaged"
+"""The executor's own error.  etcd might start on such a log, and would have forgotten its votes."""
+_DAMAGE_MESSAGES = (
+    DAMAGED_LOG_MESSAGE,
+    "Page expected to be",
+    "failed to get all reachable pages",
+    "invalid page type",
+    "invalid freelist page",
+    "unexpected fault address",  # a damaged page leads bbolt beyond its memory map
+    "invalid database",
+    "checksum error",
+    "failed to recover v3 backend from snapshot",
+    "crc mismatch",
+)
+
+
+def is_damage_error(error: str) -> bool:
+    """Return whether etcd exited with `error` because its database or its log is damaged."""
+    return any(message in error for message in _DAMAGE_MESSAGES)
+
+
 _ERROR_LEVELS = ("error", "dpanic", "panic", "fatal")
 
 

@@ -141,6 +141,9 @@ class StartEtcd(Command):
     memory: int = 0
     """The number of bytes that etcd should stay below, or 0 for no limit."""
     after: AwaitedPeer | None = None
+    needs_data: bool = False
+    """Whether the member has had data.  If its log is gone, etcd would start empty under the same
+    IDs.  So it is not started, and the only result is an EtcdExited without `data_kept`."""
 
 
 @frozen(kw_only=True)

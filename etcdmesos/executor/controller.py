@@ -96,8 +96,7 @@ def logged_own_removal(context: Context) -> bool:
 def data_gone(context: Context) -> bool:
     """Return whether a member that has run before has exited and lost its write-ahead log."""
     event = context.event
-    has_run_before = context.model.member_id != ""
-    return isinstance(event, EtcdExited) and not event.data_kept and has_run_before
+    return isinstance(event, EtcdExited) and not event.data_kept and context.model.had_data
 
 
 def restarts_used_up(context: Context) -> bool:

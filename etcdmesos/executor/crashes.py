@@ -13,7 +13,7 @@ releases the data.
 
 from __future__ import annotations
 
-from etcdmesos.etcd.errors import last_error_in_log
+from etcdmesos.etcd.errors import is_damage_error, last_error_in_log
 from etcdmesos.executor.events import CommandFailed, EtcdExited
 from etcdmesos.executor.model import Context, Crashes, Outage, Process
 from etcdmesos.executor.settings import (
@@ -22,6 +22,7 @@ from etcdmesos.executor.settings import (
     RESTART_PAUSE_MAX,
     RESTART_PAUSE_MAX_ON_FULL_DISK,
     RESTARTS_MAX,
+    RESTARTS_MAX_ON_DAMAGE,
 )
 from etcdmesos.protocol.member_spec import Down
 from etcdmesos.statemachine.asking import exponential_backoff
@@ -69,10 +70,11 @@ def schedule_restart(context: Context) -> Context:
     """
     crashes = count_crash(context)
     description = describe_crash(context)
+    restarts_max = RESTARTS_MAX_ON_DAMAGE if is_damage_error(description) else RESTARTS_MAX
     outage = None
     if _crashed_on_full_disk(context):
         outage = Outage(down=Down.DISK_FULL, reason=f"the disk is full: {description}")
-    elif crashes.count - crashes.on_full_disk > RESTARTS_MAX:
+    elif crashes.count - crashes.on_full_disk > restarts_max:
         reason = f"{description}; {crashes.count - 1} restarts have failed"
         outage = Outage(down=Down.CRASHING, reason=reason)
     pause = crashes.restart_at - context.now

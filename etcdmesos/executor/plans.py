@@ -75,6 +75,7 @@ def plan_start(context: Context) -> Context:
             ),
             memory=int(model.memory * ETCD_MEMORY_SHARE),
             after=_peer_to_wait_for(model.spec) if is_first_start else None,
+            needs_data=model.had_data,
         )
     )
 

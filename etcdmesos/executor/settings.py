@@ -88,6 +88,8 @@ RESTART_PAUSE_MAX = 30.0
 RESTART_PAUSE_MAX_ON_FULL_DISK = 5.0
 """This is shorter, so that the member serves again soon after space was freed."""
 
+RESTARTS_MAX_ON_DAMAGE = 2
+"""This replaces RESTARTS_MAX if etcd says that its data is damaged."""
 RESTARTS_MAX = 5
 """After this many restarts without serving for CRASH_RESET_SECONDS, etcd counts as crashing.  An
 executor without data then fails its task.  One with data reports it, and continues to retry."""

@@ -99,6 +99,8 @@ class MasterState:
         return evolve(self, outstanding_agents=0) if master_time > self.agents_due_at else self
 
 
+DEACTIVATION = "deactivation"
+"""An operator has drained or deactivated the agent."""
 GPUS = "GPUs"
 """By default, masters keep agents with GPUs for the frameworks that use them."""
 _REQUIRED_LISTS = frozenset({"slaves", "frameworks"})
@@ -396,7 +398,7 @@ def _withheld_reason(agent: Mapping[str, Any], role: str) -> str:
     The reason is a noun phrase for display, such as "deactivation" or "reservations for web".
     """
     if agent.get("deactivated"):
-        return "deactivation"
+        return DEACTIVATION
     if agent.get("resources", {}).get("gpus"):
         return GPUS
     reserved_roles = agent.get("reserved_resources", {})

@@ -28,8 +28,15 @@ from etcdmesos.adapters.processes.child_process import (
     with_bundled_loader,
 )
 from etcdmesos.adapters.sandbox.files import SandboxError, is_full
-from etcdmesos.adapters.sandbox.own_data import DataInaccessible, DataInUse, NoSuchData, take_over
+from etcdmesos.adapters.sandbox.own_data import (
+    DataInaccessible,
+    DataInUse,
+    NoSuchData,
+    log_damage,
+    take_over,
+)
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.etcd.errors import DAMAGED_LOG_MESSAGE
 from etcdmesos.etcd.versions import OLDEST_SUPPORTED, format_version
 from etcdmesos.executor.commands import (
     AwaitedPeer,
@@ -148,6 +155,11 @@ class EtcdProcess(Port):
         def started(pid: int) -> None:
             self._post(EtcdStarted(run=command.run, pid=pid))
 
+        data = _data_directory(self._sandbox, command)
+        if command.needs_data and (damage := log_damage(data)):
+            raise CannotStart(f"{DAMAGED_LOG_MESSAGE}: {damage}")
+        if command.needs_data and not _may_have_log(data):
+            return EtcdExited(run=command.run, wait_status=0, log_tail="", data_kept=False)
         if command.after is not None:
             _wait_for_peer(command.after, self._tls_identity)
         # The Go runtime collects garbage more often as it approaches this limit.
@@ -155,7 +167,6 @@ class EtcdProcess(Port):
         result = self._child.run(
             command.run, [self._binary, *command.arguments], started, variables
         )
-        data = _data_directory(self._sandbox, command)
         return EtcdExited(
             run=command.run,
             wait_status=result.wait_status,

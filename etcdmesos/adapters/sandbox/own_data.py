@@ -78,6 +78,9 @@ def _move_from_old_sandbox(old_data: OwnData, sandbox: Path, target: Path) -> No
     sandbox_via_work_dir = _sandbox_path_on_agent(old_data, sandbox)
     source = find_member_data(old_data, sandbox_via_work_dir, target.name)
     destination = sandbox_via_work_dir / target.relative_to(sandbox)
+    if source.resolve() == destination.resolve():  # damaged data on a persistent volume
+        _wait_until_unused(source, None)
+        return
     old_sandbox = source.parents[1]  # `source` is SANDBOX/FOLDER/NAME
     _wait_until_unused(source, old_sandbox)
     # First note the new location in the old sandbox, in case this task dies.  That is safe, because
@@ -140,10 +143,8 @@ def find_member_data(old_data: OwnData, new_sandbox: Path, name: str) -> Path:
     _require_old_sandbox_visible(old_data, old_sandbox, new_sandbox)
     # Check this task's sandbox too, because it may link to a persistent volume with the data.
     for sandbox in (*_follow_moves(old_sandbox, current_root), new_sandbox):
-        if damage := _wal_error(sandbox / DATA / name):
-            raise DataInaccessible(
-                f"{sandbox}/data/{name} exists, but its log is damaged: {damage}"
-            )
+        if log_damage(sandbox / DATA / name):
+            return sandbox / DATA / name  # the task keeps it, and reports that etcd cannot start
     raise NoSuchData(f"{old_sandbox} has no data for {name}")
 
 
@@ -209,10 +210,10 @@ def _belongs_to(data: Path, member_id: str) -> bool:
         return False
 
 
-def _wal_error(data: Path) -> str:
-    """Return why the WAL in `data` is unreadable, or "" if it is readable or absent."""
+def log_damage(data: Path) -> str:
+    """Return why the directory's log cannot be read, or "" if it can or there is no data at all."""
     try:
-        if (data / "member/wal").exists():
+        if (data / "member/wal").exists() or (data / "member/snap/db").exists():
             read_log_end(data)
     except UnreadableLog as error:
         return str(error)

@@ -190,7 +190,7 @@ def _member_to_watch(model: Model, leader: str) -> MemberToWatch | None:
 
     intact = (member for member in model.record.members if not member.corrupt)
     best = max(filter(is_responding_voter, intact), key=preference, default=None)
-    if best is None:
+    if best is None or model.record.lost_revision:
         return None
     return MemberToWatch(name=best.name, revision=revision_of(model, best), **best.connection_args)
 

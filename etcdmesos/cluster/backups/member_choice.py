@@ -13,7 +13,7 @@ from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.revisions import newest_visible_revision, revision_of
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.record import BY_NEW_AGENT, Member
 
 AVOID_MEMBER_SECONDS = 86400.0
 """Other members are preferred for this many seconds after a member's backup has failed.  Its agent
@@ -27,7 +27,7 @@ def member_to_back_up(model: Model, state: Assessment, now: float) -> Member | N
     backup has not failed recently, or failed longest ago.  Then prefer one that is not slow, then a
     follower, because the leader has more to do, and then the newest revision.
     """
-    if not state.serving:
+    if not state.serving or model.record.lost_revision:
         return None
     corrupt_ids = {alarm.member_id for alarm in state.alarms if alarm.kind == CORRUPT}
     candidates = [
@@ -35,6 +35,7 @@ def member_to_back_up(model: Model, state: Assessment, now: float) -> Member | N
         for member in model.record.members
         if member.name in state.agreeing
         and member.outside is None  # external members have no executor
+        and member.leaving != BY_NEW_AGENT  # no command reaches its executor
         and member.id not in corrupt_ids
         and not may_be_corrupt(model, member)
         and not is_stalled_as_planned(model, member)

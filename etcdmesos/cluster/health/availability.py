@@ -30,7 +30,7 @@ from etcdmesos.cluster.safety.operations import Operation, in_progress, is_in_pl
 from etcdmesos.cluster.state.availability import Availability, State
 from etcdmesos.cluster.state.commands import MoveLeader
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.record import Member, Step
+from etcdmesos.cluster.state.record import BY_NEW_AGENT, Member, Step
 from etcdmesos.etcd import errors
 from etcdmesos.mesos.tasks import TaskState
 
@@ -162,10 +162,12 @@ def _record_outdated(model: Model) -> bool:
 def _state_with_commits(model: Model, now: float) -> State:
     """Return the state of a cluster that commits writes: healthy, at risk, or not yet known."""
     performance = assess(model, now).performance
-    # Members have different data, a new cluster has only its first member, or members are slow
-    # or out of connections.
+    # Members have different or old data, a new cluster has only its first member, or members are
+    # unmanaged, slow or out of connections.
     if (
         members_disagree(model)
+        or model.record.lost_revision
+        or any(member.leaving == BY_NEW_AGENT for member in model.record.members)
         or seed_serves(model, now)
         or performance.slow
         or performance.stall_is_prolonged

@@ -32,7 +32,7 @@ from etcdmesos.cluster.state.commands import (
     Teardown,
 )
 from etcdmesos.cluster.state.model import MemberView, Model
-from etcdmesos.cluster.state.record import Member, Record, Role
+from etcdmesos.cluster.state.record import BY_DAMAGE, Member, Record, Role
 from etcdmesos.errors import InvariantBroken
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.mesos.tasks import Task
@@ -136,6 +136,8 @@ def _may_be_killed(model: Model, member: Member, serving_ids: set[str]) -> bool:
     """
     if READS_ONLY_KEY in member.launch_config:
         return True  # its task runs no etcd
+    if member.leaving == BY_DAMAGE and model.record.deferred_restore is not None:
+        return True
     report = certificate_report(model, member)
     restart_planned = bool(member.renewal)
     if not restart_planned:
@@ -339,7 +341,8 @@ def _check_counters(before: Record, after: Record) -> None:
     known_names = {member.name for member in (*before.members, *before.lost_members)}
     for member in after.members:
         is_new_on_mesos = member.outside is None and member.name not in known_names
-        if is_new_on_mesos and member.number < before.next_member:
+        was_recalled = member.is_recalled and before.leftover(member.name) is not None
+        if is_new_on_mesos and not was_recalled and member.number < before.next_member:
             raise InvariantBroken(f"{member.name} was used before")
     if (
         after.generation < before.generation

@@ -14,6 +14,7 @@ from etcdmesos.backups.manifest import origin_of, parse_backup_name
 from etcdmesos.cluster.leftovers.known import mark_returned
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries import copies
+from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.seed_candidates import candidate_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover, Member, Role
@@ -74,14 +75,29 @@ def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
 
 
 def leftovers_after_restore(model: Model, point: RestorePoint, now: float) -> tuple[Leftover, ...]:
-    """Return the lost members whose data must be kept once the backup `point` is restored."""
+    """Return the former members whose data must be kept once the backup `point` is restored."""
     record = model.record
     backup = parse_backup_name(point.name)
-    is_of_this_framework = backup.origin == origin_of(record.installation_id)
-    is_of_this_cluster = is_of_this_framework and backup.generation == record.generation
-    # The revisions of another cluster's backup say nothing about the lost members' writes.
-    shared_revision = point.revision if is_of_this_cluster else 0
-    return tuple(_new_leftovers(model, record.lost_members, shared_revision, now))
+    # The revisions of another framework's backup say nothing about the former members' writes.
+    generation = backup.generation if backup.origin == origin_of(record.installation_id) else 0
+    return leftovers_after_going_back(model, record.lost_members, generation, point.revision, now)
+
+
+def leftovers_after_going_back(
+    model: Model, members: Iterable[Member], generation: int, revision: int, now: float
+) -> tuple[Leftover, ...]:
+    """Return all kept data once `members` give way to `revision` of the cluster `generation`.
+
+    The cluster may then lack writes that it had when earlier members left.
+    """
+
+    def shared_revision(leftover: Leftover) -> int:
+        if leftover.generation > generation or is_given_up(leftover.member):
+            return 0
+        return min(leftover.base, revision) if leftover.generation == generation else leftover.base
+
+    leftovers = (*model.record.leftovers, *_new_leftovers(model, members, revision, now))
+    return tuple(evolve(leftover, base=shared_revision(leftover)) for leftover in leftovers)
 
 
 def leftovers_after_corruption(model: Model, member: Member, now: float) -> tuple[Leftover, ...]:

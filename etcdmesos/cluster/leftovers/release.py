@@ -6,7 +6,7 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Wait
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Leftover
-from etcdmesos.cluster.volumes import mark_volumes_disposable, retire_volumes
+from etcdmesos.cluster.volumes import end_volume_retention, retire_volumes
 
 
 def release_if_due(context: Context, leftover: Leftover) -> Context:
@@ -24,9 +24,9 @@ def release_if_due(context: Context, leftover: Leftover) -> Context:
         if not was_evicted:  # An eviction has already retired the volume.
             context = retire_volumes(context, [leftover.member])
         context = gate.drop_leftover(context, DropLeftover(leftover))
-        return mark_volumes_disposable(context, [leftover.name])
+        return end_volume_retention(context, [leftover.name], disposable=was_evicted)
     if not was_evicted and gate.allows(model, EvictLeftover(leftover), now):
         context = retire_volumes(context, [leftover.member])
         context = gate.evict_leftover(context, EvictLeftover(leftover))
-        context = mark_volumes_disposable(context, [leftover.name])
+        context = end_volume_retention(context, [leftover.name], disposable=True)
     return context if verdict.until is None else context.wake_by(verdict.until)

@@ -12,10 +12,12 @@ from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import (
+    BY_DAMAGE,
     BY_DRAIN,
     BY_EXPIRY,
     BY_MAINTENANCE,
     BY_MOVE,
+    BY_NEW_AGENT,
     BY_OPERATOR,
     BY_ROLLOUT,
     BY_SLOWNESS,
@@ -33,6 +35,8 @@ LEAVING_EXPLANATIONS = {
     BY_EXPIRY: "its certificates have expired",
     BY_MOVE: "the cluster is being migrated",
     BY_SLOWNESS: "it is much slower than the other members",
+    BY_DAMAGE: "its data cannot be used",
+    BY_NEW_AGENT: "its agent has a new ID, so Mesos no longer manages it or keeps its sandbox",
 }
 """This maps each value of `Member.leaving` to a clause that explains it to operators."""
 

@@ -18,6 +18,7 @@ from etcdmesos.cluster.membership.record_check import (
 )
 from etcdmesos.cluster.membership.restartable import (
     RestartPlan,
+    as_listed,
     earliest_restart_time,
     is_choosing_seed,
     members_to_restart,
@@ -27,6 +28,7 @@ from etcdmesos.cluster.membership.restartable import (
 from etcdmesos.cluster.membership.sandbox_check import check_sandbox
 from etcdmesos.cluster.missing_data import record_data_reappeared
 from etcdmesos.cluster.placement.places import offers_of_members_machine, restart_shortage
+from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.queries.launch_config import (
     RAISED_MEMORY_KEY,
@@ -57,6 +59,7 @@ from etcdmesos.statemachine.asking import exponential_backoff
 def plan_restarts(context: Context) -> Context:
     """Restart every member that can restart with its data and fits on its agent."""
     context = _replace_if_too_small_to_restart(_clear_finished_recovery(context))
+    context = _keep_damaged_members_without_restore(context)
     for member in members_to_restart(context.model, context.now):
         context = check_sandbox(context, member)
         if context.now < (earliest := earliest_restart_time(context.model, member)):
@@ -100,14 +103,15 @@ def _update_shortages(context: Context) -> Context:
         claim = model.record.claim_of(member.name)
         *_, smallest_choice = resource_choices(model, member)
         # Without an offer from its machine, the last known reason stays.
-        shortage = model.restart_shortages.get(member.name)
+        shortage = previous = model.restart_shortages.get(member.name)
         if machine_offers := offers_of_members_machine(offers, member, model.record):
             address_changed = seed_address_problem(model, member, machine_offers[0])
             shortage = address_changed or restart_shortage(
-                machine_offers, member, smallest_choice, claim
+                machine_offers, as_listed(model, member), smallest_choice, claim
             )
         if shortage is not None:
-            shortages[member.name] = shortage
+            since = previous.since if previous and previous.kind is shortage.kind else context.now
+            shortages[member.name] = evolve(shortage, since=since)
     if shortages == model.restart_shortages:
         return context
     return context.update(restart_shortages=shortages)
@@ -127,6 +131,14 @@ def _replace_if_too_small_to_restart(context: Context) -> Context:
             # The reason for the restart (`renewal`) becomes the reason for the replacement.
             why_replaced = member.leaving or member.renewal
             context = context.update_member(evolve(member, renewal="", leaving=why_replaced))
+    return context
+
+
+def _keep_damaged_members_without_restore(context: Context) -> Context:
+    """Let damaged members have tasks again if their restore was cancelled or has failed."""
+    if context.model.record.deferred_restore is None:
+        for member in filter(is_given_up, context.model.record.members):
+            context = context.update_member(evolve(member, leaving=""))
     return context
 
 

@@ -8,9 +8,10 @@ from collections.abc import Iterable, Iterator
 from attrs import frozen
 
 from etcdmesos.cluster.membership.sandbox_check import sandbox_check_deadline
+from etcdmesos.cluster.placement.offered import without_members_ports
 from etcdmesos.cluster.placement.places import offers_of_members_machine, restart_placement
-from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
-from etcdmesos.cluster.queries.members import all_members_exited, seconds_silent
+from etcdmesos.cluster.queries.launch_config import awaiting_launch_config, foreign_volume_role
+from etcdmesos.cluster.queries.members import all_members_exited, seconds_silent, statuses
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.missing_data import data_search_of
 from etcdmesos.cluster.queries.own_data import (
@@ -20,6 +21,7 @@ from etcdmesos.cluster.queries.own_data import (
     lacks_usable_quorum,
     restarts_in_place,
 )
+from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.queries.readiness import readiness_blocker
 from etcdmesos.cluster.queries.recovery_attempt import active_restore, seed_of
 from etcdmesos.cluster.queries.restart_config import (
@@ -27,6 +29,7 @@ from etcdmesos.cluster.queries.restart_config import (
     artifacts_without_quorum,
     resource_choices,
 )
+from etcdmesos.cluster.safety.operations import is_closed_to_writes
 from etcdmesos.cluster.state.commands import ReadMasterState
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.placement import Placement, Shortage, ShortageKind
@@ -34,6 +37,11 @@ from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.mesos.offers import Offer
+from etcdmesos.mesos.tasks import REFUSED
+
+TAKEN_PORTS_SECONDS = 30.0
+"""A member waits at most this long for its ports.  They may only be on offer to another framework.
+"""
 
 
 @memoised
@@ -203,11 +211,49 @@ def _restart_plan(
     programs = _restart_artifacts(model, member, now)
     if programs is None:
         return None  # no available etcd version suits its data
+    no_quorum = lacks_usable_quorum(model, now)
+    any_ports = no_quorum and _may_use_other_ports(model, member, now)
+    if any_ports:
+        candidates = [without_members_ports(model, offer, but=member) for offer in candidates]
     for settings in resource_choices(model, member):
-        place = restart_placement(candidates, member, settings, claim)
+        place = restart_placement(
+            candidates,
+            as_listed(model, member),
+            settings,
+            claim,
+            any_ports=any_ports,
+            recreates_volume=no_quorum and _volume_may_be_forgotten(model, member, candidates),
+        )
         if place is not None:
             return RestartPlan(member, place, programs, settings)
     return None
+
+
+def as_listed(model: Model, member: Member) -> Member:
+    """Return `member` with the ports that etcd lists.  A seed is listed with those of its task."""
+    return member.at_task_address() if member == seed_of(model.record) else member
+
+
+def _may_use_other_ports(model: Model, member: Member, now: float) -> bool:
+    """Return whether to stop waiting for the member's ports, and hold its data for a reseed."""
+    if member == seed_of(model.record) or is_closed_to_writes(model):
+        return False
+    if member.is_recalled or member.tasks[-1].new_ports:
+        return True
+    shortage = model.restart_shortages.get(member.name)
+    timeout = min(TAKEN_PORTS_SECONDS, reseed_timeout(model))
+    return shortage is not None and now >= shortage.since + timeout
+
+
+def _volume_may_be_forgotten(model: Model, member: Member, offers: Iterable[Offer]) -> bool:
+    """Return whether the member's machine may have lost its record of the member's volume.
+
+    Such an agent has a new ID.  A task that was launched there may have failed to create it.
+    """
+    if foreign_volume_role(member, model.settings):
+        return False
+    launch_failed = any(status.state in REFUSED for status in statuses(model, member))
+    return launch_failed or any(offer.agent_id != member.agent_id for offer in offers)
 
 
 def seed_address_problem(model: Model, member: Member, offer: Offer) -> Shortage | None:

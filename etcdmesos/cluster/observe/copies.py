@@ -80,7 +80,7 @@ def _needs_copy_report(model: Model, status: TaskStatus, now: float, *, outage: 
     if member is None:
         return outage and model.awaits_copy_report(status.task_id, now)
     fails_probes = model.member_view(member.name).failing_since is not None
-    if fails_probes and outage:
+    if (fails_probes or status.task_id in model.etcd_down) and outage:
         # Unlike the other cases, keep asking after an answer, until the cluster has recovered.
         return bool(record.quorum_lost_at or record.reseed or record.restore)
     # A status without a UUID or data is the master's: the executor has not reported to us.

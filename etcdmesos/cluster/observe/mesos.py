@@ -5,24 +5,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from attrs import evolve
 
+from etcdmesos.cluster.membership.new_agents import has_new_agent
 from etcdmesos.cluster.missing_data import search_again_after_agent_change
-from etcdmesos.cluster.placement.places import offers_of_members_machine
 from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt, is_new
 from etcdmesos.cluster.queries.stale_record import is_newer_than_record
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, Model, without
-from etcdmesos.cluster.state.record import Member, Record
+from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.tasks.labels import FIRST_FRAMEWORK, PREFIX
 from etcdmesos.cluster.volumes import save_unknown_volumes
 from etcdmesos.mesos.master_state import MasterState
-from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import claim_of, port_ranges
+from etcdmesos.mesos.resources import claim_of
 from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.context import event_of
 
@@ -227,21 +226,10 @@ def handle_offers_received(context: Context) -> Context:
         context = save_unknown_volumes(context, offers)
     # If a member's machine has a new agent, look for the member's missing data again.
     context = search_again_after_agent_change(
-        context, lambda member: _has_new_agent(member, offers, model.record)
+        context, lambda member: has_new_agent(model, member, offers)
     )
     held = {offer.id: HeldOffer(offer=offer, since=context.now) for offer in offers}
     return context.update(offers={**model.offers, **held})
-
-
-def _has_new_agent(member: Member, offers: Sequence[Offer], record: Record) -> bool:
-    """Return whether the member's machine has come back with a new Mesos agent ID.
-
-    The sign is that another agent on that machine offers the member's peer port.
-    """
-    machine_offers = offers_of_members_machine(offers, member, record)
-    new_agent_offers = (offer for offer in machine_offers if offer.agent_id != member.agent_id)
-    ranges = port_ranges(resource for offer in new_agent_offers for resource in offer.resources)
-    return any(ports.begin <= member.peer_port <= ports.end for ports in ranges)
 
 
 def drop_offer(context: Context) -> Context:

@@ -18,6 +18,7 @@ from etcdmesos.cluster.missing_data import record_data_not_found, record_data_re
 from etcdmesos.cluster.observe.copies import record_etcd_down_cause
 from etcdmesos.cluster.queries.addresses import found_by_name_only
 from etcdmesos.cluster.queries.busy_members import may_be_loading
+from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.health import assess, is_serving_or_leader
 from etcdmesos.cluster.queries.launch_config import NEW_HOSTNAME_KEY
 from etcdmesos.cluster.queries.members import dead_names, seconds_silent
@@ -34,7 +35,13 @@ from etcdmesos.cluster.state.model import (
     without,
     without_obsolete_tasks,
 )
-from etcdmesos.cluster.state.record import BY_DRAIN, UNKNOWN_AGENT_PREFIX, Member, Step
+from etcdmesos.cluster.state.record import (
+    BY_DRAIN,
+    BY_NEW_AGENT,
+    UNKNOWN_AGENT_PREFIX,
+    Member,
+    Step,
+)
 from etcdmesos.mesos.containers import absolute_sandbox_path
 from etcdmesos.mesos.tasks import ALIVE, REFUSED, TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import DOWN, DRAINING, parse_update_data
@@ -305,9 +312,11 @@ def _record_member_started(context: Context, member: Member, status: TaskStatus)
         if is_new_update:
             context = record_data_reappeared(context)
         member = evolve(member, data_gone=False)
-    if context.model.record.deferred_restore is not None:
+    if context.model.record.deferred_restore is not None and not is_given_up(member):
         # The restore waited for one more search for the members' data, and a member has started.
         context = context.update_record(deferred_restore=None)
+    if member.leaving == BY_NEW_AGENT:
+        member = evolve(member, leaving="")  # Mesos manages this task.
     details = parse_update_data(status.data)
     # Our own KILL can look like a drain: Mesos repeats it, without its kill policy, to an agent
     # that was unreachable.

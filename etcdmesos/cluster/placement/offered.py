@@ -111,14 +111,13 @@ def _agents_of_leaving_members(model: Model) -> frozenset[str]:
     return frozenset(member.agent_id for member in model.record.members if member.leaving)
 
 
-def without_members_ports(model: Model, offer: Offer) -> Offer:
-    """Return `offer` without the ports of the members at its address.
+def without_members_ports(model: Model, offer: Offer, but: Member | None = None) -> Offer:
+    """Return `offer` without the ports of the members at its address, other than `but`.
 
     An agent that returns with a new ID offers those ports again, while etcd still lists them.
     """
-    member_ports = [
-        port for m in model.record.members if m.host == offer.address for port in m.ports
-    ]
+    members = (member for member in model.record.members if member != but)
+    member_ports = [port for m in members if m.host == offer.address for port in m.ports]
     if not member_ports:
         return offer
     return evolve(offer, resources=without_ports(offer.resources, member_ports))

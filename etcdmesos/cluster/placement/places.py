@@ -85,30 +85,47 @@ def choose_placements(
 
 
 def restart_placement(
-    offers: Iterable[Offer], member: Member, settings: Settings, claim: Claim
+    offers: Iterable[Offer],
+    member: Member,
+    settings: Settings,
+    claim: Claim,
+    *,
+    any_ports: bool = False,
+    recreates_volume: bool = False,
 ) -> Placement | None:
     """Return a placement for restarting `member` with its ports and volume, or None if none fits.
 
     `offers` must be those of the member's machine, whose agent may have a new ID by now.  `claim`
-    is the label of the resources that are reserved for the member.
+    is the label of the resources that are reserved for the member.  `any_ports` allows other ports
+    if its own are taken.  `recreates_volume` allows free disk space if Mesos forgot the volume.
     """
-    ports = (member.peer_port, member.client_port)
-    plain_metrics = settings.plain_metrics
     for pool in _pools_by_agent(offers).values():
         volumes = [r for r in pool.resources if volume_id(r) == claim.volume_id]
-        capped = _limit_to_reservation(settings, claimed_resources(pool.resources, claim))
+        reserved = claimed_resources(pool.resources, claim)
+        capped = _limit_to_reservation(settings, reserved)
+        if member.volume and not volumes:
+            if reserved or not recreates_volume or settings.volumes is None:
+                continue
+            # The volume's folder outlives the agent's state.  A volume with the same ID gets it.
+            capped = evolve(capped, volumes=evolve(settings.volumes, size=member.volume))
         pool.resources = with_claim_usable(pool.resources, claim)
         # The reserved memory is enough, but use the full amount if the agent has it.
         full_memory = evolve(capped, memory=settings.memory)
-        # The caps carry over to any further pool, which is the same machine with another agent ID.
-        settings = full_memory if _member_capacity(pool.resources, full_memory) else capped
-        has_ports = not _unavailable_ports(member, pool.resources)
-        volume_missing = member.volume and not volumes
-        if has_ports and _member_capacity(pool.resources, settings) and not volume_missing:
-            metrics_ports = _restart_metrics_ports(pool, member) if plain_metrics else ()
-            place = _take_placement(pool, settings, (*ports, *metrics_ports))
-            return evolve(place, volume=volumes[0]) if member.volume else place
+        fitting = full_memory if _member_capacity(pool.resources, full_memory) else capped
+        ports = _restart_ports(pool, member, any_ports=any_ports)
+        if ports and _member_capacity(pool.resources, fitting):
+            if settings.plain_metrics:
+                ports += _restart_metrics_ports(pool, member, taken=ports)
+            place = _take_placement(pool, fitting, ports)
+            return evolve(place, volume=volumes[0]) if member.volume and volumes else place
     return None
+
+
+def _restart_ports(pool: _Pool, member: Member, *, any_ports: bool) -> tuple[int, ...]:
+    """Return the peer and client port for a restart, or () if `pool` has none that will do."""
+    if not _unavailable_ports(member, pool.resources):
+        return member.peer_port, member.client_port
+    return _free_ports(pool, PORTS, member.ports) if any_ports else ()
 
 
 def _unavailable_ports(member: Member, resources: Iterable[Resource]) -> list[int]:
@@ -132,16 +149,15 @@ def restart_shortage(
     resources = tuple(resource for offer in offers for resource in offer.resources)
     settings = _limit_to_reservation(settings, claimed_resources(resources, claim))
     offer = evolve(offers[0], resources=with_claim_usable(resources, claim))
-    port_problems = [
-        f"port {port} is unavailable" for port in _unavailable_ports(member, offer.resources)
-    ]
+    taken_ports = [] if member.is_recalled else _unavailable_ports(member, offer.resources)
+    problems = [f"port {port} is unavailable" for port in taken_ports]
     if member.volume and claim.volume_id not in map(volume_id, resources):
-        return Shortage(
-            ShortageKind.VOLUME, " and ".join([*port_problems, "its volume is missing"])
-        )
-    problems = port_problems or shortages_by_agent([offer], settings).values()
-    text = " and ".join(problems)
-    return Shortage(ShortageKind.CAPACITY, text) if text else None
+        kind = ShortageKind.VOLUME
+        problems.append("its volume is missing")
+    else:
+        kind = ShortageKind.CAPACITY
+        problems += shortages_by_agent([offer], settings).values()
+    return Shortage(kind, " and ".join(problems)) if problems else None
 
 
 def offers_of_members_machine(
@@ -167,15 +183,15 @@ def offers_of_members_machine(
     return [offer for offer in same_name if offer.agent_id == member.agent_id or not cloned]
 
 
-def _restart_metrics_ports(pool: _Pool, member: Member) -> tuple[int, ...]:
+def _restart_metrics_ports(pool: _Pool, member: Member, taken: Collection[int]) -> tuple[int, ...]:
     """Return the metrics port for a restart: the previous one if it is offered, or else any other.
 
     The result is empty if no port is free.  The member then restarts without one.
     """
-    taken = {member.peer_port, member.client_port}
     free = [port for port in lowest_ports(pool.resources, PORTS + 1) if port not in taken]
     offered_ports = port_ranges(pool.resources)
-    if any(r.begin <= member.metrics_port <= r.end for r in offered_ports):
+    is_offered = any(r.begin <= member.metrics_port <= r.end for r in offered_ports)
+    if is_offered and member.metrics_port not in taken:
         return (member.metrics_port,)
     return (free[0],) if free else ()
 

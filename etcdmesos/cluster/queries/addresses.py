@@ -1,8 +1,9 @@
 """A machine may return with another address than the one in etcd's member list.
 
-Its member cannot rejoin, because the peers connect to the old address.  Its data may still be the
-newest copy, so the member gets a task that holds the data and does not start etcd.  A quorum of the
-others then replaces the member.  Without a quorum, it takes part in the reseed like any survivor.
+It is the same if another task has taken the member's ports.  The member cannot rejoin, because the
+peers connect to the old address.  Its data may still be the newest copy, so the member gets a task
+that holds the data and does not start etcd.  A quorum of the others then replaces the member.
+Without a quorum, it takes part in the reseed like any survivor.
 """
 
 from __future__ import annotations
@@ -14,10 +15,11 @@ from etcdmesos.cluster.state.record import Member
 
 
 def has_new_address(model: Model, member: Member) -> bool:
-    """Return whether an executor has found the member's data on a machine with a new address."""
+    """Return whether an executor holds the member's data at a new address, or with other ports."""
     # `address` is where the task runs now, and `host` is the address in etcd's member list.  A
     # read-only task never starts etcd, so its address does not matter.
-    if member.address == member.host or READS_ONLY_KEY in member.launch_config:
+    has_moved = member.address != member.host or (member.tasks and member.tasks[-1].new_ports)
+    if not has_moved or READS_ONLY_KEY in member.launch_config:
         return False
     status = model.tasks.get(member.tasks[-1].id)
     return status is not None and status.state in EXECUTOR_RUNNING_STATES
@@ -38,5 +40,11 @@ def found_by_name_only(member: Member) -> bool:
 
 
 def address_changed_reason(member: Member) -> Reason:
-    """Explain that the member does not serve because its machine has a new address."""
-    return Reason(Code.ADDRESS_CHANGED, member=member.name, old=member.host, new=member.address)
+    """Explain that the member does not serve because no cluster lists its task's address."""
+    if member.is_recalled:
+        return Reason(Code.MEMBER_RECALLED, member=member.name)
+    old, new = member.host, member.address
+    if old == new:
+        old = f"ports {member.peer_port} and {member.client_port}"
+        new = " and ".join(map(str, member.task_ports))
+    return Reason(Code.ADDRESS_CHANGED, member=member.name, old=old, new=new)

@@ -75,8 +75,8 @@ def assess(model: Model, now: float) -> Assessment:
     quorum_agrees = bool(all_voters) and has_quorum(len(agreeing), len(all_voters))
     serving = quorum_agrees and progressing(model, now) and not _is_being_discarded(record)
     leader = answers[agreeing[0]].leader if serving and agreeing else ""
-    none_corrupt = not any(member.corrupt for member in all_voters)
-    all_voters_ok = none_corrupt and len(agreeing) == len(all_voters) >= record.target_size
+    data_is_intact = not (record.lost_revision or any(member.corrupt for member in all_voters))
+    all_voters_ok = data_is_intact and len(agreeing) == len(all_voters) >= record.target_size
     return Assessment(
         voters=len(all_voters),
         leader=leader,
@@ -88,6 +88,11 @@ def assess(model: Model, now: float) -> Assessment:
         alarms=tuple(sorted({alarm for answer in answers.values() for alarm in answer.alarms})),
         performance=performance,
     )
+
+
+def serves_every_write(model: Model, now: float) -> bool:
+    """Return whether a quorum is seen with the cluster's data, so that other copies may go."""
+    return assess(model, now).serving and not model.record.lost_revision
 
 
 def _is_being_discarded(record: Record) -> bool:

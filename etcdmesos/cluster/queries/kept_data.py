@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.leftovers import is_running
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
@@ -80,7 +81,7 @@ def names_with_returned_data(model: Model, now: float) -> tuple[str, ...]:
     # `earlier_members` are known only from offered volumes, because their record was lost.
     if model.restore_view.earlier_members and not model.record.members:
         return tuple(sorted(model.restore_view.earlier_members))
-    intact = {member.name for member in model.record.lost_members if not member.data_gone}
+    intact = {m.name for m in model.record.lost_members if not (m.data_gone or is_given_up(m))}
     return tuple(name for name in names_blocking_placement(model, now) if name in intact)
 
 

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from etcdmesos.backups.manifest import parse_backup_name
+from etcdmesos.cluster.queries.copies import backups
+from etcdmesos.cluster.queries.damage import survivors
 from etcdmesos.cluster.queries.members import ETCD_STOPPED_STATES
 from etcdmesos.cluster.state.leftovers import LeftoverView
 from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
-from etcdmesos.cluster.state.record import Leftover
+from etcdmesos.cluster.state.record import Leftover, Step
+from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.protocol.orders import Report, SavedSnapshot
 
@@ -57,3 +61,34 @@ def stop_is_overdue(model: Model, leftover: Leftover) -> bool:
     resends = leftover_view_of(model, leftover).unconfirmed_holds - 1
     timeout = settings.grace + settings.hold_patience
     return stop_confirmation(model, leftover) is None and resends * resend_interval >= timeout
+
+
+def former_survivors(model: Model) -> tuple[Leftover, ...]:
+    """Return the former voters that have the newest usable data, best first, or else ().
+
+    That is so if the cluster has no survivor, and no later cluster than theirs has a backup.
+    """
+    record = model.record
+    if not record.leftovers or not record.served or survivors(model):
+        return ()
+    usable = [leftover for leftover in record.leftovers if _could_be_seed(model, leftover)]
+    usable.sort(key=lambda leftover: (leftover.generation, leftover.revision), reverse=True)
+    if not usable or _newest_backup_generation(model) > usable[0].generation:
+        return ()
+    of_newest_cluster = [other for other in usable if other.cluster_id == usable[0].cluster_id]
+    return tuple(of_newest_cluster[: record.target_size])
+
+
+def _could_be_seed(model: Model, leftover: Leftover) -> bool:
+    """Return whether `leftover` was a voter, and a reachable executor has read its data."""
+    member = leftover.member
+    if member.step is not Step.VOTER or member.corrupt or leftover.released:
+        return False
+    return bool(leftover.revision) and accepts_commands(model, leftover)
+
+
+def _newest_backup_generation(model: Model) -> int:
+    """Return the generation of the newest backup that is known to exist, or 0."""
+    listed = (backup.name for backup in backups(model)[:1])
+    names = (backup_notes_of(model.record).newest_backup, *listed)
+    return max(parse_backup_name(name).generation for name in names)

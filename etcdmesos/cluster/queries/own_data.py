@@ -10,6 +10,7 @@ from collections.abc import Iterable
 
 from etcdmesos.cluster.queries.addresses import names_at_new_address
 from etcdmesos.cluster.queries.alarms import corrupt_ids
+from etcdmesos.cluster.queries.damage import has_damaged_data, is_given_up
 from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import foreign_volume_role
@@ -25,6 +26,7 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.placement import ShortageKind
 from etcdmesos.cluster.state.record import Member, Role, Step
+from etcdmesos.mesos.master_state import DEACTIVATION
 from etcdmesos.mesos.tasks import TaskState
 
 DRAINED = "REASON_AGENT_DRAINING"
@@ -44,7 +46,8 @@ def exited_with_data(model: Model, member: Member) -> bool:
 
 def has_usable_data(model: Model, member: Member) -> bool:
     """Return whether a new task could use the member's data after the current task has exited."""
-    return is_listed_with_data(model, member) and not is_data_presumed_lost(model, member)
+    unusable = is_data_presumed_lost(model, member) or is_given_up(member)
+    return is_listed_with_data(model, member) and not unusable
 
 
 def is_listed_with_data(model: Model, member: Member) -> bool:
@@ -136,6 +139,8 @@ def _is_waiting_futile(model: Model, member: Member) -> bool:
         # It may yet return, unless its newest task has already looked for the data in vain.
         last_status = model.tasks.get(member.tasks[-1].id)
         return last_status is not None and found_no_data(last_status)
+    if has_damaged_data(model, member):
+        return True
     at_new_address = names_at_new_address(model)
     if model.restarts[member.name].quorum_served:
         return True  # a quorum has served since the restart, so this outage has another cause
@@ -159,7 +164,7 @@ def describe_restart_wait(
     """Return (reason, earliest deadline) of the wait for `members` to restart with their data."""
     members = tuple(members)
     until = min(return_deadline(model, member, now) for member in members)
-    if (blocker := restart_blocker(model, now)) is not None:
+    if (blocker := restart_blocker(model, now) or deactivated_agents_blocker(model)) is not None:
         return blocker, until
     exited = [member for member in members if model.has_exited(member)]
     names = tuple(member.name for member in exited or members)
@@ -230,6 +235,28 @@ def restart_shortage_kind(model: Model, member: Member) -> ShortageKind | None:
     """Return what the reachable agent of an exited member lacks for a restart, or None."""
     shortage = model.restart_shortages.get(member.name)
     return shortage.kind if shortage is not None and exited_with_data(model, member) else None
+
+
+def deactivated_agents_blocker(model: Model) -> Reason | None:
+    """Return a blocker if exited members have their data on deactivated agents, or None.
+
+    A drained agent stays deactivated, even after a reboot, and makes no offers.
+    """
+    state = model.mesos.master_state
+    members = [
+        member
+        for member in model.record.members
+        if state is not None
+        and state.withheld.get(member.agent_id) == DEACTIVATION
+        and exited_with_data(model, member)
+    ]
+    if not members:
+        return None
+    return Reason(
+        Code.AGENTS_DEACTIVATED,
+        members=tuple(member.name for member in members),
+        hosts=tuple(dict.fromkeys(member.hostname for member in members)),
+    )
 
 
 def start_blocked_until(model: Model, member: Member) -> float:

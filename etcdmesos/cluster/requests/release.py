@@ -25,7 +25,7 @@ from etcdmesos.cluster.safety.acts import DropLeftover
 from etcdmesos.cluster.state.events import ReleaseAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.status.leftovers import count_unique_writes, describe_kept_data
-from etcdmesos.cluster.volumes import mark_volumes_disposable, retire_volumes
+from etcdmesos.cluster.volumes import end_volume_retention, retire_volumes
 from etcdmesos.statemachine.context import event_of
 
 
@@ -57,7 +57,7 @@ def handle_release(context: Context) -> Context:
         if not leftover.released:  # otherwise its volume was already freed for a new member
             context = retire_volumes(context, [leftover.member])
         context = gate.drop_leftover(context, DropLeftover(leftover, by_operator=True))
-    context = mark_volumes_disposable(context, names).update_record(
+    context = end_volume_retention(context, names, disposable=True).update_record(
         lost_members=tuple(
             # A volume size of 0 and no sandbox path mean that the member has no data anywhere.
             evolve(lost, volume=0.0, sandbox="", data_gone=True) if lost.name in names else lost

@@ -12,6 +12,7 @@ from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.health.availability import is_silent_without_report
 from etcdmesos.cluster.queries.copies import copy_of_member, newest_backup, newest_logged_revision
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.leftovers import former_survivors
 from etcdmesos.cluster.queries.members import (
     dead_names,
     is_learner,
@@ -103,7 +104,9 @@ def reseed_result(order: PendingRequest, before: Model, after: Model, now: float
     reseeds = after.record.reseeds
     if order.recovery_has_completed(before, before.record.reseeds, reseeds):
         return succeeded(describe_reseed(reseeds[-1]))
-    if after.record.reseed is not None:
+    recalled = [member for member in after.record.members if member.is_recalled]
+    is_about_to_begin = recalled and before.record.reseed is None and after.phase != "lost"
+    if after.record.reseed is not None or is_about_to_begin:
         return None
     return failed(f"the reseed was abandoned: {join_reasons(reasons(after, now))}")
 
@@ -190,6 +193,13 @@ def _describe_health(model: Model, member: Member, now: float) -> str:
 
 def _describe_steps(model: Model, now: float, seed_name: str) -> list[str]:
     """Describe the steps of a reseed from `seed_name`, or from the best survivor if it is ""."""
+    if former := former_survivors(model):
+        names = ", ".join(leftover.name for leftover in former)
+        return [
+            f"1. the former members {names} get new tasks, which hold their data",
+            f"2. a new cluster starts from revision {former[0].revision}, without later writes",
+            "3. if the current members return, they are stopped and their data is kept",
+        ]
     seed = seed_name or "the member with the highest commit index"
     backup = None if seed_name else newest_backup(model)
     revisions = [copy_of_member(model, member).revision for member in reachable_members(model)]

@@ -23,12 +23,10 @@ from etcdmesos.backups.source import (
 from etcdmesos.cluster.backups.change_log import restorable_windows
 from etcdmesos.cluster.backups.member_choice import member_to_back_up
 from etcdmesos.cluster.backups.undo import repeat_note, repeat_warning
+from etcdmesos.cluster.queries.damage import only_doubtful_data_is_left
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.launch_config import program_versions
-from etcdmesos.cluster.queries.members import (
-    all_members_exited,
-)
 from etcdmesos.cluster.queries.revisions import (
     can_bump_revisions,
     highest_revision,
@@ -92,9 +90,15 @@ _ROLLBACK_STEPS = (
 )
 
 
-def restore_request_blocker(model: Model) -> Reason | None:
+def _phase_blocker(model: Model, now: float) -> Reason | None:
+    """Return why the chart refuses a restore without an undo backup, or None."""
+    conditions = ["backup_may_replace_members"] if only_doubtful_data_is_left(model, now) else []
+    return phase_blocker(model.phase, RestoreAsked, *conditions)
+
+
+def restore_request_blocker(model: Model, now: float) -> Reason | None:
     """Return why the operator cannot restore a lost or new cluster now, or None."""
-    if blocker := phase_blocker(model.phase, RestoreAsked):
+    if blocker := _phase_blocker(model, now):
         return blocker
     # `unended_backups` are those of an earlier cluster that was never uninstalled.
     expects_restore = model.record.origin is Origin.BACKUP or model.record.unended_backups
@@ -134,7 +138,7 @@ def rollback_blocker(model: Model, now: float) -> Reason | None:
 def handle_restore(context: Context) -> Context:
     """Begin to restore a lost cluster from the backup that the operator names."""
     model = context.model
-    if blocker := request_blocker(model) or restore_request_blocker(model):
+    if blocker := request_blocker(model) or restore_request_blocker(model, context.now):
         return reply_refused(context, blocker)
     source = _requested_source(context)
     if isinstance(source, Reason):
@@ -143,10 +147,6 @@ def handle_restore(context: Context) -> Context:
     begun = begin_restore(
         context, source, "the operator requested it", older=allow_older, by_operator=True
     )
-    if model.phase == "lost" and not all_members_exited(model):
-        # A member's task is still searching its agent for the data, and starts etcd if it finds
-        # any.  Defer the restore until the search has finished.
-        begun = context.update_record(restore=None, deferred_restore=begun.model.record.restore)
     return reply_accepted(begun, f"restoring from {source}: see etcd-mesos-ctl status for progress")
 
 
@@ -232,12 +232,12 @@ def dry_run_of_restore(
     cluster.  `at` is the point in time to restore; END means the end of the change log.
     """
     # It is a rollback only in a phase that refuses the plain restore of a lost cluster.
-    is_rollback = over_living and phase_blocker(model.phase, RestoreAsked) is not None
+    is_rollback = over_living and _phase_blocker(model, now) is not None
     if is_rollback:
         blocker = rollback_blocker(model, now)
         steps = list(_ROLLBACK_STEPS)
     else:
-        blocker = restore_request_blocker(model)
+        blocker = restore_request_blocker(model, now)
         steps = _restore_steps(model)
     if without_leased:
         steps += [_LEASES_DROPPED_NOTE, _LOCK_WARNING]

@@ -334,8 +334,10 @@ def choose_seed(context: Context) -> Context:
     )
     report = recovery_report(model, best.member)
     uses_own_data = _current_reseed(context).point is None  # `point` is a backup to start from
-    # A backup must have only committed writes, as the change log may continue it.
-    if uses_own_data and chosen.tail is None:
+    # A backup must have only committed writes, as the change log may continue it.  It must also
+    # continue the backups of its generation.
+    continues_backups = not (best.member.is_recalled or model.record.lost_revision)
+    if uses_own_data and chosen.tail is None and continues_backups:
         term = report.term if report else 0
         context = queue_survivor_backup(context, best.member, snapshot, term)
     context = context.update_reseed(seed=best.member.name, proven=event.proven, chosen=chosen)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.queries.health import writes_stopped_at
+from etcdmesos.cluster.queries.leftovers import former_survivors
 from etcdmesos.cluster.queries.members import reachable_members
 from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost, majority_reachable
 from etcdmesos.cluster.state.model import Context, Model, QuorumWatch
@@ -37,7 +38,7 @@ def track_quorum_loss(context: Context) -> Context:
 def _updated_watch(model: Model, watch: QuorumWatch, now: float) -> QuorumWatch:
     """Return `watch` as of `now`, noting when any member, and a majority, became reachable."""
     reachable_since = None
-    if reachable_members(model):
+    if reachable_members(model) or former_survivors(model):
         reachable_since = now if watch.reachable_since is None else watch.reachable_since
     majority_since = None
     if majority_reachable(model):

@@ -15,6 +15,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.missing_data import search_for_data_if_awaited
+from etcdmesos.cluster.queries.leftovers import former_survivors
 from etcdmesos.cluster.queries.members import (
     ETCD_STOPPED_STATES,
     all_members_exited,
@@ -41,6 +42,7 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import decisions as d
 from etcdmesos.cluster.reseed import undo
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
+from etcdmesos.cluster.reseed.former_members import recall_former_members
 from etcdmesos.cluster.reseed.newer import (
     check_newer_backup,
     is_reading_newer_copy,
@@ -196,8 +198,10 @@ def _next_decision(context: Context, reseed: Reseed) -> Decision | NotYet:
 def _decide_to_end_early(context: Context, reseed: Reseed) -> Decision | None:
     """Return the decision to end a reseed that has become needless or impossible, or None."""
     model = context.model
-    # A reseed also serves to restore a backup over a serving cluster.  A quorum does not end that.
-    if not reseed.cluster_was_serving and not is_quorum_lost(model, context.now):
+    # A reseed also serves to restore a backup over a serving cluster.  A quorum does not end that,
+    # nor the reseed of a cluster that has lost revisions.
+    replaces_quorum = reseed.cluster_was_serving or model.record.lost_revision
+    if not replaces_quorum and not is_quorum_lost(model, context.now):
         return d.QuorumReturned(why="the cluster has regained quorum")
     # A returning majority ends an automatic reseed.  A reseed that the operator requested ends
     # only if lost data has also turned up, because the operator could not know of that data.
@@ -494,10 +498,15 @@ def begin_reseed(
     """Add a new reseed to the record.  `plan_reseed` carries it out.
 
     With `unproven`, it proceeds even if unreachable members could still serve.  `member` names the
-    member to reseed from, or is "" for the best one.
+    member to reseed from, or is "" for the best one.  If only former members are left, they are
+    recalled first, and the reseed begins once they have new tasks.
     """
-    begun = Begun(why=why, unproven=unproven, by_operator=by_operator, member=member)
-    return decide(RESEED, context, begun).wake_by(context.now + NEXT_STEP_DELAY).check_again()
+    if former_survivors(context.model):
+        context = recall_former_members(context, BeginReseed(by_operator=by_operator))
+    else:
+        begun = Begun(why=why, unproven=unproven, by_operator=by_operator, member=member)
+        context = decide(RESEED, context, begun)
+    return context.wake_by(context.now + NEXT_STEP_DELAY).check_again()
 
 
 def seed_exited_or_timed_out(model: Model, seed: Member, now: float) -> bool:

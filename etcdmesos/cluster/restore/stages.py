@@ -15,6 +15,7 @@ from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.membership.bootstrap import all_tasks_dead_or_unreachable
 from etcdmesos.cluster.membership.restartable import next_restart
 from etcdmesos.cluster.placement.offered import placements_for, usable_offers
+from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.kept_data import names_blocking_placement, names_with_returned_data
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import reachable_members
@@ -166,7 +167,8 @@ def _decide_without_placement(model: Model, restore: Restore, now: float) -> Dec
     example after a disk was mounted.  So the restore gives way to that data, or to a search for it.
     """
     members_in_the_way = names_blocking_placement(model, now)
-    if not any(member.name in members_in_the_way for member in model.record.lost_members):
+    may_return = (member for member in model.record.lost_members if not is_given_up(member))
+    if not any(member.name in members_in_the_way for member in may_return):
         return NotYet()
     # Mesos withholds a declined offer for `refuse` seconds.  Wait until it has repeated all such
     # offers, before concluding that no agent has room.

@@ -11,6 +11,7 @@ from attrs import evolve
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.missing_data import search_for_data_if_awaited
+from etcdmesos.cluster.queries.members import all_members_exited, reachable_members
 from etcdmesos.cluster.queries.missing_data import just_found_no_data
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore.decisions import RESTORE, Begun
@@ -18,6 +19,7 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreLost, UseOriginFlag, Wait
 from etcdmesos.cluster.safety.origin import origin_flag_pending
 from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.record import BY_DAMAGE
 from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.cluster.volumes import retire_volumes
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
@@ -28,10 +30,19 @@ def begin_restore(
 ) -> Context:
     """Add a new restore to the record.  `plan_restore` carries it out.
 
-    With `older`, an older backup may be used if the newest is damaged.
+    With `older`, an older backup may be used if the newest is damaged.  A restore is deferred while
+    members have tasks.  One that searches for its data may yet start etcd.  The others are stopped.
     """
     begun = Begun(source=source, why=why, older=older, by_operator=by_operator)
-    return decide(RESTORE, context, begun).wake_by(context.now + NEXT_STEP_DELAY).check_again()
+    model = context.model
+    restoring = decide(RESTORE, context, begun)
+    if model.record.served and not (model.phase == "lost" and all_members_exited(model)):
+        restoring = context.update_record(
+            restore=None, deferred_restore=restoring.model.record.restore
+        )
+        for member in reachable_members(model):
+            restoring = restoring.update_member(evolve(member, leaving=BY_DAMAGE))
+    return restoring.wake_by(context.now + NEXT_STEP_DELAY).check_again()
 
 
 def restore_if_new(context: Context) -> Context:

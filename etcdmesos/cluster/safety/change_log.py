@@ -24,11 +24,12 @@ BACKUP_REPLAY_FAILED = "a backup with the change log"
 def may_extend_snapshot(model: Model, member: Member) -> bool:
     """Return whether a reseed may add the change log's writes to the snapshot of `member`.
 
-    A corrupt member is excluded, because it may count its revisions differently.
+    A corrupt member, or a cluster that has lost revisions, may count its revisions differently.
     """
     reseed = model.record.reseed
     seeds_from_member = reseed is not None and reseed.point is None  # and not from a backup
-    return bool(model.settings.change_log_interval) and seeds_from_member and not member.corrupt
+    same_revisions = not (member.corrupt or model.record.lost_revision)
+    return bool(model.settings.change_log_interval) and seeds_from_member and same_revisions
 
 
 def was_kept_current(model: Model) -> bool:

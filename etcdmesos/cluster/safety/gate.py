@@ -16,6 +16,7 @@ What may stop a member?
 - An etcd that keeps failing, in order to restart or replace it: while a quorum serves, if a new
   task would have other flags, or if its data is gone or a reseed could not use it.  Never because
   its disk is full.
+- A restore, if no member with usable data is left (`queries/damage.py`).  The data is kept.
 - Certificates that have expired by the clocks of both the agent and the scheduler, if the member
   does not answer and has rejected a new one (`expiry.py`).  The scheduler's CA must be valid.  One
   member at a time restarts with its data, also in a closed cluster, and none whose vote may be
@@ -46,8 +47,9 @@ When is a copy discarded?
   restore at the earliest.  That does not apply to an empty one, or during an uninstall.
 - A former member that may be newer than the new cluster (a leftover) is kept without a deadline
   (`leftovers.py`).  When it returns, its etcd is stopped; its task is killed if it does not confirm
-  that.  It is released if it has nothing that the cluster lacks.  Once the backup target has its
-  snapshot, it is released a day after its return, or when a new member needs the room.
+  that.  It is released if a quorum serves with all its writes.  Once the backup target has its
+  snapshot, it is released a day after its return, or when a new member needs the room.  If the new
+  cluster has neither a survivor nor a backup, a reseed uses the leftovers.
 - A volume that the record does not know becomes a leftover, so it is read first.
 - Data that was not found is looked for again before a seed is chosen, a backup is restored
   automatically, or a restore takes the room of its volume (`missing_data.py`).  After a reseed or
@@ -73,7 +75,7 @@ When are writes stopped?
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from attrs import evolve
@@ -84,8 +86,9 @@ from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.agreement import all_voters_agree
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing_alarm
+from etcdmesos.cluster.queries.damage import has_damaged_data, is_given_up
 from etcdmesos.cluster.queries.expiry import expired_voters
-from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.health import assess, serves_every_write
 from etcdmesos.cluster.queries.known_backups import describe_missing_backup
 from etcdmesos.cluster.queries.launch_config import (
     READS_ONLY_KEY,
@@ -186,6 +189,7 @@ def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
     if (
         _ignores_reseed_stop(model, member)
         or _start_was_abandoned(model, member)  # it has no acknowledged writes
+        or (is_given_up(member) and model.phase == "lost")  # a restore waits for its exit
         or READS_ONLY_KEY in member.launch_config  # the task runs no etcd
         or act.task_id in model.pending_kills  # an earlier kill is repeated
     ):
@@ -248,6 +252,8 @@ def _may_stop_failing(model: Model, member: Member, failure: Down, now: float) -
     if quorum_serves_without(model, member, now):
         return Granted()
     # The others are not known to serve, so the cluster may need this member's data.
+    if has_damaged_data(model, member):
+        return _deny()  # a new task would not help
     if failure is Down.CRASHING and model.record.reseed_failures:
         # The task was kept so that a reseed could use its data, but that was tried and has failed.
         return Granted()
@@ -289,7 +295,7 @@ def _may_stop_stray(model: Model, task_id: str, now: float) -> Verdict:
     )
     never_served_clients = not model.record.served
     # A quorum that serves has every acknowledged write.
-    if backup_replaces_data or never_served_clients or assess(model, now).serving:
+    if backup_replaces_data or never_served_clients or serves_every_write(model, now):
         return Granted()
     if model.awaits_copy_report(task_id, now):
         return Wait(Reason(Code.ASKING_FOR_COPY, task=task_id))
@@ -308,6 +314,8 @@ def _may_remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdic
     entry = act.entry
     if entry.learner or not entry.name:
         return Granted()  # it never voted: etcd lists a member without a name until it has started
+    if model.record.lost_revision:
+        return _deny()  # this voter may have the writes that the others have lost
     serving = serving_ids(model, now)
     if not _quorum_survives_removal(model, entry, serving, now):
         return Wait(Reason(Code.REMOVAL_UNSAFE, members=(entry.name,)))
@@ -426,7 +434,7 @@ def _may_destroy_volume(model: Model, act: acts.DestroyVolume, now: float) -> Ve
         kept_until = now + volume.until - unix_now
         return Wait(Reason(Code.VOLUME_KEPT, member=volume.member), kept_until)
     # If the cluster has served clients and has no quorum now, the volume may have the last copy.
-    if volume.disposable or not record.served or assess(model, now).serving:
+    if volume.disposable or not record.served or serves_every_write(model, now):
         return Granted()
     return Wait(Reason(Code.VOLUME_MAY_BE_NEEDED, member=volume.member))
 
@@ -603,6 +611,18 @@ def drop_leftover(context: Context, act: acts.DropLeftover) -> Context:
         return context
     kept = (other for other in context.model.record.leftovers if other.name != act.leftover.name)
     return context.update_record(leftovers=tuple(kept))
+
+
+def recall_leftovers(context: Context, act: acts.BeginReseed, members: Sequence[Member]) -> Context:
+    """Make former members the record's `members` again, so that a reseed can use their data."""
+    if not allows(context.model, act, context.now):
+        return context
+    record, names = context.model.record, {member.name for member in members}
+    return context.update_record(
+        members=tuple(members),
+        leftovers=tuple(leftover for leftover in record.leftovers if leftover.name not in names),
+        volumes_left=tuple(volume for volume in record.volumes_left if volume.member not in names),
+    )
 
 
 def evict_leftover(context: Context, act: acts.EvictLeftover) -> Context:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from etcdmesos.cluster.queries import copies
-from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.health import serves_every_write
 from etcdmesos.cluster.queries.kept_data import names_blocking_placement, out_of_capacity
 from etcdmesos.cluster.queries.missing_data import just_found_no_data
 from etcdmesos.cluster.reason import Code, Reason
@@ -50,13 +50,17 @@ def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
     # The cluster that replaced this member's took over all writes up to the revision `base`.  A
     # `revision` of 0 means that the member's data was not measured yet.
     cluster_has_all_its_writes = 0 < leftover.revision <= leftover.base
-    if act.by_operator or data_is_gone or cluster_has_all_its_writes:
+    if act.by_operator:
+        return Granted()
+    if not serves_every_write(model, now):
+        return Wait(Reason(Code.LEFTOVER_KEPT, member=leftover.name))  # it may be the last copy
+    if data_is_gone or cluster_has_all_its_writes:
         return Granted()
     return _may_drop_after_expiry(model, leftover, now)
 
 
 def _may_drop_after_expiry(model: Model, leftover: Leftover, now: float) -> Verdict:
-    """Grant deleting a former member's expendable data once it expires, if the cluster serves."""
+    """Grant deleting a former member's expendable data once it expires."""
     unix_now = model.unix_time(now)
     keep_reason = Reason(Code.LEFTOVER_KEPT, member=leftover.name)
     if not can_expire(leftover):
@@ -66,4 +70,4 @@ def _may_drop_after_expiry(model: Model, leftover: Leftover, now: float) -> Verd
     backed_up = leftover.backup in copies.backup_index(model).by_name
     # `released` means that its task and volume were already freed for a new member.
     expendable = backed_up or leftover.released or leftover.removed_as_corrupt
-    return Granted() if expendable and assess(model, now).serving else Wait(keep_reason)
+    return Granted() if expendable else Wait(keep_reason)

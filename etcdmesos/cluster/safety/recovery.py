@@ -7,12 +7,20 @@ from collections.abc import Iterable
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.addresses import has_new_address, names_at_new_address
 from etcdmesos.cluster.queries.busy_members import is_loading
+from etcdmesos.cluster.queries.damage import (
+    has_damaged_data,
+    is_given_up,
+    only_doubtful_data_is_left,
+    survivors,
+)
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, writes_stopped_at
 from etcdmesos.cluster.queries.known_backups import describe_missing_backup
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
+from etcdmesos.cluster.queries.leftovers import former_survivors
 from etcdmesos.cluster.queries.members import (
     ETCD_STOPPED_STATES,
+    all_members_exited,
     dead_names,
     down_reason,
     external_members,
@@ -24,6 +32,7 @@ from etcdmesos.cluster.queries.members import (
 )
 from etcdmesos.cluster.queries.own_data import (
     MAX_RESTARTS,
+    deactivated_agents_blocker,
     describe_restart_wait,
     exited_with_data,
     members_expected_back,
@@ -47,6 +56,7 @@ from etcdmesos.cluster.queries.recovery_attempt import (
     reports_state,
     stopped_names,
 )
+from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.acts import DiscardSeed, Granted, Verdict, Wait
@@ -77,7 +87,7 @@ def may_reseed_for_operator(model: Model, now: float) -> Verdict:
     The request confirms only that unreachable members do not serve.  It does not replace the other
     conditions, such as the loss of quorum.
     """
-    if not is_quorum_lost(model, now):
+    if not is_quorum_lost(model, now) and not model.record.lost_revision:
         serving = assess(model, now).serving
         return Wait(Reason(Code.QUORUM_NOT_LOST if serving else Code.QUORUM_NOT_KNOWN_LOST))
     if model.settings.artifacts.restorer is None:
@@ -86,10 +96,9 @@ def may_reseed_for_operator(model: Model, now: float) -> Verdict:
     # A reseed cannot stop a voter that runs outside Mesos.
     if external := tuple(m.name for m in external_voters if not model.has_exited(m)):
         return Wait(Reason(Code.OUTSIDERS_VOTE, members=external, arguments=" ".join(external)))
-    if not reachable_members(model):
-        names = " ".join(
-            m.name for m in model.record.members if m.tasks and not model.has_exited(m)
-        )
+    if not survivors(model) and not former_survivors(model):
+        unreachable = (m for m in model.record.members if m not in reachable_members(model))
+        names = " ".join(m.name for m in unreachable if m.tasks and not model.has_exited(m))
         return Wait(Reason(Code.NO_SURVIVOR, arguments=names))
     return Granted(unproven=True)  # nothing proves that unreachable members have stopped
 
@@ -112,7 +121,9 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.QUORUM_NOT_LOST))
     if expired := expired_voters(model, now):
         return Wait(Reason(Code.EXPIRED_BEFORE_RESEED, members=tuple(m.name for m in expired)))
-    if effective_protections(model).manual_reseed:
+    if former_survivors(model):
+        return _may_recall_former_members(model, quorum_loss.waiting_since, now)
+    if _needs_operator(model):
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     blocker = (
         _intact_data_blocker(model, now, "reseed")
@@ -125,6 +136,32 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(blocker)
     backoff = _wait_after_failed_reseeds(model, quorum_loss.since, now)
     return backoff or _verdict_after_timeouts(model, quorum_loss, now)
+
+
+def _needs_operator(model: Model) -> bool:
+    """Return whether only the operator may reseed.  Recalled members have that consent already."""
+    recalled = any(member.is_recalled for member in model.record.members)
+    return effective_protections(model).manual_reseed and not recalled
+
+
+def _may_recall_former_members(model: Model, since: float, now: float) -> Verdict:
+    """Decide whether to reseed automatically from the members of an earlier cluster.
+
+    Their data may be old.  If it is known to lack writes, the rules for a restore apply.
+    """
+    if blocker := _intact_data_blocker(model, now, "reseed") or deactivated_agents_blocker(model):
+        return Wait(blocker)
+    former, policy = former_survivors(model), effective_protections(model)
+    best = former[0]
+    bump = sum(r.bump for r in model.record.recoveries if r.generation == model.record.generation)
+    lacks_writes = highest_revision(model) > min(best.base, best.revision) + bump
+    reachable = frozenset(member.name for member in reachable_members(model))
+    may_lose_writes = model.settings.restore.automatic and all_members_exited(model, reachable)
+    if policy.manual_reseed or (lacks_writes and not may_lose_writes):
+        names = tuple(sorted(leftover.name for leftover in former))
+        return Wait(Reason(Code.ONLY_FORMER_MEMBERS_LEFT, members=names, revision=best.revision))
+    rivals = may_still_serve(possible_voter_sets(model.record), dead_names(model), held=reachable)
+    return _grant_after_timeout(model, rivals, since, now, allow_unproven=not policy.proven_reseed)
 
 
 def _unsuitable_survivors_blocker(model: Model) -> Reason | None:
@@ -330,17 +367,16 @@ def _disk_or_crash_blocker(model: Model, now: float) -> Reason | None:
     crashing = [
         m
         for m in reachable
-        if down_reason(model, m) is Down.CRASHING and _data_may_be_readable(model, m)
+        if down_reason(model, m) is Down.CRASHING and not has_damaged_data(model, m)
     ]
     if _would_complete_quorum(model, (*full, *crashing), configs):
-        return Reason(Code.ETCD_CRASHES, members=tuple(member.name for member in crashing))
+        # A reseed has failed, so the data is probably damaged after all.
+        restorable = model.record.reseed_failures and only_doubtful_data_is_left(model, now)
+        names = tuple(member.name for member in crashing)
+        return Reason(
+            Code.ETCD_CRASHES, members=names, command="restore" if restorable else "reseed"
+        )
     return None
-
-
-def _data_may_be_readable(model: Model, member: Member) -> bool:
-    """Return False if the executor reports that the data has no readable cluster ID or revision."""
-    report = copies.copy_report(model, member)
-    return report is None or bool(report.cluster_id and report.revision)
 
 
 def _not_declared_unreachable(model: Model, names: Iterable[str]) -> tuple[str, ...]:
@@ -370,7 +406,7 @@ def may_stop_old_cluster(model: Model) -> Verdict:
     # Check the policy again.  If the record was outdated when the reseed began, the backups'
     # manifests may have shown a stricter policy since then.
     policy = effective_protections(model)
-    if automatic and policy.manual_reseed:
+    if automatic and _needs_operator(model):
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if automatic and (intact := _majority_to_restart(model)):
         return Wait(Reason(Code.MAJORITY_INTACT, members=intact))
@@ -498,9 +534,13 @@ def _first_revision(model: Model) -> int:
 def may_restore_lost(model: Model, now: float) -> Verdict:
     """Decide whether to restore a lost cluster automatically."""
     settings, record = model.settings, model.record
+    if stopping := [m for m in record.members if is_given_up(m) and not model.has_exited(m)]:
+        return Wait(Reason(Code.WAITING_FOR_END, members=tuple(m.name for m in stopping)))
     if record.deferred_restore is not None and record.deferred_restore.by_operator:
         # The operator has requested this restore.  Only a last search for missing data remains.
         return wait_for_data_search(model, now, by_operator=True) or Granted()
+    if blocker := _intact_data_blocker(model, now, "restore") or deactivated_agents_blocker(model):
+        return Wait(blocker)
     if not settings.restore.automatic:
         return Wait(Reason(Code.RESTORE_NOT_AUTOMATIC))
     if record.restore is not None:
@@ -528,8 +568,7 @@ def _wait_after_last_restore(model: Model, now: float) -> Wait | None:
 
 def _wait_for_restore_conditions(model: Model, now: float) -> Wait | None:
     """Return a Wait if no restore can run, or if a restore could miss newer data, or None."""
-    blocker = restore_blocker(model) or _intact_data_blocker(model, now, "restore")
-    if blocker is not None:
+    if (blocker := restore_blocker(model)) is not None:
         return Wait(blocker)
     if strays := model.stray_tasks():
         # These tasks are no longer members, but may have newer data than the backup.

@@ -31,7 +31,7 @@ from etcdmesos.mesos import json_text
 Stored = Mapping[str, Any]
 
 _OPTIONAL_FIELDS: Mapping[type, tuple[str, ...]] = {
-    RecordedTask: ("new_address",),
+    RecordedTask: ("new_address", "new_ports"),
     Member: ("metrics_port", "outside", "corrupt"),
     Rollout: ("without_backup",),
     Source: ("at", "without_leased"),
@@ -51,6 +51,7 @@ _OPTIONAL_FIELDS: Mapping[type, tuple[str, ...]] = {
     CompletedReseed: ("backup", "survivor_revision", "log_fault", "unacknowledged"),
     CompletedRestore: ("before", "former", "unacknowledged", "details"),
     Record: (
+        "lost_revision",
         "move",
         "left_outside",
         "starts_from",

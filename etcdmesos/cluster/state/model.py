@@ -539,6 +539,8 @@ class Model(Stateful):
     """Why its agent's last offer was not enough to restart a member with its data, by name."""
     revision_saved_at: float = 0.0
     """When `record.highest_revision` was last saved."""
+    quorum_revision: Mapping[str, int] = {}
+    """The highest revision that a quorum of the current cluster has reported, by its ID."""
     operator_task: OperatorTask = OperatorTask()
     adoption: AdoptionView = field(factory=AdoptionView)
     backups: BackupView = field(factory=BackupView)

@@ -55,6 +55,8 @@ class Shortage:
     kind: ShortageKind
     text: str
     """The details are for operators.  No decision depends on them."""
+    since: float = 0.0
+    """When the agent's offers first showed this kind of shortage."""
 
 
 class Failure(enum.Enum):

@@ -86,6 +86,8 @@ class RecordedTask:
     """The task's launch config (see `queries/launch_config.py`); empty if it is unknown."""
     new_address: str = ""
     """The address of the task's machine if it differs from the member's `host`; otherwise ""."""
+    new_ports: tuple[int, ...] = ()
+    """The task's peer and client port if they differ from the member's; otherwise empty."""
 
     def sandbox(self, framework_id: str) -> str:
         """Return the path of the task's latest sandbox, relative to its agent's work directory."""
@@ -105,7 +107,7 @@ A rebuild of the record makes up a task with such an ID if the master knows no t
 """
 BY_OPERATOR, BY_ROLLOUT, BY_MAINTENANCE = "operator", "rollout", "maintenance"
 BY_DRAIN, BY_MOVE, BY_EXPIRY = "drain", "move", "expiry"
-BY_SLOWNESS = "slowness"
+BY_SLOWNESS, BY_DAMAGE, BY_NEW_AGENT = "slowness", "damage", "new agent"
 """The BY_… values say why a member is replaced (`Member.leaving`) or restarted (`renewal`)."""
 
 
@@ -185,6 +187,29 @@ class Member:
         return self.host
 
     @property
+    def task_ports(self) -> tuple[int, ...]:
+        """Return the peer and client port of the last task, which may not be those etcd lists."""
+        if self.tasks and self.tasks[-1].new_ports:
+            return self.tasks[-1].new_ports
+        return self.peer_port, self.client_port
+
+    @property
+    def is_recalled(self) -> bool:
+        """Return whether this member of an earlier cluster is back only to give a reseed its data.
+
+        No cluster lists such a member, so it has no ports of its own.
+        """
+        return not self.peer_port and self.outside is None
+
+    def at_task_address(self) -> Member:
+        """Return the member with the address and the ports of its task as its own."""
+        peer_port, client_port = self.task_ports
+        tasks = tuple(evolve(task, new_address="", new_ports=()) for task in self.tasks)
+        return evolve(
+            self, host=self.address, peer_port=peer_port, client_port=client_port, tasks=tasks
+        )
+
+    @property
     def leaves_individually(self) -> bool:
         """Return whether the member is to be replaced, other than by a move in or out of Mesos."""
         return self.leaving not in ("", BY_MOVE)
@@ -217,7 +242,8 @@ class Member:
         if self.outside is not None:
             return self.outside.client_url
         scheme = "https" if self.certified else self.scheme
-        return f"{scheme}://{self.address}:{self.client_port}"
+        _, client_port = self.task_ports
+        return f"{scheme}://{self.address}:{client_port}"
 
     @property
     def connection_args(self) -> dict[str, Any]:
@@ -409,6 +435,8 @@ class Record:
     """The earlier clusters whose tasks or volumes were seen, while they block the bootstrap."""
     highest_revision: int = 0
     """The highest etcd revision that a scheduler has seen and saved."""
+    lost_revision: int = 0
+    """A revision that this cluster had reached before it was seen serving a lower one, or 0."""
     members: tuple[Member, ...] = ()
     """The members of the current cluster or attempt, ordered by number."""
     next_member: int = 1
@@ -537,7 +565,7 @@ class Record:
     def with_leftovers(self, *changed: Leftover) -> Record:
         """Return the record with these former members' entries added or replaced, by name.
 
-        Only `gate.drop_leftover` removes an entry.
+        Only the gate removes an entry.
         """
         by_name = {leftover.name: leftover for leftover in (*self.leftovers, *changed)}
         leftovers = tuple(by_name.values())

@@ -51,6 +51,13 @@ reasons:
   etcd_crashes: >-
     `etcd-mesos-ctl logs` shows why.  If a flag is the cause, restart the scheduler without it.  If the data is damaged,
     `etcd-mesos-ctl reseed` starts a new cluster from the newest usable copy
+  data_damaged, revisions_lost: See [databases are damaged](guide/runbooks.md#databases-are-damaged)
+  agents_deactivated: >-
+    A drained agent [stays deactivated](guide/runbooks.md#agents-have-lost-their-state), even after a reboot.  Its member restarts
+    as soon as you reactivate it
+  only_former_members_left, member_recalled: >-
+    The cluster has neither a survivor nor a backup, so a reseed [uses its former
+    members](reference/reseeding.md#when-only-former-members-are-left)
   copy_newer, copy_may_be_newer: >-
     The member with the newest data cannot become the seed member.  `etcd-mesos-ctl logs` shows why.  Fix the cause, or
     choose another member with `etcd-mesos-ctl reseed -member`
@@ -91,7 +98,7 @@ reasons:
     (`REACTIVATE_AGENT`), or free resources on them
   too_little_offered: >-
     Free the missing resource, lower `-sandbox-*-limit`, or remount the disk that holds the volume.  The member then
-    restarts with its data.  It needs its previous ports, because the other members connect to them
+    restarts with its data.  Without a quorum, taken ports count as [a changed address](reference/members.md#when-an-address-changes)
   waiting_for_restarted: Usually no action is needed.  If the members do not start, `etcd-mesos-ctl logs` shows why
   address_changed: >-
     Its data is intact.  The scheduler [replaces the member, or reseeds](reference/members.md#when-an-address-changes) if
@@ -220,6 +227,12 @@ findings:
     do: >-
       Repair the agent.  Until then, a member that answers keeps serving, but cannot take backups or take part in a
       reseed.  A member that does not answer is replaced after `-member-timeout`, if the others have quorum
+  unmanaged:
+    reasons: member_unmanaged
+    means: A member's agent has a new ID.  No command reaches the member, and the agent will delete its sandbox
+    do: >-
+      The scheduler adds a new member, and then removes this one.  Make sure that an agent has room; see [agents have lost
+      their state](guide/runbooks.md#agents-have-lost-their-state)
   learner:
     means: A learner's task exited, or etcd reports a voter as a learner
     do: No action is needed
@@ -268,7 +281,7 @@ findings:
     do: Run `etcd-mesos-ctl defrag`; see [the quota](reference/etcd.md#the-quota).  All members must be up
   corrupt:
     reasons: alarm_corrupt, member_corrupt, no_majority_agrees, waiting_for_equal_data
-    means: A member's data differs from that of the others, or etcd has raised CORRUPT
+    means: A member's data differs from that of the others, etcd has raised CORRUPT, or the cluster has lost revisions
     do: If a majority agrees, the scheduler replaces the member and disarms the alarm.  Check that machine's disk and memory.  Otherwise see [corruption](reference/corruption.md#if-no-majority-agrees)
   not_compared:
     reasons: not_compared

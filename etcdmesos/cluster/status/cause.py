@@ -12,7 +12,7 @@ from etcdmesos.cluster.queries.open_files import members_out_of_connections
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.record import BY_NEW_AGENT, Member
 from etcdmesos.cluster.state.restore import CLOSED, CompletedRestore
 from etcdmesos.cluster.status.findings import diagnose_member
 from etcdmesos.cluster.status.performance import describe_slowness
@@ -28,10 +28,19 @@ def incident_cause(model: Model, now: float) -> str:
     text = (
         _describe_alarms(model, now)
         or _describe_absent_members(model, now)
+        or describe_endangered_data(model)
         or _describe_missing_members(model)
         or describe_overload(model, now)
     )
     return " ".join(text.split())
+
+
+def describe_endangered_data(model: Model) -> str:
+    """Return a clause on lost revisions, or on members that Mesos no longer manages, or ""."""
+    if model.record.lost_revision:
+        return f"the cluster has fallen below revision {model.record.lost_revision}"
+    names = [member.name for member in model.record.members if member.leaving == BY_NEW_AGENT]
+    return f"Mesos no longer manages {', '.join(names)}" if names else ""
 
 
 def describe_overload(model: Model, now: float) -> str:

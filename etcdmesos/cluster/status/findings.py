@@ -22,6 +22,7 @@ from etcdmesos.cluster.health.availability import (
     is_up,
     leader_transfer_settling,
 )
+from etcdmesos.cluster.health.lost_revisions import lost_revision_warning
 from etcdmesos.cluster.queries.addresses import address_changed_reason, has_new_address
 from etcdmesos.cluster.queries.alarms import CORRUPT, NOSPACE
 from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm
@@ -52,7 +53,7 @@ from etcdmesos.cluster.reason import (
 )
 from etcdmesos.cluster.state.elections import FLAPPING_WINDOW_SECONDS, MAX_TERM_RISES
 from etcdmesos.cluster.state.model import MemberView, Model
-from etcdmesos.cluster.state.record import Member, Role
+from etcdmesos.cluster.state.record import BY_NEW_AGENT, Member, Role
 from etcdmesos.cluster.status.auth_tokens import auth_token_warnings
 from etcdmesos.cluster.status.certificates import certificate_warnings
 from etcdmesos.cluster.status.change_log import log_lag_warning
@@ -85,6 +86,7 @@ class FindingKind(enum.Enum):
     NO_QUORUM = "no_quorum"
     DEAD = "dead"
     OUT_OF_REACH = "out_of_reach"
+    UNMANAGED = "unmanaged"
     SILENT = "silent"
     SCHEDULER_PATH = "scheduler_path"
     CATCHING_UP = "catching_up"
@@ -234,6 +236,10 @@ def _unreachable_agent_findings(model: Model, health: Assessment) -> Iterator[Fi
     """
     for member in model.record.members:
         if member.name not in health.agreeing:
+            continue
+        if member.leaving == BY_NEW_AGENT:
+            reason = Reason(Code.MEMBER_UNMANAGED, member=member.name, hostname=member.hostname)
+            yield _finding(FindingKind.UNMANAGED, reason, member.name)
             continue
         for status in statuses(model, member):
             if status.unreachable:
@@ -432,6 +438,8 @@ def _alarm_finding(model: Model, alarm: Alarm, name: str, now: float) -> Finding
 
 def _corruption_findings(model: Model) -> Iterator[Finding]:
     """Yield findings for members whose data differs, and for comparisons that keep failing."""
+    if (warning := lost_revision_warning(model)) is not None:
+        yield _finding(FindingKind.CORRUPT, warning)
     for name, reason in corruption_reasons(model):
         yield _finding(FindingKind.CORRUPT, reason, name)
     if failure := why_not_compared(model):

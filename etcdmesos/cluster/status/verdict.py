@@ -19,7 +19,11 @@ from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.status.cause import describe_overload, incident_cause
+from etcdmesos.cluster.status.cause import (
+    describe_endangered_data,
+    describe_overload,
+    incident_cause,
+)
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind, verdict_label
 from etcdmesos.units import counted, iso, iso_ms
 
@@ -69,17 +73,17 @@ def _verdict_explanation(model: Model, now: float) -> str:
 
 
 def _describe_members_up(model: Model, state: State, now: float) -> str:
-    """Say how many members of a writable cluster are up.  If it is at risk, add what is slow."""
+    """Say how many members of a writable cluster are up.  If it is at risk, add the cause."""
     all_voters = voters(model.record)
     up_count = sum(is_up(model, member, now) for member in all_voters)
     if state is not State.AT_RISK:
         return f"{counted(up_count, 'member')} up"
     size = max(len(all_voters), model.record.target_size)
-    overload = describe_overload(model, now)
+    risk = describe_endangered_data(model) or describe_overload(model, now)
     if not has_quorum(up_count, len(all_voters)):
         # The probes contradict the test write, so a count of members would only confuse.
-        return f"a recent test write succeeded, but {overload or 'too few members are up'}"
-    return f"{up_count} of {size} members up" + (f", but {overload}" if overload else "")
+        return f"a recent test write succeeded, but {risk or 'too few members are up'}"
+    return f"{up_count} of {size} members up" + (f", but {risk}" if risk else "")
 
 
 def _why_down(model: Model, now: float) -> str:

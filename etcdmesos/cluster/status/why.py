@@ -21,6 +21,7 @@ from etcdmesos.cluster.membership.departure import (
 from etcdmesos.cluster.membership.next_change import membership_change_blocker
 from etcdmesos.cluster.migration.adoption import wants_to_adopt
 from etcdmesos.cluster.placement import offered
+from etcdmesos.cluster.queries.damage import has_damaged_data
 from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.health import Assessment, assess, health_unknown
 from etcdmesos.cluster.queries.members import (
@@ -417,6 +418,8 @@ def _lost_reasons(model: Model, now: float) -> Iterator[Reason]:
             yield blocker
         yield from _resource_shortage_reasons(model)
     yield from stray_kill_blockers(model, now)
+    if damaged := tuple(m.name for m in model.record.members if has_damaged_data(model, m)):
+        yield Reason(Code.DATA_DAMAGED, members=damaged)
     yield from data_left_behind_reasons(model.record)
     if gone := tuple(member.name for member in model.record.members if member.data_gone):
         yield Reason(Code.DATA_GONE, members=gone)

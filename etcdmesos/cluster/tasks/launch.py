@@ -113,6 +113,8 @@ def with_task(
     new_hostname = {NEW_HOSTNAME_KEY: place.hostname} if place.hostname != member.hostname else {}
     launch_config = {**(launched_with or {}), **_volume_role_entry(place), **new_hostname}
     address_changed = bool(member.tasks) and place.address != member.host
+    ports = (place.peer_port, place.client_port)
+    ports_changed = bool(member.tasks) and ports != (member.peer_port, member.client_port)
     task = RecordedTask(
         id=task_id,
         purpose=Purpose.SERVER,
@@ -121,6 +123,7 @@ def with_task(
         launched_at=launched_at,
         given=launch_config,
         new_address=place.address if address_changed else "",
+        new_ports=ports if ports_changed else (),
     )
     return evolve(member, tasks=(*(old for old in member.tasks if not old.ended), task))
 
@@ -170,10 +173,11 @@ def server_task(
     seed = seed_of(record)  # the member that starts the new cluster of a reseed or restore
     if own_data:
         # Peers cannot reach a member at a new address, so etcd starts there only as the seed.
-        defers_etcd = bool(task.new_address) and (seed is None or seed.name != member.name)
+        has_moved = bool(task.new_address or task.new_ports)
+        defers_etcd = has_moved and (seed is None or seed.name != member.name)
     else:
         defers_etcd = record.restore is not None
-    member = evolve(member, host=member.address)
+    member = member.at_task_address()
     spec = MemberSpec(
         name=member.name,
         generation=member.generation,

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.queries.members import down_reason
 from etcdmesos.cluster.reason import Reason
@@ -20,7 +21,7 @@ def plan_kills(context: Context) -> Context:
     """Kill the tasks that are no longer needed, and repeat each kill until the task has exited.
 
     A task that the record does not list (a stray) is killed.  A member's task is killed if the
-    member is being removed, its etcd keeps failing, or the task only had to read its data.
+    member is being removed or given up, its etcd keeps failing, or the task only read its data.
     """
     model = context.model
     if not model.mesos.subscribed:
@@ -31,7 +32,10 @@ def plan_kills(context: Context) -> Context:
     members_to_stop = (
         m
         for m in model.record.members
-        if m.step is Step.REMOVING or down_reason(model, m) or READS_ONLY_KEY in m.launch_config
+        if m.step is Step.REMOVING
+        or down_reason(model, m)
+        or is_given_up(m)
+        or READS_ONLY_KEY in m.launch_config
     )
     proposed = (
         *_kill_proposals(model, members_to_stop),

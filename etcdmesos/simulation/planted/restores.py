@@ -86,7 +86,7 @@ def restores_though_members_live() -> Cores:
         can_start = (
             isinstance(event, RestoreAsked) and model.store.loaded and not active_restore(model)
         )
-        if not can_start or not restore_request_blocker(model):
+        if not can_start or not restore_request_blocker(model, context.now):
             return ACTIONS["handle_restore"](context)
         return begin_restore(
             context, Source(), "the operator ordered it", older=False, by_operator=True

@@ -23,6 +23,7 @@ from etcdmesos.adapters.sandbox.files import copy
 from etcdmesos.adapters.sandbox.lock import lock_sandbox
 from etcdmesos.adapters.sandbox.own_data import DataInaccessible, NoSuchData
 from etcdmesos.cluster.state.record import Purpose, RecordedTask
+from etcdmesos.etcd.errors import is_damage_error, last_error_in_log
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import OwnData, Prepare, SignalEtcd, StartEtcd
 from etcdmesos.executor.plans import member_arguments
@@ -66,6 +67,10 @@ class Task:
         gateway = Gateway(self.spec.client_url, PATIENCE)
         until(lambda: serves(gateway), "etcd serves")
         return gateway.status().member_id
+
+    def restart(self):
+        arguments = member_arguments(self.spec, DATA)
+        self.process.submit(StartEtcd(run=2, arguments=arguments, needs_data=True))
 
     def kill(self) -> None:
         self.process.submit(SignalEtcd(run=1, signal=signal.SIGKILL))
@@ -287,21 +292,45 @@ def test_a_members_data_is_reported_as_missing_if_its_previous_sandbox_is_gone(
     assert str(tmp_path / "collected") in task.posted.next(ev.DataMissing).reason
 
 
-def test_data_with_a_damaged_wal_is_reported_as_inaccessible_not_missing(
-    tmp_path: Path, task_of: Tasks
-) -> None:
-    """etcd cannot start from it, but an operator may still rescue the database."""
+@pytest.mark.parametrize("damage", [lambda file: os.truncate(file, 0), os.remove])
+def test_data_with_a_damaged_log_is_taken_over_but_etcd_is_not_started(task_of, damage):
+    """The new task keeps the database, which an operator may still rescue."""
+    first = task_of("first")
+    own = OwnData(sandbox=str(first.sandbox), member_id=first.run())
+    first.kill()
+    for file in (first.sandbox / DATA / "member/wal").glob("*.wal"):
+        damage(file)
+    second = task_of("second")
+    for _ in range(2):  # The second time, the data is already in place, as on a volume.
+        second.prepare(own)
+        second.posted.next(ev.EtcdPrepared)
+    second.restart()
+    assert is_damage_error(second.posted.next(ev.CommandFailed).reason)
+    assert (second.sandbox / DATA / "member/snap/db").exists()
+
+
+def test_etcd_is_not_restarted_after_its_data_was_moved_aside(tmp_path, task_of):
     task = task_of("first")
-    member_id = task.run()
+    task.run()
     task.kill()
-    for file in (task.sandbox / DATA / "member/wal").glob("*.wal"):
-        os.truncate(file, 0)
-    own = OwnData(sandbox=str(task.sandbox), member_id=member_id)
-    with pytest.raises(DataInaccessible, match=f"{DATA} exists, but .* no hard state"):
-        own_data.find_member_data(own, tmp_path, NAME)
-    own = evolve(own, sandbox=str(tmp_path / "collected"))  # and on a volume
-    with pytest.raises(DataInaccessible, match=f"{DATA} exists, but .* no hard state"):
-        own_data.find_member_data(own, task.sandbox, NAME)
+    (task.sandbox / DATA).rename(tmp_path / "aside")
+    task.restart()
+    assert not task.posted.next(ev.EtcdExited).data_kept
+    assert not (task.sandbox / DATA).exists()
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("first_page", [0, 2])
+def test_the_error_of_etcd_on_a_damaged_database_is_recognized(task_of, version, first_page):
+    task = task_of("first", version)
+    task.run()
+    task.kill()
+    with open(task.sandbox / DATA / "member/snap/db", "r+b") as database:
+        database.seek(first_page * 4096)
+        database.write(bytes(64 * 4096))
+    task.restart()
+    task.posted.next(ev.EtcdStarted)
+    assert is_damage_error(last_error_in_log(task.posted.next(ev.EtcdExited).log_tail))
 
 
 def test_a_sandbox_hidden_by_a_container_image_is_inaccessible_not_missing(tmp_path: Path) -> None:

@@ -208,6 +208,9 @@ class _EtcdPort:
             return
         options = EtcdOptions.from_arguments(command.arguments)
         options = evolve(options, data_directory=self._path(options.data_directory))
+        if command.needs_data and not self._has_log(options.data_directory):
+            self._post(EtcdExited(run=command.run, wait_status=0, log_tail="", data_kept=False))
+            return
         self._run = command.run
         self._hosts.last_pid += 1
         self.process = self._hosts.etcd.start(
@@ -215,17 +218,20 @@ class _EtcdPort:
         )
         self._post(EtcdStarted(run=command.run, pid=self._hosts.last_pid))
 
+    def _has_log(self, path: str) -> bool:
+        directory = self._host.disk.read(path)
+        return isinstance(directory, DataDirectory) and not directory.empty
+
     def _on_etcd_exit(self, process: EtcdProcess) -> None:
         self.process = None
         if not self._closed:
             assert process.status is not None
-            directory = self._host.disk.read(process.options.data_directory)
             self._post(
                 EtcdExited(
                     run=self._run,
                     wait_status=process.status,
                     log_tail="\n".join(process.log),
-                    data_kept=isinstance(directory, DataDirectory) and not directory.empty,
+                    data_kept=self._has_log(process.options.data_directory),
                     disk_full=self._hosts.etcd.out_of_space(self._host),
                 )
             )

@@ -1,0 +1,62 @@
+"""This planner replaces members that outlived their agents.
+
+An agent that loses its state registers with a new ID.  Its executors may keep running, but no
+command reaches them, and the agent deletes their sandboxes after `--gc_delay`.  The only sign is an
+offer from the new agent.  Without one, the agent may just be unreachable, and its member stays.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from attrs import evolve
+
+from etcdmesos.cluster.placement.places import offers_of_members_machine
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.members import statuses
+from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import BY_NEW_AGENT, Member
+from etcdmesos.mesos.offers import Offer
+from etcdmesos.mesos.resources import port_ranges
+from etcdmesos.mesos.tasks import TaskState
+
+
+def mark_members_of_new_agents(context: Context) -> Context:
+    """Mark each serving member for replacement if its machine makes offers under a new agent ID."""
+    model = context.model
+    offers = [held.offer for held in model.offers.values()]
+    for member in members_serving_without_agent(model, context.now) if offers else ():
+        if has_new_agent(model, member, offers):
+            context = context.update_member(evolve(member, leaving=BY_NEW_AGENT))
+    return context
+
+
+def members_serving_without_agent(model: Model, now: float) -> list[Member]:
+    """Return the serving members that Mesos has lost, and whose machines have made no offer."""
+    return [
+        member
+        for member in model.record.members
+        if _has_answered_since_lost(model, member)
+        and member.leaving != BY_NEW_AGENT
+        and member.name in assess(model, now).agreeing
+    ]
+
+
+def _has_answered_since_lost(model: Model, member: Member) -> bool:
+    """Return whether `member` has answered a probe since Mesos lost sight of its task."""
+    since = model.unreachable_since.get(member.tasks[-1].id) if member.tasks else None
+    return since is not None and model.member_view(member.name).latest_at > since
+
+
+def has_new_agent(model: Model, member: Member, offers: Sequence[Offer]) -> bool:
+    """Return whether `offers` show that another agent has replaced the one that ran `member`.
+
+    A machine may have several agents.  So the other agent must offer the member's peer port, unless
+    the master has forgotten the member's own.
+    """
+    machine_offers = offers_of_members_machine(offers, member, model.record)
+    of_other_agents = [offer for offer in machine_offers if offer.agent_id != member.agent_id]
+    if any(status.state is TaskState.UNKNOWN for status in statuses(model, member)):
+        return any(offer.hostname == member.hostname for offer in of_other_agents)
+    ranges = port_ranges(resource for offer in of_other_agents for resource in offer.resources)
+    return any(ports.begin <= member.peer_port <= ports.end for ports in ranges)
