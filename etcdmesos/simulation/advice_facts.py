@@ -23,4 +23,4 @@ class AdviceFollowed(Fact):
     usable: tuple[Copy, ...]
     """The copies from which the cluster could be recovered now."""
     refusal: str = ""
-    """The scheduler's answer, if it has refused a command that it still advises."""
+    """The scheduler's answer, if it has refused the command."""

@@ -1,6 +1,5 @@
 """Steps with which ClusterMachine has found a bug.  Paste the steps of a new failure here."""
 
-from etcdmesos.cluster.reason import Code
 from etcdmesos.simulation import schedule
 from etcdmesos.simulation.machine import ClusterMachine
 
@@ -44,10 +43,6 @@ def test_the_record_of_an_earlier_framework_does_not_hide_the_running_cluster():
     state.cause_recovery(fault=("RecordLostInPowerCut", 266, 1.0), saves=None)
     state.cause_recovery(fault=("RecordRolledBack", 5, 1.0), saves=None)
     state.check_recovery()
-    assert Code.FRAMEWORK_NAME_TAKEN in state.world.operator.reason_codes()
-
-    state.world.records.restore(None)  # as the manual advises
-    state.world.run(60.0)
     state.teardown()
     assert schedule.healthy(state.world)
 

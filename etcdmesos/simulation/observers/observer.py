@@ -423,11 +423,22 @@ class Observer:
         }
         return f.Uninstalled(
             record_exists=record is not None,
-            alive=frozenset(e.first_task.id for e in mesos.executors()),
+            alive=frozenset(self._alive_tasks()),
             reserved=tuple(
                 name for name, disk in offerable.items() if self._has_own_reservation(disk.total)
             ),
         )
+
+    def _alive_tasks(self) -> set[str]:
+        """Return the running tasks, except those that have neither an agent nor an etcd."""
+        mesos = self._world.mesos
+        beyond_reach = {
+            executor.container.executor_id
+            for executor in self._world.executors.running
+            if executor.etcd is None
+            and executor.container.agent_id != mesos.agent_id(executor.container.host.name)
+        }
+        return {executor.first_task.id for executor in mesos.executors()} - beyond_reach
 
     def _has_own_reservation(self, total: Resources) -> bool:
         """Return whether an agent's resources have a reservation that an uninstall must free.
@@ -447,7 +458,7 @@ class Observer:
     def final_state(self) -> f.Settled:
         """Return the world's current state, for the oracles that check the end of a run."""
         world = self._world
-        alive_tasks = {e.first_task.id for e in world.mesos.executors()}
+        alive_tasks = self._alive_tasks()
         record = world.ledger.saved_record
         listed = self._members.member_list(record)
         lost_majority = self._members.lost_majority(

@@ -177,7 +177,8 @@ class ReachWatch:
         executors = [
             executor for executor in world.executors.running if executor.container.host is host
         ]
-        if any(executor.container.agent_id != disk.agent_id for executor in executors):
+        orphans = (e for e in executors if e.container.agent_id != disk.agent_id)
+        if any(orphan.core.model.phase != "retired" for orphan in orphans):
             return False  # the agent has a new ID, so no command reaches that executor
         if executors:
             return not any(executor.core.paused for executor in executors)

@@ -528,10 +528,14 @@ def dead_members(knowledge: SchedulerKnowledge, record: Record) -> set[str]:
 
 
 def readdressed_members(record: Record) -> set[str]:
-    """Return the members that now run at another address than the one that their peers know."""
+    """Return the members that now run at another address or port than their peers know."""
     # Peers know `host`, and the newest task has `address`.  A member keeps earlier tasks only while
     # they may still be running, which could be at the old address.
-    return {m.name for m in record.members if len(m.tasks) == 1 and m.address != m.host}
+    return {
+        m.name
+        for m in record.members
+        if len(m.tasks) == 1 and (m.address != m.host or m.tasks[0].new_ports)
+    }
 
 
 def possible_voter_sets(record: Record) -> list[set[str]]:

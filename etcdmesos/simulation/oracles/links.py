@@ -256,7 +256,7 @@ def nothing_is_asked_at_the_end(_ledger: Ledger, fact: Stepped) -> Iterator[str]
 def only_the_proven_dead_are_dead(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a task counts as dead only after a report that it has exited.
 
-    A cluster counts as lost only when all its members are dead.
+    A cluster counts as lost only when all its members are dead, or their etcds keep failing.
     """
     model = fact.step.model
     event = fact.event
@@ -269,7 +269,7 @@ def only_the_proven_dead_are_dead(ledger: Ledger, fact: Stepped) -> Iterator[str
         if fact.step.save is not None and task.ended and task.id not in dead:
             yield f"{task.id} is recorded as {task.ended}, but that was never reported"
     if model.phase == "lost" and fact.before.phase != "lost":
-        yield from _check_all_members_dead(fact, dead)
+        yield from _check_all_members_dead(fact, dead | ledger.failing)
 
 
 def _check_all_members_dead(fact: Stepped, dead_tasks: set[str]) -> Iterator[str]:

@@ -35,7 +35,7 @@ def before_save(ledger: Ledger, fact: f.Stored) -> None:
     _switch_framework_history(ledger, fact.record)
     if ledger.is_rebuild(fact):
         _note_record_rebuilt(ledger, fact.record)
-    elif ledger.saved_record and _recalls_former_members(ledger.saved_record, fact.record):
+    elif ledger.saved_record and recalls_former_members(ledger.saved_record, fact.record):
         ledger.removed_members |= {member.name for member in ledger.saved_record.members}
         ledger.removed_members -= {member.name for member in fact.record.members}
         _note_record_rebuilt(ledger, fact.record)
@@ -44,13 +44,13 @@ def before_save(ledger: Ledger, fact: f.Stored) -> None:
         _forget_reused_generation(ledger, fact.record)
 
 
-def _recalls_former_members(before: Record, after: Record) -> bool:
+def recalls_former_members(before: Record, after: Record) -> bool:
     """Return whether a save replaces all members with former ones, which only hold their data.
 
     Like a rebuild, it describes an earlier cluster.  The oracles on data judge that choice.
     """
     former = {leftover.name for leftover in before.leftovers}
-    return bool(after.members) and all(m.name in former and not m.peer_port for m in after.members)
+    return bool(after.members) and all(m.name in former and m.is_recalled for m in after.members)
 
 
 def note_record_replaced(ledger: Ledger, fact: f.RecordReplaced) -> None:

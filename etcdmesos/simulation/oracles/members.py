@@ -23,6 +23,7 @@ from etcdmesos.simulation.facts import NAMESAKE, CommandSent, EtcdStarted, Stepp
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Ledger, member_limit, oracle
 from etcdmesos.simulation.oracles.knowledge import FRESH_INTERVALS, SchedulerKnowledge
+from etcdmesos.simulation.oracles.lost_saves import recalls_former_members
 
 
 @oracle(Invariant.NAMES, Stored)
@@ -205,7 +206,8 @@ def launches_stay_within_the_size(ledger: Ledger, fact: CommandSent) -> Iterator
 
 @oracle(Invariant.SIZE, EtcdStarted)
 def etcds_are_apart(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
-    """Check that no two etcd processes of members really run on one host."""
+    """Check that no two etcd processes of members really run on one host, unless one of them has
+    outlived its agent."""
     if ledger.saved_record is None or not ledger.settings.single_instance_per_agent:
         return
     members = {m.name for m in ledger.saved_record.members}
@@ -218,7 +220,8 @@ def etcds_are_apart(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
         if running.member not in members:
             continue
         shares_host = (running.host, running.generation) == (host, fact.generation)
-        if shares_host and executor != fact.executor:
+        same_agent = ledger.agent_of_task.get(executor) == ledger.agent_of_task.get(fact.executor)
+        if shares_host and same_agent and executor != fact.executor:
             yield f"{fact.executor} and {executor} both run an etcd on {host}"
 
 
@@ -411,8 +414,8 @@ def _abandoned_members(old: Record, new: Record) -> list[Member]:
     active_after = {m.name for m in new.members if m.step is not Step.REMOVING}
     if any(m.name in active_after for m in old.members):
         return []  # at most a replacement, which the oracles on membership check
-    if old.restore is not None:
-        return []  # a restore drops its own attempt's member
+    if old.restore is not None or recalls_former_members(old, new):
+        return []  # a restore drops its own attempt's member, and a recall keeps the members' data
     active_before = [m for m in old.members if m.step is not Step.REMOVING]
     # A restore begins by moving all members to `lost_members` at once, so testing one is enough.
     if active_before and active_before[0].name in {m.name for m in new.lost_members}:

@@ -102,14 +102,15 @@ class AdviceFollower:
             del self._step_by_request[number]
 
     def _read_answer(self, fact: Fact) -> None:
-        """Report the refusal of a command that is still advised, and note what it advises."""
+        """Report the refusal of an advised command, and note what the refusal advises."""
         if not isinstance(fact, Stepped) or not isinstance(fact.event, e.OperatorAsked):
             return
         step = self._step_by_request.pop(fact.event.number, None)
         for answer in fact.step.commands:
             if step and isinstance(answer, AnswerOperator) and not answer.accepted:
                 self._from_refusal = list(steps_in(answer.text))
-                self._report(step, answer.text)
+                if "try again" not in answer.text or self._attempts[step] > 1:
+                    self._report(step, answer.text)
 
     def _report(self, step: AdvisedStep, refusal: str = "") -> None:
         """Tell the oracles of a step, if faults have stopped and no cluster serves."""
