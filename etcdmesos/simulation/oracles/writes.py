@@ -100,8 +100,8 @@ def liveness_problem(fact: Settled, model: Model) -> str:
     if model.phase == "lost" or abandoned_restore_reason(model):
         if problem := _missed_restore_problem(fact, model):
             return problem
-        if not fact.namesake and Code.FRAMEWORK_NAME_TAKEN in _reason_codes(fact, model):
-            return ""  # the record is an earlier framework's, so the operator must choose a cluster
+        if Code.DATA_DAMAGED in _reason_codes(fact, model) and not fact.rebuildable:
+            return ""  # tasks run, but none has usable data
         if not record.members:
             return ""  # a new cluster has failed to restore its backup, and reports why
     return _lost_members_problem(fact, model)
