@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from etcdmesos.cluster.queries import health
 from etcdmesos.cluster.replies import refuse
 from etcdmesos.cluster.requests.reseed import handle_reseed
-from etcdmesos.cluster.safety import acts, leftovers
-from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.model import Context
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import planted, scheduler_with, with_safety_rules
+from etcdmesos.simulation.planted.registry import planted, scheduler_with, with_patched_module
 
 
 @planted("following_the_advice_works")
@@ -24,9 +24,4 @@ def refuses_the_advised_reseed() -> Cores:
 def drops_former_members_while_down() -> Cores:
     """Plant a bug: a former member's data is deleted because the seed once had its writes, even if
     no cluster serves them now."""
-
-    def may_drop(model: Model, act: acts.DropLeftover, now: float) -> acts.Verdict:
-        seed_had_all = 0 < act.leftover.revision <= act.leftover.base
-        return acts.Granted() if seed_had_all else leftovers.may_drop(model, act, now)
-
-    return with_safety_rules({acts.DropLeftover: may_drop})
+    return with_patched_module(scheduler_with(), health, serves_every_write=lambda *_: True)

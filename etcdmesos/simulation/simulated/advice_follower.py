@@ -21,6 +21,7 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
 from etcdmesos.simulation.advice_facts import AdviceFollowed
+from etcdmesos.simulation.engine.clock import Timer
 from etcdmesos.simulation.facts import Fact, Stepped
 from etcdmesos.simulation.simulated.advised_steps import AdvisedStep, advised_steps, steps_in
 
@@ -43,8 +44,8 @@ class AdviceFollower:
     """Takes at most one advised step in each poll."""
 
     def __init__(self, world: World) -> None:
-        self.takes_last_resorts = False
-        """Whether to take any step that has been advised for LAST_RESORT_SECONDS."""
+        self._takes_last_resorts = False
+        self._next_poll: Timer | None = None
         self._world = world
         self._expected: set[str] = set()
         self._advised_since: dict[AdvisedStep, float] = {}
@@ -55,15 +56,22 @@ class AdviceFollower:
 
     def expect(self, names: Iterable[str]) -> None:
         """From now on, take the steps with these names as soon as the status asks for them."""
-        if not self._expected:
+        if self._next_poll is None:
             self._world.listeners.append(self._read_answer)
-            self._world.clock.call_after(0.0, self._poll)
+            self._next_poll = self._world.clock.call_after(0.0, self._poll)
         self._expected.update(names)
+
+    def allow_last_resorts(self) -> None:
+        """Poll now, and later take any step that has been advised for LAST_RESORT_SECONDS."""
+        self._takes_last_resorts = True
+        self._poll()
 
     def _poll(self) -> None:
         """Read the status, and take the first step among those that were tried least often."""
         world = self._world
-        world.clock.call_after(STATUS_POLL_SECONDS, self._poll)
+        if self._next_poll is not None:
+            self._next_poll.cancel()
+        self._next_poll = world.clock.call_after(STATUS_POLL_SECONDS, self._poll)
         model, now = world.scheduler.model, world.scheduler.now
         if model is None or world.settings.run_mode is RunMode.UNINSTALL:
             return
@@ -85,7 +93,7 @@ class AdviceFollower:
         if step.name in self._expected and (step.name in _LOSSLESS or not step.last_resort):
             return True
         waited = self._world.clock.now - self._advised_since[step]
-        return self.takes_last_resorts and waited >= LAST_RESORT_SECONDS
+        return self._takes_last_resorts and waited >= LAST_RESORT_SECONDS
 
     def _take(self, step: AdvisedStep, action: Callable[[], object]) -> None:
         """Take a step, and give it time to work before any last resort."""

@@ -387,9 +387,9 @@ class Operator:
 
     def intervene_when_asked(self) -> None:
         """From now on, take every step that the status advises, including last resorts."""
-        self._follower.takes_last_resorts = True
         commands = ("reseed", "restore", "release", "etcdctl member remove", "REACTIVATE_AGENT")
         self._follower.expect(commands)
+        self._follower.allow_last_resorts()
 
     def remove_unwanted_member(self) -> None:
         """Remove a member that the status reports as foreign, or as having different data."""
