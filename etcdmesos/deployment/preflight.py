@@ -31,6 +31,7 @@ from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.membership.target_size import with_cluster_size_flag
 from etcdmesos.cluster.queries.new_cluster import (
     awaits_origin,
+    earlier_cluster_blocker,
     empty_bootstrap_blocker,
     is_new,
     name_conflict_blocker,
@@ -298,8 +299,8 @@ class _Preflight:
     def _check_cluster(self) -> str:
         """Describe how the scheduler would start: with an existing cluster, or with a new one.
 
-        Raises Problem if another framework of this name has tasks, or if the record forbids an
-        empty cluster.
+        Raises Problem if another framework of this name has tasks, or if the record or an earlier
+        cluster's volumes forbid an empty cluster.
         """
         config = self._config
         setup = SchedulerSetup(
@@ -326,6 +327,8 @@ class _Preflight:
             return f"{config.cluster_name} would start from {flag}, which was not tested"
         if not awaits_origin(model.record, Origin.EMPTY):
             raise Problem(str(empty_bootstrap_blocker(model.record)))
+        if blocker := earlier_cluster_blocker(model):
+            raise Problem(str(blocker))
         self._warn_about_earlier_backups()
         return f"{config.cluster_name} is new, and would start empty"
 

@@ -388,3 +388,20 @@ def test_a_rebuild_without_data_or_backups_advises_an_uninstall() -> None:
     assert "-uninstall=" in status(world)
     world.restart_schedulers(run_mode=RunMode.UNINSTALL)
     run_until(world, lambda: world.scheduler.model and world.scheduler.model.framework_uninstalled)
+
+
+@pytest.mark.parametrize("volume_size", [0.0, 512.0])
+def test_the_members_of_a_removed_framework_restart_with_their_data(volume_size: float) -> None:
+    world = cluster_on_volumes(volume_size=volume_size)
+    removed = saved_record(world).framework_id
+    world.mesos.remove_framework(removed)
+    world.run(60.0)
+    assert "-rebuild-record" in status(world)
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    world.run(60.0)
+    assert phase(world) == "healthy", status(world)
+    # The new framework's record can be rebuilt, too.
+    lose_power_and_record(world, hosts := member_hosts(world), hosts)
+    assert_restarted_with_every_write(world)
+    assert saved_record(world).first_framework_id == removed
+    uninstall(world)

@@ -611,7 +611,7 @@ class Record:
 
     def cluster_token_for(self, generation: int) -> str:
         """Return etcd's `--initial-cluster-token` for `generation`.  Each has its own token."""
-        return f"{self.cluster_name}-{self.framework_id}-{generation}"
+        return f"{self.cluster_name}-{self.installation_id}-{generation}"
 
     @property
     def next_generation(self) -> int:

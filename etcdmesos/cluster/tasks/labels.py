@@ -46,6 +46,11 @@ LEFTOVER = "leftover"
 """This label replaces "member" on a task that never starts etcd."""
 
 
+def _token(cluster_name: str, framework_id: str, generation: int) -> str:
+    """Return the label that ties a task to its current framework, which proxies check."""
+    return f"{cluster_name}-{framework_id}-{generation}"
+
+
 def labels_of(member: Member, record: Record) -> tuple[tuple[str, str], ...]:
     """Return the labels for the task of `member`, as (key, value) pairs."""
     labels = {
@@ -53,7 +58,7 @@ def labels_of(member: Member, record: Record) -> tuple[tuple[str, str], ...]:
         "member": member.name,
         "generation": str(member.generation),
         "epoch": str(record.epoch),
-        "token": record.cluster_token_for(member.generation),
+        "token": _token(record.cluster_name, record.framework_id, member.generation),
         "initial-state": member.initial_state,
         "scheme": member.scheme,
         "host": member.host,
@@ -91,7 +96,7 @@ class Labels:
         texts = {k.removeprefix(PREFIX): v for k, v in labels.items() if k.startswith(PREFIX)}
         parsed = cls(texts=texts)
         try:
-            token = f"{cluster_name}-{framework_id}-{parsed.generation}"
+            token = _token(cluster_name, framework_id, parsed.generation)
             parsed.member()  # raises if a label is missing or invalid
         except (KeyError, ValueError, AttributeError):
             return None

@@ -90,6 +90,8 @@ def the_site_is_lost(cores: Cores | None = None, **options: Any) -> World:
     lose_data(world, 3)
     run_until(world, lambda: phase(world) == "lost")
     world.run(20.0)
+    world.mesos.remove_framework(saved_record(world).framework_id)
+    world.run(5.0)
     world.records.restore(None)
     world.restart_schedulers()
     world.run(400.0)
