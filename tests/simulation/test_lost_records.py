@@ -402,6 +402,7 @@ def test_the_members_of_a_removed_framework_restart_with_their_data(volume_size:
     assert phase(world) == "healthy", status(world)
     # The new framework's record can be rebuilt, too.
     lose_power_and_record(world, hosts := member_hosts(world), hosts)
+    world.run(30.0)
     assert_restarted_with_every_write(world)
     assert saved_record(world).first_framework_id == removed
     uninstall(world)

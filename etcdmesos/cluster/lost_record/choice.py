@@ -44,7 +44,7 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
     newest = newest_copy(copy_reports(model))
     unread = members_with_unread_data(model)
     if newest is None:
-        return Wait(_no_member_list_reason(model, unread))
+        return Wait(_no_member_list_reason(model, unread, now))
     if backup := _backup_of_later_cluster(model, newest) or _backup_of_successor(model):
         return Wait(Reason(Code.COPIES_OUTDATED, backup=backup))
     protections = effective_protections(model)  # the backup and reseed settings in force
@@ -60,7 +60,7 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
     return MemberList(cluster_id=newest.cluster_id, members=newest.members)
 
 
-def _no_member_list_reason(model: Model, unread: tuple[str, ...]) -> Reason:
+def _no_member_list_reason(model: Model, unread: tuple[str, ...], now: float) -> Reason:
     """Return why no data directory has given a member list: none is readable, or none read yet."""
     directories = model.record.leftovers  # a rebuild saves every data directory that it finds here
     if all(directory.member.data_gone or directory.failure for directory in directories):
@@ -69,7 +69,8 @@ def _no_member_list_reason(model: Model, unread: tuple[str, ...]) -> Reason:
     # Suggest -restore-from=latest only if there is a backup that was taken with a quorum.
     source = LATEST if newest_quorum_backup(model) else ""
     target_is_unread = effective_protections(model).target and model.backups.catalogue is None
-    to_uninstall = "" if source or target_is_unread else model.settings.cluster_name
+    is_early = now < model.mesos.subscribed_at + reseed_timeout(model)
+    to_uninstall = "" if source or target_is_unread or is_early else model.settings.cluster_name
     return Reason(Code.READING_COPIES, members=unread, source=source, cluster=to_uninstall)
 
 
