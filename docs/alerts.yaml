@@ -62,7 +62,7 @@ groups:
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.job }}: clients can write, but a member has been missing, slow or damaged for 10 minutes"
+          summary: "{{ $labels.job }}: clients can write, but a member has been missing, unmanaged, slow or damaged for 10 minutes"
           action: "`etcd-mesos-ctl status` names the member, and shows what blocks the repair.
             Runbook: `etcd-mesos-ctl explain EtcdClusterAtRisk`"
           runbook_url: docs/guide/runbooks.md#etcdclusteratrisk
@@ -70,7 +70,7 @@ groups:
         expr: max by (job) (etcd_mesos_findings{name="corrupt"}) > 0
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.job }}: members hold different data"
+          summary: "{{ $labels.job }}: members hold different data, or have lost revisions"
           action: "`etcd-mesos-ctl status` says whether the scheduler repairs it.
             Runbook: `etcd-mesos-ctl explain EtcdCorrupt`"
           runbook_url: docs/guide/runbooks.md#etcdcorrupt

@@ -201,7 +201,7 @@ class Code(enum.Enum):
         "only the former members {members} are left, with revision {revision} of an earlier "
         "cluster: if no current member can return, run etcd-mesos-ctl reseed"
     )
-    MEMBER_RECALLED = "{member} holds the data of an earlier cluster for a reseed"
+    MEMBERS_RECALLED = "only the data of an earlier cluster is left, on {members}"
     LEFTOVER_KEPT = "{member} is kept, because it may have writes that the cluster lacks"
     DATA_TAKES_ROOM = (
         "{kept}: to make room, delete that data with etcd-mesos-ctl release {arguments}"

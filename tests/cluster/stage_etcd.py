@@ -172,13 +172,14 @@ class Etcd:
         if probe.member in self.options.get("refuses", "").split(","):
             return e.CommandFailed(command=probe, reason=REFUSAL)
         self.asked += 1
+        revision = self.options.get("revision", "1")
         health = make.health(
             probe.member,
             self._leader(),
             term=int(self.options.get("term", 2)),
             commit_index=self.committed,
             applied_index=self.stuck.get(probe.member, self.committed),
-            revision=int(self.options.get("revision", 1)),
+            revision=int(self.options.get(f"revision_of_{probe.member}", revision)),
             alarms=(*self._alarms(), *sorted(self.raised)),
             version=self.options.get("runs", "3.5.30"),
             **self._sizes(probe.member),

@@ -2,9 +2,6 @@
 
 Its disks were put back to an earlier state, or its members started without their data.  New writes
 soon raise the revision again, so the finding is saved, and only a restore or a reseed clears it.
-
-`Record.highest_revision` cannot serve as the mark.  It may come from one corrupt member, or from an
-earlier cluster.
 """
 
 from __future__ import annotations
@@ -12,13 +9,9 @@ from __future__ import annotations
 from etcdmesos.cluster.queries.copies import backups_with_quorum
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import quorum, voters
-from etcdmesos.cluster.queries.revisions import revision_of
+from etcdmesos.cluster.queries.revisions import newest_visible_revision, revision_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Context, MemberView, Model
-from etcdmesos.cluster.state.settings import RunMode
-
-EXTENSION = "quorum_revision"
-"""This extension of the record maps the cluster's ID to a revision that a quorum has reported."""
 
 
 def check_revision(context: Context) -> Context:
@@ -34,26 +27,26 @@ def check_revision(context: Context) -> Context:
     if all(_has_settled_below(view, reached) for view in views):
         return context.update_record(lost_revision=reached)
     revisions = sorted(view.latest.revision for view in views if view.latest is not None)
-    return _remember(context, revisions[-quorum(health.voters)])
+    revision = revisions[-quorum(health.voters)]  # one corrupt member cannot raise it
+    if revision < reached or revision == model.quorum_revision.get(record.cluster_id):
+        return context
+    return context.update(quorum_revision={record.cluster_id: revision})
 
 
 def _reached_revision(model: Model) -> int:
     """Return the highest revision that the current cluster is known to have reached."""
     record = model.record
-    revisions = [_saved_revision(model), model.quorum_revision.get(record.cluster_id, 0)]
-    # A rebuilt record has no mark, so the newest backup stands in, unless it may be newer than the
-    # last probes, or may be from a corrupt member.
-    if model.settings.run_mode is RunMode.REBUILD and model.backups.last_started_at is None:
-        members = (*record.members, *(leftover.member for leftover in record.leftovers))
-        newest = max(backups_with_quorum(model), key=lambda backup: backup.taken_at, default=None)
-        if newest is not None and not any(member.corrupt for member in members):
-            revisions.append(newest.revision)
-    return max(revisions)
-
-
-def _saved_revision(model: Model) -> int:
-    """Return the saved mark.  Without one it is 1, the revision of an empty cluster."""
-    return int(model.record.extensions.get(EXTENSION, {}).get(model.record.cluster_id, 1))
+    seen = model.quorum_revision.get(record.cluster_id, 0)
+    members = (*record.members, *(leftover.member for leftover in record.leftovers))
+    if record.epoch == 1 or any(member.corrupt for member in members):
+        return seen
+    # Earlier schedulers left revisions in the record and the backups.  Each comes from one member,
+    # so it counts only if none is corrupt.  This scheduler's own may be newer than the last probes.
+    backup = next(backups_with_quorum(model), None)
+    is_inherited = model.backups.last_started_at is None
+    in_backup = backup.revision if backup is not None and is_inherited else 0
+    in_record = 0 if seen or model.revision_saved_at else newest_visible_revision(model)
+    return max(seen, in_record, in_backup)
 
 
 def _has_settled_below(view: MemberView, revision: int) -> bool:
@@ -63,20 +56,6 @@ def _has_settled_below(view: MemberView, revision: int) -> bool:
         return False
     same_leader = (latest.leader, latest.term) == (previous.leader, previous.term)
     return same_leader and latest.applied_index >= previous.commit_index
-
-
-def _remember(context: Context, revision: int) -> Context:
-    """Note that a quorum has `revision`.  It is saved now and then, and after each backup."""
-    model, record = context.model, context.model.record
-    if revision > model.quorum_revision.get(record.cluster_id, 0):
-        context = context.update(quorum_revision={record.cluster_id: revision})
-    saved, backup = _saved_revision(model), model.backups.last
-    saved_recently = 0 < context.now - model.revision_saved_at < model.settings.revision_interval
-    backed_up_since = backup is not None and saved < backup.revision <= revision
-    if revision <= saved or (saved_recently and not backed_up_since):
-        return context
-    extensions = {**record.extensions, EXTENSION: {record.cluster_id: revision}}
-    return context.update_record(extensions=extensions).update(revision_saved_at=context.now)
 
 
 def lost_revision_warning(model: Model) -> Reason | None:

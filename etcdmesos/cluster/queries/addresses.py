@@ -42,7 +42,7 @@ def found_by_name_only(member: Member) -> bool:
 def address_changed_reason(member: Member) -> Reason:
     """Explain that the member does not serve because no cluster lists its task's address."""
     if member.is_recalled:
-        return Reason(Code.MEMBER_RECALLED, member=member.name)
+        return Reason(Code.MEMBERS_RECALLED, members=(member.name,))
     old, new = member.host, member.address
     if old == new:
         old = f"ports {member.peer_port} and {member.client_port}"

@@ -140,8 +140,11 @@ def may_reseed(model: Model, now: float) -> Verdict:
 
 def _needs_operator(model: Model) -> bool:
     """Return whether only the operator may reseed.  Recalled members have that consent already."""
-    recalled = any(member.is_recalled for member in model.record.members)
-    return effective_protections(model).manual_reseed and not recalled
+    return effective_protections(model).manual_reseed and not _has_recalled_members(model)
+
+
+def _has_recalled_members(model: Model) -> bool:
+    return any(member.is_recalled for member in model.record.members)
 
 
 def _may_recall_former_members(model: Model, since: float, now: float) -> Verdict:
@@ -271,7 +274,8 @@ def _reseed_timeout_verdict(model: Model, since: float, now: float) -> Verdict:
     all_present = not unreachable and not _loss_unreported(model)
     if all_present and quorum_impossible(voter_sets, dead, held=readdressed):
         names = tuple(sorted(readdressed))
-        return Granted(Reason(Code.TOO_MANY_READDRESSED, members=names), unproven=allow_unproven)
+        code = Code.MEMBERS_RECALLED if _has_recalled_members(model) else Code.TOO_MANY_READDRESSED
+        return Granted(Reason(code, members=names), unproven=allow_unproven)
     # The reseed stops the reachable voters.  The others matter if they could be a quorum alone.
     rival_voters = () if quorum_impossible(voter_sets, dead, held=reachable) else unreachable
     return _grant_after_timeout(model, rival_voters, since, now, allow_unproven=allow_unproven)

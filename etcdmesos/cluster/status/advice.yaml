@@ -55,7 +55,7 @@ reasons:
   agents_deactivated: >-
     A drained agent [stays deactivated](guide/runbooks.md#agents-have-lost-their-state), even after a reboot.  Its member restarts
     as soon as you reactivate it
-  only_former_members_left, member_recalled: >-
+  only_former_members_left, members_recalled: >-
     The cluster has neither a survivor nor a backup, so a reseed [uses its former
     members](reference/reseeding.md#when-only-former-members-are-left)
   copy_newer, copy_may_be_newer: >-
@@ -75,8 +75,8 @@ reasons:
     contain](reference/reseeding.md#when-old-data-blocks-a-new-member), run `etcd-mesos-ctl release` with the names in the
     message
   waiting_for_offers, too_few_offers, waiting_for_room: >-
-    The message says why agents are excluded.  Free resources on them, lower `-sandbox-*-limit`, add agents, or relax
-    `-constraints`.  If it gives no cause, there are too few agents: each member needs its own.  If an agent has free
+    The message says why agents are excluded.  Free resources on them, reactivate them, lower `-sandbox-*-limit`, add
+    agents, or relax `-constraints`.  If it gives no cause, there are too few agents: each member needs its own.  If an agent has free
     resources that are not offered, [Mesos is withholding them](guide/mesos.md#what-is-offered)
   framework_name_taken: >-
     If that framework runs this cluster, the record is lost: [rebuild it](guide/runbooks.md#the-record-is-lost).  If the message

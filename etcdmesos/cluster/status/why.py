@@ -412,14 +412,15 @@ def _lost_reasons(model: Model, now: float) -> Iterator[Reason]:
     if (cannot_restart := restart_blocker(model, now)) is not None:
         yield cannot_restart
     else:
-        yield Reason(Code.ALL_MEMBERS_GONE)
+        damaged = tuple(m.name for m in model.record.members if has_damaged_data(model, m))
+        yield (
+            Reason(Code.DATA_DAMAGED, members=damaged) if damaged else Reason(Code.ALL_MEMBERS_GONE)
+        )
         blocker = gate.blocker(model, RestoreLost(), now) or Reason(Code.RESTORING_SOON)
         if blocker != newest_backup_reason(model):  # avoid a duplicate: it is yielded last
             yield blocker
         yield from _resource_shortage_reasons(model)
     yield from stray_kill_blockers(model, now)
-    if damaged := tuple(m.name for m in model.record.members if has_damaged_data(model, m)):
-        yield Reason(Code.DATA_DAMAGED, members=damaged)
     yield from data_left_behind_reasons(model.record)
     if gone := tuple(member.name for member in model.record.members if member.data_gone):
         yield Reason(Code.DATA_GONE, members=gone)
