@@ -65,7 +65,7 @@ def test_a_member_restarted_with_its_old_etcd_version_keeps_its_old_etcd_options
     ("offered", "lacking"),
     [
         ("a:mem=1000", "mem < 2048"),
-        ("a:ports=31001-31009", "port 31000 is unavailable"),
+        ("a:ports=31001-31001", "port 31000 is unavailable and ports < 2"),
         ("b", ""),
         ("a:mem=1000 b", "mem < 2048"),
     ],

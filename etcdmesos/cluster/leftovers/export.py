@@ -40,6 +40,8 @@ def ask_for_export(context: Context, leftover: Leftover) -> Context:
     settings = model.settings
     if snapshot is None or not leftover.member.volume or settings.backups is not None:
         return context
+    if leftover.has_no_lost_writes:
+        return context
     if view.export is not Sending.UNDER_WAY:
         return context  # The executor has reported the result.
     max_bytes = MAX_SHARE_OF_DISK * settings.disk * 2**20  # `disk` is in MiB

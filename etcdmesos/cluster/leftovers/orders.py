@@ -51,7 +51,11 @@ def handle_leftover_report(context: Context) -> Context:
     if not isinstance(report, orders.Report) or report.task_id != leftover.task.id:
         return context
     etcd_was_stopped = stop_confirmation(context.model, leftover) is not None
-    context = update_leftover_view(context, leftover, report=report)
+    if report != leftover_view_of(context.model, leftover).report:
+        # Try a write at once: the data is dropped only if the cluster is seen serving afterwards.
+        write_probe = evolve(context.model.write_probe, next_probe_at=context.now)
+        context = context.update(write_probe=write_probe)
+        context = update_leftover_view(context, leftover, report=report, reported_at=context.now)
     etcd_is_stopped = stop_confirmation(context.model, leftover) is not None
     if etcd_is_stopped and not etcd_was_stopped:
         # The command to stop etcd (a hold) is now confirmed.  Clear its retry count and its resend

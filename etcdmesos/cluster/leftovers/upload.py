@@ -24,6 +24,8 @@ def ask_for_upload(context: Context, leftover: Leftover) -> Context:
     report = stop_confirmation(model, leftover)
     if model.settings.backups is None or snapshot is None or report is None:
         return context
+    if leftover.has_no_lost_writes:
+        return context
     if leftover_backup_name(model, leftover):
         return context  # The backup target already has the snapshot.
     if not leftover.cluster_id:

@@ -61,7 +61,8 @@ def recall_former_members(context: Context, act: BeginReseed) -> Context:
 
 def _as_member(leftover: Leftover, generation: int) -> Member:
     """Return the recalled member.  Its task counts as read-only, so that it gets a new one."""
-    task = evolve(leftover.task, given={**leftover.task.given, READS_ONLY_KEY: "true"})
+    launch_config = {**leftover.task.given, READS_ONLY_KEY: "true"}
+    task = evolve(leftover.task, given=launch_config, new_ports=leftover.member.task_ports)
     return evolve(
         leftover.member,
         generation=generation,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.health import serves_every_write
 from etcdmesos.cluster.queries.kept_data import names_blocking_placement, out_of_capacity
+from etcdmesos.cluster.queries.leftovers import leftover_view_of
 from etcdmesos.cluster.queries.missing_data import just_found_no_data
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Granted, Verdict, Wait
@@ -47,14 +48,14 @@ def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
     data_is_gone = (
         search_may_end and just_found_no_data(model, leftover.member, now) and not leftover.backup
     )
-    # The cluster that replaced this member's took over all writes up to the revision `base`.  A
-    # `revision` of 0 means that the member's data was not measured yet.
-    cluster_has_all_its_writes = 0 < leftover.revision <= leftover.base
     if act.by_operator:
         return Granted()
-    if not serves_every_write(model, now):
+    # Probes stay valid for some seconds, in which the cluster may have died.
+    committed_at = model.write_probe.committed_at or 0.0
+    served_since_report = committed_at >= leftover_view_of(model, leftover).reported_at
+    if not (serves_every_write(model, now) and served_since_report):
         return Wait(Reason(Code.LEFTOVER_KEPT, member=leftover.name))  # it may be the last copy
-    if data_is_gone or cluster_has_all_its_writes:
+    if data_is_gone or leftover.has_no_lost_writes:
         return Granted()
     return _may_drop_after_expiry(model, leftover, now)
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from attrs import frozen
 
 from etcdmesos.protocol.orders import Report, Sending
@@ -12,6 +14,8 @@ class LeftoverView:
     """What this scheduler has observed about the task of a leftover."""
 
     report: Report | None = None
+    reported_at: float = -math.inf
+    """When the report last changed."""
     sent_at: float | None = None
     """When the current command was last sent to the executor, or None if it never was."""
     unconfirmed_holds: int = 0

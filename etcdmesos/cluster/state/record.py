@@ -334,6 +334,11 @@ class Leftover:
         return self.member.tasks[-1]
 
     @property
+    def has_no_lost_writes(self) -> bool:
+        """Return whether the data was measured, and the next cluster started with all of it."""
+        return 0 < self.revision <= self.base
+
+    @property
     def removed_as_corrupt(self) -> bool:
         """Return whether this former member's data is kept only because it was found corrupt.
 
