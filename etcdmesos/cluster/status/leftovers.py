@@ -94,6 +94,8 @@ def _leftover_reason(model: Model, leftover: Leftover) -> Reason:
     if member.data_gone and not leftover.backup:
         # In this message, "until" is when the search ends, not when the data is deleted.
         return Reason(Code.LEFTOVER_NOT_FOUND, **{**details, "until": iso(leftover.until)})
+    if leftover.has_no_lost_writes:
+        return Reason(Code.LEFTOVER_KEPT, member=member.name)  # until a quorum serves
     data_was_read = bool(leftover.revision)
     if data_was_read:
         # `said` is the error message that the text quotes, if there is one.

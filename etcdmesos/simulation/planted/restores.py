@@ -333,7 +333,7 @@ def makes_room_for_the_next_one() -> Cores:
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_backups"](context)
         view = result.model.backups
-        own_origin = origin_of(result.model.record.framework_id)
+        own_origin = origin_of(result.model.record.installation_id)
         manifests = view.catalogue.backups if view.catalogue is not None else ()
         names = [manifest.name for manifest in manifests if origin_in(manifest.name) == own_origin]
         uploaded = view.run is not None and view.run.stage is BackupStage.VERIFYING
