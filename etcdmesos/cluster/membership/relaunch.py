@@ -50,7 +50,7 @@ from etcdmesos.cluster.queries.tls_mode import with_restart_tls
 from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.model import Context, Model, RestartView, without
 from etcdmesos.cluster.state.placement import Placement
-from etcdmesos.cluster.state.record import Member, Step
+from etcdmesos.cluster.state.record import BY_DRAIN, Member, Step
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.launch import server_task, with_task
 from etcdmesos.statemachine.asking import exponential_backoff
@@ -233,6 +233,8 @@ def _restarted_member(model: Model, restart: RestartPlan, settings: Settings, no
     )
     return evolve(
         member,
+        # An agent that makes offers is no longer drained.
+        leaving="" if member.leaving == BY_DRAIN else member.leaving,
         agent_id=placement.agent_id,
         metrics_port=placement.metrics_port,
         region=placement.region,
