@@ -33,6 +33,7 @@ from tests.simulation.scenarios.address_changes import the_newest_copies_are_rea
 from tests.simulation.scenarios.disk_outages import all_disks_are_full, etcds_crash_in_turn
 from tests.simulation.scenarios.last_copies import (
     a_reseed_needs_the_operator,
+    mesos_deletes_the_sandboxes_of_former_agents,
     only_former_members_are_left,
 )
 from tests.simulation.scenarios.lost_records import (
@@ -173,6 +174,7 @@ SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "never_subscribes_again": the_master_is_gone_for_a_moment,
     "only_a_refusal_is_silence": a_machine_vanishes,
     "drops_former_members_while_down": only_former_members_are_left,
+    "overlooks_new_agent_ids": mesos_deletes_the_sandboxes_of_former_agents,
     "refuses_the_advised_reseed": a_reseed_needs_the_operator,
     "removes_beside_the_unstarted": another_dies_when_one_is_added,
     "restarts_whoever_is_to": a_restart_would_cost_the_quorum,

@@ -58,9 +58,10 @@ def test_a_reseed_from_a_survivor_with_a_full_disk_completes_once_space_is_freed
 
 def test_no_older_backup_is_restored_automatically_if_the_newest_is_damaged() -> None:
     world = rare_timings.the_newest_backup_is_damaged()
-    settle(world)
     assert phase(world) == "lost"
     assert saved_record(world).restores == ()
+    settle(world)
+    assert [restore.by_operator for restore in saved_record(world).restores] == [True]
 
 
 def test_a_cluster_migrated_out_of_mesos_keeps_serving_without_mesos_tasks() -> None:

@@ -249,10 +249,11 @@ class AdviceFollower:
         return restart if size > self._world.settings.cluster_size else None
 
     def _reactivate_agents(self, step: AdvisedStep) -> _Action:
-        """Reactivate the deactivated agents that the message names."""
+        """Reactivate the deactivated agents that the message names, or all if it names none."""
         mesos = self._world.mesos
         words = re.findall(r"[\w-]+", step.message)
-        agents = [agent for agent in mesos.agents if agent in words and mesos.is_deactivated(agent)]
+        named = [agent for agent in mesos.agents if agent in words]
+        agents = list(filter(mesos.is_deactivated, named or mesos.agents))
 
         def reactivate() -> None:
             for agent in agents:

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from etcdmesos.simulation.faults.dead_ends import ReseededMemberDies
+from etcdmesos.simulation.faults.dead_ends import (
+    GC_DELAY_SECONDS,
+    AgentsGetNewIds,
+    ReseededMemberDies,
+)
 from etcdmesos.simulation.sweep.operations import lose_data
 from tests.simulation.scenarios.quorum_risks import run_until
 from tests.simulation.scenarios.returning_data import VOLUMES, cluster_with_writes
@@ -22,4 +26,13 @@ def a_reseed_needs_the_operator(cores=None):
     world = cluster_with_writes(cores, auto_reseed=False)
     lose_data(world, 2)
     world.run(30.0)
+    return world
+
+
+def mesos_deletes_the_sandboxes_of_former_agents(cores=None):
+    """The only member's agent gets a new ID, and nothing else fails."""
+    world = cluster_with_writes(cores, size=1)
+    world.inject(AgentsGetNewIds(pick=0, seconds=0.0))
+    world.heal()
+    world.run(GC_DELAY_SECONDS + 1.0)
     return world
