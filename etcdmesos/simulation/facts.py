@@ -660,7 +660,7 @@ class Settled(Fact):
     namesake: bool = False
     """Whether another framework of the same name had tasks."""
     rebuildable: bool = False
-    """A current member's data is on a volume, or held by an executor."""
+    """A usable data directory exists."""
     commits: bool = True
     """Whether any cluster has a leader."""
     sound: bool = True

@@ -119,7 +119,7 @@ class Options(FaultPlan):
     static_clients: bool = False
     """Whether the client writes to the addresses that it knows while no member is announced."""
     operator: bool = True
-    """Whether an operator orders a reseed after the faults have stopped, if one is needed."""
+    """Whether an operator follows the status's advice after the faults have stopped."""
     restore_answered: bool = False
     """Whether an operator orders a restore when the status asks for one."""
     backup_partial: bool = False

@@ -7,7 +7,9 @@ bump revisions, they exceed all earlier ones.
 from __future__ import annotations
 
 import json
+import os
 import shutil
+import signal
 from functools import partial
 from pathlib import Path
 
@@ -162,11 +164,22 @@ def saved_from(here: Cluster, folder: Path) -> tuple[Path, Path]:
     return snapshot, data
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_restore_policy_auto_restores_a_lost_cluster(tmp_path: Path) -> None:
+    """One member has lost its data, and the databases of the others are damaged and kept."""
     with cluster_with_keys(tmp_path, "-restore-policy=auto") as here:
         name = here.back_up()
         before = here.stats()
-        here.destroy(*here.members())
+        destroyed, *damaged = here.members()
+        databases = [
+            here.sandbox(member) / "data" / member / "member/snap/db" for member in damaged
+        ]
+        for pid in here.etcds().values():
+            os.kill(pid, signal.SIGSTOP)
+        for database in databases:
+            database.write_bytes(bytes(database.stat().st_size))
+        here.kill_etcds(*damaged)
+        here.destroy(destroyed)
         until(lambda: here.stats()["restores"], "restored")
         assert wait_for_restore(here, before)["source"] == name
+        until(lambda: here.about("leftover_unreadable") == damaged, "the damaged data is kept")

@@ -10,6 +10,7 @@ from attrs import evolve
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.events import ForgetAsked
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
@@ -141,6 +142,7 @@ def test_members_of_agents_with_new_ids_are_replaced_before_mesos_deletes_their_
     world, _ = cluster_with_writes(agents=4, **disks)
     assert world.inject(faults.AgentsGetNewIds(pick=pick, seconds=0.0))
     assert etcds_without_agent(world)
+    wait_until(world, lambda: world.scheduler.model.availability.state is State.AT_RISK, 30.0)
 
     def replaced():
         assert sum(etcd.ready for etcd in world.etcd.processes) >= 3

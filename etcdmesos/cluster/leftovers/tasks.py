@@ -16,6 +16,7 @@ from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import without_members_ports
 from etcdmesos.cluster.queries.addresses import found_by_name_only
 from etcdmesos.cluster.queries.copies import leftover_backup_name
+from etcdmesos.cluster.queries.damage import survivors
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY, known_launch_config
 from etcdmesos.cluster.queries.leftovers import is_running, leftover_view_of
@@ -113,12 +114,13 @@ def _save_exited_task(context: Context, leftover: Leftover, status: TaskStatus) 
 def needs_task(model: Model, leftover: Leftover, now: float) -> bool:
     """Return whether a task should be launched to keep Mesos from deleting a former member's data.
 
-    A task is needed while none runs and the data has no backup.  None is launched after the data
-    was released, or after too many tasks have failed.
+    A task is needed while none runs, and the data has no backup or the cluster no survivor.  None
+    is launched after the data was released, or after too many tasks have failed.
     """
     if leftover.member.data_gone and now < data_search_of(model, leftover.member).due_at:
         return False  # it is too early to look for the missing data again
-    if leftover_backup_name(model, leftover) or leftover.released:
+    may_become_seed = model.quorum_watch is not None and not survivors(model)
+    if leftover.released or (leftover_backup_name(model, leftover) and not may_become_seed):
         return False
     return leftover.launches < MAX_LAUNCHES and not is_running(model, leftover)
 

@@ -122,12 +122,11 @@ def wants_offers_for_new_cluster(model: Model, now: float) -> bool:
 
 def _restore_wants_offers(model: Model, restore: Restore, now: float) -> bool:
     """Return whether `restore` needs offers, to launch its member or to notice returning agents."""
-    if restore.stage is RestoreStage.CHOOSING:
-        # It is still choosing its backup, so it has nothing to launch yet.  But offers may show
-        # that the agents of lost members are back, with their data.
+    if restore.stage is RestoreStage.CHOOSING or restore_blocker(model):
+        # It has nothing to launch yet.  But offers may show that the agents of lost members are
+        # back, with their data.
         return bool(model.record.lost_members) and not restore.by_operator
-    launching = restore.stage is RestoreStage.LAUNCHING and not restore_blocker(model)
-    return launching and now >= model.restore_view.retry_at
+    return restore.stage is RestoreStage.LAUNCHING and now >= model.restore_view.retry_at
 
 
 def _collect_offers(context: Context) -> Context:

@@ -59,7 +59,11 @@ def plan_restore(context: Context) -> Context:
     restore = context.model.record.restore
     if restore is None or restore.stage is RestoreStage.FAILED:
         return context
-    if restore.stage in _STAGES_BEFORE_LAUNCH and restore_blocker(context.model):
+    if (
+        restore.stage in _STAGES_BEFORE_LAUNCH
+        and restore_blocker(context.model)
+        and not _data_returned(context)
+    ):
         return context  # keep the restore, because another scheduler may be able to run it
     if restore.stage in _STAGES_BEFORE_LAUNCH and earlier_backups_blocker(context.model):
         # The list of backups has arrived late.  It shows that an earlier cluster was started with

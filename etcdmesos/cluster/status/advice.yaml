@@ -75,8 +75,9 @@ reasons:
     contain](reference/reseeding.md#when-old-data-blocks-a-new-member), run `etcd-mesos-ctl release` with the names in the
     message
   waiting_for_offers, too_few_offers, waiting_for_room: >-
-    The message says why agents are excluded.  Free resources on them, reactivate them, lower `-sandbox-*-limit`, add
-    agents, or relax `-constraints`.  If it gives no cause, there are too few agents: each member needs its own.  If an agent has free
+    The message says why agents are excluded.  Free resources on them, reactivate drained ones (`REACTIVATE_AGENT`),
+    lower `-sandbox-*-limit`, add agents, or relax `-constraints`.
+    If it gives no cause, there are too few agents: each member needs its own.  If an agent has free
     resources that are not offered, [Mesos is withholding them](guide/mesos.md#what-is-offered)
   framework_name_taken: >-
     If that framework runs this cluster, the record is lost: [rebuild it](guide/runbooks.md#the-record-is-lost).  If the message

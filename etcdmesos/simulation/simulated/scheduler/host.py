@@ -209,9 +209,9 @@ class SchedulerHost(Supervised[Model, Record]):
             Election(self._client, clock, world.election_path, name, core.post).start()
 
     def _framework_id(self) -> str:
-        """Return the framework ID, or "" until the cluster has first served clients."""
+        """Return the first framework ID, or "" until the cluster has first served clients."""
         record = self._core.model.record if self._core is not None else None
-        return record.framework_id if record is not None and record.served else ""
+        return record.installation_id if record is not None and record.served else ""
 
     def stop(self) -> None:
         """Stop the scheduler as SIGTERM does."""
