@@ -193,7 +193,7 @@ transitions:
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, reseed_asked], source: recovering, before: refuse, why: the scheduler does not know yet which members are running}
   - {trigger: reseed_asked, source: [bootstrapping, restoring, lost], before: refuse, why: there is no surviving member to start a new cluster from}
   - {trigger: restore_asked, source: restoring, before: refuse, why: "a restore is already in progress: etcd-mesos-ctl status shows its current step"}
-  - {trigger: restore_asked, source: [recovering, healthy, degraded, reconfiguring, reseeding], before: refuse, why: "running members may have newer data than any backup: use -over-living to restore a cluster that is not lost"}
+  - {trigger: restore_asked, source: [recovering, healthy, degraded, reconfiguring, reseeding], before: refuse, why: "running members may have newer data than any backup: use -over-living if a quorum serves, or else follow etcd-mesos-ctl status"}
 
 automatic:
   # The cluster's life cycle.

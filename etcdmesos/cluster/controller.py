@@ -55,13 +55,12 @@ from etcdmesos.cluster.observe import expiry as expiry_reports
 from etcdmesos.cluster.queries.damage import (
     has_damaged_data,
     is_given_up,
-    only_doubtful_data_is_left,
 )
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.leftovers import former_survivors
 from etcdmesos.cluster.queries.members import all_members_exited, is_unreachable
 from etcdmesos.cluster.queries.missing_data import is_searching_for_data
-from etcdmesos.cluster.queries.own_data import members_expected_back
+from etcdmesos.cluster.queries.own_data import members_expected_back, only_doubtful_data_is_left
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.requests import handlers

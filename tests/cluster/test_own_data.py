@@ -351,3 +351,12 @@ def test_a_new_scheduler_retries_a_member_restart_that_ran_on_the_wrong_host() -
     stage.feed(TaskUpdated(status=make.status("etcd-1-2", TaskState.FAILED, uuid="u", data=gone)))
     stage.play("tick 60\noffers a")
     assert [task.id for task in launched_last(stage, 1)] == ["etcd-1-3"]
+
+
+def test_a_restore_is_refused_while_exited_members_are_expected_back():
+    stage = Stage()
+    stage.play("given healthy size=1 backups=yes\ncatalogue 60\nrunning etcd-1 sandbox=/1")
+    stage.play("etcd\nfailed etcd-1\ntick 20\nrestore")
+    assert stage.model.record.restore is None
+    stage.play("tick 240\nrestore")
+    assert stage.model.phase == "restoring"

@@ -46,7 +46,7 @@ def test_a_lost_cluster_is_restored(tmp_path: Path) -> None:
         ) as here,
     ):
         name = here.back_up()
-        assert "to restore a cluster that is not lost" in here.ctl("restore", status=1)
+        assert "use -over-living if a quorum serves" in here.ctl("restore", status=1)
         before = here.stats()
         here.lose()
         thought = here.ctl("restore", "-dry-run=true")

@@ -14,7 +14,14 @@ from etcdmesos.cluster.queries.damage import has_damaged_data, is_given_up
 from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import foreign_volume_role
-from etcdmesos.cluster.queries.members import dead_names, reachable_members, statuses
+from etcdmesos.cluster.queries.members import (
+    all_members_exited,
+    dead_names,
+    down_reason,
+    is_learner,
+    reachable_members,
+    statuses,
+)
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.missing_data import found_no_data, lost_data_while_others_serve
 from etcdmesos.cluster.queries.protections import reseed_timeout
@@ -28,6 +35,7 @@ from etcdmesos.cluster.state.placement import ShortageKind
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.mesos.master_state import DEACTIVATION
 from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.protocol.member_spec import Down
 
 DRAINED = "REASON_AGENT_DRAINING"
 MACHINE_DOWN_TEXT = "Machine DOWN"
@@ -156,6 +164,25 @@ def _is_waiting_futile(model: Model, member: Member) -> bool:
 def members_expected_back(model: Model, now: float) -> tuple[Member, ...]:
     """Return the members that may soon restart with their data, or have just restarted."""
     return tuple(m for m in model.record.members if now < return_deadline(model, m, now))
+
+
+def only_doubtful_data_is_left(model: Model, now: float) -> bool:
+    """Return whether the operator may prefer a backup to the members that still have tasks.
+
+    The cluster has lost revisions.  Or quorum is lost, no exited member is expected back, and each
+    other member keeps crashing, is corrupt, or is a learner.
+    """
+    reachable = reachable_members(model)
+    if not all_members_exited(model, ignored=[member.name for member in reachable]):
+        return False  # a member may be running that the scheduler cannot stop
+    if model.record.lost_revision:
+        return True
+    if any(map(model.has_exited, members_expected_back(model, now))):
+        return False
+    return is_quorum_lost(model, now) and all(
+        down_reason(model, m) is Down.CRASHING or m.corrupt or is_learner(model, m)
+        for m in reachable
+    )
 
 
 def describe_restart_wait(

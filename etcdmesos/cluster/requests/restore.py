@@ -23,10 +23,10 @@ from etcdmesos.backups.source import (
 from etcdmesos.cluster.backups.change_log import restorable_windows
 from etcdmesos.cluster.backups.member_choice import member_to_back_up
 from etcdmesos.cluster.backups.undo import repeat_note, repeat_warning
-from etcdmesos.cluster.queries.damage import only_doubtful_data_is_left
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.launch_config import program_versions
+from etcdmesos.cluster.queries.own_data import only_doubtful_data_is_left
 from etcdmesos.cluster.queries.revisions import (
     can_bump_revisions,
     highest_revision,

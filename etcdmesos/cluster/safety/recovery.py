@@ -10,7 +10,6 @@ from etcdmesos.cluster.queries.busy_members import is_loading
 from etcdmesos.cluster.queries.damage import (
     has_damaged_data,
     is_given_up,
-    only_doubtful_data_is_left,
     survivors,
 )
 from etcdmesos.cluster.queries.expiry import expired_voters
@@ -36,6 +35,7 @@ from etcdmesos.cluster.queries.own_data import (
     describe_restart_wait,
     exited_with_data,
     members_expected_back,
+    only_doubtful_data_is_left,
     restart_blocker,
     restart_shortage_kind,
     start_blocked_until,
