@@ -15,7 +15,7 @@ from etcdmesos.cluster.corruption.schedule import comparable_voters, request_com
 from etcdmesos.cluster.queries.agreement import all_voters_agree, majority_agrees
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm
-from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.health import assess, fresh_view
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
@@ -73,10 +73,17 @@ def _track_alarms_and_voters(context: Context, alarms: tuple[Alarm, ...]) -> Con
         if view.repair_state is None:
             return context
         return context.update(comparison=evolve(view, repair_state=None))
-    alarms_and_voters = (
-        alarms,
-        tuple(member.name for member in comparable_voters(model, context.now)),
+    # A comparison may move the leadership, and must not outdate itself by that.  So a voter that
+    # has served still counts while it answers.
+    _, served_before = view.repair_state or ((), ())
+    serving = comparable_voters(model, context.now)
+    names = tuple(
+        m.name
+        for m in voters(model.record)
+        if m in serving
+        or (m.name in served_before and not m.corrupt and fresh_view(model, m, context.now))
     )
+    alarms_and_voters = (alarms, names)
     if alarms_and_voters == view.repair_state:
         return context
     return context.update(

@@ -165,6 +165,10 @@ class CopyWatch:
         keys = frozenset(key for copy in reachable for key in copy.keys)
         self._world.see(LatestRequested(request="restore", reachable_keys=keys))
 
+    def on_removed_as_wrong(self, name: str) -> None:
+        """Stop counting the data of a corrupt member that the operator removes with etcdctl."""
+        self._write_off_members(e.ReleaseAsked(number=0, members=(name,)))
+
     def _write_off_members(self, request: e.ReleaseAsked | e.DeclareDeadAsked) -> None:
         """Stop counting the data of the members that the operator releases or declares dead.
 

@@ -24,7 +24,7 @@ _STEP = re.compile(
 )
 _CONDITION = re.compile(r"\b(if (they|no)|or (accept|run|replace|continue|stop|name|etcd))\b")
 """The words that introduce a step which is only a second choice."""
-_COUNTDOWN = re.compile(r"\([1-9]\d* s left\)|(up to|in) [1-9]\d* s\b")
+_COUNTDOWN = re.compile(r"\([1-9]\d* s left\)|\b(up to|in) [1-9]\d* s\b")
 
 _advice = cache(read_advice)
 

@@ -411,6 +411,7 @@ class Operator:
         all_voters_run = len(running) == len(damaged.raft.state.voters)
         if all_voters_run and len(running) > 1:
             other_voter = next(voter for voter in running if voter is not damaged)
+            self._world.observer.copies.on_removed_as_wrong(damaged.options.name)
             self.remove(other_voter, damaged.member_id)
 
     def reason_codes(self) -> set[Code]:
