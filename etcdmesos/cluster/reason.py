@@ -111,6 +111,10 @@ class Code(enum.Enum):
         "{task} is no longer a member, but is left running because it has the newest data "
         "(revision {revision}): copy the data from {path} and restore it"
     )
+    COPY_SET_ASIDE = (
+        "{member} has lost its data, but is left running because a reseed left an earlier copy in "
+        "{path}: copy it from {hostname} and restore it"
+    )
     DATA_NEEDS_ROOM = (
         "{members} can be restarted without data loss: free resources on the agents, or accept "
         "losing data with etcd-mesos-ctl {command}"

@@ -48,7 +48,7 @@ def plan_snapshot_check(context: Context, member: Member) -> Context:
     replication = model.member_view(member.name).replication
     if not replication.receives_snapshot or now < replication.ask_executor_at:
         return context
-    can_send = model.may_change_record and model.mesos.subscribed
+    can_send = model.phase != "recovering"
     if not (can_send and _is_in_doubt(model, member) and member in reachable_members(model)):
         return context
     command = DescribeCopy(

@@ -6,9 +6,10 @@ gives it up.  After the restore, its data is kept like that of any former member
 
 from __future__ import annotations
 
-from etcdmesos.cluster.queries.copies import copy_report
+from etcdmesos.cluster.queries.copies import copy_report, newest_backup
 from etcdmesos.cluster.queries.members import (
     down_reason,
+    is_learner,
     reachable_members,
 )
 from etcdmesos.cluster.state.model import Model
@@ -18,11 +19,23 @@ from etcdmesos.protocol.member_spec import Down
 
 
 def has_damaged_data(model: Model, member: Member) -> bool:
-    """Return whether etcd keeps crashing, and it or the executor cannot read the member's data."""
+    """Return whether the member's task runs, but etcd cannot start on the data that it keeps."""
+    if keeps_last_copy_aside(model, member):
+        return True
     report = copy_report(model, member) if down_reason(model, member) is Down.CRASHING else None
     if report is None:
         return False
     return not (report.cluster_id and report.revision) or is_damage_error(report.reason)
+
+
+def keeps_last_copy_aside(model: Model, member: Member) -> bool:
+    """Return whether the member has lost its data, and what a reseed set aside is all that is left.
+
+    Mesos would delete that copy with the sandbox if the task ended.
+    """
+    if down_reason(model, member) is not Down.DATA_GONE or member.volume or newest_backup(model):
+        return False
+    return all(m.data_gone or is_learner(model, m) for m in reachable_members(model))
 
 
 def survivors(model: Model) -> tuple[Member, ...]:

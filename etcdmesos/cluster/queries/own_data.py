@@ -170,7 +170,7 @@ def only_doubtful_data_is_left(model: Model, now: float) -> bool:
     """Return whether the operator may prefer a backup to the members that still have tasks.
 
     The cluster has lost revisions.  Or quorum is lost, no exited member is expected back, and each
-    other member keeps crashing, is corrupt, or is a learner.
+    other member cannot start, is corrupt, or is a learner.
     """
     reachable = reachable_members(model)
     if not all_members_exited(model, ignored=[member.name for member in reachable]):
@@ -180,7 +180,9 @@ def only_doubtful_data_is_left(model: Model, now: float) -> bool:
     if any(map(model.has_exited, members_expected_back(model, now))):
         return False
     return is_quorum_lost(model, now) and all(
-        down_reason(model, m) is Down.CRASHING or m.corrupt or is_learner(model, m)
+        down_reason(model, m) in (Down.CRASHING, Down.DATA_GONE)
+        or m.corrupt
+        or is_learner(model, m)
         for m in reachable
     )
 

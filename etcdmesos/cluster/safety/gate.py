@@ -86,7 +86,7 @@ from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.agreement import all_voters_agree
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing_alarm
-from etcdmesos.cluster.queries.damage import has_damaged_data, is_given_up
+from etcdmesos.cluster.queries.damage import has_damaged_data, is_given_up, keeps_last_copy_aside
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import assess, serves_every_write
 from etcdmesos.cluster.queries.known_backups import describe_missing_backup
@@ -245,7 +245,7 @@ def _may_stop_failing(model: Model, member: Member, failure: Down, now: float) -
         or is_closed_to_writes(model)  # read-only for a move to another site
     ):
         return _deny()
-    if failure is Down.DATA_GONE:
+    if failure is Down.DATA_GONE and not keeps_last_copy_aside(model, member):
         return Granted()
     if member.corrupt:
         return _deny()  # its executor keeps the corrupt data

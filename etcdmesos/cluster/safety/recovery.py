@@ -23,11 +23,11 @@ from etcdmesos.cluster.queries.members import (
     dead_names,
     down_reason,
     external_members,
+    is_learner,
     is_silent,
     is_unreachable,
     reachable_members,
     statuses,
-    survivors_if_all_learners,
 )
 from etcdmesos.cluster.queries.own_data import (
     MAX_RESTARTS,
@@ -169,12 +169,12 @@ def _may_recall_former_members(model: Model, since: float, now: float) -> Verdic
 
 def _unsuitable_survivors_blocker(model: Model) -> Reason | None:
     """Return a blocker if the surviving members are all learners or all corrupt, or None."""
-    if learners := survivors_if_all_learners(model):
-        names = tuple(m.name for m in learners)
+    reachable = survivors(model)
+    names = tuple(m.name for m in reachable)
+    if all(is_learner(model, member) for member in reachable):
         return Reason(Code.LEARNERS_NEED_CONSENT, members=names, said=model.record.reseed_setback)
-    reachable = reachable_members(model)
     if all(member.corrupt for member in reachable):
-        return Reason(Code.ONLY_CORRUPT_LEFT, members=tuple(m.name for m in reachable))
+        return Reason(Code.ONLY_CORRUPT_LEFT, members=names)
     return None
 
 
@@ -545,7 +545,9 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
         return wait_for_data_search(model, now, by_operator=True) or Granted()
     if blocker := _intact_data_blocker(model, now, "restore") or deactivated_agents_blocker(model):
         return Wait(blocker)
-    if not settings.restore.automatic:
+    # Tasks that keep damaged data are not stopped for a restore that is bound to fail.
+    lacks_backup = reachable_members(model) and not copies.backups(model)
+    if not settings.restore.automatic or lacks_backup:
         return Wait(Reason(Code.RESTORE_NOT_AUTOMATIC))
     if record.restore is not None:
         return Wait(Reason(Code.RESTORE_FAILED_BEFORE))

@@ -51,7 +51,7 @@ reasons:
   etcd_crashes: >-
     `etcd-mesos-ctl logs` shows why.  If a flag is the cause, restart the scheduler without it.  If the data is damaged,
     `etcd-mesos-ctl reseed` starts a new cluster from the newest usable copy
-  data_damaged, revisions_lost: See [databases are damaged](guide/runbooks.md#databases-are-damaged)
+  data_damaged, copy_set_aside, revisions_lost: See [databases are damaged](guide/runbooks.md#databases-are-damaged)
   agents_deactivated: >-
     A drained agent [stays deactivated](guide/runbooks.md#agents-have-lost-their-state), even after a reboot.  Its member restarts
     as soon as you reactivate it

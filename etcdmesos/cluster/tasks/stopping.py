@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from etcdmesos.cluster.queries.damage import is_given_up
+from etcdmesos.cluster.queries.damage import is_given_up, keeps_last_copy_aside
 from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.queries.members import down_reason
-from etcdmesos.cluster.reason import Reason
+from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.state.model import Context, Model
@@ -67,7 +67,15 @@ def _kill_proposals(
 
 
 def stray_kill_blockers(model: Model, now: float) -> Iterator[Reason]:
-    """Yield a reason for each task that the record does not list, but that may not be killed."""
+    """Yield a reason for each task that runs no member, but that may not be killed."""
+    for member in model.record.members:
+        if keeps_last_copy_aside(model, member):
+            yield Reason(
+                Code.COPY_SET_ASIDE,
+                member=member.name,
+                path=member.sandbox,
+                hostname=member.hostname,
+            )
     for status in model.stray_tasks().values():
         if (reason := gate.blocker(model, StopTask.of(status), now)) is not None:
             yield reason
