@@ -74,6 +74,7 @@ def starts_again_without_its_data() -> Cores:
                 arguments=tuple(
                     _with_new_data_directory(argument, run) for argument in command.arguments
                 ),
+                needs_data=False,
             )
             if isinstance(command, StartEtcd) and run > 1
             else command
@@ -101,7 +102,10 @@ def begins_without_the_data_that_is_there() -> Cores:
         )
         return evolve(result, commands=commands)
 
-    return executor_with(actions={"plan_preparation": plan})
+    def prepared(context: Context) -> Context:
+        return ACTIONS["handle_etcd_prepared"](context).update(had_data=False)
+
+    return executor_with(actions={"plan_preparation": plan, "handle_etcd_prepared": prepared})
 
 
 @planted("it_ends_well")
