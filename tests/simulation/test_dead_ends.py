@@ -160,6 +160,14 @@ def test_the_cluster_recovers_when_another_framework_takes_its_ports(pick):
     assert_recovers(world)
 
 
+def test_members_on_other_ports_are_reseeded_after_the_record_is_lost():
+    world, _ = cluster_with_writes()
+    assert world.inject(faults.PortsTakenAfterPowerCut(pick=ALL))
+    wait_until(world, lambda: status(world).count("address changed") == 3)
+    assert world.inject(RecordLost())
+    assert_recovers(world)
+
+
 @all_or_all_but_one
 def test_members_restart_on_volumes_that_their_agents_have_forgotten(pick):
     world, _ = cluster_with_writes(**VOLUMES)

@@ -286,9 +286,16 @@ def _member_from_copy(
         client_port = peer_port + 1  # a guess, because nothing shows the port
     # The machine's address may have changed since etcd listed the member.  "" means it has not.
     new_address = "" if copy.address == bracket_ipv6(host) else copy.address
+    # So may its task's ports.  Those of a task that only reads the data do not matter.
+    has_other_ports = (
+        copy.peer_port not in (0, peer_port) and READS_ONLY_KEY not in copy.launch_config
+    )
+    new_ports = copy.task_ports if has_other_ports else ()
     member = evolve(
         copy,
-        tasks=tuple(evolve(task, new_address=new_address) for task in copy.tasks),
+        tasks=tuple(
+            evolve(task, new_address=new_address, new_ports=new_ports) for task in copy.tasks
+        ),
         generation=launched.generation if launched is not None else record.generation,
         scheme=scheme,
         host=bracket_ipv6(host),
