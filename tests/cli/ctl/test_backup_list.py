@@ -26,7 +26,7 @@ record stored
 subscribed fw-1
 running etcd-1 etcd-2 etcd-3 reconciled
 state
-etcd etcd-1 etcd-2 etcd-3
+etcd etcd-1 etcd-2 etcd-3 revision=9
 tick 20
 catalogue 700"""
 RETRY = "tick 2\noutcome failed open reason=403\ntick 30"
