@@ -38,10 +38,10 @@ def serves(proxy_config, etcd):
 
 
 def test_two_proxies_run_in_one_process_and_stop_separately(etcd):
-    with leaves_no_trace(), closing(master([], etcd)) as mesos:
+    with closing(master([], etcd)) as mesos:
         tcp = config(master=mesos.address)
         gateway = config(master=mesos.address, front="gateway", etcd_bin=str(binary(etcd.version)))
-        with Proxy(gateway):
+        with leaves_no_trace(), Proxy(gateway):
             with Proxy(tcp):
                 until(lambda: serves(tcp, etcd) and serves(gateway, etcd), "both proxies serve")
                 with pytest.raises(BadUsage, match="Address already in use"):

@@ -12,7 +12,11 @@ from tests.support.waiting import until
 
 @contextmanager
 def leaves_no_trace():
-    """Fail if the block changes a process-wide setting, or leaves a thread, child or open file."""
+    """Fail if the block changes a process-wide setting, or leaves a thread, child or open file.
+
+    Call `free_port` before the block.  It sometimes reserves more ports, with a socket that stays
+    open until the process exits.
+    """
     settings, before = _settings(), _resources()
     yield
     assert _settings() == settings, "a process-wide setting has changed"
