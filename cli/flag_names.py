@@ -71,6 +71,7 @@ ALL_FLAG_NAMES = (
     "executor-bin",
     "failover-timeout-seconds",
     "failure",
+    "fast-failover",
     "first-port",
     "first-seed",
     "follow",

@@ -41,6 +41,8 @@ FLAGS = (
              "the tcp front refuses connections beyond this number"),
         flag("connect-timeout", f.duration, "how long the tcp front lets a new connection "
              "wait for a member that serves"),
+        flag("fast-failover", f.boolean, "the tcp front fails the writes that a former leader "
+             "left waiting, and holds new requests during a planned leader transfer", exact=True),
         flag("etcd-bin", f.text, "path to etcd, for fronts other than tcp",
              unset="next to this program, then on PATH"),
         flag("data-dir", f.text, "folder for the data and log of fronts other than tcp",

@@ -32,6 +32,7 @@ class ProxyConfig(MasterConfig):
     front: Literal["", "tcp", "grpc-proxy", "gateway", "v2-proxy"] = ""
     max_connections: int = 4096
     connect_timeout: float = 10.0
+    fast_failover: bool = True
     etcd_bin: str = ""
     data_dir: str = ""
     ca_cert_file: str = ""

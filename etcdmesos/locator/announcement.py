@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import operator
 from collections.abc import Mapping
 from typing import Any
@@ -26,6 +27,8 @@ class Advice:
     leaderless: frozenset[str] = frozenset()
     leader: str = ""
     """Heavy clients should avoid this member."""
+    transfer_at: float = -math.inf
+    """When the scheduler will transfer the leadership, on the finder's clock."""
 
 
 @frozen(kw_only=True)
@@ -57,12 +60,13 @@ class Announcement:
     """The scheduler's description of what it is waiting for."""
 
 
-def parse_announcement(stats: Any, cluster_name: str) -> Announcement | None:
+def parse_announcement(stats: Any, cluster_name: str, asked_at: float = 0.0) -> Announcement | None:
     """Parse the body of a scheduler's /stats, or return None if that scheduler is a standby.
 
     /stats gives the members, the cluster ID and the scheduler's role as of the same moment.  A
     standby is ignored, because it knows the stored record at best.  Raises ValueError if the body
-    is from another cluster's scheduler, or not from a scheduler.
+    is from another cluster's scheduler, or not from a scheduler.  `asked_at` is the time at which
+    the request was sent.
     """
     try:
         if stats["cluster_name"] != cluster_name:
@@ -89,7 +93,7 @@ def parse_announcement(stats: Any, cluster_name: str) -> Announcement | None:
                 str(member["id"]) for member in stats["members"] if member.get("corrupt")
             ),
             voters=_parse_voters(members_by_id),
-            advice=_parse_advice(members_by_id, stats.get("findings", ())),
+            advice=_parse_advice(members_by_id, stats, asked_at),
             reseeding=stats["phase"] in SEEDING_PHASES,
             status_message=str(stats["why"]),
         )
@@ -112,8 +116,10 @@ def _parse_voters(members: Mapping[str, Any]) -> tuple[Voter, ...]:
     )
 
 
-def _parse_advice(members: Mapping[str, Any], findings: Any) -> Advice:
-    """Return which members clients should avoid, from the members by ID and findings of /stats."""
+def _parse_advice(members: Mapping[str, Any], stats: Any, asked_at: float) -> Advice:
+    """Return which members clients should avoid, from /stats and its members by ID."""
+    findings = stats.get("findings", ())
+    transfer_in = stats.get("leader_transfer_in_seconds")
     leaderless = {finding["member"] for finding in findings if finding["name"] == "no_leader"}
     return Advice(
         not_serving=frozenset(
@@ -131,4 +137,5 @@ def _parse_advice(members: Mapping[str, Any], findings: Any) -> Advice:
             member_id for member_id, member in members.items() if member.get("name") in leaderless
         ),
         leader=next((key for key, member in members.items() if member.get("leader")), ""),
+        transfer_at=-math.inf if transfer_in is None else asked_at + transfer_in,
     )

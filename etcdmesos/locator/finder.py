@@ -163,9 +163,10 @@ class Finder:
         untrusted = None
         urls = list(dict.fromkeys((*self._target.admin_urls, *self._master_view.admin_urls)))
         for url in urls:
+            asked_at = self._clock()
             try:
                 stats = self._sources.scheduler_stats(url)
-                announcement = parse_announcement(stats, self._target.cluster_name)
+                announcement = parse_announcement(stats, self._target.cluster_name, asked_at)
                 if announcement is not None:
                     self._check_framework(announcement, master_just_read)
             except Unavailable as error:

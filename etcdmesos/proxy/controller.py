@@ -97,7 +97,7 @@ def handle_cluster_not_found(
         return context.update(lookup_failure=event.reason)
     usable_cluster = None if event.outdated else model.cluster
     return _with_cluster(context, usable_cluster).update(
-        lookup_failure=event.why, scheduler_failure=event.scheduler_failure
+        lookup_failure=event.why, advice=event.advice, scheduler_failure=event.scheduler_failure
     )
 
 

@@ -13,7 +13,10 @@ def look_up(finder: Finder) -> ClusterFound | ClusterNotFound:
         cluster = finder.find()
     except NotFound as error:
         return ClusterNotFound(
-            why=str(error), outdated=error.outdated, scheduler_failure=finder.scheduler_failure
+            why=str(error),
+            outdated=error.outdated,
+            advice=finder.advice,
+            scheduler_failure=finder.scheduler_failure,
         )
     return ClusterFound(
         cluster=cluster, advice=finder.advice, scheduler_failure=finder.scheduler_failure

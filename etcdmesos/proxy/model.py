@@ -144,6 +144,8 @@ class Settings:
     """The proxy's settings.  Times are in seconds."""
 
     front: Front
+    fast_failover: bool = True
+    """Whether the tcp front holds and fails requests when the leader changes."""
     lookup_interval: float = 2.0
     """The interval between cluster lookups.  Each costs the scheduler and one member a request."""
     lookup_retry_interval: float = 0.5
@@ -296,6 +298,7 @@ class ClusterNotFound(Event):
     why: str
     outdated: bool
     """Whether the last cluster that was found must not be used, at least for now."""
+    advice: Advice = field(factory=Advice)
     scheduler_failure: str = ""
     """Why the lookup did not reach the active scheduler, or "" if it did."""
 

@@ -53,12 +53,12 @@ class TcpFront:
         self,
         post: Post[Event],
         *,
-        listen: tuple[str, int],
+        listener: socket.socket,
         identity: IdentityProvider | None,
         max_connections: int,
         wait_seconds: float,
     ) -> None:
-        """Start listening.  Raises OSError if the address is unavailable.
+        """Start accepting clients from `listener`, which is closed with this front.
 
         `identity` is the client certificate for members that require TLS.  A new connection waits
         up to `wait_seconds` for a member.
@@ -75,7 +75,8 @@ class TcpFront:
         self._load = Counter[Endpoint]()
         """The number of clients that are connected or connecting to each endpoint."""
         self._warned_at: dict[str, float] = {}
-        self._listener = _listen(*listen)
+        self._listener = listener
+        listener.setblocking(False)
         self._loop = asyncio.new_event_loop()
         self._loop.add_reader(self._listener, self._accept)
         self._thread = threading.Thread(target=self._loop.run_forever, name="front", daemon=True)
@@ -231,17 +232,6 @@ class TcpFront:
         if now - self._warned_at.get(message, -math.inf) >= _WARN_EVERY_SECONDS:
             self._warned_at[message] = now
             log.warning(message, extra=details)
-
-
-def _listen(host: str, port: int) -> socket.socket:
-    """Open a listening socket.  Like etcd, prefer IPv4, and accept IPv4 clients on `::`."""
-    addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    family, *_, address = min(addresses, key=lambda info: info[0] != socket.AF_INET)
-    listener = socket.create_server(
-        address, family=family, backlog=socket.SOMAXCONN, dualstack_ipv6=host == "::"
-    )
-    listener.setblocking(False)
-    return listener
 
 
 def _configure(connection: socket.socket) -> None:

@@ -55,7 +55,7 @@ class Proxy(Daemon):
         fronts.check_address(config)
         for warning in warnings(config):
             log.warning(warning)
-        model = Model(settings=Settings(front=front))
+        model = Model(settings=Settings(front=front, fast_failover=config.fast_failover))
         self._monitor = monitor = Monitor(model, self._files)
         runtime: Runtime[Model, None] = Runtime(
             step=Controller().step,

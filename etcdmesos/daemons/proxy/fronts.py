@@ -15,6 +15,7 @@ from etcdmesos.adapters.http.own_address import error_class
 from etcdmesos.adapters.processes import programs
 from etcdmesos.adapters.processes.child_process import try_to_listen
 from etcdmesos.adapters.processes.front import FrontProcess
+from etcdmesos.adapters.proxy.listener import listen
 from etcdmesos.adapters.proxy.tcp_front import TcpFront, connection_limit
 from etcdmesos.config.proxy import ProxyConfig
 from etcdmesos.daemons.proxy.step_log import log
@@ -98,7 +99,7 @@ def tcp_front(
     with _listen_errors(*config.listen):
         return TcpFront(
             post,
-            listen=config.listen,
+            listener=listen(*config.listen),
             identity=identity,
             max_connections=allowed,
             wait_seconds=config.connect_timeout,

@@ -15,6 +15,7 @@ from etcdmesos.adapters.certificates.authority import Authority, new_authority
 from etcdmesos.adapters.certificates.client_files import ClientFiles
 from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.proxy.framing import GOAWAY
+from etcdmesos.adapters.proxy.listener import listen
 from etcdmesos.adapters.proxy.member_checks import MemberChecks
 from etcdmesos.adapters.proxy.tcp_front import TcpFront
 from etcdmesos.certificates.contents import DAY, client_contents, with_server_hosts
@@ -56,7 +57,7 @@ class Network(ExitStack):
         files = (str(self.folder / name) for name in ("ca.crt", "own.crt", "own.key"))
         self.front = TcpFront(
             self._events.put,
-            listen=self.address,
+            listener=listen(*self.address),
             identity=ClientFiles(*files, "member").identity if tls else None,
             max_connections=max_connections,
             wait_seconds=wait_seconds,
