@@ -1,6 +1,6 @@
 """Measures what clients see during operations and failures, with plain etcd and with etcd-mesos.
 
-    python bench/disruption.py [-only EVENT]... [-timeout SECONDS] ETCD
+    python bench/disruption.py [-only EVENT]... [-timeout SECONDS] [-repeat N] ETCD
     python bench/disruption.py -production [-tenth] [-only EVENT]... [-logs DIR] ETCD
 
 Both clusters have three members, with each member in its own network namespace.  The same clients
@@ -47,7 +47,9 @@ def main() -> None:
     print(f"{version}, requests time out after {options.timeout:g} s\n", flush=True)
     if options.production:
         sys.exit(not _run_in_namespaces(",".join(options.only or PRODUCTION_EVENTS)))
-    stand.print_header(*disruption_light.COLUMNS)
+    stand.print_header(
+        *(disruption_light.REPEAT_COLUMNS if options.repeat else disruption_light.COLUMNS)
+    )
     if failed := [name for name in options.only or EVENTS if not _run_in_namespaces(name)]:
         sys.exit(f"bench: could not measure {', '.join(failed)}")
 
@@ -58,6 +60,7 @@ def _parse_arguments() -> argparse.Namespace:
     add("-only", choices=EVENTS | PRODUCTION_EVENTS, action="append", help="an event; repeatable")
     add("-timeout", type=float, default=10.0, help="of a request, in seconds")
     add("-seconds", type=float, help="the length of each fault, instead of its own")
+    add("-repeat", type=int, help="repeat each event so often, and print the median gap")
     add("-production", action="store_true", help="use large and busy clusters")
     add("-inside", nargs=2, help=argparse.SUPPRESS)
     add("etcd", type=lambda text: Path(text).absolute())
@@ -69,6 +72,8 @@ def _parse_arguments() -> argparse.Namespace:
     options = parser.parse_args()
     if not options.production and (others := set(options.only or ()) - EVENTS.keys()):
         parser.error(f"-only={min(others)} requires -production")
+    if options.production and options.repeat:
+        parser.error("-repeat cannot be combined with -production")
     return options
 
 
@@ -85,6 +90,8 @@ def _measure(options: argparse.Namespace) -> None:
     common = options.etcd, Path(folder), options.timeout
     if options.production:
         disruption_production.measure(events, *common, options.keys, options.logs)
+    elif options.repeat:
+        disruption_light.repeat(events[names], *common, options.repeat)
     else:
         disruption_light.measure(events[names], *common)
 

@@ -99,6 +99,9 @@ class Cluster(ABC):
     def replace(self, member: Member) -> None: ...
 
     @abstractmethod
+    def move_leader(self) -> None: ...
+
+    @abstractmethod
     def grow_and_shrink(self) -> None: ...
 
     @abstractmethod

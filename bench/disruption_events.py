@@ -51,6 +51,7 @@ EVENTS: dict[str, Operation | Failure] = {
     "replace": Operation("the leader is replaced", lambda c: c.replace(c.leader())),
     "resize": Operation("resize to five and back", lambda c: c.grow_and_shrink()),
     "defrag": Operation("defragmentation of 200 MiB", lambda c: c.defragment(), 200),
+    "move-leader": Operation("a leader transfer", lambda c: c.move_leader()),
     "leader-killed": Failure("the leader is killed", lambda c: c.killed(c.leader()), 20),
     "leader-vanishes": Failure(
         "the leader's machine vanishes", lambda c: c.vanished(c.leader()), 30

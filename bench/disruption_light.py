@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import random
+import statistics
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -30,6 +32,7 @@ COLUMNS = (
     "back to usual after",
     "three members work after",
 )
+REPEAT_COLUMNS = ("event", "cluster", "failed writes", "median gap", "longest gap")
 
 
 def measure(event: Operation | Failure, etcd: Path, folder: Path, timeout: float) -> None:
@@ -43,6 +46,37 @@ def measure(event: Operation | Failure, etcd: Path, folder: Path, timeout: float
             plain, managed = pool.map(partial(_measure_failure, event, timeout), clusters)
         stand.print_row(event.title, "plain etcd", *plain)
         stand.print_row("", "etcd-mesos", *managed)
+
+
+def repeat(
+    event: Operation | Failure, etcd: Path, folder: Path, timeout: float, times: int
+) -> None:
+    """Apply an event several times to the same two clusters, and print a row for each cluster."""
+
+    def cells(cluster: Cluster) -> list[str]:
+        runs = [_apply_briefly(event, timeout, cluster) for _ in range(times)]
+        gaps = [writers.longest_gap() for writers in runs]
+        return [_format_failures(*runs), f"{statistics.median(gaps):.2f} s", f"{max(gaps):.2f} s"]
+
+    with _both_clusters(etcd, folder) as clusters, ThreadPoolExecutor() as pool:
+        plain, managed = pool.map(cells, clusters)
+        stand.print_row(f"{event.title}, {times} times", "plain etcd", *plain)
+        stand.print_row("", "etcd-mesos", *managed)
+
+
+def _apply_briefly(event: Operation | Failure, timeout: float, cluster: Cluster) -> Writers:
+    """Apply the event, and end it as soon as every writer has succeeded again."""
+    cluster.settle()
+    # The event must not always come at the same point between two of the proxy's checks.
+    lead_seconds = random.uniform(2.0, 3.0)  # noqa: S311 - no secret
+    with running_writers(cluster.target, timeout, lead_seconds) as writers, ExitStack() as faults:
+        if isinstance(event, Operation):
+            event.run(cluster)
+        else:
+            faults.enter_context(event.inject(cluster))
+        writers.wait_for_successes()
+        writers.stop()
+    return writers
 
 
 @contextmanager
@@ -70,7 +104,7 @@ def _measure_operation(operation: Operation, timeout: float, cluster: Cluster) -
     with running_writers(cluster.target, timeout) as writers:
         operation.run(cluster)
         # A write that the last step has dropped must have time to fail.
-        writers.wait_for_responses()
+        writers.wait_for_successes()
         time.sleep(WINDOW_SECONDS + 1)
     return [*_format_cells(writers), ""]
 
@@ -96,13 +130,17 @@ def _measure_failure(failure: Failure, timeout: float, cluster: Cluster) -> list
 
 def _format_cells(writers: Writers) -> list[str]:
     """Format the table cells for failed writes, longest gap, usual latency and recovery time."""
-    writes = writers.writes_since_event()
     return [
-        f"{sum(write.failed for write in writes):,} of {len(writes):,}",
+        _format_failures(writers),
         f"{writers.longest_gap():.2f} s",
         f"{writers.usual_latency() * 1000:.1f} ms",
         _format_recovery_time(writers.recovered_after(), writers),
     ]
+
+
+def _format_failures(*runs: Writers) -> str:
+    writes = [write for writers in runs for write in writers.writes_since_event()]
+    return f"{sum(write.failed for write in writes):,} of {len(writes):,}"
 
 
 def _format_recovery_time(seconds: float | None, writers: Writers) -> str:

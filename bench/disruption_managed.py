@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import time
 from abc import abstractmethod
 from pathlib import Path
 
@@ -44,6 +45,9 @@ class ManagedCluster(Cluster):
     def replace(self, member: Member) -> None:
         self._ctl("replace", member.name, "-wait")
 
+    def move_leader(self) -> None:
+        self._ctl("move-leader", "-wait")
+
     def grow_and_shrink(self) -> None:
         for size in (HOSTS, SIZE):
             self._ctl("resize", str(size), "-wait")
@@ -76,6 +80,11 @@ class MinimalCluster(ManagedCluster):
         return [
             Member(m["name"], *host_and_port(m["clientURL"])) for m in members if m["clientURL"]
         ]
+
+    def settle(self) -> None:
+        super().settle()
+        schedulers.healthy(self._scheduler)
+        time.sleep(3.0)  # the proxy must use all members again
 
     def target(self) -> str:
         return f"ipv4:127.0.0.1:{self._proxy_port}"

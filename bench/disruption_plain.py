@@ -76,6 +76,9 @@ class PlainCluster(Cluster):
         self._remove(member)
         self._spares.append(member)
 
+    def move_leader(self) -> None:
+        self._move_leadership_from(self.leader())
+
     def back_up(self) -> None:
         self.save_snapshot()
 

@@ -77,12 +77,14 @@ class Writers:
                     end = min(self.elapsed(), self.stopped_after)
                     history.append(Write(start, end, failed and not self._stopped.is_set()))
 
-    def wait_for_responses(self) -> None:
-        """Wait until the writes that are now in progress have ended."""
+    def wait_for_successes(self) -> None:
+        """Wait until each writer has begun another write, and one of those has succeeded."""
         now = self.elapsed()
-        stand.wait_until(
-            lambda: all(history[-1].end > now for history in self.histories), "a writer"
-        )
+
+        def has_succeeded(history: list[Write]) -> bool:
+            return any(write.start > now and not write.failed for write in reversed(history))
+
+        stand.wait_until(lambda: all(map(has_succeeded, self.histories)), "a writer")
 
     def stop(self) -> None:
         self.stopped_after = min(self.stopped_after, self.elapsed())
@@ -128,9 +130,10 @@ def _mean_latency(history: list[Write], start: float) -> float:
 
 
 @contextmanager
-def running_writers(target: Callable[[], str], timeout: float) -> Iterator[Writers]:
-    """Start the writers, and enter the block once their usual latency is known."""
-    lead_seconds = 1 + WINDOW_SECONDS  # the first second is for connecting
+def running_writers(
+    target: Callable[[], str], timeout: float, lead_seconds: float = 1 + WINDOW_SECONDS
+) -> Iterator[Writers]:
+    """Start the writers, and enter the block once they have connected and shown their latency."""
     writers = Writers(event_at=time.monotonic() + lead_seconds)
     with ThreadPoolExecutor(WRITERS) as pool:
         runs = [pool.submit(writers.run, history, target, timeout) for history in writers.histories]

@@ -38,6 +38,7 @@ from etcdmesos.cluster.lost_record import plan as rebuild
 from etcdmesos.cluster.membership import (
     bootstrap,
     expiry,
+    leader_transfer,
     log_checks,
     maintenance,
     new_agents,
@@ -268,7 +269,8 @@ def rollback_requested(context: Context) -> bool:
 ACTIONS: Mapping[str, Callable[[Context], Context]] = functions_defined_in(
     *handlers.MODULES,
     *(copies, election, etcd, expiry_reports, mesos, outcomes, reports, store, tasks),
-    *(bootstrap, expiry, log_checks, maintenance, reconcile, relaunch, slow_members),
+    *(bootstrap, expiry, leader_transfer, log_checks, maintenance),
+    *(reconcile, relaunch, slow_members),
     *(backup_retention, backups, change_log, checks, drills, endings, schedule, survey),
     *(newer, quorum_watch, reseeding, retention),
     *(restore_results, restoring, rollback, starting),

@@ -11,9 +11,10 @@ import signal
 
 from attrs import evolve
 
+from etcdmesos.locator.announcement import Advice
 from etcdmesos.locator.choice import Cluster
+from etcdmesos.proxy import leader_changes, routing
 from etcdmesos.proxy import model as proxy
-from etcdmesos.proxy import routing
 from etcdmesos.proxy.model import Context, Model, RunningFront, Settings
 from etcdmesos.proxy.routing import Condition
 from etcdmesos.released_names import CHART_FUNCTIONS
@@ -34,8 +35,7 @@ def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context
     if running is not None and _front_learns_members(context.model.settings, running, cluster):
         running = evolve(running, cluster=cluster)
     uses_tls = any(url.startswith("https:") for url in cluster.client_urls)
-    return _with_cluster(context, cluster).update(
-        advice=event.advice,  # the members that the scheduler wants clients to avoid
+    return _with_cluster(_with_advice(context, event.advice), cluster).update(
         scheduler_failure=event.scheduler_failure,
         found_at=context.now,
         lookup_failure="",
@@ -47,6 +47,14 @@ def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context
     )
 
 
+def _with_advice(context: Context, advice: Advice) -> Context:
+    """Store the scheduler's advice.  A lookup that misses the scheduler cancels no transfer."""
+    if context.model.settings.fast_failover:
+        # A slow response makes the time seem earlier than it is, so the latest is the most exact.
+        context = context.update(transfer_at=max(context.model.transfer_at, advice.transfer_at))
+    return context.update(advice=advice)
+
+
 def _with_cluster(context: Context, cluster: Cluster | None) -> Context:
     """Store the cluster, and forget the health check results of former members."""
     checks = context.model.checks
@@ -55,7 +63,9 @@ def _with_cluster(context: Context, cluster: Cluster | None) -> Context:
         for endpoint in routing.endpoints_of(cluster)
         if endpoint in checks
     }
-    return context.update(cluster=cluster, checks=current_checks)
+    # A new cluster has other members, and counts its own terms.
+    term = context.model.term if current_checks else leader_changes.Term()
+    return context.update(cluster=cluster, checks=current_checks, term=term)
 
 
 def _front_learns_members(settings: Settings, running: RunningFront, cluster: Cluster) -> bool:
@@ -96,8 +106,8 @@ def handle_cluster_not_found(
     if isinstance(event, CommandFailed):
         return context.update(lookup_failure=event.reason)
     usable_cluster = None if event.outdated else model.cluster
-    return _with_cluster(context, usable_cluster).update(
-        lookup_failure=event.why, advice=event.advice, scheduler_failure=event.scheduler_failure
+    return _with_cluster(_with_advice(context, event.advice), usable_cluster).update(
+        lookup_failure=event.why, scheduler_failure=event.scheduler_failure
     )
 
 
@@ -165,6 +175,11 @@ def handle_member_checked(
         condition = event.condition
     if endpoint not in routing.endpoints_of(model.cluster):
         return context
+    if isinstance(event, proxy.MemberChecked) and model.settings.fast_failover:
+        term = leader_changes.after_read(
+            model.term, endpoint, event.term, context.now, leads=event.is_leader
+        )
+        context = context.update(term=term)
     # If the proxy can only test the connection, it relies on the scheduler's report.
     if condition is Condition.REACHABLE and endpoint.member_id in model.advice.not_serving:
         leaderless = endpoint.member_id in model.advice.leaderless
@@ -333,11 +348,15 @@ def check_front(context: Context) -> Context:
 
 
 def check_members(context: Context) -> Context:
-    """Check each member periodically, and more often while a failure is not yet confirmed."""
+    """Check each member periodically, and more often while clients depend on the result."""
     model = context.model
-    settings = model.settings
-    urgent = routing.has_unconfirmed_failure(model.checks)
-    interval = settings.member_recheck_interval if urgent else settings.member_check_interval
+    catching_up = leader_changes.is_catching_up(model.term, model.checks, context.now)
+    if model.routes.hold_until is not None and model.term.number:
+        interval = model.settings.hold_check_interval
+    elif catching_up or routing.has_unconfirmed_failure(model.checks):
+        interval = model.settings.member_recheck_interval
+    else:
+        interval = model.settings.member_check_interval
     checks = (
         proxy.CheckMember(endpoint=endpoint) for endpoint in routing.endpoints_of(model.cluster)
     )
@@ -345,11 +364,18 @@ def check_members(context: Context) -> Context:
 
 
 def set_routes(context: Context) -> Context:
-    """Tell the proxy's TCP forwarder which members to use, if that has changed."""
-    model = context.model
+    """Tell the proxy's TCP forwarder which members to use, and which requests to hold or fail."""
+    model, now = context.model, context.now
     # The scheduler reports which members do not serve, or are about to leave.
     avoided = model.advice.not_serving | model.advice.leaving
-    routes = routing.routes(model.checks, avoided, model.advice.draining, model.advice.leader)
+    vanished = leader_changes.vanished_leader(model.term, model.checks, now)
+    draining = model.advice.draining | ({vanished.member_id} if vanished else set())
+    routes = routing.routes(model.checks, avoided, draining, model.advice.leader)
+    routes = evolve(routes, lost_before=leader_changes.lost_writes(model.term, vanished))
+    if period := leader_changes.hold_period(model.term, model.transfer_at, now):
+        start, end = period
+        context = context.wake_by(start if now < start else end)
+        routes = evolve(routes, hold_until=None if now < start else end)
     if routes == model.routes or model.under_way(proxy.SetRoutes):
         return context
     return context.ask(proxy.SetRoutes(routes=routes))

@@ -12,6 +12,7 @@ from attrs import field, frozen
 from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.locator.announcement import Advice
 from etcdmesos.locator.choice import Cluster
+from etcdmesos.proxy.leader_changes import Term
 from etcdmesos.proxy.routing import Checks, Condition, Endpoint, Routes
 from etcdmesos.statemachine.context import Stateful, StepContext
 from etcdmesos.statemachine.step import Command, Event
@@ -155,6 +156,8 @@ class Settings:
     member_check_interval: float = 1.0
     member_recheck_interval: float = 0.2
     """The delay between two checks of a member, and the delay while any member is in doubt."""
+    hold_check_interval: float = 0.05
+    """The delay while requests are held until a check shows the new leader."""
     max_failed_checks: int = 3
     """The front is restarted after failing this many checks in a row while the cluster responds."""
     grace: float = 3.0
@@ -205,6 +208,9 @@ class Model(Stateful):
     """Why the lookup did not reach the active scheduler: "" if it did, None before any result."""
     checks: Checks = field(factory=dict)
     """The results of the member checks, for the current endpoints."""
+    term: Term = field(factory=Term)
+    transfer_at: float = float("-inf")
+    """When the last leader transfer that the scheduler has announced is due."""
     routes: Routes = field(factory=Routes)
     """The routes that the tcp front has applied."""
     running: RunningFront | None = None
@@ -341,6 +347,9 @@ class MemberChecked(Event):
     condition: Condition
     reason: str = ""
     """Why the check failed, for the log."""
+    term: int = 0
+    """The raft term in which the member has completed a linearizable read, or 0."""
+    is_leader: bool = False
 
 
 @frozen(kw_only=True)

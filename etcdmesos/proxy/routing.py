@@ -11,7 +11,7 @@ import enum
 import math
 from collections.abc import Mapping, Set
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from etcdmesos.locator.choice import Cluster
 
@@ -108,6 +108,10 @@ class Routes:
     """Connections to any other endpoint are closed."""
     drain: frozenset[Endpoint] = frozenset()
     """Clients of these endpoints are moved between two requests, unless they use their own TLS."""
+    lost_before: Mapping[Endpoint, float] = field(factory=dict, hash=False)
+    """The unanswered writes that an endpoint was sent before this time are failed."""
+    hold_until: float | None = None
+    """While this is set, new requests wait.  It is cleared at this time at the latest."""
 
 
 def endpoints_of(cluster: Cluster | None) -> tuple[Endpoint, ...]:

@@ -33,6 +33,8 @@ def request_entries(script: str) -> list[str]:
         ("defrag", "defrag: defragmentation freed 21.0 MiB in total"),
         ("move_leader", "move-leader: etcd-2 is now the leader"),
         ("move_leader", "move-leader (member etcd-1): etcd-2 is still the leader: etcd did not"),
+        ("move_leader_is_announced", "move-leader (member etcd-2): etcd-2 is now the leader"),
+        ("move_leader_is_announced", "move-leader (member etcd-3): etcd-2 is still the leader"),
         (
             "operator_uninstall_while_bootstrapping",
             "uninstall (cluster c): cluster c is uninstalled",

@@ -8,11 +8,13 @@ import queue
 import signal
 import socket
 import subprocess
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from etcdmesos.adapters.etcd.client import etcd3, grpc
 from etcdmesos.adapters.proxy.member_checks import MemberChecks
 from etcdmesos.proxy.model import CheckMember
 from etcdmesos.proxy.routing import Condition, Endpoint
@@ -68,6 +70,14 @@ def test_proxy_supports_watch_progress_leases_large_values_and_authentication(st
     post(front.url, "/v3/lease/revoke", {"ID": lease})
     assert front.value("key") == ""
 
+    def answers_after_half_close():
+        with closing(http.client.HTTPConnection(front.address, timeout=LIMIT)) as connection:
+            connection.request("POST", "/v3/kv/put", json.dumps({"key": KEY}))
+            connection.sock.shutdown(socket.SHUT_WR)
+            return connection.getresponse().status == 200
+
+    until(lambda: all(answers_after_half_close() for _ in range(10)))
+
     enable_users(etcd.version, front.url, "root:secret")
     assert etcdctl(etcd.version, front.url, "put", "key", "value", user="root:secret") == "OK\n"
     assert "user name is empty" in front.etcdctl("get", "key").stderr
@@ -99,6 +109,48 @@ def test_only_the_watches_on_a_member_without_a_leader_are_closed(stack):
                 assert event["kv"]["mod_revision"] == revision
     etcd.reconnect()
     wait_for_routes(front, *etcd.members)
+
+
+def test_writes_that_a_frozen_leader_leaves_waiting_fail_but_a_waiting_lock_does_not(stack):
+    """etcd's own timeout would be UNAVAILABLE.  A busy machine may need several attempts."""
+    etcd, front = stack
+    rpc = etcd3.etcdrpc
+    ids = {member: int(member.member_id(), 16) for member in etcd.members}
+    enable_users(etcd.version, front.url, "root:secret")
+    token = post(front.url, "/v3/auth/authenticate", {"name": "root", "password": "secret"})[
+        "token"
+    ]
+    as_root = {"metadata": [("token", token)], "timeout": LIMIT}
+    options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
+
+    def attempt():
+        with ExitStack() as opened, suppress(grpc.RpcError):
+            channels, key = {}, os.urandom(8)
+            for _ in range(6):
+                channel = opened.enter_context(grpc.insecure_channel(front.address, options))
+                status = rpc.MaintenanceStub(channel).Status(rpc.StatusRequest(), **as_root)
+                channels[status.header.member_id] = channel
+            if len(channels) < 3:
+                return False
+            leader = max(ids, key=lambda member: ids[member] == status.leader)
+            follower = next(channels[each] for each in channels if each != ids[leader])
+            kv, lock = rpc.KVStub(follower), follower.unary_unary("/v3lockpb.Lock/Lock")
+            holder = kv.Put(rpc.PutRequest(key=key + b"/holder"), **as_root)
+            waiting = lock.future(b"\x0a\x08" + key, **as_root)
+            read = partial(kv.Range, rpc.RangeRequest(key=key), **as_root)
+            until(lambda: waiting.done() or read().header.revision > holder.header.revision)
+
+            leader.signal(signal.SIGSTOP)
+            opened.callback(leader.signal, signal.SIGCONT)
+            put = rpc.PutRequest(key=key)
+            writes = [rpc.KVStub(each).Put.future(put, **as_root) for each in channels.values()]
+            if {write.code() for write in writes} != {grpc.StatusCode.INTERNAL}:
+                return False
+            kv.DeleteRange(rpc.DeleteRangeRequest(key=key + b"/holder"), **as_root)
+            return waiting.code() is grpc.StatusCode.OK
+        return False
+
+    until(attempt, "all three writes fail early, and the lock is granted")
 
 
 def test_without_an_etcd_binary_the_proxy_listens_before_it_finds_a_cluster(tmp_path):

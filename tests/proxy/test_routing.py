@@ -35,11 +35,12 @@ def ids(*members):
 class World:
     """A proxy for members 1, 2 and 3, in virtual time."""
 
-    def __init__(self, kind=w.FrontKind.TCP, healthy=Condition.SERVING):
+    def __init__(self, kind=w.FrontKind.TCP, healthy=Condition.SERVING, **settings):
         front = w.Front(
             kind=kind, syncs_members=kind is not w.FrontKind.GATEWAY, listen="", advertise=""
         )
-        self.model = w.Model(settings=w.Settings(front=front))
+        self.model = w.Model(settings=w.Settings(front=front, **settings))
+        self.term, self.leader = 5, 1
         self.lookup = w.ClusterFound(cluster=cluster(1, 2, 3))
         self.conditions = dict.fromkeys(range(1, 6), healthy)
         self.accept, self.keep, self.closed = set(), set(), set()
@@ -50,6 +51,9 @@ class World:
 
     def set(self, condition, *members):
         self.conditions.update(dict.fromkeys(members, condition))
+
+    def elect(self, leader):
+        self.term, self.leader = self.term + 1, leader
 
     def advise(self, **advice):
         self.lookup = w.ClusterFound(cluster=self.lookup.cluster, advice=Advice(**advice))
@@ -72,8 +76,14 @@ class World:
             case w.FindCluster():
                 yield self.lookup
             case w.CheckMember(endpoint=endpoint):
-                condition = self.conditions[int(endpoint.member_id, 16)]
-                yield w.MemberChecked(endpoint=endpoint, condition=condition)
+                number = int(endpoint.member_id, 16)
+                condition = self.conditions[number]
+                yield w.MemberChecked(
+                    endpoint=endpoint,
+                    condition=condition,
+                    term=self.term if condition is Condition.SERVING else 0,
+                    is_leader=number == self.leader,
+                )
             case w.SetRoutes(routes=routes):
                 self.drained += numbers(routes.drain - self.model.routes.drain)
                 self.closed |= self.keep - numbers(routes.keep)

@@ -511,6 +511,7 @@ components:
         highest_revision: {type: integer, description: etcd's highest revision ever seen}
         framework_id: {type: string}
         first_framework_id: {type: string, description: "The ID that marks the cluster's volumes and backups, even after Mesos has removed that framework."}
+        leader_transfer_in_seconds: {type: [number, "null"], description: "How soon a planned leader transfer is due.  Proxies hold new requests at that time"}
         knows_cluster: {type: boolean, description: "False while this scheduler lacks or doubts its record"}
         framework_name: {type: string}
         master: {type: string, description: The leading Mesos master}

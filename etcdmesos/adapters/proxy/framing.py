@@ -1,4 +1,4 @@
-"""Finds where HTTP/1 messages and HTTP/2 frames end, so that a client can be moved between them.
+"""Finds where HTTP/1 messages and HTTP/2 frames end, so that the proxy can act between them.
 
 Every forwarded byte passes through here, so these classes read only lengths and skip the bodies.
 h11 and h2 would copy and validate everything.  Nothing is rejected: that is left to etcd.
@@ -7,7 +7,8 @@ h11 and h2 would copy and validate everything.  Nothing is rejected: that is lef
 from __future__ import annotations
 
 import re
-from collections.abc import Generator
+import struct
+from collections.abc import Callable, Generator
 
 HTTP2_PREFACE = b"PRI "
 TLS_HANDSHAKE = b"\x16"
@@ -16,20 +17,20 @@ GOAWAY = bytes.fromhex("000008 07 00 00000000  7fffffff 00000000")
 """This frame has the highest stream ID and NO_ERROR.  The client completes the requests that it has
 begun, and opens another connection for new ones (RFC 9113, section 6.8)."""
 
-_FRAME_HEADER_BYTES = 9
+# Frame types
+DATA, HEADERS, RESET, GOAWAY_TYPE, CONTINUATION = 0, 1, 3, 7, 9
+HEADER_TYPES = (HEADERS, CONTINUATION)
+_REPORTED_TYPES = frozenset((DATA, RESET, GOAWAY_TYPE, *HEADER_TYPES))
+# Flags
+END_STREAM, END_HEADERS, _PADDED, _PRIORITY = 0x1, 0x4, 0x8, 0x20
+# Error codes
+INTERNAL_ERROR, REFUSED_STREAM, CANCEL = 2, 7, 8
+
+_FRAME_HEADER = struct.Struct(">IBI")
+"""The payload's length (3 bytes) together with the type, then the flags and the stream ID."""
+_FRAME_HEADER_BYTES = _FRAME_HEADER.size
+_PRIORITY_BYTES = 5
 _CLIENT_PREFACE_BYTES = 24
-_DATA_TYPE = 0
-_RESET_TYPE = 3
-_GOAWAY_TYPE = 7
-_HEADER_TYPES = (1, 5, 9)  # HEADERS, PUSH_PROMISE and CONTINUATION
-_END_STREAM = 1
-_END_HEADERS = 4
-_RESET_HEADER = bytes.fromhex("000004 03 00")
-_REFUSED_STREAM = bytes.fromhex("00000007")
-"""gRPC reports this error as UNAVAILABLE, like a closed connection."""
-_RENEWAL = re.compile(rb"\0\0\0\0[\x02-\x0b]\x08")
-_RENEWAL_BYTES = 6
-"""The start of a gRPC message that has only a number in field 1, like LeaseKeepAliveRequest."""
 
 _MAX_LINE_BYTES = 16 * 1024
 _START_LINE = re.compile(
@@ -37,105 +38,93 @@ _START_LINE = re.compile(
 )
 
 
-class LeaseRenewals:
-    """Follows the frames that a client sends, and finds the streams on which it renews leases.
+def reset_frame(stream_id: int, error: int) -> bytes:
+    """Return a RST_STREAM frame."""
+    return _FRAME_HEADER.pack(4 << 8 | RESET, 0, stream_id) + error.to_bytes(4)
 
-    The names of methods are compressed.  But a client keeps only watches and renewals open for
-    more requests, and those requests begin differently.
-    """
 
-    def __init__(self) -> None:
-        self.waiting_since: dict[bytes, float] = {}
-        """When the first unanswered renewal was sent, by stream ID."""
-        self._frame_start = b""
-        self._skip = _CLIENT_PREFACE_BYTES
-
-    def feed(self, data: bytes, now: float) -> None:
-        """Scan the client's next bytes."""
-        data = self._frame_start + data
-        position = self._skip
-        while (payload := position + _FRAME_HEADER_BYTES) <= len(data):
-            end = payload + int.from_bytes(data[position : position + 3])
-            if len(data) < min(end, payload + _RENEWAL_BYTES):
-                break
-            frame_type, flags = data[position + 3 : position + 5]
-            stream = data[position + 5 : payload]
-            if frame_type == _RESET_TYPE or flags & _END_STREAM:
-                self.waiting_since.pop(stream, None)
-            elif frame_type == _DATA_TYPE and _RENEWAL.match(data, payload, end):
-                self.waiting_since.setdefault(stream, now)
-            position = end
-        self._frame_start = data[position:]
-        self._skip = max(0, position - len(data))
-
-    def note_response(self, stream: bytes) -> None:
-        """Note that the server has responded on `stream`."""
-        self.waiting_since.pop(stream, None)
+def content(frame_type: int, flags: int, payload: bytes) -> bytes:
+    """Return the data or the headers in a frame's payload, without padding and priority."""
+    if flags & _PADDED and frame_type != CONTINUATION and payload:
+        payload = payload[1 : len(payload) - payload[0]]
+    return payload[_PRIORITY_BYTES:] if flags & _PRIORITY and frame_type == HEADERS else payload
 
 
 class Http2Frames:
-    """Follows the frames that a server sends, and can insert others between them."""
+    """Follows the frames in one direction of a connection, and can insert others between them."""
 
-    def __init__(self) -> None:
-        self.renewals = LeaseRenewals()
-        self._header = b""
-        self._payload_remaining = 0
-        self._may_insert_frame = False  # the server's first frame must be SETTINGS
-        self._goaway_sent = False
+    def __init__(
+        self,
+        on_frame: Callable[[int, int, int, bytes], None],
+        payload_bytes: int = 0,
+        *,
+        has_preface: bool = False,
+    ) -> None:
+        """`on_frame` is called at the end of each frame, except for pings, settings and the like.
 
-    def forward(self, data: bytes, *, go_away: bool) -> bytes:
-        """Track frame boundaries in the server's `data`, and return the bytes for the client.
-
-        With `go_away`, insert one GOAWAY frame at the first legal place, so that the client
-        reconnects.
+        It gets the type, the flags, the stream ID, and up to `payload_bytes` of the payload.
         """
+        self.to_insert: list[bytes] = []
+        """Frames that `forward` inserts at the next legal place."""
+        self._on_frame = on_frame
+        self._kept_bytes = _FRAME_HEADER_BYTES + payload_bytes
+        self._unfinished = b""
+        """The start of the frame that the last data ended in."""
+        self._remaining = _CLIENT_PREFACE_BYTES if has_preface else 0
+        """The bytes until that frame ends, or 0 if its header is incomplete."""
+        self._may_insert = False  # the first frame must be SETTINGS
+
+    def forward(self, data: bytes) -> bytes:
+        """Scan the sender's next bytes, and return those for the receiver."""
         position = 0
-        while True:
-            # Skip the frame's payload, which may continue beyond `data`.
-            position += self._payload_remaining
-            self._payload_remaining = max(0, position - len(data))
-            if self._payload_remaining:
-                break
-            if go_away and not self._goaway_sent and self._at_boundary:
-                self._goaway_sent = True
-                data = data[:position] + GOAWAY + data[position:]
-                position += len(GOAWAY)
-            # Collect the next frame's header, which may arrive in several pieces.
-            header_end = position + _FRAME_HEADER_BYTES - len(self._header)
-            self._header += data[position:header_end]
-            if header_end > len(data):
-                break
-            position = header_end
-            self._begin_frame()
+        while self.to_insert:
+            if self._may_insert and not self._unfinished:
+                inserted = b"".join(self.to_insert)
+                self.to_insert.clear()
+                return data[:position] + inserted + self.forward(data[position:])
+            if position == len(data):
+                return data
+            # Advance only to the end of the current header or payload.
+            step = self._remaining or _FRAME_HEADER_BYTES - len(self._unfinished)
+            self._scan(data[position : position + step])
+            position = min(position + step, len(data))
+        self._scan(data[position:])
         return data
 
-    def refuse_renewals(self, sent_before: float) -> bytes:
-        """Return frames for the client that end the streams with an old, unanswered renewal."""
-        if not (self._goaway_sent and self._at_boundary):
-            return b""
-        waiting = self.renewals.waiting_since
-        streams = [stream for stream, since in waiting.items() if since <= sent_before]
-        for stream in streams:
-            self.renewals.note_response(stream)
-        return b"".join(_RESET_HEADER + stream + _REFUSED_STREAM for stream in streams)
+    def _scan(self, data: bytes) -> None:
+        position = self._remaining
+        if not position:
+            data = self._unfinished + data
+        elif not self._continue_frame(data):
+            return
+        size = len(data)
+        while position + _FRAME_HEADER_BYTES <= size:
+            length_and_type, flags, stream_id = _FRAME_HEADER.unpack_from(data, position)
+            end = position + _FRAME_HEADER_BYTES + (length_and_type >> 8)
+            if end > size:
+                self._remaining = end - size
+                break
+            frame_type = length_and_type & 0xFF
+            # No frame may be inserted into an unfinished block of headers.
+            self._may_insert = frame_type not in HEADER_TYPES or flags & END_HEADERS != 0
+            if frame_type in _REPORTED_TYPES:
+                kept_end = position + self._kept_bytes
+                payload = data[position + _FRAME_HEADER_BYTES : min(end, kept_end)]
+                self._on_frame(frame_type, flags, stream_id, payload)
+            position = end
+        self._unfinished = data[position : position + self._kept_bytes]
 
-    @property
-    def _at_boundary(self) -> bool:
-        return self._may_insert_frame and not self._header and not self._payload_remaining
-
-    def _begin_frame(self) -> None:
-        """Parse a complete frame header: the payload's length, and whether GOAWAY may follow."""
-        # The header starts with the length (3 bytes), the type and the flags.
-        frame_type, flags = self._header[3:5]
-        self._payload_remaining = int.from_bytes(self._header[:3])
-        # No frame may be inserted into an unfinished block of headers.
-        self._may_insert_frame = frame_type not in _HEADER_TYPES or bool(flags & _END_HEADERS)
-        # Add no GOAWAY after the server's own: ours may name a higher stream ID, which is illegal.
-        if frame_type == _GOAWAY_TYPE:
-            self._goaway_sent = True
-        elif frame_type <= _RESET_TYPE:  # data, headers or an error, but not flow control
-            self.renewals.note_response(self._header[5:])
-        self._header = b""
+    def _continue_frame(self, data: bytes) -> bool:
+        """Add `data` to the unfinished frame or the preface, and return whether that has ended."""
+        if self._unfinished:
+            wanted = min(self._remaining, self._kept_bytes - len(self._unfinished))
+            self._unfinished += data[:wanted]
+        self._remaining = max(0, self._remaining - len(data))
+        if self._unfinished and not self._remaining:
+            # Scan the part that was kept, as a complete frame of that length.
+            frame, self._unfinished = self._unfinished, b""
+            self._scan((len(frame) - _FRAME_HEADER_BYTES).to_bytes(3) + frame[3:])
+        return not self._remaining
 
 
 class Http1Messages:

@@ -13,7 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future, wait
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 from typing import Any
 
@@ -95,11 +95,15 @@ class MemberChecks(Functions):
             idle = self._idle_probes.pop(endpoint, None)
         probe = idle[0] if idle else _MemberProbes(endpoint, self._identity)
         condition, reason = probe.check()
+        has_read = condition in (Condition.SERVING, Condition.BUSY)
+        term, is_leader = (probe.reader.term, probe.reader.is_leader) if has_read else (0, False)
         if condition is Condition.UNRESPONSIVE and self._answers_clients(endpoint):
             condition = Condition.BUSY
         with self._lock:
             self._idle_probes[endpoint] = probe, time.monotonic()
-        return MemberChecked(endpoint=endpoint, condition=condition, reason=reason)
+        return MemberChecked(
+            endpoint=endpoint, condition=condition, reason=reason, term=term, is_leader=is_leader
+        )
 
     def _answers_clients(self, endpoint: Endpoint) -> bool:
         since = time.monotonic() - _RECENT_SECONDS
@@ -118,7 +122,8 @@ class _MemberProbes:
     """Reads from one member.  While a read is late, a second connection finds out why."""
 
     def __init__(self, endpoint: Endpoint, identity: IdentityProvider | None) -> None:
-        self._read = _BackgroundCheck(Probe(endpoint, identity, _ABANDON_SECONDS), Probe.check)
+        self.reader = Probe(endpoint, identity, _ABANDON_SECONDS)
+        self._read = _BackgroundCheck(self.reader, Probe.check)
         self._raft = _BackgroundCheck(Probe(endpoint, identity, _ABANDON_SECONDS), Probe.check_raft)
 
     def check(self) -> _Result:
@@ -178,6 +183,9 @@ class Probe:
         self, endpoint: Endpoint, identity: IdentityProvider | None, timeout: float = TIMEOUT
     ) -> None:
         """`timeout` is the seconds to connect, and for each request."""
+        # The raft term of the last successful check, and whether the member led in it.
+        self.term = 0
+        self.is_leader = False
         self._endpoint = endpoint
         self._timeout = timeout
         # The index up to which the member had stored its log at the last `check_raft`.
@@ -257,7 +265,11 @@ class Probe:
         """Verify the member's ID and quorum.  Raises if either fails."""
         if not self._member_id_verified:
             self._check_member_id(self._read(serializable=True))
-        self._confirm_quorum()
+        header = self._confirm_quorum() or self._empty_transaction()
+        if (term := int(header.get("raft_term", 0))) != self.term:
+            with suppress(ValueError, LookupError):
+                self.is_leader = self._raft_status()["raftState"] == "StateLeader"
+            self.term = term
         return Condition.SERVING, ""
 
     def _check_raft(self) -> _Result:
@@ -292,18 +304,23 @@ class Probe:
             raise _CheckFailed(Condition.DOWN, f"member {member_id:016x} now has this address")
         self._member_id_verified = True
 
-    def _confirm_quorum(self) -> None:
-        """Return once the member has applied everything that a quorum has committed.
+    def _confirm_quorum(self) -> Mapping[str, Any] | None:
+        """Wait until the member has applied everything that a quorum has committed.
 
         A linearizable read proves that, even if etcd denies it.  But with TLS, etcd logs each
-        denial, so `_avoids_reads` tries a member list first.  `_call` gives None if that is denied.
+        denial, so `_avoids_reads` tries a member list first.  Returns the read's header, if any.
         """
         if self._avoids_reads and self._call("/v3/cluster/member/list", {"linearizable": True}):
-            # A member that is defragmenting serves no clients, but still lists the members.  An
-            # empty transaction blocks there, so wait for one, and ignore its response.
-            self._request("POST", "/v3/kv/txn", b"{}")
-        else:
-            self._read(serializable=False)
+            return None
+        return self._read(serializable=False)
+
+    def _empty_transaction(self) -> Mapping[str, Any]:
+        """Return the response header of a request that needs no user, or {} if it is denied.
+
+        Unlike a member list, this also waits while the member is defragmenting.
+        """
+        status, body = self._request("POST", "/v3/kv/txn", b"{}")
+        return dict(json.loads(body)["header"]) if status == http.client.OK else {}
 
     def _read(self, *, serializable: bool) -> Mapping[str, Any] | None:
         """Read a key, and return the response header.

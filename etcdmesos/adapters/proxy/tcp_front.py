@@ -17,8 +17,9 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.http import host_and_port
 from etcdmesos.adapters.http import host_names
 from etcdmesos.adapters.http.client import reason_of
+from etcdmesos.adapters.proxy.direction import handshake
 from etcdmesos.adapters.proxy.framing import HTTP2_PREFACE, TLS_HANDSHAKE
-from etcdmesos.adapters.proxy.relay import Relay, handshake
+from etcdmesos.adapters.proxy.relay import HALF_CLOSE_SECONDS, Relay
 from etcdmesos.loggers import get_logger
 from etcdmesos.proxy.model import RoutesSet, SetRoutes
 from etcdmesos.proxy.routing import Endpoint, Routes
@@ -31,6 +32,9 @@ _CONNECT_TIMEOUT = 2.0
 _MAX_PARALLEL_CONNECTS = 64
 """Thousands of TLS handshakes in parallel would all time out."""
 _RETRY_DELAY = 0.2
+_STOP_SECONDS = 3.0
+"""The requests in progress get this long at a stop, so that a restart loses no lease of 10 s."""
+_STOP_POLL_SECONDS = 0.05
 _WARN_EVERY_SECONDS = 60.0
 _KEEPALIVE_IDLE_SECONDS = 60
 _RESERVED_DESCRIPTORS = 128
@@ -75,6 +79,7 @@ class TcpFront:
         self._load = Counter[Endpoint]()
         """The number of clients that are connected or connecting to each endpoint."""
         self._warned_at: dict[str, float] = {}
+        self._stopping = False
         self._listener = listener
         listener.setblocking(False)
         self._loop = asyncio.new_event_loop()
@@ -94,7 +99,7 @@ class TcpFront:
         return max(times, default=-math.inf)
 
     def close(self) -> None:
-        """Close the port and all connections."""
+        """Accept no more clients, let their requests finish, and close all connections."""
         if self._thread.is_alive():
             self._loop.call_soon_threadsafe(self._loop.stop)
             self._thread.join()
@@ -104,26 +109,39 @@ class TcpFront:
     async def _disconnect_all(self) -> None:
         self._loop.remove_reader(self._listener)
         self._listener.close()
+        self._stopping = True
+        for _, relay in self._relays.values():
+            relay.close_soon()
+        deadline = time.monotonic() + _STOP_SECONDS
+        while self._clients and time.monotonic() < deadline:
+            await asyncio.sleep(_STOP_POLL_SECONDS)
+            is_connecting = self._load.total() > len(self._relays)
+            if not is_connecting and all(relay.may_close for _, relay in self._relays.values()):
+                break
         for task in self._clients.values():
             task.cancel()
         await asyncio.gather(*self._clients.values(), return_exceptions=True)
 
     def _set_routes(self, routes: Routes) -> None:
-        """Apply a new choice of members.
-
-        New clients go to those in `routes.accept`.  Existing clients are moved away from those in
-        `drain`, and are disconnected from those that are not in `keep`.
-        """
+        """Apply the proxy's new decisions to all connections."""
         self._routes = routes
         if routes.accept:
             self._has_members.set()
         else:
             self._has_members.clear()
+        failed = 0
         for client, (endpoint, relay) in self._relays.items():
             if endpoint in routes.drain:
                 relay.drain()
-            if endpoint not in routes.keep:
+            failed += relay.fail_writes(routes.lost_before.get(endpoint, -math.inf))
+            if endpoint in routes.keep:
+                relay.hold(routes.hold_until)
+            else:
                 self._clients[client].cancel()
+        if failed:
+            log.warning(
+                "failed writes that the former leader left waiting", extra={"count": failed}
+            )
         self._post(RoutesSet(routes=routes))
 
     def _accept(self) -> None:
@@ -155,6 +173,8 @@ class TcpFront:
 
     async def _forward(self, client: socket.socket, first_bytes: bytes) -> bool:
         """Relay to one member.  Return whether the client's next request needs another member."""
+        # A client that has closed its sending side after a wait has probably given up.
+        patient_until = time.monotonic() + HALF_CLOSE_SECONDS if self._routes.accept else -math.inf
         with ExitStack() as cleanup:
             try:
                 async with asyncio.timeout(self._wait_seconds), self._connect_slots:
@@ -162,9 +182,12 @@ class TcpFront:
             except TimeoutError:
                 self._warn(f"closing connections that waited {self._wait_seconds:g} s for a member")
                 return False
-            if _has_hung_up(client):
+            if time.monotonic() > patient_until and _has_hung_up(client):
                 return False  # an abandoned write must not be applied later
             relay = Relay(client, member)
+            relay.hold(self._routes.hold_until)
+            if self._stopping:
+                relay.close_soon()
             self._relays[client] = endpoint, relay
             cleanup.callback(self._relays.pop, client)
             return await relay.run(first_bytes)

@@ -3,6 +3,9 @@
 That is done when the operator requests it, and before the leader is removed, restarted or stalled
 for long.  A transfer takes milliseconds, while an election takes a second or more.  It is not saved
 in the record, because the cluster serves whichever member leads.
+
+etcd drops the writes that arrive during a transfer.  So a planned one is first announced in /stats,
+and the proxies hold new requests at that time.
 """
 
 from __future__ import annotations
@@ -63,7 +66,7 @@ def leader_transfer_blocker(model: Model, now: float, name: str) -> Reason | Non
     state = assess(model, now)
     if not state.serving:
         return refusal("the cluster is not serving, so it has no leader")
-    if model.under_way(MoveLeader):
+    if is_transferring(model, now):
         return refusal(f"leadership is already being moved to {model.leader_transfer.member}")
     if all(member.id != state.leader for member in model.record.members):
         return refusal("cannot move leadership from a member that this scheduler did not add")
@@ -83,6 +86,44 @@ def leader_transfer_blocker(model: Model, now: float, name: str) -> Reason | Non
     return None
 
 
+def seconds_until_transfer(model: Model, now: float) -> float | None:
+    """Return how soon the announced transfer is due, or None if there is none.
+
+    An announcement expires if the scheduler cannot act on it, as during a pause.
+    """
+    due_at = model.leader_transfer.due_at
+    return None if due_at is None or now > due_at + model.settings.drain_seconds else due_at - now
+
+
+def is_transferring(model: Model, now: float) -> bool:
+    """Return whether a transfer is announced or in progress."""
+    return bool(model.under_way(MoveLeader)) or seconds_until_transfer(model, now) is not None
+
+
+def announce_transfer(context: Context, member: Member) -> Context:
+    """Tell the proxies that `member` will become the leader, with as much notice as for a drain."""
+    due_at = context.now + context.model.settings.drain_seconds
+    view = evolve(context.model.leader_transfer, member=member.name, due_at=due_at)
+    return plan_leader_transfer(context.update(leader_transfer=view))
+
+
+def plan_leader_transfer(context: Context) -> Context:
+    """Begin the announced transfer when it is due, unless it has become needless or impossible."""
+    view, now = context.model.leader_transfer, context.now
+    if view.due_at is None or seconds_until_transfer(context.model, now) is None:
+        return context
+    if now < view.due_at:
+        return context.wake_by(view.due_at)
+    context = context.update(leader_transfer=evolve(view, due_at=None))
+    state = assess(context.model, now)
+    member = context.model.record.member(view.member)
+    if member is not None and member.id == state.leader:
+        return context.update(leader_transfer=LeaderTransferView(done_at=now))
+    if member is None or leader_transfer_blocker(context.model, now, member.name):
+        return context.update(leader_transfer=LeaderTransferView(tries=view.tries + 1))
+    return transfer_leadership(context, state, member)
+
+
 def transfer_leadership(context: Context, state: Assessment, member: Member) -> Context:
     """Ask the leader to transfer its leadership to `member`.  Followers reject that request."""
     leader = next(m for m in context.model.record.members if m.id == state.leader)
@@ -92,7 +133,7 @@ def transfer_leadership(context: Context, state: Assessment, member: Member) -> 
 
 
 def transfer_leadership_before_stop(
-    context: Context, member: Member, state: Assessment
+    context: Context, member: Member, state: Assessment, *, announce: bool
 ) -> Context | None:
     """Move the leadership away from `member` before it is stopped.
 
@@ -102,12 +143,16 @@ def transfer_leadership_before_stop(
     view = context.model.leader_transfer
     # After a transfer, `state.leader` may be outdated until all members have been probed again.
     leader_is_known = view.done_at is None or _all_probed_since(model, state, view.done_at)
-    if model.under_way(MoveLeader) or not leader_is_known:
+    if is_transferring(model, context.now) or not leader_is_known:
         return context
     if member.id != state.leader or view.tries >= MAX_TRANSFER_ATTEMPTS:
         return None
     next_leader = best_successor(model, state, context.now)
-    return None if next_leader is None else transfer_leadership(context, state, next_leader)
+    if next_leader is None:
+        return None
+    if announce:
+        return announce_transfer(context, next_leader)
+    return transfer_leadership(context, state, next_leader)
 
 
 def _all_probed_since(model: Model, state: Assessment, moment: float) -> bool:

@@ -21,10 +21,12 @@ def wait_for_handover(
     """Move the leadership and the clients off `member`, and return whether to keep waiting.
 
     `seconds` is how long it will be away.  It keeps the leadership unless that is long, because a
-    transfer can drop the writes in progress.
+    transfer can drop the writes in progress.  Without `drain`, the proxies get no notice at all.
     """
+    context, draining = wait_for_drain(context, member) if drain else (context, False)
     if seconds >= LONG_STALL_SECONDS:
         state = assess(context.model, context.now)
-        if (transferring := transfer_leadership_before_stop(context, member, state)) is not None:
+        transferring = transfer_leadership_before_stop(context, member, state, announce=drain)
+        if transferring is not None:
             return transferring, True
-    return wait_for_drain(context, member) if drain else (context, False)
+    return context, draining

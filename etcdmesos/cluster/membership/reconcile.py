@@ -43,7 +43,7 @@ from etcdmesos.cluster.queries.quorum import learner, voters
 from etcdmesos.cluster.queries.tls_mode import with_launch_tls
 from etcdmesos.cluster.state.commands import OfMembership
 from etcdmesos.cluster.state.migration import Invitation
-from etcdmesos.cluster.state.model import Context, LeaderTransferView, Model, without
+from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import ChangeKind, Member, MembershipChange, Step
 from etcdmesos.cluster.tasks.launch import new_learner
@@ -300,7 +300,8 @@ def _start_repair(context: Context, repair: Repair) -> Context:
         context = context.update_member(advance_member(repair.member, "removal_begun"))
     # Failed requests and leader transfers are counted per change.
     view = evolve(context.model.membership, failures=0, failure="", too_early_since=None)
-    context = context.update(membership=view, leader_transfer=LeaderTransferView())
+    transfer = evolve(context.model.leader_transfer, tries=0, done_at=None)
+    context = context.update(membership=view, leader_transfer=transfer)
     listing = view.member_list
     assert listing is not None
     return continue_change(context, change, listing, assess(context.model, context.now))

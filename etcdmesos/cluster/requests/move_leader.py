@@ -6,9 +6,10 @@ Its precondition is in `membership/leader_transfer.py`, because the planners als
 from __future__ import annotations
 
 from etcdmesos.cluster.membership.leader_transfer import (
+    announce_transfer,
     best_successor,
+    is_transferring,
     leader_transfer_blocker,
-    transfer_leadership,
 )
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker
@@ -20,7 +21,6 @@ from etcdmesos.cluster.requests.order import (
     succeeded,
 )
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.commands import MoveLeader
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.statemachine.context import event_of
 
@@ -34,7 +34,7 @@ def handle_move_leader(context: Context) -> Context:
     state = assess(model, context.now)
     member = model.record.member(name) or best_successor(model, state, context.now)
     assert member is not None
-    context = transfer_leadership(context, state, member)
+    context = announce_transfer(context, member)
     return reply_accepted(context, f"moving leadership to {member.name}")
 
 
@@ -44,12 +44,13 @@ def move_leader_result(
     """Return the result of `move-leader`, or None until it fails or probes show the new leader."""
     if order.predates_failover(after):
         return LOST_IN_FAILOVER
-    if after.under_way(MoveLeader):
+    if is_transferring(after, now):
         return None
     state = assess(after, now)
     leader = next((m.name for m in after.record.members if m.id == state.leader), "")
     transferred_at = after.leader_transfer.done_at
-    if transferred_at is None:
+    has_expired = after.leader_transfer.due_at is not None
+    if transferred_at is None or has_expired:
         still_leads = f"{leader} is still the leader: " if leader else ""
         return failed(f"{still_leads}etcd did not transfer leadership")
     probed_since = all(

@@ -315,6 +315,8 @@ class LeaderTransferView:
     """The transfer of etcd's leadership to another member."""
 
     member: str = ""
+    due_at: float | None = None
+    """When the transfer that was announced to the proxies begins."""
     tries: int = 0
     """How many attempts have failed in a row."""
     done_at: float | None = None

@@ -359,7 +359,8 @@ class Settings:
     drain_seconds: float = 5.0
     """How long clients get to leave a member before a planned removal, restart or defrag.
 
-    A proxy asks the scheduler every 2 s, and requests in progress need the rest.
+    A proxy asks the scheduler every 2 s, and requests in progress need the rest.  A planned leader
+    transfer is announced equally early.
     """
 
     rolling_update: RollingUpdate = RollingUpdate.MANUAL

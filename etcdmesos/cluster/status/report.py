@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from etcdmesos.cluster.membership.client_drain import is_draining
+from etcdmesos.cluster.membership.leader_transfer import seconds_until_transfer
 from etcdmesos.cluster.queries.alarms import alarm_kinds
 from etcdmesos.cluster.queries.health import Assessment, assess, fresh_view
 from etcdmesos.cluster.queries.quorum import quorum
@@ -69,6 +70,7 @@ def stats(model: Model, now: float, proxies: Sequence[SeenProxy] = ()) -> dict[s
         "knows_cluster": knows_cluster(model),
         "master": model.mesos.master,
         "leader": _leader_name(record.members, state),
+        "leader_transfer_in_seconds": seconds_until_transfer(model, now),
         "failure_tolerance": max(0, len(state.agreeing) - quorum(state.voters)),
         "under_way": operation.to_json() if operation is not None else None,
         "highest_revision": highest_revision(model),

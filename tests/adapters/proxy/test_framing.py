@@ -1,6 +1,6 @@
 """The ends of messages and frames are found, however the network splits the bytes."""
 
-from itertools import accumulate, pairwise
+from itertools import accumulate
 
 import pytest
 from hyperframe import frame
@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.adapters.proxy.framing import GOAWAY, Http1Messages, Http2Frames
+from tests.adapters.proxy.messages import SETTINGS, split
 
 GET = b"GET /version HTTP/1.1\r\nConnection: Keep-Alive\r\n\r\n"
 MESSAGES = [
@@ -19,7 +20,6 @@ MESSAGES = [
         b"a\r\n123\r\n0\r\n\r\n\r\n0\r\nGrpc-Trailer-Content-Type: application/grpc\r\n\r\n"
     ),
 ]
-SETTINGS = frame.SettingsFrame(settings={5: 16384}).serialize()
 INDIVISIBLE = [
     frame.DataFrame(1).serialize(),
     frame.DataFrame(1, b"x" * 30).serialize(),
@@ -29,18 +29,13 @@ INDIVISIBLE = [
 ]
 
 
-def split(data, stream):
-    """Draw random cuts of `stream`, and return the start and end of each piece."""
-    cuts = data.draw(st.lists(st.integers(0, len(stream))))
-    return list(pairwise([0, *sorted(cuts), len(stream)]))
-
-
 @given(st.lists(st.sampled_from(MESSAGES)), st.data())
 def test_http1_messages_are_counted(messages, data):
     stream, ends = b"".join(messages), [0, *accumulate(map(len, messages))]
     counter = Http1Messages()
-    for start, end in split(data, stream):
-        counter.feed(stream[start:end])
+    pieces = split(data, stream)
+    for piece, end in zip(pieces, accumulate(map(len, pieces)), strict=True):
+        counter.feed(piece)
         assert counter.between_messages == (end in ends)
     assert counter.completed == len(messages)
 
@@ -75,16 +70,11 @@ def test_a_connection_with_unparsable_http_is_never_moved_to_another_member(head
 @given(st.lists(st.sampled_from(INDIVISIBLE)), st.data())
 def test_one_goaway_is_inserted_at_the_first_legal_position(units, data):
     stream = SETTINGS + b"".join(units)
-    pieces = split(data, stream)
-    asked_at, _ = data.draw(st.sampled_from(pieces))
-    frames = Http2Frames()
-    sent = b"".join(frames.forward(stream[a:b], go_away=a >= asked_at) for a, b in pieces)
+    asked_at = data.draw(st.integers(0, len(stream)))
+    frames = Http2Frames(lambda *_: None)
+    sent = b"".join(map(frames.forward, split(data, stream[:asked_at])))
+    frames.to_insert.append(GOAWAY)
+    sent += b"".join(map(frames.forward, split(data, stream[asked_at:])))
     at = next(end for end in accumulate(map(len, [SETTINGS, *units])) if end >= asked_at)
     goaway = frame.GoAwayFrame(last_stream_id=2**31 - 1).serialize()
     assert sent == stream[:at] + goaway + stream[at:]
-
-
-def test_no_goaway_is_inserted_after_the_servers_own_goaway():
-    frames = Http2Frames()
-    frames.forward(SETTINGS + frame.GoAwayFrame(last_stream_id=3).serialize(), go_away=False)
-    assert GOAWAY not in frames.forward(INDIVISIBLE[0], go_away=True)

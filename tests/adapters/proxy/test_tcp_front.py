@@ -2,6 +2,7 @@
 
 import queue
 import random
+import select
 import socket
 import ssl
 import time
@@ -9,11 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
 
 import pytest
-from hyperframe.frame import DataFrame, RstStreamFrame, SettingsFrame
+from hyperframe.frame import DataFrame
 
 from etcdmesos.adapters.certificates.authority import Authority, new_authority
 from etcdmesos.adapters.certificates.client_files import ClientFiles
 from etcdmesos.adapters.certificates.identity import Identity
+from etcdmesos.adapters.proxy.conversations import TIMEOUT_RESPONSE
 from etcdmesos.adapters.proxy.framing import GOAWAY
 from etcdmesos.adapters.proxy.listener import listen
 from etcdmesos.adapters.proxy.member_checks import MemberChecks
@@ -22,14 +24,14 @@ from etcdmesos.certificates.contents import DAY, client_contents, with_server_ho
 from etcdmesos.proxy.model import CheckMember, RoutesSet, SetRoutes
 from etcdmesos.proxy.routing import Condition, Endpoint, Routes
 from tests.adapters.etcd.peers import peer
+from tests.adapters.proxy.messages import OK, PREFACE, SETTINGS, call, json_request, reset, response
 from tests.support.free_ports import free_port
 from tests.support.waiting import LIMIT, until
 
 MEBIBYTE = random.Random(1).randbytes(2**20)
 HTTP2, HTTP1 = b"PRI * HTTP/2.0\r\n", b"POST /v3/kv/put HTTP/1.1\r\n"
-PUT = HTTP1 + b"Content-Length: 2\r\n\r\n{}"
-OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
-SETTINGS = SettingsFrame().serialize()
+PUT = json_request("kv/put")
+WATCH, RENEW = "/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"
 
 
 class Network(ExitStack):
@@ -78,8 +80,10 @@ class Network(ExitStack):
         url = self.enter_context(peer(accept))
         return Endpoint(member_id=url, url=url.replace("http", "https") if tls else url)
 
-    def route(self, *accept, keep=(), drain=()):
-        routes = Routes(accept=accept, keep=frozenset((*accept, *keep)), drain=frozenset(drain))
+    def route(self, *accept, keep=(), drain=(), **others):
+        routes = Routes(
+            accept=accept, keep=frozenset((*accept, *keep)), drain=frozenset(drain), **others
+        )
         self.front.submit(SetRoutes(routes=routes))
         assert self._events.get(timeout=LIMIT) == RoutesSet(routes=routes)
 
@@ -109,6 +113,10 @@ def receive(connection, count):
         return stream.read(count)
 
 
+def gets(connection, data):
+    return receive(connection, len(data)) == data
+
+
 def is_closed(connection):
     with suppress(ConnectionError):
         return connection.recv(1) == b""
@@ -118,7 +126,7 @@ def is_closed(connection):
 def works(receiver, sender, data=b"event"):
     """Send `data` from `sender`, and return whether `receiver` gets it."""
     sender.sendall(data)
-    return receive(receiver, len(data)) == data
+    return gets(receiver, data)
 
 
 def owner(server):
@@ -214,6 +222,8 @@ def test_connections_beyond_the_limit_are_refused_until_one_closes(network, capl
     assert caplog.text.count("-max-connections") == 1
     assert works(*first)
     second[0].close()
+    assert is_closed(second[1])
+    second[1].close()
     network.route(Endpoint(member_id="1", url=network.enter_context(peer(lambda c: c.send(b"x")))))
     until(lambda: not is_closed(network.client(b"")), "a connection is accepted")
 
@@ -315,25 +325,80 @@ def test_a_tls_passthrough_client_stays_connected_to_a_member_that_is_being_drai
 
 
 def test_a_drain_ends_only_the_streams_on_which_a_lease_renewal_is_not_answered(network):
-    renewal, watch = b"\0\0\0\0\x02\x08\x07", b"\0\0\0\0\x02\x1a\0"
-    requests = [
-        DataFrame(1, watch),
-        DataFrame(3, renewal),  # a compaction looks the same, but ends its stream
-        DataFrame(3, flags=["END_STREAM"]),
-        DataFrame(5, renewal),
-        DataFrame(7, renewal),
-    ]
     network.start()
     network.route(old := network.member())
-    client, server = network.connect(HTTP2 + b"\r\nSM\r\n\r\n")
-    assert works(client, server, SETTINGS)
-    for byte in b"".join(frame.serialize() for frame in requests):
-        assert works(server, client, bytes([byte]))
-    assert works(client, server, DataFrame(5, renewal).serialize())
+    renewals = call(5, RENEW, ends=False) + call(7, RENEW, ends=False)
+    client, server = network.connect(PREFACE + call(1, WATCH, ends=False) + call(3) + renewals)
+    assert works(client, server, SETTINGS + DataFrame(5, b"renewed").serialize())
     network.route(network.member(), keep=[old], drain=[old])
-    expected = GOAWAY + RstStreamFrame(7, error_code=7).serialize()
-    assert receive(client, len(expected)) == expected
+    assert gets(client, GOAWAY + reset("REFUSED_STREAM", 7))
     assert works(client, server, DataFrame(1, b"event").serialize())
+
+
+@pytest.mark.parametrize("tls", [False, True])
+def test_a_lost_write_is_failed_and_cancelled_and_its_client_stays_connected(network, tls):
+    network.start(tls=tls)
+    network.route(member := network.member(tls=tls))
+    client, server = network.connect(PREFACE + call(1))
+    json_client, json_server = network.connect(PUT)
+    assert works(client, server, SETTINGS)
+    network.route(member, lost_before={member: time.monotonic()})
+    assert gets(client, reset("INTERNAL_ERROR", 1))
+    assert gets(server, reset("CANCEL", 1))
+    assert works(server, client, call(3))
+    assert gets(json_client, TIMEOUT_RESPONSE)
+    assert is_closed(json_server)
+    json_client.sendall(read := json_request("kv/range"))
+    assert works(json_client, network.server(read), OK)
+
+
+def test_a_hold_delays_new_requests_but_no_renewal_and_does_not_make_them_count_as_lost(network):
+    network.start()
+    network.route(member := network.member())
+    renewing = network.connect(PREFACE + call(1, RENEW, ends=False))
+    writers = {call(1): network.connect(PREFACE), b"\x17": network.connect(b"\x16\3\1\0")}
+    assert works(*writers[call(1)], SETTINGS)
+    network.route(member, hold_until=time.monotonic() + 10 * LIMIT)
+    writers[PUT] = network.connect(b"")
+    for request, (client, _) in writers.items():
+        client.sendall(request)
+    for _ in range(20):
+        assert works(*reversed(renewing), DataFrame(1, b"renewal").serialize())
+    assert not select.select([server for _, server in writers.values()], [], [], 0)[0]
+    network.route(member, lost_before={member: time.monotonic()})
+    for request, (client, server) in writers.items():
+        assert gets(server, request)
+        assert works(client, server)
+
+
+def test_a_stop_lets_requests_finish_and_then_closes_the_watches(network):
+    network.start()
+    network.route(network.member())
+    client, server = network.connect(PREFACE + call(1, WATCH, ends=False) + call(3))
+    json_client, json_server = network.connect(PUT)
+    assert works(client, server, SETTINGS)
+    with ThreadPoolExecutor() as pool:
+        pool.submit(network.front.close)
+        assert gets(client, GOAWAY)
+        assert works(server, client, call(5))  # it had not seen the GOAWAY yet
+        assert not select.select([client], [], [], 0.7)[0]  # the member is slow
+        json_server.sendall(OK)
+        assert works(client, server, response(3) + response(5))
+        assert gets(json_client, OK.replace(b"OK\r\n", b"OK\r\nConnection: close\r\n"))
+        assert is_closed(client)
+
+
+@pytest.mark.parametrize("tls", [False, True])
+def test_a_client_that_closes_its_sending_side_gets_even_a_late_response(network, tls):
+    network.start(tls=tls)
+    network.route(network.member(tls=tls))
+    client, server = network.connect(PUT)
+    client.shutdown(socket.SHUT_WR)
+    # Reading the end through OpenSSL would forbid a response.
+    assert socket.socket.recv(server, 1) == b""
+    assert works(client, server, OK)
+    server.close()
+    assert is_closed(client)
 
 
 def test_a_member_that_answers_only_on_old_connections_is_busy(network):

@@ -1,0 +1,86 @@
+"""When the tcp front fails or holds requests because etcd's leader changes.
+
+A follower forwards each write to the leader only once.  If that leader has died or is transferring
+its leadership, the write is lost, and etcd reports that only after 7 s.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+
+from attrs import evolve, field, frozen
+
+from etcdmesos.proxy.routing import Checks, Condition, Endpoint
+
+GRACE_SECONDS = 0.15
+"""A member gets this long in a new term to answer the writes that were not lost."""
+SILENT_SECONDS = 1.5
+"""A former leader counts as gone if no check of it has ended for this long."""
+CATCH_UP_SECONDS = 5.0
+"""After a leader change, the members are checked more often for at most this long."""
+HOLD_BEFORE_SECONDS = 0.2
+"""The writes in progress have this long to reach the leader before a transfer."""
+HOLD_AFTER_SECONDS = 1.5
+"""Requests are released this long after a transfer was due.  etcd abandons one after 1 s."""
+
+
+@frozen(kw_only=True)
+class Term:
+    """What the checks have shown of the latest raft term."""
+
+    number: int = 0
+    seen_at: float = -math.inf
+    """When a check first showed that the previous term had ended."""
+    leader: Endpoint | None = None
+    former_leader: Endpoint | None = None
+    joined_at: Mapping[Endpoint, float] = field(factory=dict)
+    """When each member first completed a linearizable read in this term."""
+    caught_up: frozenset[Endpoint] = frozenset()
+    """These members have completed another one after GRACE_SECONDS.  However busy they are, they
+    have therefore applied every write that survived the leader change."""
+
+
+def after_read(term: Term, endpoint: Endpoint, number: int, now: float, *, leads: bool) -> Term:
+    """Return `term`, updated with a read that `endpoint` has completed in the term `number`."""
+    if not number or number < term.number:
+        return term
+    if number > term.number:
+        seen_at = now if term.number else -math.inf
+        term = Term(number=number, seen_at=seen_at, former_leader=term.leader)
+    if endpoint not in term.joined_at:
+        leader = endpoint if leads else term.leader
+        return evolve(term, joined_at={**term.joined_at, endpoint: now}, leader=leader)
+    if now >= term.joined_at[endpoint] + GRACE_SECONDS:
+        return evolve(term, caught_up=term.caught_up | {endpoint})
+    return term
+
+
+def is_catching_up(term: Term, checks: Checks, now: float) -> bool:
+    """Return whether the leader has just changed, and a member's writes have yet to be judged."""
+    return now < term.seen_at + CATCH_UP_SECONDS and not term.caught_up.issuperset(checks)
+
+
+def vanished_leader(term: Term, checks: Checks, now: float) -> Endpoint | None:
+    """Return the former leader if it is silent while another member serves in the new term."""
+    former = term.former_leader
+    if former is None or former not in checks or former in term.joined_at or not term.caught_up:
+        return None
+    health = checks[former]
+    # The check in progress may take another second to time out.
+    is_overdue = health.condition is Condition.SERVING and now >= health.last_at + SILENT_SECONDS
+    return former if is_overdue or health.condition is Condition.UNRESPONSIVE else None
+
+
+def lost_writes(term: Term, vanished: Endpoint | None) -> Mapping[Endpoint, float]:
+    """Return, by member, the time before which an unanswered write will get no answer."""
+    if term.seen_at == -math.inf:
+        return {}
+    lost = dict.fromkeys(term.caught_up, term.seen_at)
+    return lost if vanished is None else {**lost, vanished: math.inf}
+
+
+def hold_period(term: Term, transfer_at: float, now: float) -> tuple[float, float] | None:
+    """Return when to start and stop holding requests for a transfer, or None if it is over."""
+    start, end = transfer_at - HOLD_BEFORE_SECONDS, transfer_at + HOLD_AFTER_SECONDS
+    return (start, end) if now < end and term.seen_at < start else None

@@ -1,0 +1,184 @@
+"""Only unanswered writes are failed, however a client encodes and the network splits them."""
+
+import math
+
+import hpack
+import pytest
+from hyperframe import frame
+from hypothesis import given
+from hypothesis import strategies as st
+
+from etcdmesos.adapters.etcd.client import etcd3
+from etcdmesos.adapters.proxy.conversations import (
+    INSPECTED_BYTES,
+    TIMEOUT_RESPONSE,
+    Http1Conversation,
+    Http2Conversation,
+)
+from etcdmesos.adapters.proxy.framing import GOAWAY
+from tests.adapters.proxy.messages import (
+    OK,
+    PREFACE,
+    PUT_METHOD,
+    SETTINGS,
+    call,
+    grpc_message,
+    json_request,
+    reset,
+    split,
+)
+
+rpc = etcd3.etcdrpc
+READ = rpc.RequestOp(request_range=rpc.RangeRequest(key=b"\x12\x02\x12\0" * 50))
+WRITE = rpc.RequestOp(request_put=rpc.PutRequest(key=b"key", value=bytes(20_000)))
+DELETE = rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=b"key"))
+COMPARE = rpc.Compare(key=b"key")
+
+
+def transaction(**fields):
+    return "/etcdserverpb.KV/Txn", grpc_message(rpc.TxnRequest(**fields).SerializeToString())
+
+
+WRITES = [
+    (PUT_METHOD, grpc_message()),
+    ("/etcdserverpb.Lease/LeaseGrant", grpc_message()),
+    transaction(compare=[COMPARE], success=[WRITE], failure=[READ]),
+    transaction(success=[READ], failure=[DELETE]),
+]
+OTHERS = [
+    ("/etcdserverpb.KV/Range", grpc_message()),
+    ("/etcdserverpb.KV/Compact", grpc_message()),
+    ("/etcdserverpb.Maintenance/Snapshot", grpc_message()),
+    ("/etcdserverpb.Lease/LeaseKeepAlive", grpc_message()),
+    ("/etcdserverpb.Watch/Watch", grpc_message()),
+    ("/v3lockpb.Lock/Lock", grpc_message()),
+    ("/v3electionpb.Election/Campaign", grpc_message()),
+    transaction(compare=[COMPARE], success=[READ, rpc.RequestOp(), READ]),
+    ("/etcdserverpb.KV/Txn", b"\1" + transaction(success=[DELETE])[1][1:]),  # compressed
+]
+METADATA = st.one_of(
+    st.just([("token", "x" * 300), ("x-original-path", PUT_METHOD)]),
+    st.integers(0, 90).map(lambda count: [("n", str(n)) for n in range(count)]),
+)
+
+
+def connected():
+    conversation = Http2Conversation()
+    conversation.from_client(PREFACE, 0)
+    conversation.from_member(SETTINGS)
+    return conversation
+
+
+def failures(conversation, before=math.inf):
+    """Fail the writes, and return what the client and the member are sent."""
+    conversation.fail_requests(before, -math.inf)
+    return conversation.from_member(b""), conversation.from_client(b"", 0)
+
+
+def encoded(data, encoder, stream_id, path, body):
+    """Draw one of the ways in which a client may send a request."""
+    encoder.header_table_size = data.draw(st.sampled_from([4096, 4096, 4096, 200, 0]))
+    headers = [(":method", "POST"), (":path", path, data.draw(st.booleans())), *data.draw(METADATA)]
+    block = encoder.encode(headers, huffman=data.draw(st.booleans()))
+    first, *rest = split(data, block)
+    flags = data.draw(st.sets(st.sampled_from(["PADDED", "PRIORITY"])))
+    padding = 3 * ("PADDED" in flags)
+    frames = [frame.HeadersFrame(stream_id, first, flags=flags, pad_length=padding)]
+    frames += [frame.ContinuationFrame(stream_id, part) for part in rest]
+    frames[-1].flags.add("END_HEADERS")
+    frames.append(frame.PingFrame(flags=["ACK"]))
+    for part in split(data, body):
+        frames.append(
+            frame.DataFrame(stream_id, part, flags=flags & {"PADDED"}, pad_length=padding)
+        )
+    frames[-1].flags.add("END_STREAM")
+    return b"".join(each.serialize() for each in frames)
+
+
+@given(st.lists(st.sampled_from(WRITES + OTHERS), max_size=8), st.data())
+def test_grpc_writes_are_told_from_other_requests(requests, data):
+    encoder, conversation = hpack.Encoder(), Http2Conversation()
+    streams = {2 * number + 1: request for number, request in enumerate(requests)}
+    sent = b"".join(encoded(data, encoder, key, *request) for key, request in streams.items())
+    for part in split(data, PREFACE + sent):
+        assert conversation.from_client(part, 0) == part
+    conversation.from_member(SETTINGS)
+    writes = [key for key, request in streams.items() if request in WRITES]
+    assert failures(conversation) == (reset("INTERNAL_ERROR", *writes), reset("CANCEL", *writes))
+    assert failures(conversation) == (b"", b"")
+
+
+def test_a_grpc_write_is_spared_if_it_is_answered_cancelled_incomplete_or_new():
+    conversation = connected()
+    conversation.from_client(call(1) + call(3) + reset("CANCEL", 3) + call(5, ends=False), 1)
+    conversation.from_client(call(7), 1)
+    conversation.from_client(call(9), 3)
+    conversation.from_member(frame.HeadersFrame(1, flags=["END_HEADERS"]).serialize())
+    conversation.from_member(frame.WindowUpdateFrame(7, 100).serialize())
+    assert failures(conversation, before=2)[0] == reset("INTERNAL_ERROR", 7)
+
+
+def test_headers_that_are_too_long_to_read_do_not_turn_a_later_lock_into_a_write():
+    encoder, conversation = hpack.Encoder(), connected()
+    lock = (":path", "/v3lockpb.Lock/Lock")
+    requests = {
+        1: [(":path", PUT_METHOD)],
+        3: [lock, ("a", "x" * INSPECTED_BYTES, True)],
+        5: [lock],
+    }
+    for key, headers in requests.items():
+        conversation.from_client(call(key, headers=encoder.encode(headers, huffman=False)), 0)
+    assert failures(conversation)[0] == reset("INTERNAL_ERROR", 1)
+
+
+@pytest.mark.parametrize("received", [4, 12, 17])
+def test_no_goaway_follows_the_members_own(received):
+    conversation, own = connected(), frame.GoAwayFrame(last_stream_id=3).serialize()
+    conversation.from_member(own[:received])
+    conversation.drain()
+    assert GOAWAY not in conversation.from_member(own[received:] + SETTINGS)
+
+
+JSON_WRITES = [
+    json_request("kv/put"),
+    json_request("kv/put").replace(b"\r\n", b"\r\nConnection: close\r\n", 1),
+    json_request("kv/txn", b'{"success": [{"request_put": {}}]}'),
+    json_request("kv/txn", b'{"failure":[{"requestDeleteRange":{}}]}'),
+]
+JSON_OTHERS = [
+    *map(json_request, ["kv/range", "watch", "lock/lock", "election/campaign", "lease/keepalive"]),
+    json_request("kv/txn", b'{"success": [{"request_range": {}, "request_put": null}]}'),
+    json_request("kv/put") + json_request("lock/lock"),
+    b"",
+]
+
+
+@given(st.sampled_from(JSON_WRITES + JSON_OTHERS), st.data())
+def test_json_writes_are_told_from_other_requests(message, data):
+    conversation = Http1Conversation()
+    conversation.from_client(json_request("kv/put"), 0)
+    conversation.from_member(OK)
+    for part in split(data, message):
+        conversation.from_client(part, 2)
+    assert failures(conversation, before=1) == (b"", b"")
+    assert failures(conversation) == (TIMEOUT_RESPONSE * (message in JSON_WRITES), b"")
+
+
+FRAMED_GARBAGE = st.builds(
+    lambda kind, flags, key, payload: (
+        len(payload).to_bytes(3) + bytes([kind, flags]) + key.to_bytes(4) + payload
+    ),
+    st.sampled_from([0, 1, 1, 3, 7, 9, 200]),
+    st.integers(0, 255),
+    st.integers(0, 5),
+    st.binary() | st.just(b"\xff" * 40),
+)
+
+
+@pytest.mark.parametrize("create", [Http1Conversation, connected])
+@given(st.lists(FRAMED_GARBAGE), st.lists(st.binary() | st.sampled_from([OK, b"\r\n"])), st.data())
+def test_garbage_passes_unchanged(create, frames, rest, data):
+    conversation = create()
+    for part in split(data, b"".join(frames + rest)):
+        assert conversation.from_client(part, 0) == conversation.from_member(part) == part
+    assert failures(conversation) == (b"", b"")
