@@ -1,6 +1,6 @@
 """Finds the gRPC method in the compressed headers of HTTP/2 requests (RFC 7541).
 
-hpack's decoder would cost more than the forwarding itself.  So nothing is decompressed here: a path
+hpack's decoder is too slow to run for every request.  So nothing is decompressed here: a path
 is compared with both encodings of the known paths.
 """
 
