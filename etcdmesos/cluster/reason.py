@@ -814,7 +814,9 @@ class Code(enum.Enum):
 
     # Restores
     ALL_MEMBERS_GONE = "every member is gone"
-    RESTORE_NOT_AUTOMATIC = "waiting for you to run etcd-mesos-ctl restore"
+    RESTORE_NOT_AUTOMATIC = (
+        "waiting for you to run etcd-mesos-ctl restore[ with {source}, because no backup is known]"
+    )
     RESTORE_FAILED_BEFORE = (
         "waiting for you to run etcd-mesos-ctl restore, because the last restore failed"
     )

@@ -40,6 +40,14 @@ def describe_missing_backup(model: Model) -> str:
     )
 
 
+def has_no_backup(model: Model) -> bool:
+    """Return whether there is no backup target, or it is known to have no backup to restore."""
+    if model.settings.backups is None:
+        return True
+    is_listed = model.backups.catalogue is not None and not describe_missing_backup(model)
+    return is_listed and not backups(model) and not lineage_backups(model)
+
+
 def newest_quorum_backup(model: Model) -> str:
     """Return the name of the newest listed backup that was taken with a quorum, or "" if none."""
     # `survivor` marks a backup that was taken from a member without a quorum.

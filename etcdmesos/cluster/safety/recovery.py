@@ -14,7 +14,7 @@ from etcdmesos.cluster.queries.damage import (
 )
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, writes_stopped_at
-from etcdmesos.cluster.queries.known_backups import describe_missing_backup
+from etcdmesos.cluster.queries.known_backups import describe_missing_backup, has_no_backup
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.leftovers import former_survivors
 from etcdmesos.cluster.queries.members import (
@@ -548,7 +548,8 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
     # Tasks that keep damaged data are not stopped for a restore that is bound to fail.
     lacks_backup = reachable_members(model) and not copies.backups(model)
     if not settings.restore.automatic or lacks_backup:
-        return Wait(Reason(Code.RESTORE_NOT_AUTOMATIC))
+        source = "a snapshot or data directory" if has_no_backup(model) else ""
+        return Wait(Reason(Code.RESTORE_NOT_AUTOMATIC, source=source))
     if record.restore is not None:
         return Wait(Reason(Code.RESTORE_FAILED_BEFORE))
     return (

@@ -50,7 +50,8 @@ reasons:
     port.  The scheduler keeps retrying, and does not reseed or restore
   etcd_crashes: >-
     `etcd-mesos-ctl logs` shows why.  If a flag is the cause, restart the scheduler without it.  If the data is damaged,
-    `etcd-mesos-ctl reseed` starts a new cluster from the newest usable copy
+    `etcd-mesos-ctl reseed` starts a new cluster from the newest usable copy.  If that fails and there is a backup,
+    `etcd-mesos-ctl restore` uses it instead
   data_damaged, copy_set_aside, revisions_lost: See [databases are damaged](guide/runbooks.md#databases-are-damaged)
   agents_deactivated: >-
     A drained agent [stays deactivated](guide/runbooks.md#agents-have-lost-their-state), even after a reboot.  Its member restarts
