@@ -51,7 +51,7 @@ class DeployedCluster(ManagedCluster):
         self.tls = Certificates(self._config)
         commands.ctl("client-cert", "client", f"-into={self._config}", *self.tls.scheduler_flags)
         self.scheduler = self._start("scheduler", f"-restore-from={snapshot.as_uri()}")
-        self._start("proxy")
+        self._start("proxy", f"-data-dir={folder}/proxy")
 
     def members(self) -> list[Member]:
         members = (member for member in self._status().members if member.client_url)

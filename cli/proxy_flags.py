@@ -45,8 +45,9 @@ FLAGS = (
              "left waiting, and holds new requests during a planned leader transfer", exact=True),
         flag("etcd-bin", f.text, "path to etcd, for fronts other than tcp",
              unset="next to this program, then on PATH"),
-        flag("data-dir", f.text, "folder for the data and log of fronts other than tcp",
-             unset="a temporary folder"),
+        flag("data-dir", f.text, "folder for the remembered cluster, and for the data and log of "
+             "fronts other than tcp",
+             unset="$STATE_DIRECTORY or ~/.cache/etcd-mesos; a temporary folder for those fronts"),
     ),
     *f.group(
         "TLS to members",

@@ -13,7 +13,9 @@ import gc
 import os
 import threading
 import time
+import uuid
 from collections.abc import Generator, Iterator
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, Phase, settings
@@ -89,6 +91,15 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="write what the code says into tests/**/scripts/*.txt; commit it only if you "
         "understand the difference",
     )
+
+
+@pytest.fixture(autouse=True)
+def state_folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """Name a folder for this test's proxies, which would otherwise write to the user's home."""
+    folder = tmp_path_factory.getbasetemp() / f"state-{uuid.uuid4().hex}"
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("STATE_DIRECTORY", str(folder))
+        yield folder
 
 
 _THREAD_EXIT_SECONDS = 60.0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -11,7 +12,8 @@ from urllib.parse import urlsplit
 from attrs import frozen
 
 from etcdmesos.adapters.certificates.client_files import ClientFiles
-from etcdmesos.adapters.locator.cluster_finder import ClusterFinder, admin_address
+from etcdmesos.adapters.locator.cluster_finder import ProxyFinder, admin_address
+from etcdmesos.adapters.locator.memory_file import MemoryFile
 from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.adapters.processes import programs
 from etcdmesos.certificates.contents import etcd_can_read_pem, members_name
@@ -150,6 +152,19 @@ def files_read_once(config: ProxyConfig) -> tuple[str, ...]:
     return ("zk_authentication_file", *read_by_etcd)
 
 
+def memory_folder(config: ProxyConfig, environment: Mapping[str, str]) -> Path:
+    """Return the folder in which the proxy remembers its cluster."""
+    # systemd separates a unit's folders with colons.
+    state, cache = (
+        environment.get(name, "").partition(":")[0]
+        for name in ("STATE_DIRECTORY", "CACHE_DIRECTORY")
+    )
+    # A user without a home gets /.cache, as in the executables' launcher.
+    home = os.path.expanduser("~").removeprefix("~")
+    user_cache = environment.get("XDG_CACHE_HOME") or f"{home}/.cache"
+    return Path(config.data_dir or state or cache or Path(user_cache, "etcd-mesos"))
+
+
 def cluster_finder(
     config: ProxyConfig,
     access: MasterAccess,
@@ -157,18 +172,20 @@ def cluster_finder(
     files: ClientFiles | None,
     etcd: Path | None,
     report_headers: Callable[[], Mapping[str, str]] = dict,
-) -> ClusterFinder:
+) -> ProxyFinder:
     """Build the object that looks up the cluster's members.  The caller must close it.
 
     `etcd` is the binary that serves clients, or None if the proxy forwards TCP itself.
     """
-    return ClusterFinder(
-        LookupTarget(
-            cluster_name=config.cluster_name,
-            framework_name=config.framework,
-            admin_urls=config.admin_urls,
-        ),
+    target = LookupTarget(
+        cluster_name=config.cluster_name,
+        framework_name=config.framework,
+        admin_urls=config.admin_urls,
+    )
+    return ProxyFinder(
+        target,
         detector,
+        MemoryFile(memory_folder(config, os.environ), access.master, target),
         credentials=access.credentials,
         tls_identity=files.identity if files else None,
         mesos_tls_identity=access.tls_identity,

@@ -4,15 +4,17 @@ The cluster's own scheduler decides.  If it is unreachable or does not know its 
 keeps the last cluster until the master's state shows a successor.  Every proxy runs a finder, so
 the master is read only at the start and in that case, and at growing intervals.
 
+A restarted proxy begins with the cluster that it remembers.  Until the scheduler or the master has
+confirmed that cluster, any sign of a successor makes the finder start again without it.
+
 All requests go through `Sources`, which lets the simulation run the same code.
 """
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from operator import attrgetter
-from typing import Any, Protocol
+from typing import Any, NoReturn, Protocol
 
 from attrs import evolve, frozen
 
@@ -28,13 +30,20 @@ from etcdmesos.locator.choice import (
 )
 from etcdmesos.locator.hints import MasterView, build_master_view, current_cluster_id
 from etcdmesos.locator.holder import leader_admin_address
+from etcdmesos.locator.master_schedule import MasterSchedule
+from etcdmesos.locator.memory import (
+    Memory,
+    master_shows_successor,
+    members_show_successor,
+    scheduler_shows_successor,
+)
 from etcdmesos.mesos.master_state import ListedFramework
 
 NEEDS_SCHEDULER = "the members require TLS, so a proxy without -cert-file needs a running scheduler"
-FIRST_MASTER_INTERVAL = 1.0
-"""Seconds between the first two reads of the master.  The interval then doubles."""
-MAX_MASTER_INTERVAL = 30.0
-MAX_MASTER_INTERVAL_WITHOUT_CLUSTER = 10.0
+
+
+class StillReading(Unavailable):
+    """The master has not answered yet.  The read continues, and a later lookup gets its result."""
 
 
 @frozen(kw_only=True)
@@ -84,22 +93,27 @@ class Finder:
         """The scheduler's advice in the last lookup.  It is empty if there was no announcement."""
         self.scheduler_failure = ""
         """Why the last lookup did not reach the cluster's active scheduler, or "" if it did."""
-        self._target = target
+        self._target = self._configured_target = target
         self._sources = sources
         self._clock = clock
         self._server_name = server_name
         self._tls_passthrough = tls_passthrough
+        self.start_from(None)
 
-        self._current = Announcement(cluster_id="")
+    def start_from(self, memory: Memory | None) -> None:
+        """Discard the results of all lookups, and begin with an earlier finder's `memory`."""
+        self._unconfirmed = memory
+        """The remembered cluster, until the scheduler or the master confirms it."""
+        self._current = memory.as_announcement() if memory else Announcement(cluster_id="")
         """The current cluster, as last announced or inferred."""
         self._last_found: Cluster | None = None
         self._last_member_url = ""
         self._scheduler_errors: dict[str, str] = {}
 
-        self._master_view = MasterView()
+        self._last_admin_urls = memory.admin_urls if memory else ()
+        self._master_view = MasterView(admin_urls=self._last_admin_urls)
         self._no_members_reason = ""
-        self._master_interval = 0.0
-        self._next_master_read = -math.inf
+        self._schedule = MasterSchedule()
         self._responding_ids: frozenset[str] = frozenset()
         """The IDs of the clusters that responded to the last lookup."""
         self._responding_since = 0.0
@@ -117,7 +131,7 @@ class Finder:
             cluster = self._announced_cluster(announcement)
         else:
             self.advice = Advice()
-            if announcement is not None and self._last_found is None:
+            if announcement is not None and self._last_found is None and not self._unconfirmed:
                 # No lookup has succeeded, so `_current` may rest only on an earlier announcement.
                 # Forget it, now that the scheduler is not trusted.
                 self._current = Announcement(cluster_id="")
@@ -137,20 +151,48 @@ class Finder:
         """
         self._scheduler_errors = {}
         # The first lookup learns the framework's ID, so that it can recognize the scheduler.
-        is_first_lookup = self._next_master_read == -math.inf  # every read schedules the next
-        master_just_read = False
-        if is_first_lookup:
-            master_just_read = self._read_master()
+        master_just_read = self._schedule.is_first_read and self._read_master()
         announcement = self._ask_schedulers(master_just_read)
         if announcement is not None and self._is_trusted(announcement):
-            self._master_interval = 0.0  # resets the backoff between reads of the master
-        elif self._clock() >= self._next_master_read and self._read_master():
+            self._schedule.reset_interval()
+        elif self._clock() >= self._schedule.due_at and self._read_master():
             # The master may have named a new scheduler, so ask again.
             master_just_read = True
             announcement = self._ask_schedulers(master_just_read)
         errors = "; ".join(self._scheduler_errors.values()) or "its address is unknown"
         self.scheduler_failure = "" if announcement else errors
         return announcement, master_just_read
+
+    # Across restarts
+
+    @property
+    def memory(self) -> Memory | None:
+        """Return what the next finder should start from, or None if it has to ask the master."""
+        current, found = self._current, self._last_found
+        adopted_a_framework = self._target != self._configured_target
+        if not current.cluster_id or current.reseeding or adopted_a_framework:
+            return None
+        found_urls = found.client_urls if found and found.cluster_id == current.cluster_id else ()
+        # Without the master, only the memory has the addresses of members that do not respond.
+        urls = {*(found_urls or current.client_urls), *self._remembered_urls} - {""}
+        return Memory(
+            cluster_id=current.cluster_id,
+            generation=current.generation,
+            admin_urls=self._last_admin_urls,
+            client_urls=tuple(sorted(urls)),
+            client_url_by_id=current.client_url_by_id,
+            corrupt_member_ids=current.corrupt_member_ids,
+        )
+
+    @property
+    def _remembered_urls(self) -> tuple[str, ...]:
+        return self._unconfirmed.client_urls if self._unconfirmed else ()
+
+    def _forget(self, sign: str) -> NoReturn:
+        """Start again without the remembered cluster, and end this lookup with NotFound."""
+        why = f"the remembered cluster {self._current.cluster_id} may have been replaced: {sign}"
+        self.start_from(None)
+        raise NotFound(why, outdated=True)
 
     # With a scheduler
 
@@ -203,6 +245,10 @@ class Finder:
         has_default_name = target.framework_name == f"etcd-{target.cluster_name}"
         default_name_is_unused = has_default_name and master_just_read and not own_ids
         has_other_name = name not in ("", target.framework_name)
+        may_be_wanted = name == target.framework_name or (has_default_name and master_just_read)
+        memory, view = self._unconfirmed, self._master_view
+        if memory and may_be_wanted and scheduler_shows_successor(memory, view, announcement):
+            self._forget("the scheduler belongs to another installation")
         # A new master lists no frameworks at first, so require that it lists the announced one.
         if default_name_is_unused and has_other_name and self._master_lists_framework(announcement):
             # No framework has the default name, so -admin-urls alone selects the framework.
@@ -238,7 +284,7 @@ class Finder:
         self._responding_since = self._clock()
         if not announcement.cluster_id:
             raise NotFound(f"the scheduler has no cluster to announce yet: {why}")
-        self._current = announcement
+        self._current, self._unconfirmed = announcement, None
         if announcement.reseeding:
             raise NotFound(
                 f"the scheduler is replacing the cluster with a new one: {why}", outdated=True
@@ -255,21 +301,24 @@ class Finder:
     def _read_master(self) -> bool:
         """Read the framework's tasks and scheduler URLs from Mesos.
 
-        Return True on success.
+        Return True on success.  Raises NotFound if they contradict the remembered cluster.
         """
         name = self._target.framework_name
+        has_cluster = self._current.cluster_id in self._responding_ids
+        # Without the framework's ID, the first lookup could trust another framework's scheduler.
+        must_wait = self._schedule.is_first_read and not self._current.cluster_id
         try:
-            frameworks = self._sources.frameworks(name)
+            frameworks = self._sources.frameworks(name) if must_wait else self._poll_master(name)
         except Unavailable as error:
             self._no_members_reason = str(error)
+            if not isinstance(error, StillReading):
+                self._schedule.record_read(self._clock(), has_cluster=has_cluster)
             return False
-        finally:
-            # Double the delay before the next read, because every proxy polls the master.
-            has_cluster = self._current.cluster_id in self._responding_ids
-            longest = MAX_MASTER_INTERVAL if has_cluster else MAX_MASTER_INTERVAL_WITHOUT_CLUSTER
-            self._master_interval = min(2 * self._master_interval or FIRST_MASTER_INTERVAL, longest)
-            self._next_master_read = self._clock() + self._master_interval
+        self._schedule.record_read(self._clock(), has_cluster=has_cluster)
         self._master_view = build_master_view(frameworks, self._target.cluster_name)
+        self._last_admin_urls = self._master_view.admin_urls or self._last_admin_urls
+        if self._unconfirmed and master_shows_successor(self._unconfirmed, self._master_view):
+            self._forget("the Mesos master lists another installation or a later generation")
         master = self._sources.master_address()
         self._no_members_reason = (
             f"framework {name} at the Mesos master {master} has no running member yet"
@@ -278,24 +327,31 @@ class Finder:
         )
         return True
 
+    def _poll_master(self, name: str) -> Sequence[ListedFramework]:
+        """Return the master's frameworks.  A subclass may raise StillReading instead of waiting."""
+        return self._sources.frameworks(name)
+
     def _find_without_scheduler(self, master_just_read: bool) -> Cluster:
         """Find the cluster without a scheduler, from the master and the members.
 
         Raises NotFound.
         """
         last_known_urls = self._last_found.client_urls if self._last_found else ()
-        urls = (*last_known_urls, *self._master_view.client_urls)
+        urls = (*last_known_urls, *self._remembered_urls, *self._master_view.client_urls)
         if not urls or self._lacks_certificate(urls):
             errors = (f"its scheduler: {error}" for error in self._scheduler_errors.values())
             reason = NEEDS_SCHEDULER if urls else self._no_members_reason
             raise NotFound("; ".join((reason, *errors)))
+        memory = self._unconfirmed
+        # Any member may have become the seed of a successor while the proxy was not running.
+        asks_all = master_just_read or (memory is not None and self._last_found is None)
+        lists, failures = self._ask_members(urls, "" if asks_all else self._current.cluster_id)
+        if memory and members_show_successor(memory, self._master_view, lists):
+            self._forget("a member of another cluster responds")
         # Only a fresh list of the master's tasks may select a cluster, because another framework
         # may have the ports in an old list by now.
         if master_just_read:
-            lists, failures = self._ask_members(urls, stop_at_id="")
             self._infer_current_cluster(lists)
-        else:
-            lists, failures = self._ask_members(urls, stop_at_id=self._current.cluster_id)
         cluster = self._choose_cluster(lists, failures)
         if not self._current.cluster_id:
             raise NotFound(f"the Mesos master has not confirmed cluster {cluster.cluster_id} yet")
@@ -319,6 +375,8 @@ class Finder:
             for task in self._master_view.tasks
             if task.client_url in lists and lists[task.client_url].cluster_id == cluster_id
         ]
+        if generations:
+            self._unconfirmed = None
         newest = max([*generations, current.generation], key=attrgetter("number"))
         self._current = evolve(current, generation=newest)
 
@@ -360,10 +418,7 @@ class Finder:
         self._responding_ids = cluster_ids
         self._responding_since = self._clock()
         if self._current.cluster_id not in cluster_ids:
-            self._master_interval = 0.0
-            self._next_master_read = min(
-                self._next_master_read, self._clock() + FIRST_MASTER_INTERVAL
-            )
+            self._schedule.read_soon(self._clock())
 
     def _choose_cluster(
         self, by_url: Mapping[str, MemberList], failures: Mapping[str, str]

@@ -6,6 +6,7 @@ that cannot reach it must infer that from the generations in the tasks' labels.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 
 from attrs import frozen
@@ -18,6 +19,9 @@ from etcdmesos.mesos.tasks import TaskState
 SEED_WAIT_SECONDS = 15.0
 """A seed that has served this long under a connected scheduler is taken as verified, which needs
 only one round of probes.  A cluster of one member never gives better evidence."""
+
+_LINK = re.compile(r"(?P<scheme>https?://)([^/?#]*@)?(?P<address>[^/?#]+)")
+"""A framework's link may also have a password or a path, such as /stats, which are left out."""
 
 
 @frozen
@@ -80,9 +84,9 @@ def build_master_view(frameworks: Iterable[ListedFramework], cluster_name: str) 
         framework_ids=frozenset(framework.id for framework in listed),
         scheduler_connected=bool(active_tasks),
         admin_urls=tuple(
-            framework.webui_url
+            link["scheme"] + link["address"]
             for framework in active or listed
-            if framework.webui_url.startswith(("http://", "https://"))
+            if (link := _LINK.match(framework.webui_url))
         ),
         tasks=active_tasks or _member_tasks(listed, cluster_name),
     )

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.cli import flags, proxy
-from etcdmesos.config.proxy import ProxyConfig, warnings
+from etcdmesos.config.proxy import ProxyConfig, memory_folder, warnings
 from etcdmesos.daemons.proxy import Proxy, fronts
 from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.proxy.model import FrontKind
@@ -36,6 +36,17 @@ def test_by_default_the_proxy_serves_the_default_cluster_on_localhost() -> None:
     assert config.listen == ("127.0.0.1", 2379)
     assert config.front_kind is None  # chosen later, depending on whether etcd has users
     assert config.admin_urls == ()
+
+
+def test_the_cluster_is_remembered_in_the_first_folder_that_is_set() -> None:
+    environment = {"XDG_CACHE_HOME": "/xdg"}
+    assert memory_folder(parse(), {}) == Path.home() / ".cache/etcd-mesos"
+    assert memory_folder(parse(), environment) == Path("/xdg/etcd-mesos")
+    environment["CACHE_DIRECTORY"] = "/cache"
+    assert memory_folder(parse(), environment) == Path("/cache")
+    environment["STATE_DIRECTORY"] = "/state:/more"
+    assert memory_folder(parse(), environment) == Path("/state")
+    assert memory_folder(parse("-data-dir=/data"), environment) == Path("/data")
 
 
 def test_flags_and_variables_reach_the_config() -> None:

@@ -8,6 +8,7 @@ import os
 import queue
 import signal
 import subprocess
+import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -45,12 +46,17 @@ class Daemon:
     def __init__(self, program: str, *arguments: str, prefix: tuple[str, ...] = ()) -> None:
         """Start `program`.  `prefix` is a wrapper command that execs its arguments."""
         self.program = program
+        self._state = tempfile.TemporaryDirectory(prefix="etcd-mesos-state-")
         self.process = subprocess.Popen(
             [*prefix, str(BIN / program), *arguments],
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            env={"PATH": os.environ["PATH"], "HOME": "/nonexistent"},
+            env={
+                "PATH": os.environ["PATH"],
+                "HOME": "/nonexistent",
+                "STATE_DIRECTORY": self._state.name,
+            },
         )
         self.lines: list[str] = []
         self._queue: queue.SimpleQueue[str | None] = queue.SimpleQueue()
@@ -59,7 +65,7 @@ class Daemon:
 
     def _read(self) -> None:
         assert self.process.stdout is not None
-        with self.process.stdout as output:
+        with self._state, self.process.stdout as output:
             for line in output:
                 self._queue.put(line.rstrip("\n"))
         self._queue.put(None)

@@ -7,7 +7,11 @@ from etcdmesos.locator.choice import NotFound
 from etcdmesos.locator.finder import Finder, LookupTarget
 from etcdmesos.locator.hints import SEED_WAIT_SECONDS
 from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.proxy.lookup import look_up
+from etcdmesos.proxy.model import ClusterNotFound
+from etcdmesos.statemachine.step import TimerFired
 from tests.locator.make import ID, OTHER_ID, framework, listed, listing, stats, task
+from tests.proxy.test_controller import STAYS, Stage
 
 ADMIN_URL = "http://10.0.0.9:23400"
 
@@ -27,10 +31,15 @@ class Site:
         self.master_is_up = True
         self.launch(1, 2, 3)
         self.serve(ID, 1, 2, 3)
-        wanted = LookupTarget(
+        self.wanted = LookupTarget(
             cluster_name="c", framework_name=framework_name, admin_urls=admin_urls
         )
-        self.finder = Finder(wanted, self, clock=lambda: self.now)
+        self.finder = Finder(self.wanted, self, clock=lambda: self.now)
+
+    def restart_finder(self):
+        memory = self.finder.memory
+        self.finder = Finder(self.wanted, self, clock=lambda: self.now)
+        self.finder.start_from(memory)
 
     def launch(self, *numbers, generation=1, state=TaskState.RUNNING):
         token = f"c-{self.listed.get('id', 'fw-1')}-{generation}"
@@ -125,6 +134,9 @@ def test_the_finder_takes_the_framework_name_from_the_scheduler_unless_one_is_co
     site.listed["name"] = "custom"
     site.announce(ID, 1, 2, 3, framework_name="custom")
     assert site.clusters_found() == [result]
+    site.restart_finder()
+    assert site.clusters_found() == [result]
+    assert site.finder.memory is None
 
 
 def test_the_finder_does_not_switch_frameworks_while_the_mesos_master_recovers():
@@ -218,3 +230,15 @@ def test_the_finder_ignores_another_cluster_that_reuses_the_members_ports(master
     site.tasks.clear()
     site.serve(OTHER_ID, 1, 2, 3)
     assert site.clusters_found() == [None]
+
+
+def test_a_drain_notice_reaches_the_proxy_even_if_no_member_answers_the_lookup():
+    site, stage = Site(), Stage(STAYS)
+    site.announce(ID, 1, 2, 3)
+    site.responses[ADMIN_URL]["members"][0] |= {"id": "1", "draining": True}
+    site.stop(1, 2, 3)
+    result = look_up(site.finder)
+    assert isinstance(result, ClusterNotFound)
+    stage.hear(TimerFired())
+    stage.hear(result)
+    assert stage.model.advice.draining == {"1"}

@@ -11,7 +11,8 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.proxy.model import CheckMember, ClusterFound, FindCluster, MemberChecked
 from etcdmesos.proxy.routing import Condition
 from etcdmesos.statemachine.threads import Functions
-from tests.adapters.locator.servers import id_of, master, url_of
+from tests.adapters.locator.servers import id_of, master, scheduler, url_of
+from tests.adapters.zookeeper.test_master import Masters, info
 from tests.support.free_ports import free_port
 from tests.support.process_state import leaves_no_trace
 from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
@@ -49,6 +50,43 @@ def test_two_proxies_run_in_one_process_and_stop_separately(etcd):
             assert not serves(tcp, etcd)
             assert serves(gateway, etcd)
         assert not serves(gateway, etcd)
+
+
+def test_a_restarted_proxy_serves_without_a_scheduler_while_the_master_hangs(etcd, state_folder):
+    with closing(master([], etcd)) as mesos:
+        settings, abandoned = config(master=mesos.address), []
+        with Proxy(settings):
+            until(lambda: serves(settings, etcd), "the proxy serves")
+        [file] = state_folder.iterdir()
+        written = file.stat()
+        mesos.on_get = lambda peer: abandoned.append(peer.hold())
+        with leaves_no_trace(), Proxy(settings):
+            until(lambda: serves(settings, etcd), "the restarted proxy serves")
+            assert not abandoned, "it has waited for the master's timeout"
+        assert file.stat().st_mtime_ns == written.st_mtime_ns
+
+
+def test_a_proxy_waits_for_zookeeper_before_it_warns_and_restarts_without_it(
+    etcd, state_folder, caplog
+):
+    warning = "cannot reach the scheduler"
+    with (
+        closing(scheduler([], etcd, framework_id="fw-1", generation=1)) as active,
+        closing(master([], webui=f"http://me:hunter2@{active.address}/stats")) as mesos,
+        closing(Masters()) as masters,
+    ):
+        masters.enter(info(int(mesos.address.rpartition(":")[2])))
+        settings = config(master=masters.line.url(masters.path).replace("//", "//me:hunter2@"))
+        with Proxy(settings):
+            until(lambda: serves(settings, etcd), "the proxy serves")
+        [file] = state_folder.iterdir()
+        assert "hunter2" not in file.read_text()
+        masters.line.cut()
+        with Proxy(settings):
+            until(lambda: serves(settings, etcd), "the restarted proxy serves")
+            assert warning not in caplog.text
+            active.bodies.clear()
+            until(lambda: warning in caplog.text, "the proxy warns")
 
 
 def test_an_embedded_proxy_can_use_custom_member_discovery_and_health_checks(etcd):

@@ -247,9 +247,10 @@ def test_a_bad_tls_file_is_reported_by_name_and_repairing_it_needs_no_restart(
 
 
 def test_the_check_command_tests_access_to_the_master_the_scheduler_and_the_members(
-    machine, monkeypatch
+    machine, monkeypatch, state_folder
 ):
     until(lambda: len(checks_with("ok", machine.check())) == 7, "all checks pass")
+    assert not state_folder.exists()
     for flag in (f"-master=127.0.0.1:{free_port()}", "-framework-name=other"):
         lines = machine.check(flag)
         assert checks_with("FAILED", lines) == ["master"]

@@ -8,11 +8,13 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import CommonNameRejected, Gateway, GatewayError
 from etcdmesos.adapters.http.client import Limits, request
+from etcdmesos.adapters.locator.background_read import BackgroundRead
+from etcdmesos.adapters.locator.memory_file import MemoryFile
 from etcdmesos.adapters.mesos.http import (
     AnswerLost,
     Credentials,
@@ -20,11 +22,12 @@ from etcdmesos.adapters.mesos.http import (
     NotSent,
     translate_request_errors,
 )
-from etcdmesos.adapters.mesos.master_detection import MasterDetector
+from etcdmesos.adapters.mesos.master_detection import MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, NotThere, Unreadable
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.etcd.members import MemberList, bracket_ipv6
+from etcdmesos.locator.choice import Cluster
 from etcdmesos.locator.finder import Finder, LookupTarget
 from etcdmesos.mesos.master_state import ListedFramework, StateParser, TasksParser
 from etcdmesos.proxy.lookup import look_up
@@ -36,6 +39,8 @@ from etcdmesos.statemachine.threads import OrderedWorker, Port
 NO_CERTIFICATE = "uses TLS: provide the CA certificate, a client certificate and its key"
 DEFAULT_ADMIN_PORT = 23400
 MEMBER_TIMEOUT_SECONDS = 1.0
+ZOOKEEPER_SECONDS = 3.0
+"""How long after its start a finder waits for ZooKeeper to name the leading master."""
 
 _STATS_LIMITS = Limits(total=2.0)
 _MAX_STATS_BYTES = 4 * 1024 * 1024
@@ -87,6 +92,26 @@ class ClusterFinder(Finder):
         self._reader.close()
 
 
+class ProxyFinder(ClusterFinder):
+    """A finder for a proxy, which waits for a slow master only if it starts without a memory."""
+
+    def __init__(
+        self, wanted: LookupTarget, detector: MasterDetector, file: MemoryFile, **options: Any
+    ) -> None:
+        """`options` go to `ClusterFinder`.  Only a `FinderPort` reads and writes `file`."""
+        super().__init__(wanted, detector, **options)
+        self.file = file
+        self._read = BackgroundRead()
+
+    def find(self) -> Cluster:
+        """Return the current cluster.  Raises NotFound."""
+        with self._read.lookup():
+            return super().find()
+
+    def _poll_master(self, name: str) -> Sequence[ListedFramework]:
+        return self._read.poll(lambda: self._sources.frameworks(name))
+
+
 @frozen
 class _NetworkSources:
     """Implements `locator.finder.Sources`."""
@@ -96,6 +121,7 @@ class _NetworkSources:
     tls_identity: IdentityProvider | None
     list_for_user: ListForUser | None
     report_headers: Callable[[], Mapping[str, str]]
+    started_at: float = field(factory=time.monotonic)
 
     def scheduler_stats(self, url: str) -> Any:
         """Return the JSON of GET /stats from the scheduler at `url`.  Raises Unavailable."""
@@ -150,6 +176,8 @@ class _NetworkSources:
 
     def frameworks(self, name: str) -> Sequence[ListedFramework]:
         """Return the frameworks called `name` with their tasks.  Raises Unavailable."""
+        if isinstance(self.detector, ZooKeeperMaster):
+            self.detector.wait(self.started_at + ZOOKEEPER_SECONDS - time.monotonic())
         try:
             try:
                 return self._frameworks_from_summary(name)
@@ -188,17 +216,18 @@ def admin_address(url: str) -> MasterAddress:
 
 
 class FinderPort(Port):
-    """A CommandPort for FindCluster, which takes as long as `ClusterFinder.find`."""
+    """A CommandPort for FindCluster, which keeps the finder's memory across restarts."""
 
     carries_out = (FindCluster,)
     harmless = carries_out
     process = "proxy"
     close_seconds = 2.5
 
-    def __init__(self, post: Post[Event], finder: ClusterFinder) -> None:
+    def __init__(self, post: Post[Event], finder: ProxyFinder) -> None:
         """Take ownership of `finder`, which is closed with this port."""
         super().__init__(post, OrderedWorker("finder"))
         self._finder = finder
+        finder.start_from(finder.file.load())
 
     def _interrupt_commands(self) -> None:
         self._finder.close()
@@ -206,4 +235,7 @@ class FinderPort(Port):
     def _carry_out(self, command: Command) -> Event:
         """Look up the cluster's current members, and return the result as an event."""
         assert isinstance(command, FindCluster)
-        return look_up(self._finder)
+        result = look_up(self._finder)
+        # A failed lookup may have learned of a successor, too.
+        self._finder.file.save(self._finder.memory)
+        return result

@@ -91,7 +91,7 @@ class ZooKeeperMaster:
         self._leader_address: str | None = None
         self._no_leader_reason = f"ZooKeeper at {session.servers} has not answered yet"
         self._listeners: list[Callable[[str], None]] = []
-        self._leader_found = threading.Event()
+        self._found_or_closed = threading.Event()
         self._watcher = WatcherThread("mesos-master-detector", session, self._refresh)
 
     def leader_address(self) -> str | None:
@@ -104,7 +104,7 @@ class ZooKeeperMaster:
 
     def wait(self, seconds: float) -> str | None:
         """Wait up to `seconds` for the first leader to be found, then return `leader_address()`."""
-        self._leader_found.wait(seconds)
+        self._found_or_closed.wait(seconds)
         return self._leader_address
 
     def on_change(self, listener: Callable[[str], None]) -> None:
@@ -117,6 +117,7 @@ class ZooKeeperMaster:
 
     def close(self) -> None:
         """Stop watching ZooKeeper.  Takes at most 2 s."""
+        self._found_or_closed.set()
         self._watcher.close(_CLOSE_SECONDS)
 
     def _refresh(self) -> float:
@@ -172,7 +173,7 @@ class ZooKeeperMaster:
         logger.info("the leading Mesos master changed", extra={"master": leading or "none"})
         self._leader_address = leading
         if leading is not None:
-            self._leader_found.set()
+            self._found_or_closed.set()
             for listener in self._listeners:
                 listener(leading)
 

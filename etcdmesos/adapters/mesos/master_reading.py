@@ -101,7 +101,7 @@ def authorization_header(credentials: Credentials | None) -> Mapping[str, str]:
 
 
 class MasterReader:
-    """Reads from the leading master, one request at a time.  Another thread may `close` it."""
+    """Reads from the leading master.  Any thread may `read` or `close`, but only one `state`."""
 
     def __init__(
         self,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Iterator
 from typing import Any
 
@@ -10,8 +11,10 @@ import pytest
 from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.locator.cluster_finder import (
     ClusterFinder,
+    ProxyFinder,
     admin_address,
 )
+from etcdmesos.adapters.locator.memory_file import MemoryFile
 from etcdmesos.adapters.mesos.master_detection import FixedMaster
 from etcdmesos.errors import BadUsage
 from etcdmesos.locator.announcement import Advice
@@ -32,6 +35,7 @@ from tests.adapters.locator.servers import (
 from tests.locator.make import stats
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import VERSIONS, EtcdCluster, etcd_cluster
+from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
 
@@ -106,9 +110,9 @@ def test_a_members_loopback_url_is_replaced_by_the_url_that_the_scheduler_report
 def test_the_schedulers_address_is_looked_up_once_at_the_mesos_master(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """The master is read only once, to find that scheduler."""
+    """The master is read only once.  The link is that of the original's Marathon file."""
     word = scheduler(servers, etcd)
-    there = master(servers, webui=f"http://{word.address}")
+    there = master(servers, webui=f"http://{word.address}/stats")
     looking = finder(there)
     found = looking.find()
     assert looking.find() == found
@@ -370,3 +374,33 @@ def test_without_a_client_certificate_the_finder_gets_the_voters_from_the_schedu
     with pytest.raises(NotFound, match="needs a running scheduler") as failure:
         search.find()
     assert not failure.value.outdated
+
+
+@pytest.mark.parametrize("scheduler_returns", [False, True])
+def test_a_proxys_lookups_go_on_while_the_master_is_slow_and_use_its_answer_only_if_fresh(
+    servers, another, tmp_path, scheduler_returns
+) -> None:
+    former, successor = scheduler(servers, another), scheduler(servers, another)
+    there, clock = master(servers, webui=f"http://{former.address}"), Clock()
+    wanted = LookupTarget(cluster_name="c", framework_name="etcd-c")
+    file = MemoryFile(tmp_path, there.address, wanted)
+    search = ProxyFinder(wanted, FixedMaster(there.address), file, clock=clock)
+    found = search.find()
+
+    answer, released = there.on_get, threading.Event()
+    there.on_get = lambda peer: released.wait(LIMIT) and answer(peer)
+    [framework] = there.bodies[SUMMARY]["frameworks"]
+    framework["webui_url"] = f"http://{successor.address}"
+    announcement = former.bodies.pop("/stats")
+    for clock.now in (100, 200):
+        assert search.find() == found
+    released.set()
+    until(lambda: "master" not in {thread.name for thread in threading.enumerate()})
+    assert there.asked == 2 * [SUMMARY, TASKS]
+
+    if scheduler_returns:
+        former.bodies["/stats"] = announcement
+        search.find()
+        former.bodies.clear()
+    until(lambda: search.find() and successor.asked, "the new scheduler is asked")
+    assert there.asked.count(SUMMARY) == (3 if scheduler_returns else 2)

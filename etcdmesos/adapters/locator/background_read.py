@@ -1,0 +1,55 @@
+"""Reads the Mesos master on a thread, so that a hung master does not hold up a proxy's lookups."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future, wait
+from contextlib import contextmanager
+
+from etcdmesos.locator.finder import StillReading
+from etcdmesos.mesos.master_state import ListedFramework
+
+WAIT_SECONDS = 1.5
+"""A restart with this wait and a scheduler's timeout is still short enough for a lease of 10 s."""
+
+Frameworks = Sequence[ListedFramework]
+
+
+class BackgroundRead:
+    """At most one read, which may span several lookups.  Use it from one thread."""
+
+    def __init__(self) -> None:
+        self._future: Future[Frameworks] | None = None
+
+    def poll(self, read: Callable[[], Frameworks]) -> Frameworks:
+        """Return the result of the last read.  Without one, start `read` and wait briefly.
+
+        Raises StillReading, and the errors of `read`.
+        """
+        future = self._future
+        if future is None:
+            self._future = future = Future()
+            threading.Thread(target=_run, args=(read, future), name="master", daemon=True).start()
+            wait([future], WAIT_SECONDS)
+        if not future.done():
+            raise StillReading("the Mesos master has not answered yet")
+        self._future = None
+        return future.result()
+
+    @contextmanager
+    def lookup(self) -> Iterator[None]:
+        """Enclose a lookup.  A result that it leaves unused is too old for the next one."""
+        finished = self._future if self._future and self._future.done() else None
+        try:
+            yield
+        finally:
+            if self._future is finished:
+                self._future = None
+
+
+def _run(read: Callable[[], Frameworks], future: Future[Frameworks]) -> None:
+    try:
+        future.set_result(read())
+    except Exception as error:
+        future.set_exception(error)

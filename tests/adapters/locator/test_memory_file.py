@@ -1,0 +1,74 @@
+"""The file in which a proxy remembers its cluster."""
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.locator.memory_file import MemoryFile
+from etcdmesos.locator.finder import LookupTarget
+from etcdmesos.locator.hints import Generation
+from etcdmesos.locator.memory import Memory
+from tests.locator.make import ID, OTHER_ID
+
+MEMORY = Memory(
+    cluster_id=ID,
+    generation=Generation("fw-1", 2),
+    admin_urls=("http://s:23400",),
+    client_urls=("http://a:31001",),
+    client_url_by_id={"1": "http://a:31001"},
+    corrupt_member_ids=frozenset("2"),
+)
+
+
+def file_in(folder, master="m:5050", cluster="c", framework="etcd-c"):
+    return MemoryFile(folder, master, LookupTarget(cluster_name=cluster, framework_name=framework))
+
+
+@pytest.mark.parametrize("other", [{"master": "n:1"}, {"cluster": "d"}, {"framework": "f" * 200}])
+def test_each_master_and_name_has_its_own_file(tmp_path, caplog, other):
+    ours, theirs = file_in(tmp_path), file_in(tmp_path, **other)
+    ours.save(MEMORY)
+    [our_path] = tmp_path.iterdir()
+    assert theirs.load() is None
+    theirs.save(evolve(MEMORY, cluster_id=OTHER_ID))
+    assert file_in(tmp_path).load() == MEMORY
+    ours.save(None)
+    [their_path] = tmp_path.iterdir()
+    assert not caplog.records
+    their_path.rename(our_path)
+    assert ours.load() is None
+    assert "another master or name" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("change", "why"),
+    [
+        (lambda data: data[:50], "is damaged"),
+        (lambda data: b"\xff" + data, "is damaged"),
+        (lambda _: b"[]", "is damaged"),
+        (lambda data: data.replace(b"31001", b"3100x"), "is damaged"),
+        (lambda data: data.replace(b'"version": 1', b'"version": 2'), "newer release"),
+    ],
+)
+def test_an_unusable_file_causes_one_warning_and_is_replaced(tmp_path, caplog, change, why):
+    file_in(tmp_path).save(MEMORY)
+    [path] = tmp_path.iterdir()
+    path.write_bytes(change(path.read_bytes()))
+    file = file_in(tmp_path)
+    assert file.load() is None
+    file.save(MEMORY)
+    assert file_in(tmp_path).load() == MEMORY
+    [warning] = caplog.messages
+    assert why in warning
+
+
+def test_an_unwritable_folder_causes_one_warning_and_is_tried_again(tmp_path, caplog):
+    folder = tmp_path / "state"
+    folder.touch()
+    file = file_in(folder)
+    assert file.load() is None
+    file.save(MEMORY)
+    folder.unlink()
+    file.save(MEMORY)
+    assert file_in(folder).load() == MEMORY
+    [warning] = caplog.messages
+    assert "set -data-dir" in warning

@@ -1,0 +1,127 @@
+"""A restarted finder uses the cluster that it remembers, but never instead of a successor."""
+
+import pytest
+
+from etcdmesos.locator.choice import NotFound
+from etcdmesos.mesos.tasks import TaskState
+from tests.locator.make import ID, OTHER_ID
+from tests.locator.test_finder import ADMIN_URL, Site
+
+
+def restarted(admin_urls=(), *, master_is_up=False):
+    """Return a site without a scheduler, whose new finder remembers cluster ID."""
+    site = Site(admin_urls)
+    site.announce(ID, 1, 2, 3)
+    site.finder.find()
+    site.restart_finder()
+    del site.responses[ADMIN_URL]
+    site.master_is_up = master_is_up
+    return site
+
+
+def reseed(site):
+    site.launch(1, 2, state=TaskState.UNREACHABLE)
+    site.serve(OTHER_ID, 3)
+
+
+def restore(site):
+    site.launch(1, 2, 3, state=TaskState.UNREACHABLE)
+    site.launch(4, generation=2)
+    site.serve(OTHER_ID, 4)
+
+
+def reinstall(site):
+    site.listed["id"] = "fw-2"
+    site.tasks.clear()
+    site.launch(4)
+    site.serve(OTHER_ID, 4)
+
+
+@pytest.mark.parametrize(
+    "scheduler",
+    [{"role": "standby"}, {"knows_cluster": False}, {"framework_name": "staging"}],
+    ids=["standby", "lost record", "other framework"],
+)
+def test_the_remembered_cluster_is_used_before_and_after_the_master_returns(scheduler):
+    site = restarted()
+    site.stop(1)
+    site.announce(OTHER_ID, 7, framework_id="fw-2", **scheduler)
+    assert site.clusters_found() == [ID]
+    site.master_is_up = True
+    assert site.clusters_found() == [ID]
+
+
+def test_a_new_master_that_lists_no_frameworks_yet_changes_nothing():
+    site = restarted(master_is_up=True)
+    memory = site.finder.memory
+    site.listed["name"] = "not registered again yet"
+    assert site.clusters_found() == [ID]
+    assert site.finder.memory == memory
+
+
+@pytest.mark.parametrize("replace", [reseed, restore, reinstall])
+def test_a_successor_at_the_master_wins_although_the_former_members_serve(replace):
+    site = restarted(master_is_up=True)
+    replace(site)
+    assert site.clusters_found() == [None, OTHER_ID]
+
+
+@pytest.mark.parametrize("replace", [restore, reinstall])
+def test_clients_must_leave_as_soon_as_the_returning_master_lists_a_successor(replace):
+    site = restarted()
+    replace(site)
+    site.stop(4)
+    assert site.clusters_found() == [ID]
+    site.master_is_up = True
+    site.now += 30
+    with pytest.raises(NotFound, match="may have been replaced") as caught:
+        site.finder.find()
+    assert caught.value.outdated
+    assert site.finder.memory is None
+
+
+@pytest.mark.parametrize("phase", ["restoring", "healthy"])
+def test_a_successor_that_was_announced_but_never_reached_ends_the_memory_of_the_former(phase):
+    site = restarted()
+    site.announce(ID if phase == "restoring" else OTHER_ID, 1, 4, generation=2, phase=phase)
+    assert site.clusters_found() == [None]
+    del site.responses[ADMIN_URL]
+    site.restart_finder()
+    assert site.clusters_found() == [None]
+
+
+@pytest.mark.parametrize(
+    ("admin_urls", "results"), [((), [None]), ((ADMIN_URL,), [None, OTHER_ID])]
+)
+def test_without_the_master_a_reinstalled_scheduler_is_followed_only_at_a_configured_url(
+    admin_urls, results
+):
+    site = restarted(admin_urls)
+    reinstall(site)
+    site.announce(OTHER_ID, 4, framework_id="fw-2")
+    assert site.clusters_found() == results
+
+
+@pytest.mark.parametrize("numbers", [(3,), (1, 2, 3)])
+def test_another_cluster_on_a_remembered_port_makes_the_finder_wait_for_the_master(numbers):
+    site = restarted()
+    site.serve(OTHER_ID, *numbers)
+    assert site.clusters_found() == [None]
+
+
+def test_a_restart_does_not_lead_back_to_a_former_cluster():
+    site = Site()
+    site.serve(OTHER_ID, 4)
+    site.announce(OTHER_ID, 4, generation=2)
+    site.finder.find()
+    site.restart_finder()
+    site.announce(ID, 1, 2, 3, phase="recovering")
+    assert site.clusters_found() == [OTHER_ID]
+
+
+def test_once_the_master_has_confirmed_the_memory_an_unverified_seed_gets_no_clients():
+    site = restarted(master_is_up=True)
+    assert site.clusters_found() == [ID]
+    site.stop(1, 2)
+    reseed(site)
+    assert site.clusters_found() == [None]
