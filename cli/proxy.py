@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import resource
+import threading
 from contextlib import suppress
 from functools import partial
 
@@ -19,10 +20,11 @@ from .logs import configure_logging
 from .proxy_flags import FLAGS, warnings
 from .reload import Reloader, defer_sighup
 from .settings import FlagValues
-from .systemd import take_notifier
+from .systemd import take_notifier, take_sockets
 
 PROGRAM = "etcd-mesos-proxy"
 ABOUT = "Gives clients one fixed address for the cluster, wherever Mesos runs its members."
+_CLEANUP_SECONDS = 0.5
 
 
 def main() -> None:
@@ -59,7 +61,7 @@ def _read_files(values: FlagValues) -> None:
 def _run(values: FlagValues, arguments: list[str]) -> int:
     notify_ready = take_notifier()
     config = f.to_config(ProxyConfig, values)
-    proxy = Proxy(config)
+    proxy = Proxy(config, sockets=take_sockets(), on_front_closed=_limit_cleanup)
     configure_logging(PROGRAM, values["log_dir"], values["log_format"])
     for warning in warnings(config, values):
         log.warning(warning)
@@ -73,6 +75,18 @@ def _run(values: FlagValues, arguments: list[str]) -> int:
     ).start()
     proxy.run(on_ready=notify_ready)
     return 0
+
+
+def _limit_cleanup() -> None:
+    """Exit soon even if a server hangs, because clients are waiting for the next proxy."""
+
+    def exit_now() -> None:
+        log.info("exiting without waiting for the remaining lookups and checks")
+        os._exit(0)  # noqa: TID251 - the main thread is stuck closing the ports
+
+    timer = threading.Timer(_CLEANUP_SECONDS, exit_now)
+    timer.daemon = True
+    timer.start()
 
 
 def _raise_open_file_limit() -> None:

@@ -1,4 +1,4 @@
-"""Notifies systemd that a daemon is ready, as sd_notify(3) describes."""
+"""Takes sockets from systemd and reports readiness, as in sd_listen_fds(3) and sd_notify(3)."""
 
 from __future__ import annotations
 
@@ -7,11 +7,26 @@ import socket
 from collections.abc import Callable
 from functools import partial
 
+from etcdmesos.errors import BadUsage
 from etcdmesos.loggers import get_logger
 
 log = get_logger(__name__)
 
 _SEND_TIMEOUT_SECONDS = 2.0
+_FIRST_DESCRIPTOR = 3
+
+
+def take_sockets() -> list[socket.socket]:
+    """Return the sockets that systemd has passed to this process.  Raises BadUsage."""
+    if os.environ.pop("LISTEN_PID", "") != str(os.getpid()):
+        return []
+    count = os.environ.pop("LISTEN_FDS", "0")
+    try:
+        return [socket.socket(fileno=_FIRST_DESCRIPTOR + index) for index in range(int(count))]
+    except (OSError, ValueError):
+        raise BadUsage(
+            f"LISTEN_FDS={count} is not the number of passed sockets: correct the socket unit"
+        ) from None
 
 
 def take_notifier() -> Callable[[], None] | None:

@@ -66,14 +66,15 @@ def create(folder: Path, user_flags: FlagTexts, account: Account, parse: Parse) 
 
         proxy_settings = _proxy_settings(planned, user_flags)
         proxy = Service.of_proxy(folder, name, proxy_settings)
-        new_files.create_file(proxy.unit_path, proxy.unit_text(account.name).encode())
+        proxy_units = proxy.units(account.name)
         new_files.create_file(
             proxy.config_path, config_text(proxy.program.name, PROXY, proxy_settings).encode()
         )
 
         settings = {**planned.settings, "backup-public-key": _public_keys(setup)}
         scheduler = Service.of_scheduler(folder, setup.config, settings)
-        new_files.create_file(scheduler.unit_path, scheduler.unit_text(account.name).encode())
+        for path, unit in (proxy_units | scheduler.units(account.name)).items():
+            new_files.create_file(path, unit.encode())
         # This file is the last, so that no scheduler can start from an unfinished folder.
         text = config_text(scheduler.program.name, SCHEDULER, settings)
         new_files.create_file(scheduler.config_path, text.encode())
@@ -86,7 +87,7 @@ def create(folder: Path, user_flags: FlagTexts, account: Account, parse: Parse) 
         record_url=setup.config.zk_framework_persist,
         members_user=setup.task_user,
         files=tuple(sorted(path.name for path in new_files.files)),
-        proxy_files=(proxy.config_path.name, *proxy_files, proxy.unit_path.name),
+        proxy_files=(proxy.config_path.name, *proxy_files, *(path.name for path in proxy_units)),
         copies={
             file_name(flag): str(user_flags[flag]) for flag in planned.files if flag in user_flags
         },

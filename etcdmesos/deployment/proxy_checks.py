@@ -173,8 +173,8 @@ class _ProxyChecks:
         if error := _listen_error(config.listen):
             if metrics and metrics_error and _proxy_runs(metrics, config.framework):
                 return "a proxy of this cluster is running"
-            # A proxy without a metrics port cannot be told from another program.
-            log.warning("unless this proxy is running, it cannot start: %s", error)
+            # systemd, or a proxy without a metrics port, cannot be told from another program.
+            log.warning("unless this proxy is running or restarting, it cannot start: %s", error)
         if metrics_error:
             log.warning("the proxy would run without metrics: %s", metrics_error)
         return "the proxy's ports are free"

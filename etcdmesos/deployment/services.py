@@ -11,15 +11,20 @@ from typing import Literal, Self
 
 from attrs import frozen
 
+from etcdmesos.adapters.http.listen_socket import listen_ip_address
 from etcdmesos.adapters.stores.file import directory_of
 from etcdmesos.config.programs import program_folder
+from etcdmesos.config.proxy import ProxyConfig
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.target import target_url
 from etcdmesos.deployment import systemd
 from etcdmesos.deployment.account import Account
 from etcdmesos.deployment.config_text import FlagTexts
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.members import bracket_ipv6
 from etcdmesos.statemachine.file_sync import sync, sync_if_possible
+
+Change = Literal["created", "updated", "removed", "unchanged"]
 
 
 @frozen
@@ -32,6 +37,8 @@ class Service:
     settings: FlagTexts
     writable_folders: tuple[Path, ...]
     """The folders that the settings make the daemon write to."""
+    socket_address: str = ""
+    """The IP:PORT on which systemd listens for the daemon, or "" if it has no socket unit."""
 
     @classmethod
     def of_scheduler(cls, folder: Path, config: SchedulerConfig, settings: FlagTexts) -> Self:
@@ -41,8 +48,9 @@ class Service:
 
     @classmethod
     def of_proxy(cls, folder: Path, cluster: str, settings: FlagTexts) -> Self:
-        """Return the proxy's service, with the folders that its settings make it write to."""
-        return cls("proxy", folder, cluster, settings, tuple(_flag_folders(settings)))
+        """Return the proxy's service, with its folders and its socket.  Raises BadUsage."""
+        written = tuple(_flag_folders(settings))
+        return cls("proxy", folder, cluster, settings, written, _socket_address(settings))
 
     @property
     def program(self) -> Path:
@@ -57,42 +65,86 @@ class Service:
         return self.folder / f"etcd-mesos-{self.daemon}-{self.cluster}.service"
 
     @property
+    def socket_path(self) -> Path:
+        return self.unit_path.with_suffix(".socket")
+
+    @property
     def command(self) -> tuple[str, str]:
         return str(self.program), f"-config={self.config_path}"
 
-    def unit_text(self, user: str) -> str:
-        """Return the unit that runs the daemon as `user`."""
+    def units(self, user: str) -> dict[Path, str]:
+        """Return the text of each unit that is needed to run the daemon as `user`."""
+        units = {self.unit_path: self._service_text(user)}
+        if self.socket_address:
+            units[self.socket_path] = systemd.socket_unit(self.cluster, self.socket_address)
+        return units
+
+    def _service_text(self, user: str) -> str:
         command = systemd.command_line(*self.command)
         # systemd does not follow links when it looks for a folder's mounts.
         written = [Path(os.path.realpath(folder)) for folder in self.writable_folders]
         if self.daemon == "proxy":
-            return systemd.proxy_unit(command, cluster=self.cluster, user=user, written=written)
+            socket = self.socket_path.name if self.socket_address else ""
+            return systemd.proxy_unit(
+                command, cluster=self.cluster, user=user, written=written, socket=socket
+            )
         return systemd.scheduler_unit(
             command, cluster=self.cluster, user=user, configured=self.settings, written=written
         )
 
-    def update_unit(self) -> Literal["created", "updated", "unchanged"]:
-        """Write the unit, and keep a different previous one as UNIT.old.  Raises BadUsage."""
+    def update_units(self) -> dict[Path, Change]:
+        """Write the units, and remove a socket unit that is no longer needed.  Raises BadUsage."""
         try:
-            previous = self.unit_path.read_text(errors="replace") if self.unit_path.exists() else ""
             # Keep the user that the existing unit runs as.
-            users = re.findall(r"^User=(\S+)", previous, re.MULTILINE)
-            text = self.unit_text(users[-1] if users else Account.for_services().name)
-            if text == previous:
-                return "unchanged"
-            if previous:
-                old = Path(f"{self.unit_path}.old")
-                shutil.copy(self.unit_path, old)
-                sync(old)
-            draft = Path(f"{self.unit_path}.new")
-            draft.write_text(text)
-            draft.chmod(0o644)
-            sync(draft)
-            draft.replace(self.unit_path)
-            sync_if_possible(self.unit_path.parent)
+            users = re.findall(r"^User=(\S+)", _read_unit(self.unit_path), re.MULTILINE)
+            units = self.units(users[-1] if users else Account.for_services().name)
+            if self.socket_path.exists():
+                units.setdefault(self.socket_path, "")
+            return {path: _replace_unit(path, text) for path, text in units.items()}
         except OSError as error:
-            raise BadUsage(f"cannot write {self.unit_path}: {error.strerror}") from None
-        return "updated" if previous else "created"
+            path = error.filename or self.unit_path
+            raise BadUsage(f"cannot write {path}: {error.strerror}") from None
+
+
+def _read_unit(path: Path) -> str:
+    return path.read_text(errors="replace") if path.exists() else ""
+
+
+def _replace_unit(path: Path, text: str) -> Change:
+    """Write a unit, or remove it if `text` is empty.  Keep a different previous one as UNIT.old."""
+    previous = _read_unit(path)
+    if text == previous:
+        return "unchanged"
+    if previous:
+        old = Path(f"{path}.old")
+        shutil.copy(path, old)
+        sync(old)
+    if text:
+        draft = Path(f"{path}.new")
+        draft.write_text(text)
+        draft.chmod(0o644)
+        sync(draft)
+        draft.replace(path)
+    else:
+        path.unlink()
+    sync_if_possible(path.parent)
+    if not previous:
+        return "created"
+    return "updated" if text else "removed"
+
+
+def _socket_address(settings: FlagTexts) -> str:
+    """Return the IP:PORT for a proxy's socket unit, or "" if it cannot have one.  Raises BadUsage.
+
+    Only the tcp front can use systemd's socket, and systemd does not resolve host names.
+    """
+    if settings.get("front") != "tcp":
+        return ""
+    # The other settings may be incomplete, because the unit's environment can add to them.
+    urls = str(settings["listen-client-urls"])
+    host, port = ProxyConfig(master="unused:5050", listen_client_urls=urls).listen
+    ip = listen_ip_address(host)
+    return f"{bracket_ipv6(ip)}:{port}" if ip else ""
 
 
 def _url_folders(config: SchedulerConfig) -> Iterator[Path]:

@@ -17,7 +17,7 @@ _UNIT = """\
 Description={description}
 Wants=network-online.target
 After=network-online.target
-{mounts}# Never stop restarting this service.
+{dependencies}# Never stop restarting this service.
 StartLimitIntervalSec=0
 
 [Service]
@@ -33,13 +33,30 @@ ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
 TimeoutStartSec=90
 Restart=on-failure
 RestartPreventExitStatus=2
-RestartSec=5
+RestartSec={restart_delay}
 # Keep running if the kernel kills a child process, such as the etcd of a restore drill.
 OOMPolicy=continue
 
 {hardening}
 [Install]
 WantedBy=multi-user.target
+"""
+
+# There is no [Install] section, because a target that wanted the socket would keep it needed.
+_SOCKET_UNIT = """\
+[Unit]
+Description=Client port of the local proxy of the etcd cluster {cluster}
+# The port stays open while the proxy restarts.  It closes when the proxy is stopped or has an
+# invalid setting, so that clients neither hang nor start the proxy again.
+StopWhenUnneeded=yes
+StartLimitIntervalSec=0
+
+[Socket]
+# To change this, edit listen-client-urls in proxy.yaml, and run etcd-mesos-ctl units.
+ListenStream={address}
+BindIPv6Only=both
+# At boot, the address may not exist yet.
+FreeBind=yes
 """
 
 # PrivateTmp= is left out, because it would hide the file of `restore file:///tmp/snapshot.db`.
@@ -107,9 +124,30 @@ def proxy_unit(
     user: str = SERVICE_USER,
     directives: Sequence[str] = (),
     written: WrittenFolders = None,
+    socket: str = "",
 ) -> str:
-    """Return the text of a proxy's systemd unit.  `written` has the folders that it writes to."""
-    return _unit("Local proxy", cluster, user, command, directives, written=written)
+    """Return the text of a proxy's systemd unit.
+
+    `written` has the folders that it writes to.  `socket` names its socket unit, if it has one.
+    """
+    # A scheduler may use all of /var/lib/etcd-mesos for its artifacts.
+    folder = f"etcd-mesos-proxy-{cluster}" if cluster else "etcd-mesos-proxy"
+    return _unit(
+        "Local proxy",
+        cluster,
+        user,
+        command,
+        (f"StateDirectory={folder}", *directives),
+        written=written,
+        # Unlike Requires=, this lets the proxy start on a machine that lacks the socket unit.
+        dependencies=[f"Wants={socket}"] if socket else [],
+        restart_delay="500ms",  # a lease of 10 s survives a gap of about 6 s
+    )
+
+
+def socket_unit(cluster: str, address: str) -> str:
+    """Return the text of the unit that holds a proxy's client port.  `address` is IP:PORT."""
+    return _SOCKET_UNIT.format(cluster=cluster, address=address)
 
 
 def _unit(
@@ -120,12 +158,16 @@ def _unit(
     directives: Sequence[str],
     *,
     written: WrittenFolders,
+    dependencies: Sequence[str] = (),
+    restart_delay: str = "5",
 ) -> str:
     """Fill in the unit template.  `written` has the folders that the daemon writes to, if known."""
     subject = f"the etcd cluster {cluster}" if cluster else "an etcd cluster"
+    mounts = [f"RequiresMountsFor={_quoted(str(path))}" for path in written or ()]
     return _UNIT.format(
         description=f"{daemon} of {subject} on Mesos",
-        mounts="".join(f"RequiresMountsFor={_quoted(str(path))}\n" for path in written or ()),
+        dependencies="".join(f"{line}\n" for line in (*dependencies, *mounts)),
+        restart_delay=restart_delay,
         user=user,
         directives="".join(f"{line}\n" for line in directives),
         command=command,

@@ -1,21 +1,24 @@
-"""The programs as systemd sees them: READY=1, SIGHUP and exit statuses.  No Mesos runs."""
+"""The programs as systemd sees them: READY=1, SIGHUP, sockets and exit statuses.  No Mesos runs."""
 
 import os
 import re
 import signal
+import socket
 import sys
 import time
 import uuid
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 
 from etcdmesos.certificates.contents import DAY
+from tests.adapters.locator.servers import master
 from tests.end_to_end.stand import get
 from tests.support.authorities import Ca
 from tests.support.free_ports import free_port
-from tests.support.real_etcd import VERSIONS, binary
+from tests.support.real_etcd import VERSIONS, binary, etcd_cluster
 from tests.support.real_zookeeper import shared
 from tests.support.services import Service
 from tests.support.waiting import LIMIT, until
@@ -30,8 +33,9 @@ PROXY = "etcd-mesos-proxy"
 def start():
     with ExitStack() as services:
 
-        def start_service(*arguments, **options):
-            service = Service(*arguments, f"-master=127.0.0.1:{free_port()}", **options)
+        def start_service(*arguments, mesos="", **options):
+            mesos = mesos or f"127.0.0.1:{free_port()}"
+            service = Service(*arguments, f"-master={mesos}", **options)
             return services.enter_context(service)
 
         yield start_service
@@ -42,8 +46,15 @@ def scheduler(*flags):
     return (SCHEDULER, *programs, "-admin-port=0", "-artifact-port=0", *flags)
 
 
-def listen_flag():
-    return f"-listen-client-urls=http://127.0.0.1:{free_port()}"
+@pytest.fixture
+def listener():
+    with socket.create_server(("127.0.0.1", free_port())) as held_by_systemd:
+        yield held_by_systemd
+
+
+def listen_flag(listener=None, host="127.0.0.1"):
+    port = listener.getsockname()[1] if listener else free_port()
+    return f"-listen-client-urls=http://{host}:{port}"
 
 
 def test_schedulers_notify_systemd_of_readiness_and_reloads(start, tmp_path):
@@ -115,6 +126,58 @@ def test_a_reload_does_not_block_if_the_config_file_is_a_named_pipe(start, tmp_p
     Path("user").write_text("me:secret")
     service.wait_until_ready()
     assert "no restart is needed" in service.reload()
+
+
+def test_a_client_that_connects_between_two_proxies_gets_its_answer(start, listener, tmp_path):
+    flags = ("-front=tcp", "-cluster-name=c", listen_flag(listener, "localhost"))
+    with etcd_cluster(VERSIONS[-1], 1, tmp_path) as etcd, closing(master([], etcd)) as mesos:
+        for ending in (signal.SIGTERM, signal.SIGKILL, signal.SIGKILL):
+            with closing(HTTPConnection(*listener.getsockname(), timeout=LIMIT)) as client:
+                client.request("GET", "/version")
+                proxy = start(PROXY, *flags, mesos=mesos.address, listener=listener)
+                assert b"etcdserver" in client.getresponse().read()
+            proxy.end(ending)
+
+
+def test_a_socket_that_does_not_fit_the_settings_is_closed_until_it_fits_again(start, listener):
+    fitting = (PROXY, "-front=tcp", f"-etcd-bin={binary(VERSIONS[-1])}", listen_flag(listener))
+    for change in (listen_flag(), "-front=gateway"):
+        with start(*fitting, change, listener=listener) as proxy:
+            proxy.wait_for_part("run etcd-mesos-ctl units")
+            proxy.wait_until_ready()
+            with pytest.raises(ConnectionRefusedError):
+                socket.create_connection(listener.getsockname())
+    start(*fitting, listener=listener).wait_for_part("socket=systemd")
+    socket.create_connection(listener.getsockname()).close()
+
+
+def test_a_proxy_leaves_the_sockets_of_its_parent_and_of_its_host_program_alone(start, listener):
+    start(PROXY, "-front=tcp", listen_flag(), listener=listener, listen_pid=1).wait_until_ready()
+    host_program = f"""if True:
+        from etcdmesos.daemons.proxy import Proxy, ProxyConfig
+        master, own = "127.0.0.1:{free_port()}", "127.0.0.1:{free_port()}"
+        with Proxy(ProxyConfig(master=master, front="tcp", listen_client_urls=own)):
+            pass
+    """
+    assert start(sys.executable, "-c", host_program, listener=listener).process.wait(LIMIT) == 0
+    socket.create_connection(listener.getsockname()).close()
+
+
+def test_a_passed_descriptor_that_is_not_a_socket_gives_status_2(start):
+    with open(os.devnull) as file:
+        proxy = start(PROXY, "-front=tcp", listen_flag(), listener=file)
+    assert proxy.read_to_the_end()[-1].endswith("correct the socket unit")
+    assert proxy.process.wait(LIMIT) == 2
+
+
+def test_a_stopping_proxy_does_not_wait_for_a_frozen_zookeeper(start):
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        frozen.settimeout(LIMIT)
+        flags = ("-front=tcp", listen_flag(), "-zk-session-timeout-seconds=60")
+        proxy = start(PROXY, *flags, mesos=f"zk://127.0.0.1:{frozen.getsockname()[1]}/mesos")
+        with frozen.accept()[0]:
+            assert proxy.end(signal.SIGTERM) == 0
+    proxy.wait_for_part("exiting without waiting")
 
 
 def test_daemons_exit_with_status_1_if_the_host_lacks_their_listen_address(start):

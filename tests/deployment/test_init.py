@@ -170,7 +170,7 @@ def test_systemd_accepts_the_units(tmp_path):
     folder = tmp_path / "100% $mine"
     run(CTL, "init", folder, *FLAGS, f"-scratch-dir={folder}/scratch")
     units = sorted(folder.glob("*.service"))
-    verified = execute("systemd-analyze", "verify", *units)
+    verified = execute("systemd-analyze", "verify", *units, *folder.glob("*.socket"))
     assert verified.returncode == 0, verified.stderr
     assert "etcd-mesos-" not in verified.stderr
     assert command_of(units[1])[1] == f"-config={tmp_path}/100%% $$mine/scheduler.yaml"

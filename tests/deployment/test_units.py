@@ -17,6 +17,10 @@ def unit(folder, daemon="scheduler"):
     return folder / f"etcd-mesos-{daemon}-shop.service"
 
 
+def socket_unit(folder):
+    return unit(folder, "proxy").with_suffix(".socket")
+
+
 def directives(path):
     return dict(re.findall(r"^(\w+)=(.*)", path.read_text(), re.MULTILINE))
 
@@ -60,6 +64,39 @@ def test_the_schedulers_folders_are_mounted_and_writable(tmp_path, flag, mount, 
     before = tree(tmp_path)
     update(tmp_path)
     assert tree(tmp_path) == before
+
+
+def test_the_proxy_restarts_quickly_behind_a_socket_that_stops_with_it(tmp_path):
+    assert f"{socket_unit(tmp_path).name}.\nRenew" in init(tmp_path, *FLAGS)
+    service, socket = directives(unit(tmp_path, "proxy")), directives(socket_unit(tmp_path))
+    assert (service["Wants"], service["RestartSec"]) == (socket_unit(tmp_path).name, "500ms")
+    assert service["StateDirectory"] == "etcd-mesos-proxy-shop"
+    assert (socket["ListenStream"], socket["StopWhenUnneeded"]) == ("127.0.0.1:2379", "yes")
+    assert "WantedBy" not in socket
+
+
+def test_the_socket_unit_follows_the_config_and_units_prints_the_commands(tmp_path, capsys):
+    def commands_after(settings):
+        (tmp_path / "proxy.yaml").write_text(f"cluster-name: shop\n{settings}")
+        update(tmp_path)
+        return re.findall("^  systemctl (.*)", capsys.readouterr().out, re.MULTILINE)
+
+    service, socket = unit(tmp_path, "proxy"), socket_unit(tmp_path)
+    reload, restart = "daemon-reload", f"restart {service.name}"
+    stop, link = f"stop {socket.name}", f"link {socket}"
+    assert commands_after("") == [reload, f"enable {service}", restart]
+    assert commands_after("front: tcp") == [reload, link, restart]
+    assert commands_after("front: tcp") == []
+    for host in ("localhost", "0.0.0.0", "[::]", "[::1]"):
+        settings = f"front: tcp\nlisten-client-urls: http://{host}:2479"
+        assert commands_after(settings) == [reload, stop, link, restart]
+        ip = host.replace("localhost", "127.0.0.1")
+        assert directives(socket)["ListenStream"] == f"{ip}:2479"
+    with pytest.raises(BadUsage, match=r"proxy\.yaml:3: .*must be http://host:port"):
+        commands_after("front: tcp\nlisten-client-urls: http://localhost")
+    assert commands_after("front: gateway") == [reload, stop, f"disable {socket.name}", restart]
+    assert not socket.exists()
+    assert socket.name not in service.read_text()
 
 
 def test_updating_a_systemd_unit_keeps_its_user(tmp_path):

@@ -42,11 +42,14 @@ on_each_etcd = pytest.mark.parametrize(
 class Daemon:
     """A process of one of the built executables, whose output is captured line by line."""
 
-    def __init__(self, program: str, *arguments: str, prefix: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self, program: str, *arguments: str, prefix: tuple[str, ...] = (), stdin=None
+    ) -> None:
         """Start `program`.  `prefix` is a wrapper command that execs its arguments."""
         self.program = program
         self.process = subprocess.Popen(
             [*prefix, str(BIN / program), *arguments],
+            stdin=stdin,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,

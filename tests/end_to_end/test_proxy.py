@@ -74,7 +74,7 @@ def test_clients_keep_working_while_all_members_are_replaced(
         assert writer.longest_pause() < allowed, f"{writer.failures}\n{through.said()}"
         assert not set(members) & here.members().keys()
         _assert_srv_records(here.stand.master, here.scheduler.admin)
-        assert through.said().count("-front=tcp is recommended") == 1
+        assert through.said().count("-front=tcp is recommended: this front lacks") == 1
         assert through.end() == 0
         assert processes_below(tmp_path / "proxy") == []
 

@@ -55,6 +55,7 @@ def test_the_systemd_units_start_installed_programs(installed):
         assert shown.returncode == 0, shown.stderr
         assert "\nEnvironmentFile=/etc/default/etcd-mesos\n" in text
         assert not re.search("Protect(System|Home)", text), "that file may name any folder"
+        assert ("\nStateDirectory=etcd-mesos-proxy\n" in text) == ("proxy" in unit.name)
 
 
 @pytest.mark.parametrize(("daemon", "other"), [("scheduler", "proxy"), ("proxy", "scheduler")])
@@ -133,3 +134,4 @@ def test_a_purge_stops_only_the_packages_daemons_and_keeps_the_keys(on_an_empty_
     for action in ("stop", "disable"):
         units = re.findall(f"systemctl {action} .*etcd-mesos-(.*).service", output)
         assert units == ["proxy", "scheduler-shop"]
+    assert "systemctl disable --quiet etcd-mesos-proxy.socket" in output

@@ -125,6 +125,13 @@ def test_the_health_endpoint_works_with_the_tcp_proxy_and_with_etcds_own_proxy(m
         assert "a proxy of this cluster is running" in machine.check()["ports"]
 
 
+def test_check_only_warns_while_systemd_holds_the_client_port(machine):
+    with socket.create_server(machine.config.listen):
+        line = machine.check()["ports"]
+    assert line.startswith("warning")
+    assert "unless this proxy is running or restarting" in line
+
+
 def test_the_metrics_port_is_off_by_default_and_a_busy_one_does_not_stop_the_proxy(machine, caplog):
     assert machine.from_init.metrics_address == ("0.0.0.0", 9379)
     assert ProxyConfig(master="m:5050").metrics_address is None

@@ -13,13 +13,17 @@ from tests.support.waiting import LIMIT
 class Service(Daemon):
     """A program with its own notification socket."""
 
-    def __init__(self, program, *arguments, address=""):
+    def __init__(self, program, *arguments, address="", listener=None, listen_pid="$$"):
+        """`listener` is passed like the socket of a socket unit, for the process `listen_pid`."""
         address = address or f"@{uuid.uuid4()}"
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.socket.bind(re.sub("^@", "\0", address))
         self.socket.settimeout(LIMIT)
         prefix = ("env", "--default-signal=HUP", f"NOTIFY_SOCKET={address}")
-        super().__init__(program, *arguments, prefix=prefix)
+        if listener:
+            script = f'LISTEN_PID={listen_pid} LISTEN_FDS=1 exec "$@" 3<&0 </dev/null'
+            prefix += ("sh", "-c", script, "sh")
+        super().__init__(program, *arguments, prefix=prefix, stdin=listener)
 
     def __enter__(self):
         return self

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from contextlib import suppress
 
 
 def listen(host: str, port: int) -> socket.socket:
@@ -12,3 +13,15 @@ def listen(host: str, port: int) -> socket.socket:
     return socket.create_server(
         address, family=family, backlog=socket.SOMAXCONN, dualstack_ipv6=host == "::"
     )
+
+
+def is_bound_to(listener: socket.socket, host: str, port: int) -> bool:
+    """Return whether `listener` is a TCP socket on an address of `host`.  Raises OSError."""
+    addresses = [info[4] for info in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)]
+    return listener.type == socket.SOCK_STREAM and listener.getsockname() in addresses
+
+
+def release(listener: socket.socket) -> None:
+    """Close `listener` and free its port, even if a supervisor has a copy of the socket."""
+    with listener, suppress(OSError):
+        listener.shutdown(socket.SHUT_RDWR)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import socket
 import time
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing
 from functools import partial
 
@@ -21,7 +23,7 @@ from etcdmesos.proxy.controller import Controller
 from etcdmesos.proxy.model import ClusterNotFound, FrontChecked, Model, Settings, StopAsked
 from etcdmesos.statemachine.ports import NoRecord, Post
 from etcdmesos.statemachine.runtime import Runtime
-from etcdmesos.statemachine.step import Event, Step
+from etcdmesos.statemachine.step import Event, Exit, Step
 
 __all__ = ["Proxy", "ProxyConfig"]
 
@@ -35,15 +37,22 @@ class Proxy(Daemon):
         *,
         locator: Adapter | None = None,
         checks: Adapter | None = None,
+        sockets: Sequence[socket.socket] = (),
+        on_front_closed: Callable[[], None] = lambda: None,
     ) -> None:
         """Read the files that `config` names.  Raises BadUsage and Unavailable.
 
         `locator` is the adapter for FindCluster, and `checks` is the adapter for CheckMember.
+        The proxy takes ownership of `sockets`, on which a supervisor listens for it.  When it
+        stops, it calls `on_front_closed` as soon as the tcp front has no more clients.
         """
         super().__init__()
         self._config = config
         self._locator = locator
         self._checks = checks
+        self._sockets = sockets
+        self._on_front_closed = on_front_closed
+        self._close_tcp_front: Callable[[], None] | None = None
         self._access = MasterAccess.read(config)
         self._files = read_tls_files(config)
         self._etcd = find_etcd(config)
@@ -52,7 +61,10 @@ class Proxy(Daemon):
     def _start(self, resources: ExitStack) -> Runtime[Model, None]:
         """Build the runtime, with the server for clients (the front), checks and cluster lookup."""
         config, front = self._config, self._front
-        fronts.check_address(config)
+        sockets = [resources.enter_context(passed) for passed in self._sockets]
+        listener = fronts.choose_listener(config, front.kind, sockets)
+        if listener is None:
+            fronts.check_address(config)
         for warning in warnings(config):
             log.warning(warning)
         model = Model(settings=Settings(front=front, fast_failover=config.fast_failover))
@@ -70,17 +82,20 @@ class Proxy(Daemon):
             "master": self._access.master,
             "front": front.kind.value,
             "listen": front.listen,
+            "socket": "systemd" if listener else "own",
         }
         identity = self._files.identity if self._files and config.cert_file else None
         last_response_at = None
         # Without an etcd binary to run as the front, the proxy forwards TCP itself.
         if self._etcd is None:
-            tcp_front = fronts.tcp_front(runtime.post, config, identity)
+            tcp_front = fronts.tcp_front(runtime.post, config, identity, listener)
             runtime.attach(tcp_front)
+            self._close_tcp_front = tcp_front.close
             last_response_at = tcp_front.last_response_at
         else:
             log.info(
-                "-front=tcp is recommended: it supports all clients, and never closes its port"
+                "-front=tcp is recommended: this front lacks fast failover after leader changes, "
+                "moving clients before planned work, and restarts without failed requests"
             )
             folder = resources.enter_context(fronts.working_folder(config.data_dir))
             runtime.attach(fronts.etcd_front(runtime.post, config, self._etcd, folder))
@@ -100,6 +115,10 @@ class Proxy(Daemon):
         uses_tcp_forwarder = self._etcd is None
         if uses_tcp_forwarder or isinstance(event, FrontChecked | ClusterNotFound):
             self._report_ready()
+        # Close the front before the other adapters, which may wait for servers that hang.
+        if self._close_tcp_front and any(isinstance(command, Exit) for command in step.commands):
+            self._close_tcp_front()
+            self._on_front_closed()
 
     def _stop_event(self, signal: int) -> Event:
         return StopAsked(signal=signal)

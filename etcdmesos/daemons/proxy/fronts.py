@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import socket
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -15,7 +15,7 @@ from etcdmesos.adapters.http.own_address import error_class
 from etcdmesos.adapters.processes import programs
 from etcdmesos.adapters.processes.child_process import try_to_listen
 from etcdmesos.adapters.processes.front import FrontProcess
-from etcdmesos.adapters.proxy.listener import listen
+from etcdmesos.adapters.proxy.listener import is_bound_to, listen, release
 from etcdmesos.adapters.proxy.tcp_front import TcpFront, connection_limit
 from etcdmesos.config.proxy import ProxyConfig
 from etcdmesos.daemons.proxy.step_log import log
@@ -75,6 +75,28 @@ def _grpc_proxy_usage(etcd: Path) -> str:
         raise BadUsage(f"-etcd-bin={etcd}: cannot be run: {error}") from None
 
 
+def choose_listener(
+    config: ProxyConfig, kind: FrontKind, sockets: Sequence[socket.socket]
+) -> socket.socket | None:
+    """Return the supervisor's socket that fits the settings.  Raises BadUsage and Unavailable.
+
+    The others are released, because clients would hang on them, and they may block our port.
+    """
+    chosen = None
+    with _listen_errors(*config.listen):
+        for listener in sockets:
+            if kind is FrontKind.TCP and is_bound_to(listener, *config.listen):
+                listener.listen(socket.SOMAXCONN)  # an earlier run may have released it
+                chosen = listener
+            else:
+                log.warning(
+                    "closing systemd's socket, which does not fit -front or -listen-client-urls",
+                    extra={"socket": listener.getsockname(), "remedy": "run etcd-mesos-ctl units"},
+                )
+                release(listener)
+    return chosen
+
+
 def check_address(config: ProxyConfig) -> None:
     """Raise BadUsage or Unavailable if the client port cannot be opened.
 
@@ -85,11 +107,14 @@ def check_address(config: ProxyConfig) -> None:
 
 
 def tcp_front(
-    post: Post[Event], config: ProxyConfig, identity: IdentityProvider | None
+    post: Post[Event],
+    config: ProxyConfig,
+    identity: IdentityProvider | None,
+    listener: socket.socket | None,
 ) -> TcpFront:
     """Start the built-in TCP forwarder that clients connect to.
 
-    Raises BadUsage and Unavailable.
+    Without a `listener`, it opens the port itself.  Raises BadUsage and Unavailable.
     """
     # A client needs two file descriptors, and a connection to the metrics port needs one.
     reserved = MAX_CONNECTIONS // 2 if config.metrics_address else 0
@@ -99,7 +124,7 @@ def tcp_front(
     with _listen_errors(*config.listen):
         return TcpFront(
             post,
-            listener=listen(*config.listen),
+            listener=listener or listen(*config.listen),
             identity=identity,
             max_connections=allowed,
             wait_seconds=config.connect_timeout,
