@@ -284,7 +284,8 @@ _SET_UP = (
             example="/etc/etcd-mesos/shop -cluster-name=shop -master=zk://zk1:2181/mesos "
             "-backup-url=s3://backups/etcd", offline=True),
     Command("units", _UNITS, "update the systemd units in a folder from init", ("dir",),
-            details="Run it after an upgrade, and after you change a path in the configuration.  "
+            details="Run it after an upgrade, and after you change a path, front or "
+            "listen-client-urls in the configuration.  "
             "A unit keeps its user, and its previous text is saved as UNIT.old.",
             example="/etc/etcd-mesos/shop", offline=True),
     Command("check", _CHECK, "test the configuration of a scheduler or a proxy",

@@ -56,13 +56,13 @@ class ProxyConfig(MasterConfig):
     @property
     def listen(self) -> tuple[str, int]:
         """The host and port that clients connect to."""
-        return _listen_address("listen-client-urls", self.listen_client_urls)
+        return listen_address("listen-client-urls", self.listen_client_urls)
 
     @property
     def metrics_address(self) -> tuple[str, int] | None:
         """The host and port for metrics and the health check, if there is one."""
         urls = self.listen_metrics_urls
-        return _listen_address("listen-metrics-urls", urls) if urls else None
+        return listen_address("listen-metrics-urls", urls) if urls else None
 
     @property
     def front_kind(self) -> FrontKind | None:
@@ -70,7 +70,7 @@ class ProxyConfig(MasterConfig):
         return FrontKind(self.front) if self.front else None
 
 
-def _listen_address(flag: str, urls: str) -> tuple[str, int]:
+def listen_address(flag: str, urls: str) -> tuple[str, int]:
     """Return the host and port of the only URL in `urls`.  Raises BadUsage."""
     if "," in urls:
         raise BadUsage(f"-{flag}={urls}: only one address is allowed")

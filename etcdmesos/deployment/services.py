@@ -14,7 +14,7 @@ from attrs import frozen
 from etcdmesos.adapters.http.listen_socket import listen_ip_address
 from etcdmesos.adapters.stores.file import directory_of
 from etcdmesos.config.programs import program_folder
-from etcdmesos.config.proxy import ProxyConfig
+from etcdmesos.config.proxy import listen_address
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.target import target_url
 from etcdmesos.deployment import systemd
@@ -140,9 +140,7 @@ def _socket_address(settings: FlagTexts) -> str:
     """
     if settings.get("front") != "tcp":
         return ""
-    # The other settings may be incomplete, because the unit's environment can add to them.
-    urls = str(settings["listen-client-urls"])
-    host, port = ProxyConfig(master="unused:5050", listen_client_urls=urls).listen
+    host, port = listen_address("listen-client-urls", str(settings["listen-client-urls"]))
     ip = listen_ip_address(host)
     return f"{bracket_ipv6(ip)}:{port}" if ip else ""
 

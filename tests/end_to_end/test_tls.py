@@ -124,6 +124,14 @@ def _tcp_front_serves_all_clients(cluster) -> None:
         assert "token" in post(certified.url, "/v3/auth/authenticate", login)
         assert "clients must use TLS" in bare.said()
 
+        def hold_requests_for_a_transfer():
+            until(lambda: cluster.stats()["phase"] == "healthy", "the members agree on a leader")
+            cluster.ctl("move-leader", "-wait")
+            return all("holding new requests" in front.said() for front in (certified, bare))
+
+        until(hold_requests_for_a_transfer, "both proxies hold requests for a transfer")
+        assert "kept" in certified.etcdctl(AS_ROOT, "get", "key").stdout
+
 
 def test_backing_up_a_tls_cluster_succeeds(cluster) -> None:
     """The executor takes the snapshot with its member's certificate."""

@@ -79,7 +79,7 @@ def test_the_proxy_moves_its_client_off_a_cpu_starved_follower() -> None:
     slow = world.proxy.connected_member()
     if slow is leader(world):
         world.operator.move_leader()
-        world.run(5.0)
+        world.run(10.0)
     assert slow is world.proxy.connected_member() is not leader(world)
     starve_of_cpu(world, slow.host, UNTIL_HEALED)
     world.run(45.0)

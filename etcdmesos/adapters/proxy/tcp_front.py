@@ -83,6 +83,12 @@ class TcpFront:
         self._listener = listener
         listener.setblocking(False)
         self._loop = asyncio.new_event_loop()
+        # Clients in a supervisor's backlog may have given up.  Accept them before there is a
+        # member, so that they count as having waited.
+        for _ in range(max_connections):
+            if not _is_ready(listener, select.POLLIN):
+                break
+            self._accept()
         self._loop.add_reader(self._listener, self._accept)
         self._thread = threading.Thread(target=self._loop.run_forever, name="front", daemon=True)
         self._thread.start()
@@ -182,7 +188,7 @@ class TcpFront:
             except TimeoutError:
                 self._warn(f"closing connections that waited {self._wait_seconds:g} s for a member")
                 return False
-            if time.monotonic() > patient_until and _has_hung_up(client):
+            if time.monotonic() > patient_until and _is_ready(client, select.POLLRDHUP):
                 return False  # an abandoned write must not be applied later
             relay = Relay(client, member)
             relay.hold(self._routes.hold_until)
@@ -276,7 +282,7 @@ async def _read_first_bytes(client: socket.socket) -> bytes:
     return received
 
 
-def _has_hung_up(client: socket.socket) -> bool:
+def _is_ready(connection: socket.socket, event: int) -> bool:
     poll = select.poll()
-    poll.register(client, select.POLLRDHUP)
+    poll.register(connection, event)
     return bool(poll.poll(0))

@@ -94,6 +94,8 @@ def _log_check(event: MemberChecked, before: Model, model: Model) -> None:
 
 
 def _log_routes(old: Routes, new: Routes) -> None:
+    if new.hold_until is not None and old.hold_until is None:
+        log.info("holding new requests for a leader transfer")
     if drained := new.drain - old.drain:
         log.info("moving clients", extra={"from": _urls(drained)})
     if closed := old.keep - new.keep:

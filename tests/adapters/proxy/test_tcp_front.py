@@ -41,6 +41,7 @@ class Network(ExitStack):
         super().__init__()
         self.folder = folder
         self.address = ("127.0.0.1", free_port())
+        self._listener = self.enter_context(listen(*self.address))
         self._events, self._accepted = queue.Queue(), queue.Queue()
         ca = new_authority(time.time() - DAY, time.time() + DAY)
         (folder / "ca.crt").write_bytes(ca.certificate)
@@ -59,7 +60,7 @@ class Network(ExitStack):
         files = (str(self.folder / name) for name in ("ca.crt", "own.crt", "own.key"))
         self.front = TcpFront(
             self._events.put,
-            listener=listen(*self.address),
+            listener=self._listener,
             identity=ClientFiles(*files, "member").identity if tls else None,
             max_connections=max_connections,
             wait_seconds=wait_seconds,
@@ -196,11 +197,13 @@ def test_a_member_that_refuses_or_has_the_wrong_certificate_is_skipped(network):
 
 
 def test_a_request_waiting_for_a_member_is_forwarded_only_if_its_client_is_still_there(network):
-    network.start()
     member = network.member()
-    network.client().close()
+    for _ in range(20):
+        network.client().close()  # as on systemd's socket, while the proxy restarts
+    network.start()
     network.route(member)
-    assert is_closed(network.server(b""))
+    for _ in range(20):
+        assert is_closed(network.server(b""))
     network.route()
     patient = network.client()
     network.route(member)
