@@ -36,7 +36,9 @@ def test_writes_from_before_an_election_fail_within_half_a_second(start, failure
     world = World()
     world.run(start)
     elected_at = lose_leader(world, failure)
-    world.run(0.5)
+    world.run(0.15)
+    assert lost_before(world) == {}, "the writes that survived need time for their responses"
+    world.run(0.35)
     lost = lost_before(world)
     assert elected_at <= lost[2] == lost[3] <= elected_at + 0.25
     if failure is Condition.UNRESPONSIVE:

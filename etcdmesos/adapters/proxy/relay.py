@@ -82,7 +82,8 @@ class Relay:
 
     def fail_writes(self, sent_before: float) -> int:
         """Fail the unanswered writes from before that time, and return their number."""
-        if sent_before == self._lost_before:
+        # While the client is slow to read, the responses may be waiting behind other data.
+        if sent_before == self._lost_before or self._to_client.blocked:
             return 0
         self._lost_before = sent_before
         return self._fail_requests()

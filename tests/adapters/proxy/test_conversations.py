@@ -1,6 +1,7 @@
 """Only unanswered writes are failed, however a client encodes and the network splits them."""
 
 import math
+import random
 
 import hpack
 import pytest
@@ -106,6 +107,16 @@ def test_grpc_writes_are_told_from_other_requests(requests, data):
     writes = [key for key, request in streams.items() if request in WRITES]
     assert failures(conversation) == (reset("INTERNAL_ERROR", *writes), reset("CANCEL", *writes))
     assert failures(conversation) == (b"", b"")
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_methods_are_recognized_by_their_index_while_other_headers_come_and_go(seed):
+    draw, encoder, conversation = random.Random(seed), hpack.Encoder(), connected()
+    for key in range(1, 600, 2):
+        path = draw.choice([PUT_METHOD, "/v3lockpb.Lock/Lock", "/etcdserverpb.KV/Range"])
+        others = [("n", str(draw.randrange(300))) for _ in range(draw.randrange(5))]
+        conversation.from_client(call(key, headers=encoder.encode([(":path", path), *others])), 0)
+        assert failures(conversation)[0] == reset("INTERNAL_ERROR", key) * (path == PUT_METHOD)
 
 
 def test_a_grpc_write_is_spared_if_it_is_answered_cancelled_incomplete_or_new():

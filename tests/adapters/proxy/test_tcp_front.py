@@ -300,7 +300,7 @@ def test_draining_a_member_loses_no_data_that_a_slow_client_has_yet_to_read(netw
     network.start()
     old = network.member()
     network.route(old)
-    client, server = network.connect(HTTP2)
+    client, server = network.connect(PREFACE + call(3))
     frame = DataFrame(1, MEBIBYTE[: 2**12 - 9]).serialize()
     server.settimeout(0.5)
     sent = 0
@@ -308,7 +308,7 @@ def test_draining_a_member_loses_no_data_that_a_slow_client_has_yet_to_read(netw
         while True:
             server.sendall(frame)
             sent += 1
-    network.route(network.member(), keep=[old], drain=[old])
+    network.route(network.member(), keep=[old], drain=[old], lost_before={old: time.monotonic()})
     server.close()
     before, after = receive(client, -1).split(GOAWAY)
     assert len(before) % len(frame) == 0
