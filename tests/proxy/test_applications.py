@@ -167,6 +167,7 @@ def test_without_an_etcd_binary_the_proxy_listens_before_it_finds_a_cluster(tmp_
         with socket.create_connection(("127.0.0.1", port), LIMIT) as client:
             assert client.recv(1) == b""
         daemon.wait_for_part("waited 1 s for a member")
+        assert not [line for line in daemon.drain() if "cannot reach the scheduler" in line]
     finally:
         assert daemon.end() == 0
 

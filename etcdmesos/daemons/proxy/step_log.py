@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 
 from etcdmesos.loggers import get_logger
@@ -45,7 +46,7 @@ def log_step(event: Event, before: Model, step: Step[Model, None]) -> None:
     if isinstance(event, MemberChecked):
         _log_check(event, before, model)
     _log_routes(before.routes, model.routes)
-    _log_scheduler(before.scheduler_failure, model.scheduler_failure)
+    _log_scheduler(_scheduler_failure(before), _scheduler_failure(model))
 
 
 def _log_lookup(before: Model, model: Model) -> None:
@@ -61,6 +62,11 @@ def _log_lookup(before: Model, model: Model) -> None:
     elif _destination(model) != _destination(before):
         endpoints = ",".join(model.cluster.endpoints)
         log.info("moved", extra={"cluster": model.cluster.cluster_id, "endpoints": endpoints})
+
+
+def _scheduler_failure(model: Model) -> str | None:
+    """Until a cluster is found, its scheduler may not exist yet, and only the lookup is logged."""
+    return model.scheduler_failure if model.found_at > -math.inf else None
 
 
 def _log_scheduler(old_failure: str | None, new_failure: str | None) -> None:
