@@ -21,6 +21,7 @@ from etcdmesos.adapters.certificates.chain import client_expiry
 from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider
 from etcdmesos.adapters.etcd.http import DEFAULT_MAX_RESPONSE_BYTES, host_and_port
 from etcdmesos.adapters.http.client import (
+    Cancellation,
     Limits,
     NotConnected,
     one_line,
@@ -169,7 +170,8 @@ class _BackgroundCheck:
             result.set_exception(error)
 
     def close(self) -> None:
-        """Close the connection as soon as no check uses it."""
+        """Interrupt the check in progress, and close the connection once the check has ended."""
+        self._probe.cancellation.cancel()
         if self._result is None:
             self._probe.close()
         else:
@@ -186,6 +188,7 @@ class Probe:
         # The raft term of the last successful check, and whether the member led in it.
         self.term = 0
         self.is_leader = False
+        self.cancellation = Cancellation()
         self._endpoint = endpoint
         self._timeout = timeout
         # The index up to which the member had stored its log at the last `check_raft`.
@@ -256,7 +259,9 @@ class Probe:
                 return Condition.REACHABLE, ""
         if self._http.sock is None:
             self.close()
-            connection = open_connection(url, limits=limits, tls_identity=self._identity)
+            connection = open_connection(
+                url, limits=limits, tls_identity=self._identity, cancellation=self.cancellation
+            )
             self._http.sock = self._exit_stack.enter_context(connection)
             self._http.sock.settimeout(self._timeout)
         return check()

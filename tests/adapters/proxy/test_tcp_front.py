@@ -5,6 +5,7 @@ import random
 import select
 import socket
 import ssl
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
@@ -97,6 +98,9 @@ class Network(ExitStack):
         connection = self._accepted.get(timeout=LIMIT)
         assert receive(connection, len(request)) == request
         return connection
+
+    def has_new_connection(self):
+        return not self._accepted.empty()
 
     def connect(self, request=HTTP1):
         return self.client(request), self.server(request)
@@ -416,3 +420,24 @@ def test_a_member_that_answers_only_on_old_connections_is_busy(network):
 
         assert check() is Condition.UNRESPONSIVE
         until(lambda: works(*connection) and check() is Condition.BUSY)
+
+
+@pytest.mark.parametrize("tls", [False, True])
+def test_closing_the_checks_ends_a_late_read_which_does_not_connect_again(network, tls):
+    member = network.member(tls=tls, name="127.0.0.1")
+    identity = network.identity("proxy")
+    check = CheckMember(endpoint=Endpoint(member_id="1", url=member.url))
+    results, threads = queue.Queue(), set(threading.enumerate())
+    with closing(MemberChecks(results.put, lambda: identity)) as checks:
+        checks.submit(check)
+        reads = network.server(b"POST")
+        reads.sendall(b"HTTP/1.1 503 No\r\nContent-Length: 21\r\n\r\netcdserver: no leader")
+        while results.get(timeout=LIMIT).condition is Condition.UNRESPONSIVE:
+            checks.submit(check)  # the response was late
+        checks.submit(check)
+        raft = network.server(b"GET")
+        assert results.get(timeout=LIMIT).condition is Condition.UNRESPONSIVE
+    reads.close()
+    raft.close()
+    until(lambda: set(threading.enumerate()) <= threads, "the checks have ended")
+    assert not network.has_new_connection()
