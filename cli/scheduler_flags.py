@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from etcdmesos.adapters import moments
 from etcdmesos.certificates.contents import DAY
 from etcdmesos.cli import backup_flags, master_flags, tls_flags, value_warnings
+from etcdmesos.cluster.state.cluster_config import DEFAULT_SIZE
 from etcdmesos.cluster.state.settings import (
     ReseedPolicy,
     RollingUpdate,
@@ -14,7 +15,8 @@ from etcdmesos.cluster.state.settings import (
 )
 from etcdmesos.config import syntax
 from etcdmesos.config.master import password_warnings
-from etcdmesos.config.scheduler import DEFAULT_SIZE, SchedulerConfig
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.etcd.options import compaction_retention
 from etcdmesos.mesos.containers import validate_image_name
 
 from . import flags as f
@@ -35,8 +37,8 @@ FLAGS = (
         "Cluster",
         f.CONFIG,
         master_flags.CLUSTER_NAME,
-        _flag("cluster-size", f.whole_number, "number of members, 1 to 7, preferably odd; changing "
-              "it resizes the cluster", unset=str(DEFAULT_SIZE)),
+        _flag("cluster-size", f.whole_number, "number of members, 1 to 7, preferably odd; another "
+              "value resizes the cluster, or status says why not", unset=str(DEFAULT_SIZE)),
         master_flags.FRAMEWORK_NAME,
     ),
     *f.group(
@@ -88,7 +90,7 @@ FLAGS = (
         _flag("etcd-option", f.text, "NAME=VALUE, passed to etcd as --NAME=VALUE", repeatable=True),
         _flag("etcd-credentials-file", f.text, "file with the user:password of an etcd user that "
               "has the root role; required when etcd's authentication is enabled"),
-        _flag("auto-compaction-retention", syntax.auto_compaction, "how long etcd keeps history, "
+        _flag("auto-compaction-retention", compaction_retention, "how long etcd keeps history, "
               "such as 30m or 12h; a plain number means hours, as in etcd, and 0 keeps it forever",
               unset="1h for a new cluster; unchanged for an existing one"),
         _flag("auto-defrag", f.boolean, "defragment members that are near their quota, and also "

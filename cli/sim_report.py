@@ -11,7 +11,8 @@ from typing import Any
 
 from attrs import asdict, evolve
 
-from etcdmesos.config.scheduler import DEFAULT_SIZE, SchedulerConfig
+from etcdmesos.cluster.state.cluster_config import DEFAULT_SIZE
+from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import BadUsage
 from etcdmesos.simulation.simulated.scheduler.configuration import MASTER, ignored_flags
 from etcdmesos.simulation.survival.experiment import OPERATOR_DELAY, Effects, measure

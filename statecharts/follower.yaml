@@ -45,6 +45,8 @@ transitions:
 
 automatic:
   - {source: waiting, dest: opening, conditions: cluster_known, before: start_following, why: a log belongs to one cluster}
+  - {source: [opening, following, interrupted, finishing], dest: discarding, conditions: turned_off, why: the watch must end}
+  - {source: discarding, dest: waiting, conditions: [turned_off, tail_discarded], before: start_following, why: only the lists of stored segments are kept}
   - {source: [opening, following, interrupted], dest: finishing, conditions: cluster_replaced, why: revisions jump at a reseed or restore}
   - {source: [opening, following, interrupted], dest: discarding, conditions: tail_is_suspect, why: a corrupt member may have another history}
   - {source: discarding, dest: waiting, conditions: tail_discarded, why: the changes are read again from an intact member}

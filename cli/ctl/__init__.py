@@ -91,6 +91,7 @@ _CLOSING = "etcdmesos.cli.ctl.closing"
 _CHANGES = "etcdmesos.cli.ctl.changes"
 _CLUSTERS = "etcdmesos.cli.ctl.clusters"
 _COMPLETION = "etcdmesos.cli.ctl.completion"
+_CONFIGURATION = "etcdmesos.cli.ctl.configuration"
 _EXPLAIN = "etcdmesos.cli.ctl.explain"
 _INCIDENTS = "etcdmesos.cli.ctl.incidents"
 _INIT = "etcdmesos.cli.ctl.init"
@@ -139,7 +140,7 @@ _INVESTIGATE = (
     Command("acknowledge", _OPERATIONS, "accept lost writes, or weaker settings", ("finding?",),
             get_choices=lambda _: ("data_loss", "protection"),
             details="FINDING is data_loss (the default) or protection.  Its alert stays until "
-            "you run this.  With protection, the active scheduler's settings take effect, which "
+            "you run this.  With protection, the weaker settings take effect, which "
             "may turn off encryption or delete old backups.", example="-token-file=token"),
     Command("events", _STATUS, "show the events of the last month",
             flags=(
@@ -162,6 +163,11 @@ _INVESTIGATE = (
 )  # fmt: skip
 
 _MAINTAIN = (
+    Command("config", _CONFIGURATION, "show or change the cluster's settings",
+            ("action", "file?"), (DRY_RUN, YES), get_choices=lambda module: module.ACTIONS,
+            details="ACTION is show, apply or reset.  apply stores the settings in FILE, a "
+            "scheduler.yaml.  They take effect without a restart, and outrank the schedulers' own "
+            "until you run reset.", example="apply scheduler.yaml -dry-run"),
     Command("replace", _OPERATIONS, "replace a member with a new one", ("name",),
             (f.Flag("undo", f.boolean, False, "cancel the replacement and keep the member"), WAIT),
             listed_by="members",
@@ -173,7 +179,7 @@ _MAINTAIN = (
             example="etcd-2 -wait"),
     Command("resize", _OPERATIONS, "change the number of members", ("size",), (WAIT,),
             details="Members are added or removed one at a time.", example="5 -wait"),
-    Command("rollout", _OPERATIONS, "update the members to match the scheduler's flags",
+    Command("rollout", _OPERATIONS, "update the members to match the settings",
             ("action",),
             (
                 f.Flag("without-backup", f.boolean, False, "continue even if backups fail; by "
@@ -348,9 +354,7 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     asks_for_help = arguments[:1] == ["help"]
     if asks_for_help:
         arguments = [*arguments[1:], "-help"]
-    command_index = next(
-        (i for i, argument in enumerate(arguments) if argument in _COMMANDS_BY_NAME), None
-    )
+    command_index = _find_command(arguments)
     if command_index is None:
         is_help_for_unknown_command = asks_for_help and len(arguments) > 1
         if not is_help_for_unknown_command:
@@ -384,6 +388,13 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     output = Output(values["output"], environment)
     with values.errors_with_location(), admin_client(values, environment, output) as client:
         command.load_function()(client, values, output)
+
+
+def _find_command(arguments: Sequence[str]) -> int | None:
+    """Return the position of the command's name.  In `-config config status`, that is `status`."""
+    take_values = {spelling for flag in FLAGS for spelling in flag.spellings}
+    names = [i for i, argument in enumerate(arguments) if argument in _COMMANDS_BY_NAME]
+    return min(names, key=lambda i: i > 0 and arguments[i - 1] in take_values, default=None)
 
 
 def _exit_on_help_or_version(arguments: Sequence[str], environment: Mapping[str, str]) -> None:

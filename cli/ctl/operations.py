@@ -32,7 +32,7 @@ def show_dry_run(dry_run: DryRun, output: Output) -> None:
     output.show(dry_run.document, map(Line, dry_run.lines))
 
 
-def _should_proceed(
+def should_proceed(
     client: Client, values: Values, output: Output, dry_run: Callable[[], DryRun], loss: str
 ) -> bool:
     """Handle -dry-run and the confirmation, and return whether to request the operation.
@@ -83,7 +83,7 @@ def forget(client: Client, values: Values, output: Output) -> None:
 def reseed(client: Client, values: Values, output: Output) -> None:
     """Start a new cluster from a surviving member's data, or show what that would do."""
     loss = "Writes that the new cluster cannot recover are lost, even if they were acknowledged."
-    if _should_proceed(
+    if should_proceed(
         client, values, output, lambda: client.dry_run.reseed(values["member"]), loss
     ):
         show_operation(client.reseed(values["member"]), output, wait=values["wait"])
@@ -92,7 +92,7 @@ def reseed(client: Client, values: Values, output: Output) -> None:
 def declare_dead(client: Client, values: Values, output: Output) -> None:
     """Declare members dead, or show what that would do."""
     loss = f"Writes that exist only on {', '.join(values['name'])} can be lost."
-    if _should_proceed(
+    if should_proceed(
         client, values, output, lambda: client.dry_run.declare_dead(*values["name"]), loss
     ):
         show_operation(client.declare_dead(*values["name"]), output)
@@ -101,7 +101,7 @@ def declare_dead(client: Client, values: Values, output: Output) -> None:
 def release(client: Client, values: Values, output: Output) -> None:
     """Delete the data of former members, or show what that would do."""
     loss = f"This permanently deletes the data of {', '.join(values['name'])}."
-    if _should_proceed(
+    if should_proceed(
         client, values, output, lambda: client.dry_run.release(*values["name"]), loss
     ):
         show_operation(client.release(*values["name"]), output)
@@ -195,7 +195,7 @@ def defrag(client: Client, values: Values, output: Output) -> None:
     # If a defragmentation is in progress, this command only waits for it, so it need not ask.
     skip_prompt = must_confirm(values) and (client.get("status")["defrag"] or {}).get("under_way")
     loss = "This deletes all earlier revisions of every key."
-    if skip_prompt or _should_proceed(client, values, output, client.dry_run.defrag, loss):
+    if skip_prompt or should_proceed(client, values, output, client.dry_run.defrag, loss):
         show_operation(client.defrag(), output, wait=True)
 
 

@@ -165,6 +165,11 @@ def cluster_known(context: Context) -> bool:
     return bool(context.model.cluster.cluster_id)
 
 
+def turned_off(context: Context) -> bool:
+    """Return whether the operator has turned the change log off."""
+    return not context.model.cluster.interval
+
+
 def cluster_replaced(context: Context) -> bool:
     """Return whether a reseed or restore has replaced the cluster that is being followed."""
     return context.model.cluster.cluster_id != context.model.cluster_id

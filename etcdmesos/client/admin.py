@@ -125,6 +125,14 @@ class Client:
         by_action = {"start": finished, "resume": finished, "undo": outcomes.rollout_undo_outcome}
         return self._start("rollout", fields, by_action.get(action), outcomes.rollout_steps)
 
+    def apply_config(self, settings: Document) -> Operation:
+        """Store the cluster's settings, by flag name.  Times are in seconds, and sizes in MiB."""
+        return self._start("apply-config", {"settings": settings})
+
+    def reset_config(self) -> Operation:
+        """Remove the applied settings, so that the schedulers' own apply again."""
+        return self._start("reset-config", {})
+
     def move_leader(self, member: str = "") -> Operation:
         """Transfer etcd's leadership, by default to the member with the newest data."""
         return self._start(

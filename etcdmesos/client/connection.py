@@ -24,7 +24,7 @@ from etcdmesos.adapters.http.client import (
     open_connection,
     request,
 )
-from etcdmesos.client.errors import NoAnswer, Refused
+from etcdmesos.client.errors import InvalidRequest, NoAnswer, Refused
 from etcdmesos.client.reporter import Reporter
 from etcdmesos.client.status import LEADER, Document
 from etcdmesos.errors import BadUsage
@@ -147,9 +147,10 @@ class Connection:
         response = self._request(address, path, headers=headers, seconds=seconds)
         return self._decode(address, path, *response)
 
-    def dry_run(self, operation: str, fields: Document) -> Document:
+    def dry_run(self, operation: str, fields: Document, *, with_token: bool = False) -> Document:
         """Return what the scheduler would do.  It ignores fields that it does not know."""
-        return dict(self.get(f"operations/{operation}/dry-run?{query_string(fields)}"))
+        path = f"operations/{operation}/dry-run?{query_string(fields)}"
+        return dict(self.get(path, with_token=with_token))
 
     def supports_field(self, operation: str, field_name: str) -> bool:
         """Return whether the scheduler knows this field of an operation."""
@@ -325,6 +326,8 @@ class Connection:
                 "-admin-token-file of the scheduler"
             )
         if detail := _error_detail(body):
+            if status == http.client.BAD_REQUEST:
+                raise InvalidRequest(detail)
             # After its own timeout, the scheduler may still accept the request.
             raise (NoAnswer if status == http.client.GATEWAY_TIMEOUT else Refused)(detail)
         try:

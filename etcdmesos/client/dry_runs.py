@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 from attrs import frozen
@@ -38,6 +39,16 @@ class DryRuns:
     def rollout(self) -> DryRun:
         """Describe how the members would be updated to the scheduler's flags."""
         return self._get("rollout", action="start")
+
+    def apply_config(self, settings: Document) -> DryRun:
+        """Test the settings, and describe what they would change.  This needs the token."""
+        self._connection.require_token()
+        fields = {"settings": json.dumps(settings)}
+        return DryRun(self._connection.dry_run("apply-config", fields, with_token=True))
+
+    def reset_config(self) -> DryRun:
+        """Describe what a return to the active scheduler's own settings would change."""
+        return self._get("reset-config")
 
     def defrag(self) -> DryRun:
         return self._get("defrag")

@@ -24,6 +24,10 @@ class Refused(EtcdMesosError):
     """A scheduler rejected the request.  The message says why."""
 
 
+class InvalidRequest(Refused):
+    """A scheduler rejected a value in the request."""
+
+
 class NotServing(EtcdMesosError):
     """No member serves clients."""
 

@@ -25,11 +25,11 @@ from etcdmesos.cluster.backups import change_log, checks, drills, endings, sched
 from etcdmesos.cluster.backups import observe as backups
 from etcdmesos.cluster.backups import retention as backup_retention
 from etcdmesos.cluster.closing import stages as closing
+from etcdmesos.cluster.configuration import select_settings
 from etcdmesos.cluster.corruption import alarm
 from etcdmesos.cluster.defrag import running as defrag
 from etcdmesos.cluster.health import hashing, lost_revisions, probes
 from etcdmesos.cluster.health.availability import update_availability
-from etcdmesos.cluster.health.space import keep_earlier_quota
 from etcdmesos.cluster.invariants.step import FENCED_COMMANDS, check_invariants
 from etcdmesos.cluster.leftovers import orders as leftover_orders
 from etcdmesos.cluster.leftovers import plan as leftovers
@@ -71,7 +71,6 @@ from etcdmesos.cluster.restore import observe as restore_results
 from etcdmesos.cluster.restore import rollback, starting
 from etcdmesos.cluster.restore import stages as restoring
 from etcdmesos.cluster.rollout import running as rollout
-from etcdmesos.cluster.rollout.undo import select_launch_settings
 from etcdmesos.cluster.safety import origin
 from etcdmesos.cluster.safety.operations import Operation, in_progress, operation_blocker
 from etcdmesos.cluster.state import events
@@ -319,8 +318,7 @@ class Controller(controller.Controller[Context, Model, Record]):
         """Build the step's result.  A record that must be saved gets the next sequence number."""
         save = None
         # First refresh the parts of the model that are derived from the rest of it.
-        context = select_launch_settings(context)  # the flags, or those before an undone rollout
-        context = keep_earlier_quota(context)  # an older version's larger default quota, if in use
+        context = select_settings(context)
         context = update_availability(context)  # healthy, at risk, down, etc.
         exits = tuple(c for c in context.commands if isinstance(c, Exit))
         if exits:

@@ -233,7 +233,7 @@ class Code(enum.Enum):
     )
     UNREAD_COPIES_NEED_CONSENT = (
         "the data of {members} cannot be read, and may be the newest: make it reachable, or "
-        "continue without it by starting the scheduler with -reseed-policy=timeout and running "
+        "continue without it with -reseed-policy=timeout and "
         "etcd-mesos-ctl acknowledge protection"
     )
     COPIES_OUTDATED = (
@@ -248,11 +248,9 @@ class Code(enum.Enum):
     TASKS_NOT_LISTED = "none of {tasks} is on etcd's member list"
     MORE_MEMBERS_THAN_WANTED = (
         "etcd lists {count} members of this cluster, more than -cluster-size={size}: "
-        "start the scheduler with -cluster-size={count}"
+        "set -cluster-size={count}"
     )
-    MEMBERS_SHARE_AGENT = (
-        "two members run on one agent: start the scheduler with -single-instance-per-slave=false"
-    )
+    MEMBERS_SHARE_AGENT = "two members run on one agent: set -single-instance-per-slave=false"
     SAVING_RECORD = "about to save the record"
 
     # Starting a cluster
@@ -598,8 +596,8 @@ class Code(enum.Enum):
     LOG_BEHIND = "writes since {since} may not be in the change log[: {said}]"
     OLD_BACKUPS_KEPT = "old backups cannot be deleted: {said}"
     PROTECTION_WEAKENED = (
-        "this scheduler's settings are weaker than the cluster's: restart it with {flags}, or "
-        "accept its settings with etcd-mesos-ctl acknowledge protection"
+        "the settings protect the data less than before: set {flags}, or "
+        "accept them with etcd-mesos-ctl acknowledge protection"
     )
     BACKUPS_STOPPED = (
         "backups have stopped, because this scheduler has no backup target: restart it with "
@@ -607,7 +605,7 @@ class Code(enum.Enum):
     )
     BACKUPS_NOT_CONFIGURED = (
         "waiting because the cluster's backups may have newer data, which this scheduler cannot "
-        "read: restart it with {flags}, or run etcd-mesos-ctl acknowledge protection to continue "
+        "read: set {flags}, or run etcd-mesos-ctl acknowledge protection to continue "
         "without them"
     )
 
@@ -624,6 +622,13 @@ class Code(enum.Enum):
     ROLLOUT_NEEDS_BACKUP = (
         "{member} cannot be updated while backups are failing: fix the backups, or continue with "
         "etcd-mesos-ctl rollout start -without-backup"
+    )
+    MEMBERS_OUTDATED = (
+        "the settings are not in effect on {members} ({said}): {command}, or correct the settings"
+    )
+    SIZE_DIFFERS = (
+        "-cluster-size={given} is not in effect, and the size stays {size}: correct the setting, "
+        "or run etcd-mesos-ctl resize {given}[, or {said}]"
     )
     UP_TO_DATE = "no member differs from the current flags"
     ROLLOUT_PAUSED = "the rollout is paused: run etcd-mesos-ctl rollout resume to continue"
@@ -673,7 +678,7 @@ class Code(enum.Enum):
     ALARM_NOSPACE = "{member} has raised NOSPACE, so etcd refuses writes: {remedy}"
     QUOTA_TOO_SMALL = (
         "no member can be launched: the database of {member} ({size}) exceeds the quota of new "
-        "members ({quota}), so etcd would refuse all writes; start the scheduler with a larger "
+        "members ({quota}), so etcd would refuse all writes; set a larger "
         "quota-backend-bytes, and set {limit} to at least four times the quota"
     )
     NO_ROOM_TO_RESEED = (
@@ -856,7 +861,7 @@ class Code(enum.Enum):
         "it: start the scheduler with etcd {version} or newer"
     )
     BACKUP_TOO_LARGE = (
-        "{backup} ({size}) exceeds the quota of new members ({quota}): start the scheduler with a "
+        "{backup} ({size}) exceeds the quota of new members ({quota}): set a "
         "larger quota-backend-bytes, and set {limit} to at least four times the quota"
     )
     BACKUP_SOUND = "{backup} at revision {revision} passed verification"

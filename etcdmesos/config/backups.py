@@ -12,7 +12,6 @@ from etcdmesos.adapters import moments
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.targets.target_url import opener
-from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source, redact_source
 from etcdmesos.cluster.state.settings import CUSTOM_TARGET, BackupSettings, RestoreSettings
 from etcdmesos.config.scheduler import SchedulerConfig
@@ -110,16 +109,12 @@ def backup_settings(
     public_keys: tuple[str, ...] = (),
     environment: tuple[tuple[str, str], ...] = (),
 ) -> BackupSettings:
-    """Return how backups are taken.  The other arguments are fields of BackupSettings."""
+    """Return where backups are stored.  `Settings.with_config` adds schedule and retention."""
     return BackupSettings(
         target=target,
         tool=f"etcd-mesos {VERSION}",
         **s3_settings(config, "backup"),
         environment=environment,
-        change_log_interval=config.change_log_interval,
-        drill_interval=config.backup_drill_interval,
-        interval=config.backup_interval,
-        keep=Keep.parse(config.backup_keep),
         public_keys=public_keys,
     )
 
@@ -155,8 +150,6 @@ def restore_settings(config: SchedulerConfig, target: str) -> RestoreSettings:
     restore = RestoreSettings(
         source=source,
         typed_at=config.restore_at if source else "",
-        automatic=config.restore_policy == "auto",
-        older=config.restore_older,
         **s3,
     )
     return _with_restore_at(restore, config.restore_at)

@@ -9,9 +9,10 @@ from pathlib import Path
 from attrs import frozen
 
 from etcdmesos.adapters.processes import etcd_trial, programs
+from etcdmesos.cluster.state.cluster_config import etcd_options
 from etcdmesos.cluster.state.settings import AUTO_COMPACTION, RunMode
 from etcdmesos.config.certificates import Certificates
-from etcdmesos.config.scheduler import SchedulerConfig, etcd_options, run_mode
+from etcdmesos.config.scheduler import SchedulerConfig, run_mode
 from etcdmesos.config.scheduler_warnings import warnings_about_etcd
 from etcdmesos.etcd.disk_budget import MEBIBYTE
 from etcdmesos.loggers import get_logger
@@ -48,7 +49,7 @@ def find_programs(config: SchedulerConfig, certificates: Certificates) -> Progra
             etcdutl_bin=config.etcdutl_bin,
             etcdctl_bin=config.etcdctl_bin,
         )
-        _try_etcd(config, certificates, etcd, version)
+        try_etcd(config, certificates, etcd, version)
     if (restorer := search.result()) is None:
         log.warning(
             "no etcdutl (before 3.5: etcdctl) found next to etcd or on PATH: this cluster cannot "
@@ -72,7 +73,7 @@ def program_folder() -> Path:
     return Path(sys.argv[0]).resolve().parent
 
 
-def _try_etcd(
+def try_etcd(
     config: SchedulerConfig, certificates: Certificates, etcd: Path, version: tuple[int, ...]
 ) -> None:
     """Test on this machine that etcd accepts the members' options, and log any warnings."""

@@ -4,69 +4,46 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Callable, Iterable
-from typing import Literal
 
 from attrs import field, fields, frozen
 
-from etcdmesos.adapters.processes import etcd_trial
 from etcdmesos.adapters.stores.file import directory_of
 from etcdmesos.backups.source import redact_source
-from etcdmesos.certificates.contents import DAY, MEMBER_LIFETIME
-from etcdmesos.cluster.state.settings import MAX_CLUSTER_SIZE, RESEED_TIMEOUT, RunMode, Settings
+from etcdmesos.certificates.contents import MEMBER_LIFETIME
+from etcdmesos.cluster.state.cluster_config import (
+    ClusterConfig,
+    certificate_lifetime_for,
+    etcd_options,
+)
+from etcdmesos.cluster.state.settings import MAX_CLUSTER_SIZE, RunMode, Settings
 from etcdmesos.config import syntax
-from etcdmesos.config.etcd_options import EtcdOptions, parse_options
 from etcdmesos.config.master import MasterConfig, zookeeper_url
 from etcdmesos.config.secrets import masked, masked_repr
 from etcdmesos.config.target import TargetConfig, target_url
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.options import compaction_retention
 from etcdmesos.mesos.containers import validate_image_name
 
-DEFAULT_SIZE = 3
 TAKEOVER_SECONDS = 60.0
 """How long a restarted scheduler, or a new leader, may take to subscribe."""
-ELECTIONS_BEFORE_RESEED = 5
-"""Election time-outs that a lost quorum must last: a vote that nobody wins is repeated after up to
-two of them."""
 
 
 @frozen(kw_only=True, slots=False)
-class SchedulerConfig(TargetConfig, MasterConfig):
+class SchedulerConfig(TargetConfig, MasterConfig, ClusterConfig):
     """The flags of etcd-mesos-scheduler.  Times are in seconds, and sizes in MiB.
 
     Raises BadUsage for an invalid value.
     """
 
-    cluster_size: int | None = None
-    """None gives a new cluster DEFAULT_SIZE members."""
     zk_framework_persist: str = field(default="", repr=masked_repr)
 
     # Mesos
     mesos_role: str = "*"
     mesos_user: str = ""
-    mesos_offer_refuse_seconds: float = 15.0
-    failover_timeout_seconds: float = 7 * DAY
     framework_weburi: str = field(default="", repr=masked_repr)
 
-    # Member placement and resources
-    single_instance_per_slave: bool = True
-    constraints: tuple[str, ...] = ()
-    container_image: str = ""
-    sandbox_cpu_limit: float = 1.0
-    sandbox_mem_limit: float = 2048.0
-    sandbox_disk_limit: float = 4096.0
-    volume_size: float = 0.0
-    volume_type: Literal["root", "path", "mount"] = "root"
-
     # etcd
-    etcd_option: tuple[str, ...] = ()
     etcd_credentials_file: str = ""
-    auto_compaction_retention: str = ""
-    auto_defrag: bool = False
-    repair_slow_members: bool = True
-    compare_interval: float = 600.0
-    plain_metrics: bool = False
-    rolling_update: Literal["manual", "auto", "off"] = "manual"
-    allow_mixed_versions: bool = False
 
     # TLS for members and clients
     ca_cert_file: str = ""
@@ -75,27 +52,13 @@ class SchedulerConfig(TargetConfig, MasterConfig):
     certificate_lifetime: float = MEMBER_LIFETIME
     certificate_domain: str = ""
 
-    # Failure detection and recovery
-    member_timeout: float = 60.0
-    probe_interval_seconds: float = 2.0
-    probe_timeout_seconds: float = 2.0
-    auto_reseed: bool = True
-    reseed_timeout: float = RESEED_TIMEOUT
-    reseed_policy: Literal["timeout", "proven"] = "timeout"
-
     # Backups
-    backup_interval: float = 1800.0
-    change_log_interval: float = 10.0
-    backup_drill_interval: float = DAY
-    backup_keep: str = "48"
     backup_public_key: tuple[str, ...] = ()
 
     # Restoring
     scratch_dir: str = ""
     restore_from: str = field(default="", repr=lambda source: repr(redact_source(source)))
     restore_at: str = ""
-    restore_policy: Literal["auto", "manual"] = "manual"
-    restore_older: bool = False
     start_empty: tuple[str, ...] = ()
 
     # Adopting a running cluster
@@ -149,42 +112,19 @@ def run_mode(config: SchedulerConfig) -> RunMode:
     return RunMode.REBUILD if config.rebuild_record else RunMode.RUN
 
 
-def etcd_options(config: SchedulerConfig) -> EtcdOptions:
-    """Return the options and the quota for etcd."""
-    return parse_options(
-        config.etcd_option,
-        config.auto_compaction_retention,
-        config.sandbox_disk_limit,
-        config.volume_size,
-    )
-
-
-def failover_timeout(config: SchedulerConfig) -> float:
+def failover_timeout(config: SchedulerConfig, applied: ClusterConfig | None = None) -> float:
     """Return how long Mesos keeps the cluster without a scheduler: at least one failover's time.
 
     A lower setting is raised, not rejected.  Otherwise an upgraded scheduler would refuse to start,
     and Mesos would kill the cluster.
     """
-    return max(
-        config.failover_timeout_seconds, config.zk_session_timeout_seconds + TAKEOVER_SECONDS
-    )
+    chosen = (applied or config).failover_timeout_seconds
+    return max(chosen, config.zk_session_timeout_seconds + TAKEOVER_SECONDS)
 
 
 def certificate_lifetime(config: SchedulerConfig) -> float:
-    """Return how long members' certificates are valid: at least twice the failover timeout.
-
-    Only a scheduler renews them, after a third of their lifetime.  The rest must outlast its
-    absence.
-    """
-    return max(config.certificate_lifetime, 2 * failover_timeout(config))
-
-
-def reseed_timeout(config: SchedulerConfig) -> float:
-    """Return how long the quorum must be lost before a reseed: at least several etcd elections."""
-    election_seconds = (
-        etcd_trial.int_option(etcd_options(config).arguments, "election-timeout") / 1000
-    )
-    return max(config.reseed_timeout, ELECTIONS_BEFORE_RESEED * election_seconds)
+    """Return how long members' certificates are valid."""
+    return certificate_lifetime_for(config.certificate_lifetime, failover_timeout(config))
 
 
 # Checks, which raise BadUsage
@@ -203,7 +143,7 @@ def _check_syntax(config: SchedulerConfig) -> None:
     check("mesos-role", syntax.role, [config.mesos_role])
     check("constraints", syntax.constraints, config.constraints)
     check("container-image", validate_image_name, [config.container_image])
-    check("auto-compaction-retention", syntax.auto_compaction, [config.auto_compaction_retention])
+    check("auto-compaction-retention", compaction_retention, [config.auto_compaction_retention])
     check("certificate-domain", syntax.domain, filter(None, [config.certificate_domain]))
     check("backup-keep", syntax.retention, [config.backup_keep])
     check("start-empty", syntax.earlier_cluster, config.start_empty)

@@ -17,29 +17,18 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.secret_file import read_user
 from etcdmesos.adapters.zookeeper.client import ZooKeeperUrl
-from etcdmesos.cluster.state.constraints import parse as parse_constraints
+from etcdmesos.cluster.state.cluster_config import DEFAULT_SIZE
 from etcdmesos.cluster.state.settings import (
     PROBE_JITTER,
     Artifacts,
-    ReseedPolicy,
-    RollingUpdate,
     Settings,
     TlsSettings,
-    VolumeSettings,
-    VolumeType,
 )
 from etcdmesos.config import syntax
 from etcdmesos.config.backups import BackupSetup, OpenTarget
 from etcdmesos.config.certificates import Certificates
 from etcdmesos.config.master import MasterAccess, zookeeper_url
-from etcdmesos.config.scheduler import (
-    DEFAULT_SIZE,
-    SchedulerConfig,
-    certificate_lifetime,
-    etcd_options,
-    reseed_timeout,
-    run_mode,
-)
+from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, run_mode
 from etcdmesos.errors import BadUsage
 
 FILES_READ_ONCE = ("ca_cert_file", "ca_key_file", "zk_authentication_file")
@@ -114,37 +103,25 @@ class SchedulerSetup:
             wall_clock=wall_clock,
             backups=self.backups.settings,
             restore=self.backups.restore,
-        )
+        ).with_config(self.config)
 
 
 def settings_without_files(config: SchedulerConfig) -> Settings:
     """Return the settings that depend on no file, program or backup target."""
-    options = etcd_options(config)
-    return evolve(
-        placement_settings(config),
+    return Settings(
+        cluster_name=config.cluster_name,
+        framework_name=config.framework,
+        cluster_size=DEFAULT_SIZE,
+        artifacts=Artifacts(executor_uri="", etcd_uri="", etcd_sha256="", etcd_version=""),
+        role=config.mesos_role,
+        principal=config.mesos_authentication_principal,
         adopt=tuple(map(syntax.client_url, config.adopt)),
         adopt_accept=config.adopt_accept,
         start_empty=config.start_empty,
         run_mode=run_mode(config),
         tls=_tls_settings(config),
-        etcd_options=options.arguments,
-        auto_compaction=options.auto_compaction,
-        container_image=config.container_image,
-        quota_bytes=options.quota.size,
-        earlier_quota_bytes=options.quota.earlier_default,
-        refuse=config.mesos_offer_refuse_seconds,
-        probe_interval=config.probe_interval_seconds,
         probe_jitter=PROBE_JITTER,
-        member_timeout=config.member_timeout,
-        compare_interval=config.compare_interval,
-        auto_defrag=config.auto_defrag,
-        repair_slow_members=config.repair_slow_members,
-        rolling_update=RollingUpdate(config.rolling_update),
-        allow_mixed_versions=config.allow_mixed_versions,
-        auto_reseed=config.auto_reseed,
-        reseed_timeout=reseed_timeout(config),
-        reseed_policy=ReseedPolicy(config.reseed_policy),
-    )
+    ).with_config(config)
 
 
 def _tls_settings(config: SchedulerConfig) -> TlsSettings | None:
@@ -154,36 +131,6 @@ def _tls_settings(config: SchedulerConfig) -> TlsSettings | None:
         lifetime=certificate_lifetime(config),
         optional=config.tls_optional,
         domain=config.certificate_domain.lower(),
-    )
-
-
-def placement_settings(config: SchedulerConfig) -> Settings:
-    """Return the settings that decide where members fit."""
-    return Settings(
-        cluster_name=config.cluster_name,
-        framework_name=config.framework,
-        cluster_size=config.cluster_size or DEFAULT_SIZE,
-        cluster_size_given=config.cluster_size is not None,
-        plain_metrics=config.plain_metrics,
-        role=config.mesos_role,
-        single_instance_per_agent=config.single_instance_per_slave,
-        constraints=tuple(rule for text in config.constraints for rule in parse_constraints(text)),
-        cpus=config.sandbox_cpu_limit,
-        memory=config.sandbox_mem_limit,
-        disk=config.sandbox_disk_limit,
-        volumes=_volume_settings(config),
-        artifacts=Artifacts(executor_uri="", etcd_uri="", etcd_sha256="", etcd_version=""),
-    )
-
-
-def _volume_settings(config: SchedulerConfig) -> VolumeSettings | None:
-    if not config.volume_size:
-        return None
-    return VolumeSettings(
-        size=config.volume_size,
-        type=VolumeType(config.volume_type),
-        role=config.mesos_role,
-        principal=config.mesos_authentication_principal,
     )
 
 

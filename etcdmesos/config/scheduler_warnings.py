@@ -5,14 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.health import FRESH_INTERVALS
+from etcdmesos.cluster.state.cluster_config import etcd_options, reseed_timeout
 from etcdmesos.config.master import zookeeper_url
-from etcdmesos.config.scheduler import (
-    SchedulerConfig,
-    certificate_lifetime,
-    etcd_options,
-    failover_timeout,
-    reseed_timeout,
-)
+from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, failover_timeout
 from etcdmesos.config.secrets import permission_warnings
 
 

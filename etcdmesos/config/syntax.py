@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 
-from etcdmesos import units
 from etcdmesos.backups.manifest import is_backup_name, is_origin
 from etcdmesos.backups.retention import Keep
 from etcdmesos.cluster.migration.losses import ADOPT_ACCEPT_VALUES
@@ -17,25 +16,6 @@ from etcdmesos.mesos.roles import role_error
 
 _LABEL = "[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 DOMAIN = re.compile(rf"(?=.{{1,240}}$){_LABEL}(\.{_LABEL})*")
-_ETCD_RETENTION_SYNTAX = re.compile(r"[0-9]+|([0-9]+(\.[0-9]+)?(ms|h|m|s))+")
-_MAX_GO_DURATION_SECONDS = 2**63 / 1e9
-"""Seconds; more does not fit into a duration of Go."""
-
-
-def auto_compaction(text: str) -> str:
-    """Convert how long etcd keeps history to its syntax: hours, a Go duration, or "0" (forever)."""
-    if not text:
-        return ""
-    try:
-        seconds = units.seconds(text, default_unit="h")
-    except ValueError:
-        # The range check below rejects this.
-        seconds = -1.0
-    if seconds == 0:
-        return "0"
-    if not 1 <= seconds < _MAX_GO_DURATION_SECONDS:
-        raise ValueError(f"'{text:.40}' is neither 0 nor a time such as 30m, 12h, 1h30m or 7d")
-    return text if _ETCD_RETENTION_SYNTAX.fullmatch(text) else f"{seconds:.0f}s"
 
 
 def constraints(text: str) -> str:

@@ -21,10 +21,11 @@ from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.backups.drill import NotTried
 from etcdmesos.certificates.contents import CLIENT_WARNING_SECONDS
+from etcdmesos.cluster.state.cluster_config import etcd_options
 from etcdmesos.config.addresses import Addresses
 from etcdmesos.config.certificates import Certificates, admin_identity
 from etcdmesos.config.programs import find_programs
-from etcdmesos.config.scheduler import SchedulerConfig, etcd_options
+from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_setup import read_admin_tokens, read_etcd_user
 from etcdmesos.deployment.results import Problem
 from etcdmesos.errors import BadUsage, EtcdMesosError

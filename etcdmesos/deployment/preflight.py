@@ -27,8 +27,8 @@ from etcdmesos.adapters.mesos.master_reading import (
 from etcdmesos.adapters.stores.file import FileStore, directory_of
 from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
 from etcdmesos.backups.timelines import open_timelines
+from etcdmesos.cluster.configuration import after_takeover
 from etcdmesos.cluster.controller import Controller
-from etcdmesos.cluster.membership.target_size import with_cluster_size_flag
 from etcdmesos.cluster.queries.new_cluster import (
     awaits_origin,
     earlier_cluster_blocker,
@@ -38,16 +38,18 @@ from etcdmesos.cluster.queries.new_cluster import (
 )
 from etcdmesos.cluster.queries.protections import weaker_protections_warning
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state.cluster_config import etcd_options
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Origin, Record
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.status.certificates import CA_WARNING_LIFETIMES
+from etcdmesos.cluster.status.configuration import overridden_flags_warning
 from etcdmesos.config.addresses import choose_addresses
 from etcdmesos.config.backups import BackupSetup
 from etcdmesos.config.certificates import Certificates
 from etcdmesos.config.master import MasterAccess, zookeeper_url
-from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, etcd_options
-from etcdmesos.config.scheduler_setup import SchedulerSetup, placement_settings
+from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime
+from etcdmesos.config.scheduler_setup import SchedulerSetup, settings_without_files
 from etcdmesos.config.scheduler_warnings import warnings
 from etcdmesos.config.target import target_access
 from etcdmesos.deployment import machine_checks, room
@@ -259,8 +261,8 @@ class _Preflight:
     def _model(self, settings: Settings) -> Model:
         """Return what a scheduler knows after it has read the record and the master's state."""
         model = Controller().start(settings)
-        record = with_cluster_size_flag(self._record or model.record, settings)
-        return evolve(model, record=record, mesos=evolve(model.mesos, master_state=self._state))
+        model = after_takeover(model, self._record or model.record)
+        return evolve(model, mesos=evolve(model.mesos, master_state=self._state))
 
     def _check_agents(self) -> str:
         """Check that the Mesos agents have enough free resources for all members."""
@@ -268,7 +270,7 @@ class _Preflight:
         schedule: Sequence[MachineWindow] = ()
         with suppress(Unreadable):  # the scheduler also works without it
             schedule = self._reader.read(SCHEDULE_PATHS, ScheduleParser())
-        model = self._model(placement_settings(self._config))
+        model = self._model(settings_without_files(self._config))
         return room.check_capacity(model, agents, self._policy, schedule, self._now)
 
     def _check_ports(self) -> str:
@@ -313,9 +315,11 @@ class _Preflight:
             admin_tokens={},
             backups=self._backups,
         )
-        model = self._model(setup.settings(placement_settings(config).artifacts))
+        model = self._model(setup.settings(settings_without_files(config).artifacts))
         if reason := weaker_protections_warning(model):
             log.warning(reason)
+        if warning := overridden_flags_warning(model):
+            log.warning(warning)
         if not is_new(model.record):
             return f"{config.cluster_name} exists, and this scheduler would use its record"
         if config.rebuild_record:

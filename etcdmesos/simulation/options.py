@@ -13,7 +13,6 @@ from etcdmesos.adapters.backups.change_log.tail import TAIL_BYTES
 from etcdmesos.adapters.restore.checking import check_restore_source
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.controller import Controller
-from etcdmesos.cluster.state.constraints import parse
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
@@ -291,24 +290,29 @@ def _test_config(options: Options) -> SchedulerConfig:
 
 def _test_settings(options: Options, settings: Settings) -> Settings:
     """Override settings beyond what flags allow, so that a short run reaches many states."""
+    config = evolve(
+        settings.config,
+        constraints=(options.constraints,),  # they may name simulated agents
+        reseed_timeout=options.reseed_timeout,
+        backup_interval=options.backup_interval,
+        failover_timeout_seconds=0.0,  # here, it would only extend the certificates' lifetime
+    )
     tls, backups = settings.tls, settings.backups
     # The scheduler adds time for a backup's size, but a simulated backup's file is always small.
     limit = 120.0 + options.database_bytes / options.link_rate
     return evolve(
         settings,
-        constraints=parse(options.constraints),  # they may name simulated agents
         # How often a standby reads the record.
         standby_look=max(60.0, 4 * options.probe_interval),
         probe_jitter=options.probe_jitter,
         probe_interval_settling=0.25,
         membership_interval=max(10.0, options.probe_interval),
         bootstrap_limit=options.bootstrap_limit,
-        reseed_timeout=options.reseed_timeout,
         # The "again" settings are the first and the longest delay of a backoff.  `not_again` is the
         # time after a restore in which no automatic one starts.
         reseed_again=10.0,
         reseed_again_most=60.0,
         tls=tls and evolve(tls, lifetime=3600.0),
-        backups=backups and evolve(backups, interval=options.backup_interval, again_first=10.0),
+        backups=backups and evolve(backups, again_first=10.0),
         restore=evolve(settings.restore, attempts=5, again_most=60.0, limit=limit, not_again=300.0),
-    )
+    ).with_config(config)

@@ -8,11 +8,11 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.certificates.contents import DAY, members_name
+from etcdmesos.cluster.queries.former_settings import STOPPED_BY_OTHER_FLAGS
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.tls_mode import with_launch_tls, with_restart_tls
 from etcdmesos.cluster.requests.move import move_out_blocker
 from etcdmesos.cluster.rollout.running import outdated_voters
-from etcdmesos.cluster.rollout.undo import STOPPED_BY_OTHER_FLAGS
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import ListMembers, SendMessage, SignCertificate
 from etcdmesos.cluster.state.settings import RunMode, TlsSettings

@@ -10,8 +10,8 @@ from attrs import evolve
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.rollout.running import outdated_voters
 from etcdmesos.cluster.status.findings import FindingKind, findings
-from etcdmesos.config.member_disk import quota
 from etcdmesos.etcd.disk_budget import MEBIBYTE
+from etcdmesos.etcd.member_disk import quota
 from etcdmesos.executor.plans import raft_log_arguments
 from tests.cluster.test_findings import ALL, staged
 

@@ -7,7 +7,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.config.scheduler import SchedulerConfig
-from etcdmesos.config.scheduler_setup import placement_settings
+from etcdmesos.config.scheduler_setup import settings_without_files
 from etcdmesos.deployment.results import Problem
 from etcdmesos.deployment.room import check_capacity
 from etcdmesos.mesos.master_state import StateParser
@@ -53,7 +53,7 @@ def room(agent=None, *, flags=None, schedule=(), quota=None, **config):
     ]
     body = {"slaves": agents, "frameworks": []}
     state = evolve(read(StateParser("etcd", "etcd"), body), quota_left=quota or {})
-    settings = placement_settings(SchedulerConfig(master="mesos1", mesos_role="etcd", **config))
+    settings = settings_without_files(SchedulerConfig(master="mesos1", mesos_role="etcd", **config))
     model = Controller().start(settings)
     model = evolve(model, mesos=evolve(model.mesos, master_state=state))
     policy = read(PolicyParser(), {"flags": flags or {}})

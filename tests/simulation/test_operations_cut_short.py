@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from attrs import frozen
 
-from etcdmesos.cluster.rollout.undo import UNDONE
+from etcdmesos.cluster.queries.former_settings import UNDONE
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.simulation.faults.operations import REDUCED_CPUS, MachineScheduled
 from etcdmesos.simulation.schedule import settle

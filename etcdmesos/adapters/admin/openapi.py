@@ -57,13 +57,15 @@ def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
     )
     if operation.dry_run is None:
         return
+    needs_token = "settings" in parameters["properties"]
+    problems = ("400", "401", "403") if needs_token else ("400",)
     query_parameters = [
         {
             "name": name,
             "in": "query",
             "description": schema["description"],
             "required": name in parameters["required"],
-            "schema": {k: v for k, v in schema.items() if k != "description"},
+            **_query_value({k: v for k, v in schema.items() if k != "description"}),
         }
         for name, schema in parameters["properties"].items()
     ]
@@ -81,11 +83,18 @@ def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
                             "application/json": {"schema": {"$ref": "#/components/schemas/DryRun"}}
                         },
                     },
-                    "400": _problem(PROBLEMS["400"]),
+                    **{status: _problem(PROBLEMS[status]) for status in problems},
                 },
+                **({"security": [{"token": []}]} if needs_token else {}),
             }
         },
     )
+
+
+def _query_value(schema: dict[str, Any]) -> dict[str, Any]:
+    """Describe the value of a query parameter.  An object is sent as JSON text."""
+    value = {"schema": schema}
+    return {"content": {"application/json": value}} if schema["type"] == "object" else value
 
 
 _ACCEPTED = {

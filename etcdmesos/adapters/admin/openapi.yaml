@@ -121,6 +121,33 @@ paths:
         "404": {$ref: "#/components/responses/Problem"}
         "502": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
+  /v1/config:
+    get:
+      summary: The cluster's settings, and where each comes from
+      operationId: config
+      responses:
+        "200":
+          description: The settings that `apply-config` covers
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  cluster_name: {type: string}
+                  applied: {type: boolean, description: Whether the settings come from the record}
+                  settings:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string}
+                        value: {type: string}
+                        source: {type: string, enum: [applied, record, file, flag, default]}
+                        overrides: {type: string, description: This scheduler's own value if it sets another}
+                        needs_rollout: {type: boolean}
+                      required: [name, value, source, overrides, needs_rollout]
+                  differences: {type: array, items: {type: string}, description: What is not in effect}
+                required: [cluster_name, applied, settings, differences]
   /v1/findings:
     get:
       summary: What is wrong

@@ -18,6 +18,7 @@ from attrs import NOTHING, Attribute, fields, frozen, resolve_types
 from etcdmesos.adapters import moments
 from etcdmesos.backups.moment import Moment
 from etcdmesos.cluster.requests.close import dry_run_of_close, dry_run_of_reopen
+from etcdmesos.cluster.requests.configure import dry_run_of_config
 from etcdmesos.cluster.requests.declare_dead import dry_run_of_declare_dead
 from etcdmesos.cluster.requests.defrag import dry_run_of_defrag as defrag_dry_run
 from etcdmesos.cluster.requests.move import dry_run_of_move_out
@@ -25,9 +26,11 @@ from etcdmesos.cluster.requests.release import dry_run_of_release
 from etcdmesos.cluster.requests.reseed import dry_run_of_reseed as reseed_dry_run
 from etcdmesos.cluster.requests.restore import dry_run_of_restore as restore_dry_run
 from etcdmesos.cluster.requests.rollout import dry_run_of_rollout as rollout_dry_run
+from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.commands import AnswerOperator, Command
 from etcdmesos.cluster.state.events import (
     AcknowledgeAsked,
+    ApplyConfigAsked,
     BackupAsked,
     CancelRestoreAsked,
     CloseAsked,
@@ -45,6 +48,7 @@ from etcdmesos.cluster.state.events import (
     ReopenAsked,
     ReplaceAsked,
     ReseedAsked,
+    ResetConfigAsked,
     ResizeAsked,
     RestartAsked,
     RestoreAsked,
@@ -126,6 +130,7 @@ def parse_moment(text: str) -> Moment | None:
 _MOMENT = Moment | None
 _SCHEMAS: Mapping[str, Mapping[str, Any]] = {
     str(_MOMENT): {"type": "string"},
+    str(ClusterConfig): {"type": "object"},
     str(str): {"type": "string"},
     str(bool): {"type": "boolean"},
     str(int): {"type": "integer"},
@@ -171,6 +176,22 @@ OPERATIONS = (
         event_type=ResizeAsked,
         summary="Add or remove members, one by one",
         descriptions={"size": "the desired number of members, 1 to 7"},
+    ),
+    Operation(
+        name="apply-config",
+        event_type=ApplyConfigAsked,
+        summary="Store the cluster's settings, which then outrank the schedulers' own",
+        descriptions={
+            "settings": "the values by flag name, with times in seconds and sizes in MiB; a dry "
+            "run takes them as JSON text, and needs the token"
+        },
+        dry_run=lambda model, now, params: dry_run_of_config(model, now, params["settings"]),
+    ),
+    Operation(
+        name="reset-config",
+        event_type=ResetConfigAsked,
+        summary="Remove the applied settings, and use the schedulers' own again",
+        dry_run=lambda model, now, _params: dry_run_of_config(model, now, None),
     ),
     Operation(
         name="move-leader",
@@ -301,16 +322,25 @@ ANSWER_SECONDS = 10.0
 """The timeout for an answer.  It exceeds any save of the record, which precedes the answer."""
 
 
+CheckSettings = Callable[[Mapping[str, Any]], ClusterConfig]
+"""Completes and tests the settings of `config apply`.  It may be slow, and raises BadUsage."""
+
+
+def _reject_settings(_values: Mapping[str, Any]) -> ClusterConfig:
+    raise BadUsage("this scheduler cannot check settings")
+
+
 class Operator:
     """A thread-safe CommandPort that posts operators' requests and delivers the answers."""
 
     carries_out: tuple[type, ...] = (AnswerOperator,)
 
-    def __init__(self, post: Post[Event]) -> None:
+    def __init__(self, post: Post[Event], check_settings: CheckSettings = _reject_settings) -> None:
         """Prepare to send operators' requests to the controller, as events through `post`.
 
         Each request is numbered to match its answer.
         """
+        self.check_settings = check_settings
         self._post = post
         self._lock = threading.Lock()
         self._numbers = itertools.count(1)
@@ -328,7 +358,7 @@ class Operator:
         """
         number = next(self._numbers)
         try:
-            event = _build_event(kind, number, by, params)
+            event = kind(number=number, by=by, **_parse_fields(kind, params, self.check_settings))
         except InvalidMoment as error:
             return AnswerOperator(number=number, accepted=False, text=str(error))
         answer: Future[AnswerOperator] = Future()
@@ -369,10 +399,10 @@ def _shutdown_answer(number: int) -> AnswerOperator:
     return AnswerOperator(number=number, accepted=False, text="this scheduler is shutting down")
 
 
-def _build_event(
-    kind: type[OperatorAsked], number: int, by: str, params: Mapping[str, Any]
-) -> OperatorAsked:
-    """Validate a request's JSON parameters, and return its event.  Raises BadUsage."""
+def _parse_fields(
+    kind: type[OperatorAsked], params: Mapping[str, Any], check_settings: CheckSettings
+) -> dict[str, Any]:
+    """Validate a request's JSON parameters, and return its event's fields.  Raises BadUsage."""
     event_fields = parameter_fields(kind)
     if unknown := params.keys() - event_fields.keys():
         known = ", ".join(event_fields) or "nothing"
@@ -386,20 +416,25 @@ def _build_event(
     for name, value in params.items():
         if event_fields[name].type == _MOMENT:
             values[name] = parse_moment(value)
+        elif event_fields[name].type is ClusterConfig:
+            values[name] = check_settings(value)
         elif type(value) is list:
             values[name] = tuple(value)
-    return kind(number=number, by=by, **values)
+    return values
 
 
 def _has_type(value: object, field_type: object) -> bool:
     """Return whether a JSON value is valid for a field of `field_type`."""
     if field_type == tuple[str, ...]:
         return isinstance(value, list) and all(type(item) is str for item in value)
+    if field_type is ClusterConfig:
+        return isinstance(value, dict)
     return type(value) is (str if field_type == _MOMENT else field_type)
 
 
 _TYPE_NAMES = {
     str(_MOMENT): "a string",
+    str(ClusterConfig): "an object",
     str(str): "a string",
     str(bool): "true or false",
     str(int): "a whole number",

@@ -197,10 +197,15 @@ async def _read_json_body(request: Request) -> Mapping[str, Any]:
                 raise Refused(413, f"the body is longer than {MAX_BODY_BYTES} bytes")
     except ClientDisconnect:
         raise Refused(400, "the connection was closed before the body arrived") from None
+    return json_object(body or b"{}", "the body")
+
+
+def json_object(text: str | bytes, name: str) -> Mapping[str, Any]:
+    """Parse a JSON object.  Raises Refused, with a message that calls the text `name`."""
     try:
-        params = json.loads(body or b"{}")
+        parsed = json.loads(text)
     except (ValueError, RecursionError):
-        params = None
-    if not isinstance(params, dict):
-        raise Refused(400, "the body must be a JSON object")
-    return params
+        parsed = None
+    if not isinstance(parsed, dict):
+        raise Refused(400, f"{name} must be a JSON object")
+    return parsed

@@ -25,11 +25,19 @@ from etcdmesos.adapters.admin.leftovers import snapshot_response
 from etcdmesos.adapters.admin.member_logs import MemberLogs
 from etcdmesos.adapters.admin.openapi import document
 from etcdmesos.adapters.admin.operations import OPERATIONS, InvalidMoment, Operation, Operator
-from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, authenticate, submit_request
+from etcdmesos.adapters.admin.posts import (
+    Refused,
+    Snapshot,
+    Tokens,
+    authenticate,
+    json_object,
+    submit_request,
+)
 from etcdmesos.adapters.admin.watch import MAX_STREAMS, Watch
 from etcdmesos.adapters.http.server import Json
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.status import v1
+from etcdmesos.cluster.status.configuration import settings_report
 from etcdmesos.cluster.status.proxies import SeenProxy
 from etcdmesos.errors import BadUsage
 
@@ -121,6 +129,7 @@ def v1_app(
             Route("/members", json_handler(v1.members)),
             Route("/findings", lambda _: Json(v1.findings(*snapshot(), proxies()))),
             Route("/backups", json_handler(v1.backups)),
+            Route("/config", json_handler(settings_report)),
             Route("/logs", get_logs),
             Route("/leftovers/snapshot", get_leftover_snapshot),
             Route("/events", get_events),
@@ -183,8 +192,14 @@ def _operation_routes(
     def dry_run_handler(operation: Operation) -> Callable[[Request], Response]:
         def get_dry_run(request: Request) -> Response:
             assert operation.dry_run is not None
+            params = _query_parameters(request, operation)
             try:
-                return Json(operation.dry_run(*snapshot(), _query_parameters(request, operation)))
+                if "settings" in params:
+                    # The check runs an etcd on this machine, with options from the request.
+                    authenticate(request, tokens, "settings cannot be tested")
+                    values = json_object(params["settings"], "'settings'")
+                    params["settings"] = operator.check_settings(values)
+                return Json(operation.dry_run(*snapshot(), params))
             except InvalidMoment as error:
                 return Json({"refused": str(error), "lines": [f"nothing would be done: {error}"]})
             except BadUsage as error:

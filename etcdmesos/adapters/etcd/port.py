@@ -142,14 +142,18 @@ class EtcdAdapter(_MemberPort):
         self._issue_trial_identity = trial
         self._spares: dict[str, SpareConnection] = {}
         """The spare connections, by client URL."""
-        self._probe_timeout = probe_timeout
-        self._progress_timeout = progress_timeout
         self._change_timeout = change_timeout
-        # On close, wait for probes to time out, but not for membership changes.
-        self.close_seconds = max(probe_timeout, progress_timeout) + 0.5
+        self.set_timeouts(probe_timeout, progress_timeout)
         # The write probe is slow to import, so a worker imports it later, off the startup path.
         self._import_due = threading.Event()
         self._worker.do(self._import_progress_probe)
+
+    def set_timeouts(self, probe_timeout: float, progress_timeout: float) -> None:
+        """Set the timeouts of later status calls and write probes."""
+        self._probe_timeout = probe_timeout
+        self._progress_timeout = progress_timeout
+        # On close, wait for probes to time out, but not for membership changes.
+        self.close_seconds = max(probe_timeout, progress_timeout) + 0.5
 
     def submit(self, command: Command, /) -> None:
         """Start `command` without blocking.  The first one also triggers the import of gRPC."""

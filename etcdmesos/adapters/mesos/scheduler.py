@@ -13,6 +13,8 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+from attrs import evolve
+
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.mesos.connection import Limits, Subscription
 from etcdmesos.adapters.mesos.events import SubscriptionEvents
@@ -146,6 +148,15 @@ class MesosScheduler(Port):
             subscription = self._subscription
         if subscription is not None and subscription.initial_leader not in (None, leading):
             self._end_subscription(f"the leading Mesos master is {leading} now")
+
+    def update_framework(self, *, failover_timeout: float, region_aware: bool) -> None:
+        """Change the FrameworkInfo.  If it differs, end the subscription: the next one sends it."""
+        updated = evolve(
+            self._framework, failover_timeout_seconds=failover_timeout, region_aware=region_aware
+        )
+        if updated != self._framework:
+            self._framework = updated
+            self._end_subscription("the framework's settings have changed")
 
     # Subscribing
 

@@ -31,6 +31,7 @@ from etcdmesos.certificates.contents import DAY, client_contents, member_content
 from etcdmesos.cluster.queries.launch_config import compaction_options
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.errors import is_certificate_error, last_error_in_log
+from etcdmesos.etcd.options import int_option
 from etcdmesos.etcd.versions import format_version
 from etcdmesos.executor.certificates import CA_FILE, CERTIFICATE_FILE
 from etcdmesos.executor.plans import command_line
@@ -301,15 +302,6 @@ def warnings(options: Sequence[str]) -> list[str]:
         f"{GRPC_PROXY_MAX_REQUEST_BYTES} bytes: start it with -front=gateway"
     )
     return [line]
-
-
-def int_option(options: Sequence[str], name: str) -> int:
-    """Return the last value of the option `name`, or 0 if it is missing or not an integer."""
-    assigned = [option.removeprefix(f"--{name}=") for option in options if f"--{name}=" in option]
-    for base in (0, 8):  # Go reads a number that begins with 0 as octal
-        with contextlib.suppress(ValueError, IndexError):
-            return int(assigned[-1], base)
-    return 0
 
 
 def _startup_error(member: _TrialMember) -> str:

@@ -39,7 +39,9 @@ def plan_change_log(context: Context) -> Context:
     """
     model = context.model
     cluster_known = model.store.loaded or model.follower.cluster_id
-    if not model.settings.change_log_interval or not cluster_known:
+    if not model.settings.change_log_interval:
+        return _plan_follower(context) if model.follower.cluster_id else context  # to stop it
+    if not cluster_known:
         return context
     cluster_may_have_data = model.record.served
     if model.phase == "recovering" and cluster_may_have_data:
@@ -149,6 +151,8 @@ def _step_follower(context: Context, event: Event) -> Context:
 
 def _cluster_facts_for_follower(model: Model, now: float) -> ClusterFacts:
     """Return what the change log's writer (the follower) must know of the cluster and backups."""
+    if not model.settings.change_log_interval:
+        return ClusterFacts(interval=0.0)
     newest_first = backups_with_quorum(model)
     state = assess(model, now)
     backups = model.backups

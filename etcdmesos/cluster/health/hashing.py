@@ -48,10 +48,12 @@ def plan_comparison(context: Context) -> Context:
     This action comes last, so that it sees what the other planners have requested or begun.
     """
     model, view = context.model, context.model.comparison
-    if not model.settings.compare_interval or model.under_way(HashMembers):
+    if model.under_way(HashMembers):
         return context
     if view.run is not None:
         return _continue_run(context, view.run)
+    if not model.settings.compare_interval:
+        return context
     if context.now < view.due_at:
         return context.wake_by(view.due_at)
     if not can_compare(model, context.now):

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import math
 
-from attrs import evolve, frozen
+from attrs import frozen
 
 from etcdmesos.cluster.queries.health import fresh_view, serves
 from etcdmesos.cluster.queries.launch_config import known_launch_config
 from etcdmesos.cluster.queries.quorum import voters
-from etcdmesos.cluster.queries.quota import quota_of
-from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.queries.quota import NEARLY_FULL_SHARE, quota_of
+from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.etcd.disk_budget import DiskBudget
 
-NEARLY_FULL_SHARE = 0.8
-"""A database is reported once it fills this share of its quota."""
 WORTH_FREEING_SHARE = 0.1
 """A defragmentation must free this share of the quota to be worth a member's downtime."""
 FORECAST_HORIZON_SECONDS = 30 * 86400.0
@@ -90,32 +88,3 @@ def disk_budget_of(model: Model, member: Member) -> DiskBudget:
     volume_size = member.volume
     etcd_options = launch_config.get("options", "").split()
     return DiskBudget.of(sandbox_disk, volume_size, etcd_options)
-
-
-def keep_earlier_quota(context: Context) -> Context:
-    """Keep the larger default quota of an earlier scheduler version, if a member has it.
-
-    The database may already exceed the new, smaller default.  After an upgrade of the scheduler, a
-    member with the smaller quota would raise NOSPACE and stop all writes.  Or the scheduler would
-    refuse to launch such a member, and could then replace none.
-    """
-    model = context.model
-    settings = model.settings
-    earlier_quota = settings.earlier_quota_bytes  # 0 if the operator has set the quota
-    if earlier_quota <= settings.quota_bytes:
-        return context
-    uses_settings_from_before_rollout = model.flag_settings is not None
-    if uses_settings_from_before_rollout:
-        return context  # they already have the quota that most members were launched with
-
-    def needs_earlier_quota(member: Member) -> bool:
-        """Return whether the member has, or seems to need, the earlier version's larger quota."""
-        if member.launch_config:
-            return quota_of(member, settings) == earlier_quota
-        # The record does not have this member's quota, so judge by the size of its database.
-        latest = model.member_view(member.name).latest
-        return latest is not None and latest.db_size >= NEARLY_FULL_SHARE * settings.quota_bytes
-
-    if not any(map(needs_earlier_quota, model.record.members)):
-        return context
-    return context.update(settings=evolve(settings, quota_bytes=earlier_quota))

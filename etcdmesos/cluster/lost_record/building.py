@@ -93,6 +93,7 @@ def empty_record(model: Model, inventory: MesosInventory) -> Record:
         starts_from=Origin.ESTABLISHED,
         next_member=unused_member_number(model, inventory),
         auto_compaction=settings.auto_compaction or earlier_compaction,
+        config=model.record.config,  # settings that were applied since the record was lost
     )
     if is_half_rebuilt(model.record):
         # Keep what the rebuild has saved so far, such as the backup and reseed settings.

@@ -6,6 +6,8 @@ etcd until every executor has confirmed.
 
 from __future__ import annotations
 
+from etcdmesos.cluster.configuration import with_settings
+from etcdmesos.cluster.queries.configured import configured_settings
 from etcdmesos.cluster.queries.members import reachable_members
 from etcdmesos.cluster.queries.versions import (
     NO_V2_STORE,
@@ -17,7 +19,6 @@ from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.protocol.orders import CheckLog, CheckV2Store
-from etcdmesos.statemachine.context import with_fields
 
 _CHECKED_BY_EXECUTORS = (Code.ETCD_V2_KEYS, Code.ETCD_LOG_OLD, Code.ETCD_LOG_UNKNOWN)
 
@@ -29,11 +30,8 @@ def plan_log_checks(context: Context) -> Context:
     v2 store, so older members are checked for those.  3.7 rejects v2 requests in the raft log.
     """
     model = context.model
-    with_new_etcd = model  # differs from `model` at most in its settings
-    if model.flag_settings is not None:
-        # A rollout is being undone, so `settings` are the earlier ones.  The new etcd is the one in
-        # `flag_settings`, which come from the command line.
-        with_new_etcd = with_fields(model, {"settings": model.flag_settings})
+    # While a rollout is being undone, the settings in effect have the former etcd.
+    with_new_etcd = with_settings(model, configured_settings(model))
     blocker = version_blocker(with_new_etcd)
     if blocker is None or blocker.code not in _CHECKED_BY_EXECUTORS:
         # Other blockers come first: a member that is too old could write v2 requests after a check.

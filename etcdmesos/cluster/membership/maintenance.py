@@ -54,7 +54,7 @@ def _follow_clock_jump(context: Context, wall_clock: float | None) -> Context:
     model = context.model
     if wall_clock is None or abs(wall_clock - model.settings.wall_clock) < MIN_CLOCK_JUMP_SECONDS:
         return context
-    flags = model.flag_settings  # a second copy of the settings, while a rollout is being undone
+    flags = model.flag_settings  # this scheduler's own settings, if others are in effect
     if flags is not None:
         flags = evolve(flags, wall_clock=wall_clock)
     context = context.update(

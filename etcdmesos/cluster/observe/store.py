@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.membership.target_size import with_cluster_size_flag
+from etcdmesos.cluster.configuration import after_takeover, select_settings
 from etcdmesos.cluster.migration.members import uninstall_blocker
 from etcdmesos.cluster.queries.new_cluster import awaits_origin, is_half_rebuilt
-from etcdmesos.cluster.queries.protections import with_protections
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.safety.origin import with_origin
 from etcdmesos.cluster.state import commands as c
@@ -71,7 +70,7 @@ def handle_record_loaded(context: Context) -> Context:
         reason = "another scheduler has taken over this cluster"
         return context.emit(c.Exit(status=1, reason=reason))
     record = _with_flags_applied(_claimed_record(context, record), context.model)
-    context = _activate_record(_acknowledge_deferred_updates(context), record)
+    context = select_settings(_activate_record(_acknowledge_deferred_updates(context), record))
     return save_unknown_volumes(context, [held.offer for held in context.model.offers.values()])
 
 
@@ -97,11 +96,8 @@ def _with_flags_applied(record: Record, model: Model) -> Record:
     if settings.run_mode is RunMode.UNINSTALL:
         record = evolve(record, uninstalling=True)
     elif settings.run_mode is not RunMode.FORGET:
-        record = with_cluster_size_flag(record, settings)
         record = with_origin(record, settings)  # where a new cluster gets its data from
-    if settings.auto_compaction:
-        record = evolve(record, auto_compaction=settings.auto_compaction)
-    return with_protections(with_usable_tls(record, settings), model)
+    return after_takeover(model, with_usable_tls(record, settings)).record
 
 
 def _acknowledge_deferred_updates(context: Context) -> Context:

@@ -12,6 +12,8 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.settings import Settings
 
+NEARLY_FULL_SHARE = 0.8
+"""A database is reported once it fills this share of its quota."""
 QUOTA_OVERSHOOT = 1.1
 """A database can exceed its quota by this factor, because etcd checks its size only at times."""
 
@@ -52,3 +54,25 @@ def quota_limit_flag(settings: Settings) -> str:
 def quota_of(member: Member, settings: Settings) -> int:
     """Return the member's quota in bytes.  A member keeps the quota that it was launched with."""
     return int(member.launch_config.get("quota-backend-bytes", settings.quota_bytes))
+
+
+def needs_earlier_quota(model: Model, settings: Settings) -> bool:
+    """Return whether `settings` must keep the larger default quota of an earlier version.
+
+    The database may already exceed the new, smaller default.  After an upgrade of the scheduler, a
+    member with the smaller quota would raise NOSPACE and stop all writes.  Or the scheduler would
+    refuse to launch such a member, and could then replace none.
+    """
+    earlier_quota = settings.earlier_quota_bytes  # 0 if the operator has set the quota
+    if earlier_quota <= settings.quota_bytes:
+        return False
+
+    def needs_it(member: Member) -> bool:
+        if member.launch_config:
+            return quota_of(member, settings) == earlier_quota
+        # The record does not have this member's quota, so judge by the size of its database.
+        latest = model.member_view(member.name).latest
+        return latest is not None and latest.db_size >= NEARLY_FULL_SHARE * settings.quota_bytes
+
+    # Once it is in effect, it stays: a restore needs it after all members are gone.
+    return model.settings.quota_bytes == earlier_quota or any(map(needs_it, model.record.members))

@@ -10,6 +10,8 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
+from etcdmesos.cluster.queries.configured import own_settings
+from etcdmesos.cluster.queries.former_settings import former_settings
 from etcdmesos.cluster.queries.launch_config import known_launch_config, program_versions
 from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.queries.versions import (
@@ -57,9 +59,8 @@ def artifacts_without_quorum(model: Model, member: Member) -> Artifacts | None:
     """
     current = model.settings.artifacts
     rollout = model.record.rollout
-    # To undo a rollout, `settings` gets the former values, and `flag_settings` keeps the flags.
-    rollout_is_being_undone = model.flag_settings is not None
-    from_flags = (model.flag_settings or model.settings).artifacts
+    rollout_is_being_undone = former_settings(model) is not None
+    from_flags = own_settings(model).artifacts
     current_fits_data = data_version_blocker(model) is None
     if current_fits_data and (restart_requested(member) or rollout_is_being_undone):
         return current  # the operator wants this member updated or rolled back

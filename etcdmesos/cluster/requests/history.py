@@ -87,7 +87,8 @@ def _arguments(event: OperatorAsked) -> dict[str, str]:
     arguments = {}
     for field in fields(type(event)):
         value = getattr(event, field.name)
-        if field.name not in ("number", "by") and value != field.default:
+        # The answer to `config apply` lists the settings that change.
+        if field.name not in ("number", "by", "settings") and value != field.default:
             text = ", ".join(value) if isinstance(value, tuple) else str(value)
             if field.name == "source":
                 text = redact_source(text)  # A URL may contain a password.

@@ -12,6 +12,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.backups.schedule import backup_problem
 from etcdmesos.cluster.membership.expiry import certificate_blocker
+from etcdmesos.cluster.queries.former_settings import UNDONE, undo_blocker
 from etcdmesos.cluster.reason import Code, Reason, refusal
 from etcdmesos.cluster.replies import (
     phase_blocker,
@@ -28,7 +29,6 @@ from etcdmesos.cluster.rollout.running import (
     start_rollout,
     start_rollout_undo,
 )
-from etcdmesos.cluster.rollout.undo import UNDONE, undo_blocker
 from etcdmesos.cluster.state.events import RolloutAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.settings import RollingUpdate

@@ -14,9 +14,18 @@ from attrs import evolve
 
 from etcdmesos.backups.purpose import BEFORE_ROLLOUT_STEP
 from etcdmesos.cluster.backups.before_changes import ask_for_backup, is_backed_up, wait_for_backup
+from etcdmesos.cluster.configuration import select_settings, with_settings
 from etcdmesos.cluster.membership.client_drain import drain_in_advance
 from etcdmesos.cluster.membership.departure import member_in_planned_removal
 from etcdmesos.cluster.membership.planned_restart import in_restart_order, planned_restart_blocker
+from etcdmesos.cluster.queries.configured import configured_settings
+from etcdmesos.cluster.queries.former_settings import (
+    STOPPED_BY_OTHER_FLAGS,
+    UNDONE,
+    most_common_launch_config,
+    rollout_goal,
+    undo_blocker,
+)
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import (
@@ -26,16 +35,6 @@ from etcdmesos.cluster.queries.launch_config import (
 )
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason, join_reasons, member_death_reason, refusal
-from etcdmesos.cluster.rollout.undo import (
-    STOPPED_BY_OTHER_FLAGS,
-    UNDONE,
-    flag_settings_of,
-    most_common_launch_config,
-    rollout_goal,
-    select_launch_settings,
-    undo_blocker,
-    with_flag_settings,
-)
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.placement import AddAttempts
 from etcdmesos.cluster.state.record import BY_ROLLOUT, Member, Rollout, Step
@@ -48,28 +47,36 @@ because the scheduler was restarted while the agent fetched programs from it."""
 
 def outdated_voters(model: Model) -> dict[str, tuple[str, ...]]:
     """Return the names of the voters that a rollout would update, each with its differences."""
-    # An undone rollout leaves older settings in force, but a new one would use the command line.
-    model = with_flag_settings(model)
+    model = _with_rollout_settings(model)
     wanted = current_launch_config(model.record, model.settings)
     changes_by_name = {m.name: config_differences(model, m, wanted) for m in voters(model.record)}
     return {name: changes for name, changes in changes_by_name.items() if changes}
 
 
+def _with_rollout_settings(model: Model) -> Model:
+    """Return `model` with the settings that the current rollout, or else a new one, would use.
+
+    A rollout that has stopped or was undone leaves the former settings in effect.
+    """
+    rollout = model.record.rollout
+    if rollout is not None and not rollout.stopped:
+        return model
+    return with_settings(model, configured_settings(model))
+
+
 def rollout_blocker(model: Model) -> Reason | None:
     """Return why no rollout can begin, or None."""
     if model.settings.rolling_update is RollingUpdate.OFF:
-        return refusal("this scheduler was started with -rolling-update=off")
-    if (reason := launch_blocker(with_flag_settings(model))) is not None:
+        return refusal("-rolling-update=off is set")
+    if (reason := launch_blocker(_with_rollout_settings(model))) is not None:
         return reason
     return None if outdated_voters(model) else Reason(Code.UP_TO_DATE)
 
 
 def start_rollout(context: Context, *, without_backup: bool = False) -> Context:
     """Save a new rollout in the record, and launch members with the current flags from now on."""
-    # After an undone rollout, `settings` has the older values, and those of the command line are
-    # set aside in `flag_settings`.  Switch back to them, here and in `context` below.
-    model = with_flag_settings(context.model)
-    goal = rollout_goal(model.record, model.settings)
+    model = context.model
+    goal = rollout_goal(model.record, configured_settings(model))
     previous = model.record.rollout
     # Remember the members' present config for an undo.  An earlier rollout with the same flags may
     # have updated some members already, so prefer the config that it saved.
@@ -77,12 +84,10 @@ def start_rollout(context: Context, *, without_backup: bool = False) -> Context:
     if previous is not None and previous.goal == goal and previous.former:
         former_config = previous.former
     began = model.unix_time(context.now)
-    context = context.update(settings=model.settings, flag_settings=model.flag_settings)
     # The failures that stopped an earlier rollout must not stop this one.
     context = context.update(add_attempts=AddAttempts())
-    return context.update_record(
-        rollout=Rollout(began=began, goal=goal, former=former_config, without_backup=without_backup)
-    )
+    rollout = Rollout(began=began, goal=goal, former=former_config, without_backup=without_backup)
+    return select_settings(context.update_record(rollout=rollout))
 
 
 def start_rollout_undo(context: Context) -> Context:
@@ -90,7 +95,7 @@ def start_rollout_undo(context: Context) -> Context:
     rollout = context.model.record.rollout
     assert rollout is not None
     undone = evolve(rollout, undone=True, paused=False, stopped="")
-    return select_launch_settings(_clear_update_marks(context).update_record(rollout=undone))
+    return select_settings(_clear_update_marks(context).update_record(rollout=undone))
 
 
 def remove_rollout(context: Context) -> Context:
@@ -100,21 +105,18 @@ def remove_rollout(context: Context) -> Context:
 
 def plan_rollout(context: Context) -> Context:
     """Mark the next member for its update when that is due, or stop or finish the rollout."""
-    context = _start_automatically(select_launch_settings(context))
+    context = _start_automatically(select_settings(context))
     model, rollout = context.model, context.model.record.rollout
     if rollout is None or rollout.paused:
         return context
     if rollout.stopped:
         return context.update_record(rollout=None) if _is_obsolete(model, rollout) else context
     is_being_undone = rollout.undone
+    if _goal_has_changed(model, rollout):
+        # A scheduler with other flags has taken over, perhaps a standby that was forgotten.
+        return _stop_rollout(context, rollout, STOPPED_BY_OTHER_FLAGS)
     if not is_being_undone:
-        # The goal is the launch config that members get.  Compare it with the current flags.
-        goal = rollout_goal(model.record, model.settings)
-        manual = model.settings.rolling_update is not RollingUpdate.AUTO
-        if manual and goal != rollout.goal:
-            # A scheduler with other flags has taken over, perhaps a standby that was forgotten.
-            return _stop_rollout(context, rollout, STOPPED_BY_OTHER_FLAGS)
-        rollout = evolve(rollout, goal=goal)
+        rollout = evolve(rollout, goal=rollout_goal(model.record, model.settings))
         context = context.update_record(rollout=rollout)
     if stop_reason := _reason_to_stop(model):
         return _stop_rollout(context, rollout, stop_reason)
@@ -129,6 +131,21 @@ def plan_rollout(context: Context) -> Context:
         finished = evolve(rollout, stopped=UNDONE) if is_being_undone else None
         return context.update_record(rollout=finished)
     return _mark_when_ready(context, model, member)
+
+
+def stop_rollout_of_other_settings(context: Context) -> Context:
+    """Stop a rollout that would now give members other settings than it was started for."""
+    rollout = context.model.record.rollout
+    if rollout is None or rollout.stopped or not _goal_has_changed(context.model, rollout):
+        return context
+    return _stop_rollout(context, rollout, "the settings were changed")
+
+
+def _goal_has_changed(model: Model, rollout: Rollout) -> bool:
+    """Return whether the launch config has changed since an operator started `rollout`."""
+    if rollout.undone or model.settings.rolling_update is RollingUpdate.AUTO:
+        return False
+    return rollout.goal != rollout_goal(model.record, model.settings)
 
 
 def _stop_rollout(context: Context, rollout: Rollout, reason: str) -> Context:
@@ -217,7 +234,7 @@ def _is_obsolete(model: Model, rollout: Rollout) -> bool:
     A rollout that stopped because a scheduler with other flags took over is never obsolete.  That
     scheduler may be a standby that the operator forgot to update, so the operator has to decide.
     """
-    current_goal = rollout_goal(model.record, flag_settings_of(model))
+    current_goal = rollout_goal(model.record, configured_settings(model))
     return (
         rollout.stopped != STOPPED_BY_OTHER_FLAGS
         and rollout.goal != current_goal
@@ -282,7 +299,7 @@ def _start_automatically(context: Context) -> Context:
         return context
     if rollout is not None:
         # Leave a running rollout alone, and do not repeat a stopped one with the same flags.
-        current_goal = rollout_goal(model.record, flag_settings_of(model))
+        current_goal = rollout_goal(model.record, configured_settings(model))
         if not rollout.stopped or rollout.goal == current_goal:
             return context
     return context if rollout_blocker(model) else start_rollout(context)

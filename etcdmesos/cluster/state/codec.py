@@ -63,6 +63,7 @@ _OPTIONAL_FIELDS: Mapping[type, tuple[str, ...]] = {
         "corrupt_removed",
         "suspect_logs",
         "closure",
+        "config",
         "protections",
         "extensions",
     ),
@@ -93,8 +94,10 @@ def encode(record: Record) -> bytes:
     Use the oldest schema that fits, down to 4, so that the scheduler can still be downgraded.
     """
     stored = _converter.unstructure(record)
-    # Schema 6 added only "protections", which the converter omits while it has its default value.
-    if record.schema == 6 and "protections" not in stored:
+    # Schemas 7 and 6 each added one field, which the converter omits while it has its default.
+    if record.schema == 7 and "config" not in stored:
+        stored["schema"] = 6
+    if stored["schema"] == 6 and "protections" not in stored:
         stored["schema"] = 4 if _fits_schema_4(record, stored) else 5
     return json.dumps(stored, sort_keys=True).encode()
 
@@ -262,12 +265,18 @@ def _migrate_from_5(stored: Stored) -> Stored:
     return stored
 
 
+def _migrate_from_6(stored: Stored) -> Stored:
+    """Migrate from schema 6, which had no applied settings, so the schedulers' flags apply."""
+    return stored
+
+
 MIGRATIONS: Mapping[int, Callable[[Stored], Stored]] = {
     1: _migrate_from_1,
     2: _migrate_from_2,
     3: _migrate_from_3,
     4: _migrate_from_4,
     5: _migrate_from_5,
+    6: _migrate_from_6,
 }
 
 

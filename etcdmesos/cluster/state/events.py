@@ -23,6 +23,7 @@ from etcdmesos.change_log.model import LogOpened as LogOpened
 from etcdmesos.change_log.model import ReadingFailed as ReadingFailed
 from etcdmesos.change_log.model import SegmentStored as SegmentStored
 from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.defrag import Defragmented
 from etcdmesos.cluster.state.reseed import Continuation
@@ -513,6 +514,18 @@ class AcknowledgeAsked(OperatorAsked):
     """The operator accepts a finding: a possible loss of writes, or weaker protections."""
 
     finding: str = "data_loss"
+
+
+@frozen(kw_only=True)
+class ApplyConfigAsked(OperatorAsked):
+    """Store these settings in the record.  The admin interface has checked them."""
+
+    settings: ClusterConfig
+
+
+@frozen(kw_only=True)
+class ResetConfigAsked(OperatorAsked):
+    """Remove the applied settings, so that the active scheduler's own apply again."""
 
 
 @frozen(kw_only=True)

@@ -65,6 +65,8 @@ class Leadership:
     """The name of the scheduler that leads, while this one stands by."""
     reason: str = ""
     """Why this scheduler does not lead."""
+    stood_by: bool = False
+    """Whether this process has seen another scheduler lead."""
     epoch: int = 0
     """The epoch that this process has claimed in the record, or 0 before its first claim.
 
@@ -432,12 +434,9 @@ class Model(Stateful):
     """Everything that the controller knows."""
 
     settings: Settings
-    """The settings that are in effect."""
+    """The settings that are in effect.  `configuration.py` chooses them."""
     flag_settings: Settings | None = None
-    """The settings from the command line, while `settings` has earlier ones to undo a rollout.
-
-    Otherwise the value is None.
-    """
+    """This scheduler's own settings, or None if they are the ones in effect."""
     phase_since: float = 0.0
     """When the cluster entered its current phase."""
     record: Record

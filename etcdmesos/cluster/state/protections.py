@@ -10,7 +10,8 @@ import cattrs
 from attrs import evolve, frozen
 
 from etcdmesos.backups.retention import Retention
-from etcdmesos.cluster.state.settings import RESEED_TIMEOUT, ReseedPolicy, Settings
+from etcdmesos.cluster.state.cluster_config import RESEED_TIMEOUT
+from etcdmesos.cluster.state.settings import ReseedPolicy, Settings
 
 
 @frozen(kw_only=True)

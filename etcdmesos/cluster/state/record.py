@@ -14,6 +14,7 @@ from attrs import evolve, field, frozen
 
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.cluster.state.closure import Closure
+from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.migration import ExternalUrls, Move, MoveStage, RemovedExternalMember
 from etcdmesos.cluster.state.protections import UNPROTECTED, Protections
 from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed
@@ -21,7 +22,7 @@ from etcdmesos.cluster.state.restore import CompletedRestore, Restore
 from etcdmesos.etcd.raft_log import Tail
 from etcdmesos.mesos.resources import Claim
 
-SCHEMA = 6
+SCHEMA = 7
 MAX_RECOVERY_HISTORY = 10
 """The record keeps this many successful reseeds, and as many restores."""
 
@@ -386,7 +387,7 @@ class Rollout:
     began: float
     """When the rollout began (Unix time)."""
     goal: str
-    """The launch config that members get, as one line; see `rollout_goal` in `rollout/undo.py`."""
+    """The launch config that members get, as one line; see `rollout_goal`."""
     paused: bool = False
     stopped: str = ""
     """Why the rollout has stopped, or "" if it has not."""
@@ -415,11 +416,7 @@ class Record:
     target_size: int
     """The number of members wanted."""
     sizes_given: tuple[int, ...] = ()
-    """Every -cluster-size that has taken effect.
-
-    Each value takes effect only once.  Otherwise a standby that was started long ago would undo a
-    later resize.
-    """
+    """Every -cluster-size that has taken effect, with the latest one last."""
     generation: int = 0
     """The generation of the current cluster, or of the attempt to start one.
 
@@ -504,6 +501,8 @@ class Record:
     "0" means for ever, as does "" in the record of an older version.  The value is saved because
     all members need the same one: the leader compacts for all of them.
     """
+    config: ClusterConfig | None = None
+    """The applied settings, which outrank the schedulers' own; None if there are none."""
     protections: Protections = UNPROTECTED
     """The strongest protections of any active scheduler since an operator accepted weaker ones."""
     extensions: Mapping[str, Any] = field(default={}, hash=False)

@@ -14,6 +14,15 @@ from attrs import evolve, field, frozen
 
 from etcdmesos.backups.retention import Keep, Retention
 from etcdmesos.backups.source import Source, redact_source
+from etcdmesos.cluster.state.cluster_config import (
+    RESEED_TIMEOUT,
+    ClusterConfig,
+    certificate_lifetime_for,
+    cluster_values,
+    etcd_options,
+    placement_constraints,
+    reseed_timeout,
+)
 from etcdmesos.cluster.state.constraints import Constraint
 from etcdmesos.protocol.orders import Tool
 
@@ -120,7 +129,6 @@ class RestoreSettings:
     """
 
 
-RESEED_TIMEOUT = 240.0
 PROBE_JITTER = 0.25
 """The value of `Settings.probe_jitter` for real clusters."""
 AUTO_COMPACTION = "1h"
@@ -240,6 +248,10 @@ class Settings:
     artifacts: Artifacts
     cluster_size_given: bool = True
     """False if this is only the default, which must not resize an existing cluster."""
+    config: ClusterConfig = field(factory=ClusterConfig)
+    """The cluster's flags from which `with_config` has derived other fields."""
+    from_file: frozenset[str] = frozenset()
+    """The names of the flags that this scheduler has read from its file."""
     adopt: tuple[str, ...] = ()
     """The client URLs of a running external cluster to adopt; empty for a new cluster."""
     adopt_accept: tuple[str, ...] = ()
@@ -265,6 +277,8 @@ class Settings:
     """The Docker image that members run in; "" for none."""
     role: str = "*"
     """The Mesos role whose offers this scheduler gets."""
+    principal: str = ""
+    """The Mesos principal that reserves volumes."""
     single_instance_per_agent: bool = True
     constraints: tuple[Constraint, ...] = ()
     """The placement constraints, which every launch obeys."""
@@ -447,6 +461,63 @@ class Settings:
     """
     revision_interval: float = 60.0
     """How often the highest revision seen is saved when nothing else changes."""
+
+    def with_config(self, config: ClusterConfig) -> Settings:
+        """Return these settings with the cluster's flags, whether from a file or from the record.
+
+        A scheduler without a role creates no volumes, and one without a target takes no backups.
+        """
+        options = etcd_options(config)
+        volumes = VolumeSettings(
+            size=config.volume_size,
+            type=VolumeType(config.volume_type),
+            role=self.role,
+            principal=self.principal,
+        )
+        tls = self.tls and evolve(
+            self.tls,
+            lifetime=certificate_lifetime_for(self.tls.lifetime, config.failover_timeout_seconds),
+        )
+        backups = self.backups and evolve(
+            self.backups,
+            interval=config.backup_interval,
+            keep=Keep.parse(config.backup_keep),
+            change_log_interval=config.change_log_interval,
+            drill_interval=config.backup_drill_interval,
+        )
+        auto_restore = config.restore_policy == "auto" and backups is not None
+        return evolve(
+            self,
+            config=ClusterConfig(**cluster_values(config)),
+            cluster_size=config.cluster_size or self.cluster_size,
+            cluster_size_given=config.cluster_size is not None,
+            refuse=config.mesos_offer_refuse_seconds,
+            single_instance_per_agent=config.single_instance_per_slave,
+            constraints=placement_constraints(config),
+            container_image=config.container_image,
+            cpus=config.sandbox_cpu_limit,
+            memory=config.sandbox_mem_limit,
+            disk=config.sandbox_disk_limit,
+            volumes=volumes if volumes.size and self.role != "*" else None,
+            etcd_options=options.arguments,
+            auto_compaction=options.auto_compaction,
+            quota_bytes=options.quota.size,
+            earlier_quota_bytes=options.quota.earlier_default,
+            auto_defrag=config.auto_defrag,
+            repair_slow_members=config.repair_slow_members,
+            compare_interval=config.compare_interval,
+            plain_metrics=config.plain_metrics,
+            rolling_update=RollingUpdate(config.rolling_update),
+            allow_mixed_versions=config.allow_mixed_versions,
+            member_timeout=config.member_timeout,
+            probe_interval=config.probe_interval_seconds,
+            auto_reseed=config.auto_reseed,
+            reseed_timeout=reseed_timeout(config),
+            reseed_policy=ReseedPolicy(config.reseed_policy),
+            tls=tls,
+            backups=backups,
+            restore=evolve(self.restore, automatic=auto_restore, older=config.restore_older),
+        )
 
     @property
     def change_log_interval(self) -> float:

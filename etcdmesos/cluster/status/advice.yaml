@@ -49,7 +49,7 @@ reasons:
     The agent is reachable, but the executor cannot start etcd, for example because another program uses the member's
     port.  The scheduler keeps retrying, and does not reseed or restore
   etcd_crashes: >-
-    `etcd-mesos-ctl logs` shows why.  If a flag is the cause, restart the scheduler without it.  If the data is damaged,
+    `etcd-mesos-ctl logs` shows why.  If a flag is the cause, [change it](guide/operating.md#change-settings).  If the data is damaged,
     `etcd-mesos-ctl reseed` starts a new cluster from the newest usable copy.  If that fails and there is a backup,
     `etcd-mesos-ctl restore` uses it instead
   data_damaged, copy_set_aside, revisions_lost: See [databases are damaged](guide/runbooks.md#databases-are-damaged)
@@ -199,10 +199,17 @@ findings:
       Read `etcd-mesos-ctl incidents`, and tell the cluster's users.  If former members return, you can [recover the
       writes](guide/restoring.md#recover-lost-writes).  Run `etcd-mesos-ctl acknowledge` to clear the warning
   protection:
-    means: The active scheduler's settings protect the data less than an earlier scheduler's did
+    means: The settings protect the data less than earlier ones did
     do: >-
-      Restart it with the flags that the message names.  If the change is intended, make it on all schedulers, then run
+      [Set the flags](guide/operating.md#change-settings) that the message names.  If the change is intended, run
       `etcd-mesos-ctl acknowledge protection`.  See [protections](guide/operating.md#protections)
+  configuration:
+    reasons: members_outdated, size_differs
+    means: What runs differs from what is configured.  A member that is launched now gets the configured settings
+    do: >-
+      Read `etcd-mesos-ctl config show`.  If the settings are right, run the command in the message.  If they are
+      wrong, as after a takeover by a standby with an old file, [apply the right
+      file](guide/operating.md#change-settings)
   no_quorum:
     means: A majority of the members is lost.  etcd accepts no writes, and no member can be replaced
     do: See [a majority is lost](guide/runbooks.md#a-majority-is-lost)

@@ -58,6 +58,7 @@ from etcdmesos.cluster.status.auth_tokens import auth_token_warnings
 from etcdmesos.cluster.status.certificates import certificate_warnings
 from etcdmesos.cluster.status.change_log import log_lag_warning
 from etcdmesos.cluster.status.closing import closure_reason
+from etcdmesos.cluster.status.configuration import configuration_warnings
 from etcdmesos.cluster.status.corruption import corruption_reasons
 from etcdmesos.cluster.status.defrag import nospace_remedy
 from etcdmesos.cluster.status.leftovers import lost_write_warnings
@@ -125,6 +126,7 @@ class FindingKind(enum.Enum):
     MEMORY = "memory"
     DATA_LOSS = "data_loss"
     PROTECTION = "protection"
+    CONFIGURATION = "configuration"
 
 
 @frozen(kw_only=True)
@@ -180,6 +182,7 @@ def findings(
         *_security_findings(model, now),
         *_findings_by_member(FindingKind.LOST_WRITES, lost_write_warnings(model)),
         *_cluster_findings(FindingKind.DATA_LOSS, unacknowledged_losses(model.record)),
+        *_cluster_findings(FindingKind.CONFIGURATION, configuration_warnings(model)),
         *_proxy_findings(proxies, model.unix_time(now)),
     ]
 

@@ -11,6 +11,7 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.events import RecordLoaded
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import RunMode
+from etcdmesos.cluster.status.configuration import overridden_flags_warning
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.etcd.members import FoundCluster
 from etcdmesos.statemachine.step import Event
@@ -22,6 +23,8 @@ def ignored_flag_history(event: Event, before: Model, after: Model) -> Iterator[
         kind = HistoryKind.RECORD if after.settings.adopt else HistoryKind.RESTORE
         for reason in ignored_origin_flags(after):
             yield HistoryEntry(kind=kind, text=str(reason), warning=True, reason=str(reason.code))
+        if text := overridden_flags_warning(after):
+            yield HistoryEntry(kind=HistoryKind.RECORD, text=text)
 
 
 def ignored_origin_flags(model: Model) -> Iterator[Reason]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from etcdmesos.cluster.queries.former_settings import UNDONE
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.rollout.running import outdated_voters, rollout_backup_blocker
-from etcdmesos.cluster.rollout.undo import UNDONE
 from etcdmesos.cluster.state.model import Model
 
 

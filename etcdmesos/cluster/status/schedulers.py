@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from etcdmesos.cluster.queries.protections import weaker_protections_warning
+from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
@@ -20,20 +21,23 @@ def scheduler_list(model: Model) -> list[dict[str, Any]]:
             "admin": scheduler.admin,
             "version": scheduler.version,
             "active": position == 0,
-            "differences": list(_setting_differences(scheduler, model.schedulers[0])),
+            "differences": list(_setting_differences(scheduler, model)),
         }
         for position, scheduler in enumerate(model.schedulers)
     ]
 
 
-def _setting_differences(scheduler: Contender, active: Contender) -> Iterator[dict[str, str]]:
+def _setting_differences(scheduler: Contender, model: Model) -> Iterator[dict[str, str]]:
     """Yield each setting in which `scheduler` differs from the active scheduler.
 
-    A setting that only one of their versions has does not count as a difference.
+    A setting that only one of their versions has does not count, and neither does one that the
+    applied settings override.
     """
+    active = model.schedulers[0]
+    applied = () if model.record.config is None else CLUSTER_FLAGS
     for name, value in sorted(scheduler.settings.items()):
         active_value = active.settings.get(name, value)
-        if value == active_value:
+        if value == active_value or name in applied:
             continue
         text = (
             f"has -{name}={value} (active: {active_value or 'not set'})"

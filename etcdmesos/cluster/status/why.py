@@ -330,11 +330,13 @@ def _serving_unknown_reason(model: Model, health: Assessment, now: float) -> Rea
 def _finding_reasons(model: Model, health: Assessment, now: float) -> Iterator[Reason]:
     """Return the reasons of all findings, but only the first warning about the quota.
 
-    The members' databases fill up together, so one such warning is enough.
+    The members' databases fill up together, so one such warning is enough.  Settings that await an
+    operator explain no phase, and are left out too.
     """
     all_findings = findings(model, health, now)
     near_quota = [finding for finding in all_findings if finding.kind is FindingKind.NEAR_QUOTA]
-    extra_warnings = near_quota[1:]
+    settings = [finding for finding in all_findings if finding.kind is FindingKind.CONFIGURATION]
+    extra_warnings = near_quota[1:] + settings
     return (finding.reason for finding in all_findings if finding not in extra_warnings)
 
 

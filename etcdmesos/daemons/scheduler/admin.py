@@ -11,7 +11,7 @@ from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.leased_keys import LeasedKeys
 from etcdmesos.adapters.admin.measuring import LoadMonitor
 from etcdmesos.adapters.admin.member_logs import MemberLogs
-from etcdmesos.adapters.admin.operations import Operator
+from etcdmesos.adapters.admin.operations import CheckSettings, Operator
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.admin.step_log import step_log
 from etcdmesos.adapters.http.server import HttpServer
@@ -61,13 +61,14 @@ class AdminInterface:
         phases: Sequence[str],
         sandboxes: Sandboxes,
         snapshots: Callable[[], Snapshots],
+        check_settings: CheckSettings,
     ) -> str:
         """Open the admin port, and return its advertised URL.  Raises BadUsage and Unavailable."""
         setup, config = self._setup, self._setup.config
         identity = None
         if config.admin_tls and (authority := setup.certificates.authority):
             identity = admin_identity(authority, addresses.listen, addresses.advertised)
-        operator = Operator(runtime.post)
+        operator = Operator(runtime.post, check_settings)
         runtime.attach(operator)
         mesos_needs_login = bool(setup.master.credentials or config.mesos_cert_file)
         app = admin_app(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from collections.abc import Iterable
 
 from etcdmesos.adapters.etcd.port import EtcdAdapter, EtcdHashing, EtcdMaintenance
 from etcdmesos.adapters.mesos.framework import FrameworkDescription
@@ -72,6 +73,21 @@ def etcd_ports(post: Post[Event], setup: SchedulerSetup) -> list[CommandPort[Com
         EtcdMaintenance(post, **access),
         EtcdHashing(post, **access),
     ]
+
+
+def update_ports(
+    ports: Iterable[CommandPort[Command]], setup: SchedulerSetup, settings: Settings
+) -> None:
+    """Pass changed settings to the ports that were built with some of them."""
+    for port in ports:
+        if isinstance(port, MesosScheduler):
+            port.update_framework(
+                failover_timeout=failover_timeout(setup.config, settings.config),
+                region_aware=is_region_aware(settings.constraints),
+            )
+        elif isinstance(port, EtcdAdapter):
+            timeout = settings.config.probe_timeout_seconds
+            port.set_timeouts(timeout, timeout)
 
 
 def certificate_ports(post: Post[Event], setup: SchedulerSetup) -> list[CommandPort[Command]]:

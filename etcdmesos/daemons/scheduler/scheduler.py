@@ -5,8 +5,10 @@ from __future__ import annotations
 import os
 import socket
 import time
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
+from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
@@ -21,6 +23,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Artifacts, RunMode
 from etcdmesos.config.addresses import choose_addresses
+from etcdmesos.config.applied_settings import check_settings
 from etcdmesos.config.backups import OpenTarget
 from etcdmesos.config.programs import find_programs
 from etcdmesos.config.scheduler import SchedulerConfig
@@ -31,7 +34,12 @@ from etcdmesos.daemons.adapter import Adapter, attach
 from etcdmesos.daemons.daemon import Daemon
 from etcdmesos.daemons.scheduler.address_check import AddressCheck
 from etcdmesos.daemons.scheduler.artifact_port import open_artifact_port
-from etcdmesos.daemons.scheduler.ports import certificate_ports, etcd_ports, mesos_ports
+from etcdmesos.daemons.scheduler.ports import (
+    certificate_ports,
+    etcd_ports,
+    mesos_ports,
+    update_ports,
+)
 from etcdmesos.daemons.scheduler.readiness import completes_start
 from etcdmesos.daemons.scheduler.storage import Election, Storage, ZooKeeperElection, open_storage
 from etcdmesos.loggers import get_logger
@@ -58,15 +66,18 @@ class Scheduler(Daemon):
         mesos: Adapter | None = None,
         etcd: Adapter | None = None,
         backups: OpenTarget | None = None,
+        from_file: Iterable[str] = (),
     ) -> None:
         """Read the files that `config` names, and start nothing.  Raises BadUsage and Unavailable.
 
-        Each adapter defaults to the one that `config` describes.
+        Each adapter defaults to the one that `config` describes.  `from_file` names the flags that
+        were read from a file, which `config apply` replaces.
         """
         super().__init__()
         self.admin_url = ""
         """The URL of the admin interface, once the scheduler has started."""
         self._setup = SchedulerSetup.read(config, backups)
+        self._from_file = frozenset(from_file)
         self._store, self._election, self._mesos, self._etcd = store, election, mesos, etcd
 
     def _stop_event(self, _signal: int) -> Event:
@@ -115,12 +126,16 @@ class Scheduler(Daemon):
             phases=tuple(controller.chart.definition.states),
             sandboxes=sandboxes,
             snapshots=backups.snapshots,
+            check_settings=partial(check_settings, setup, programs, self._from_file),
         )
         settings = runtime.model.settings
         # These "ports" are command handlers.  `attach` lets a custom adapter, if there is one, take
         # commands over from the built-in handlers.
-        attach(runtime, self._mesos, *mesos_ports(post, setup, settings, detector, sandboxes, url))
-        attach(runtime, self._etcd, *etcd_ports(post, setup))
+        mesos = mesos_ports(post, setup, settings, detector, sandboxes, url)
+        etcd = etcd_ports(post, setup)
+        self._update_ports = partial(update_ports, [*mesos, *etcd], setup)
+        attach(runtime, self._mesos, *mesos)
+        attach(runtime, self._etcd, *etcd)
         for port in (*certificate_ports(post, setup), *backups.ports(post, artifact_port)):
             runtime.attach(port)
 
@@ -160,6 +175,7 @@ class Scheduler(Daemon):
         settings = self._setup.settings(
             artifacts, elected=storage.election is not None, wall_clock=wall_clock_offset()
         )
+        settings = evolve(settings, from_file=self._from_file)
         store = storage.store
         # An ending is a note that tells the next cluster that an operator has removed this one.
         if storage.endings is not None:
@@ -173,13 +189,22 @@ class Scheduler(Daemon):
             )
         self._storage = evolve(storage, store=store)
         runtime: Runtime[Model, Record] = Runtime(
-            step=controller.step,
+            step=partial(self._step, controller),
             model=controller.start(settings, time.monotonic()),
             store=store,
             clock=time.monotonic,
             on_step=self._on_step,
         )
         return runtime
+
+    def _step(
+        self, controller: Controller, model: Model, event: Event, now: float
+    ) -> Step[Model, Record]:
+        """Run a step.  The ports get changed settings before they get its commands."""
+        step = controller.step(model, event, now)
+        if step.model.settings is not model.settings:
+            self._update_ports(step.model.settings)
+        return step
 
     def _on_step(self, event: Event, before: Model, step: Step[Model, Record]) -> None:
         self._admin.on_step(event, before, step)

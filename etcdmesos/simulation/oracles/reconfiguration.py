@@ -10,9 +10,9 @@ import json
 from base64 import b64decode
 from collections.abc import Iterator, Mapping
 
+from etcdmesos.cluster.queries.former_settings import UNDONE
 from etcdmesos.cluster.queries.launch_config import RESOURCE_KEYS
 from etcdmesos.cluster.queries.quorum import has_quorum
-from etcdmesos.cluster.rollout.undo import UNDONE
 from etcdmesos.cluster.state.commands import AddLearner, Launch, PromoteLearner, RemoveMember
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Role

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.rollout.undo import UNDONE
+from etcdmesos.cluster.queries.former_settings import UNDONE
 from etcdmesos.cluster.state.commands import Decline, Launch, Revive
 from etcdmesos.cluster.state.events import InverseOfferRescinded
 from etcdmesos.cluster.state.model import Context, PendingKill

@@ -14,7 +14,7 @@ from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.files import disk_usage, sha256_of
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.cluster.state.commands import PublishChanges
-from etcdmesos.config import member_disk
+from etcdmesos.etcd import member_disk
 from etcdmesos.etcd.disk_budget import DEFAULT_KEPT_LOG_FILES, MEBIBYTE, PROGRAMS_BYTES
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import Room, SaveSnapshot, WriteExtended

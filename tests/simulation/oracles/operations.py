@@ -7,7 +7,7 @@ from base64 import b64encode
 
 from attrs import evolve
 
-from etcdmesos.cluster.rollout.undo import UNDONE
+from etcdmesos.cluster.queries.former_settings import UNDONE
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Record, Rollout

@@ -14,7 +14,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.rollout.undo import UNDONE
+from etcdmesos.cluster.queries.former_settings import UNDONE
 from etcdmesos.cluster.state.commands import RemoveMember
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.simulation.faults.operations import REDUCED_CPUS, NothingTold, UsersSwitched

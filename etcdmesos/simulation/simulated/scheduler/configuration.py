@@ -11,13 +11,14 @@ from typing import Any
 
 from attrs import evolve, fields_dict
 
-from etcdmesos.adapters.processes import etcd_trial
+from etcdmesos.cluster.state.cluster_config import etcd_options, placement_constraints
 from etcdmesos.cluster.state.constraints import Constraint, Operator
 from etcdmesos.cluster.state.settings import Artifacts, Restorer, Settings
 from etcdmesos.config.backups import backup_settings, restore_settings
-from etcdmesos.config.scheduler import SchedulerConfig, etcd_options
-from etcdmesos.config.scheduler_setup import placement_settings, settings_without_files
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.config.scheduler_setup import settings_without_files
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.options import int_option
 from etcdmesos.simulation.simulated.backups.storage import CLUSTER
 from etcdmesos.simulation.simulated.etcd.options import OPTIONS_WITH_EFFECT, Version
 from etcdmesos.simulation.simulated.mesos.options import AgentSpec, zone_name
@@ -48,23 +49,22 @@ def simulated_settings(config: SchedulerConfig, etcd_version: str) -> Settings:
         etcd_option=tuple(o for o in config.etcd_option if _name_of(o) in OPTIONS_WITH_EFFECT),
     )
     target = TARGET if config.backup_url else ""
-    settings = settings_without_files(config)
+    constraints = filter(None, map(_for_simulated_agents, placement_constraints(config)))
     return evolve(
-        settings,
+        settings_without_files(config),
         artifacts=_artifacts(Version(etcd_version)),
         elected=record_is_in_zookeeper(config),
-        constraints=tuple(filter(None, map(_for_simulated_agents, settings.constraints))),
         # Without the real version in manifests, a seed replays the same in every build.
         backups=evolve(backup_settings(config, target), tool=TOOL) if target else None,
         restore=restore_settings(config, target),
-    )
+    ).with_config(evolve(config, constraints=tuple(map(str, constraints))))
 
 
 def ignored_flags(config: SchedulerConfig) -> list[str]:
     """Return the flags in `config` that the simulation ignores, without any secret values."""
     changed = [name for name, default in _DEFAULTS.items() if getattr(config, name) != default]
     options = map(_name_of, config.etcd_option)
-    constraints = placement_settings(config).constraints
+    constraints = placement_constraints(config)
     return [
         *(f"-{name.replace('_', '-')}" for name in changed),
         *(f"-etcd-option={name}" for name in options if name not in OPTIONS_WITH_EFFECT),
@@ -111,8 +111,8 @@ def _check_etcd_options(config: SchedulerConfig) -> None:
         if _name_of(option) in _NUMERIC_OPTIONS and not re.fullmatch(r"[^=]+=[1-9]\d{0,8}", option):
             raise BadUsage(f"-etcd-option={option:.80}: must be a whole number above 0")
     arguments = etcd_options(config).arguments
-    heartbeat = etcd_trial.int_option(arguments, "heartbeat-interval") or 100
-    if (etcd_trial.int_option(arguments, "election-timeout") or 1000) < 5 * heartbeat:
+    heartbeat = int_option(arguments, "heartbeat-interval") or 100
+    if (int_option(arguments, "election-timeout") or 1000) < 5 * heartbeat:
         raise BadUsage("-etcd-option: election-timeout must be at least 5 times heartbeat-interval")
 
 

@@ -1,12 +1,11 @@
-"""This module undoes a rollout: members get the launch config that most of them had before it.
+"""These queries find the settings that most members had before a rollout, in order to undo it.
 
-During an undo, `Model.settings` holds the former settings for every launch, and
-`Model.flag_settings` holds the scheduler's own.  The members are then chosen and updated as in any
-other rollout.
+During an undo, the former settings are in effect for every launch.  The members are then chosen and
+updated as in any other rollout.
 
 The former settings stay in force after the undo, and also after a rollout that stopped by itself.
 Otherwise the next new member would fail because of the same flags.  They apply until another
-rollout starts, or the schedulers get other flags.
+rollout starts, or the configuration changes.
 """
 
 from __future__ import annotations
@@ -16,6 +15,7 @@ from collections.abc import Mapping
 
 from attrs import evolve
 
+from etcdmesos.cluster.queries.configured import configured_settings
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import (
     NEW_HOSTNAME_KEY,
@@ -28,8 +28,8 @@ from etcdmesos.cluster.queries.launch_config import (
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.tls_mode import configured_tls_mode
 from etcdmesos.cluster.reason import Code, Reason, refusal
-from etcdmesos.cluster.state.model import Context, Model, without
-from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.model import Model, without
+from etcdmesos.cluster.state.record import Record, Rollout
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 
 UNDONE = "it was undone"
@@ -43,7 +43,7 @@ rollout stays stopped until the operator's next request."""
 
 
 NOT_UNDOABLE = ("volume", "tls", "authority")
-"""An undo cannot change these entries of the launch config.  Only the schedulers' flags can."""
+"""An undo cannot change these entries of the launch config."""
 
 
 def most_common_launch_config(record: Record) -> Mapping[str, str]:
@@ -60,21 +60,15 @@ def most_common_launch_config(record: Record) -> Mapping[str, str]:
     return dict(config_items)
 
 
-def flag_settings_of(model: Model) -> Settings:
-    """Return the settings from this scheduler's flags, even while a rollout is being undone."""
-    # `flag_settings` is set only while `settings` has the values from before a rollout.
-    return model.flag_settings or model.settings
-
-
 def undo_blocker(model: Model) -> Reason | None:
     """Return why the rollout in the record cannot be undone, or None."""
     rollout = model.record.rollout
     if rollout is None:
         return refusal(
-            "there is no rollout: to undo a completed rollout, start the schedulers with the "
-            "previous flags, then start a rollout"
+            "there is no rollout: to undo a completed rollout, return to the previous "
+            "settings, then start a rollout"
         )
-    flags = flag_settings_of(model)
+    flags = configured_settings(model)
     former_config = rollout.former
     if not former_config:
         return refusal("the members' settings before this rollout are unknown")
@@ -82,7 +76,7 @@ def undo_blocker(model: Model) -> Reason | None:
     changed = [name for name in NOT_UNDOABLE if former_config.get(name, "") != current_config[name]]
     if changed:
         names = " and ".join(changed)
-        return refusal(f"{names} can only be rolled back with the schedulers' flags")
+        return refusal(f"{names} can only be rolled back by changing the settings")
     if (artifacts := _former_artifacts(flags, former_config)) is None:
         return refusal(
             f"this scheduler has not kept etcd {former_config['etcd']} "
@@ -99,40 +93,29 @@ def undo_blocker(model: Model) -> Reason | None:
     return reason
 
 
-def select_launch_settings(context: Context) -> Context:
-    """Choose the settings for launching members: the flags, or those from before the rollout.
-
-    While `Model.settings` has the earlier settings, `flag_settings` keeps those from the flags.
-    """
-    model = context.model
-    uses_former = model.flag_settings is not None
-    if _needs_former_settings(model) == uses_former:
-        return context
-    if uses_former:
-        return context.update(settings=flag_settings_of(model), flag_settings=None)
+def former_settings(model: Model) -> Settings | None:
+    """Return the settings from before the rollout if members must get them, or else None."""
     rollout = model.record.rollout
-    assert rollout is not None
-    artifacts = _former_artifacts(model.settings, rollout.former)
+    if rollout is None or not _needs_former_settings(model, rollout):
+        return None
+    configured = configured_settings(model)
+    artifacts = _former_artifacts(configured, rollout.former)
     if artifacts is None:
         # This scheduler lacks the earlier etcd or executor, so `plan_rollout` will stop the undo.
-        return context
-    former = _former_settings(model.record, model.settings, rollout.former, artifacts)
-    return context.update(settings=former, flag_settings=model.settings)
+        return None
+    return _former_settings(model.record, configured, rollout.former, artifacts)
 
 
-def _needs_former_settings(model: Model) -> bool:
+def _needs_former_settings(model: Model, rollout: Rollout) -> bool:
     """Return whether members must be launched with their settings from before the rollout.
 
     They must during an undo.  They also must after the rollout has stopped, if the flags are
     unchanged and an undo is possible.  Otherwise the next new member would fail because of those
     flags.
     """
-    rollout = model.record.rollout
-    if rollout is None:
-        return False
     if not rollout.stopped:
         return rollout.undone  # whether an undo is in progress
-    flags_unchanged = rollout.goal == rollout_goal(model.record, flag_settings_of(model))
+    flags_unchanged = rollout.goal == rollout_goal(model.record, configured_settings(model))
     return flags_unchanged and not undo_blocker(model)
 
 
@@ -145,20 +128,6 @@ def rollout_goal(record: Record, settings: Settings) -> str:
         settings, etcd_options(record, settings), configured_tls_mode(settings)
     )
     return " ".join(f"{name}={value}" for name, value in launch_config.items())
-
-
-def with_flag_settings(model: Model) -> Model:
-    """Return `model` with the command line's settings in force, as a new rollout would see it.
-
-    Undoing a rollout puts the earlier values in `settings`, and sets those of the command line
-    aside in `flag_settings`.  This moves them back, unless a rollout or an undo is in progress.
-    """
-    rollout = model.record.rollout
-    nothing_set_aside = model.flag_settings is None
-    rollout_in_progress = rollout is not None and not rollout.stopped
-    if nothing_set_aside or rollout_in_progress:
-        return model
-    return evolve(model, settings=flag_settings_of(model), flag_settings=None)
 
 
 def _former_artifacts(flags: Settings, former_config: Mapping[str, str]) -> Artifacts | None:

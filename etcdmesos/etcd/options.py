@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Sequence
 
 from attrs import frozen
 
-from etcdmesos.config import member_disk, syntax
+from etcdmesos import units
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd import member_disk
 
 RESERVED = re.compile(
     r"name|data-dir|wal-dir|initial-.*|listen-.*|advertise-.*|discovery.*|force-new-cluster|proxy.*"
@@ -18,6 +20,9 @@ RESERVED = re.compile(
 """etcd options that the framework sets or relies on: identity, URLs, data directory, cluster."""
 NO_USERS_BY_CERTIFICATE = "client-cert-auth=false"
 """Members with TLS still require a certificate, but do not treat its common name as a user."""
+_ETCD_RETENTION_SYNTAX = re.compile(r"[0-9]+|([0-9]+(\.[0-9]+)?(ms|h|m|s))+")
+_MAX_GO_DURATION_SECONDS = 2**63 / 1e9
+"""Seconds; more does not fit into a duration of Go."""
 
 
 @frozen(kw_only=True)
@@ -49,7 +54,7 @@ def parse_options(
     return EtcdOptions(
         arguments=tuple(arguments),
         quota=member_disk.quota(sandbox, volume, quota, arguments),
-        auto_compaction=_auto_compaction(syntax.auto_compaction(retention), arguments),
+        auto_compaction=_auto_compaction(compaction_retention(retention), arguments),
     )
 
 
@@ -75,3 +80,28 @@ def _auto_compaction(retention: str, arguments: Sequence[str]) -> str:
             f"-auto-compaction-retention={retention} and -etcd-option={option[2:]}: set only one"
         )
     return "0" if option else retention
+
+
+def compaction_retention(text: str) -> str:
+    """Convert how long etcd keeps history to its syntax: hours, a Go duration, or "0" (forever)."""
+    if not text:
+        return ""
+    try:
+        seconds = units.seconds(text, default_unit="h")
+    except ValueError:
+        # The range check below rejects this.
+        seconds = -1.0
+    if seconds == 0:
+        return "0"
+    if not 1 <= seconds < _MAX_GO_DURATION_SECONDS:
+        raise ValueError(f"'{text:.40}' is neither 0 nor a time such as 30m, 12h, 1h30m or 7d")
+    return text if _ETCD_RETENTION_SYNTAX.fullmatch(text) else f"{seconds:.0f}s"
+
+
+def int_option(options: Sequence[str], name: str) -> int:
+    """Return the last value of the option `name`, or 0 if it is missing or not an integer."""
+    assigned = [option.removeprefix(f"--{name}=") for option in options if f"--{name}=" in option]
+    for base in (0, 8):  # Go reads a number that begins with 0 as octal
+        with contextlib.suppress(ValueError, IndexError):
+            return int(assigned[-1], base)
+    return 0

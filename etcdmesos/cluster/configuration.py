@@ -1,0 +1,101 @@
+"""This module decides which settings are in effect.  Each layer outranks the ones before it:
+
+1. This scheduler's own flags, variables and file.
+2. The settings that an operator has applied, which are in the record.
+3. The members' former settings, after a rollout has failed or was undone.
+
+The record also holds what must outlast a change of those layers: the size, the auto-compaction, and
+the protections until an operator accepts weaker ones.  A takeover, `config apply`, `config reset`
+and `resize` all change them here.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.cluster.queries.configured import configured_settings, own_settings
+from etcdmesos.cluster.queries.former_settings import former_settings
+from etcdmesos.cluster.queries.protections import with_protections
+from etcdmesos.cluster.state.cluster_config import ClusterConfig
+from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.settings import RunMode, Settings
+from etcdmesos.statemachine.context import with_fields
+
+
+def select_settings(context: Context) -> Context:
+    """Put the settings into effect that the record and this scheduler's flags call for."""
+    model = with_current_settings(context.model)
+    if model is context.model:
+        return context
+    return context.update(settings=model.settings, flag_settings=model.flag_settings)
+
+
+def with_current_settings(model: Model) -> Model:
+    """Return `model` with all three layers in effect."""
+    return with_settings(model, former_settings(model) or configured_settings(model))
+
+
+def with_settings(model: Model, settings: Settings) -> Model:
+    """Return `model` with `settings` in effect, and with this scheduler's own set aside."""
+    if settings is model.settings or settings == model.settings:
+        return model
+    own = own_settings(model)
+    set_aside = None if settings is own else own
+    return with_fields(model, {"settings": settings, "flag_settings": set_aside})
+
+
+def after_takeover(model: Model, record: Record) -> Model:
+    """Return `model` with the loaded `record`, and with the settings that follow from both."""
+    own = own_settings(model)
+    if record.config is None and own.run_mode in (RunMode.RUN, RunMode.REBUILD):
+        record = evolve(record, sizes_given=record.sizes_given or (record.target_size,))
+        if size_flag_applies(record, own, stood_by=model.leadership.stood_by):
+            record = _with_size_flag(record, own)
+    return _with_record(model, record)
+
+
+def after_applying(model: Model, config: ClusterConfig | None) -> Model:
+    """Return `model` with `config` as the applied settings.  None returns to the scheduler's."""
+    if config is None and model.record.config is None:
+        return model
+    record = evolve(model.record, config=config)
+    own = own_settings(model)
+    if config is None and own.cluster_size_given:
+        record = _with_size_flag(record, own)
+    elif config is not None and config.cluster_size:
+        record = resized(record, config.cluster_size)
+    return _with_record(model, record)
+
+
+def resized(record: Record, size: int) -> Record:
+    """Return `record` with another target size, which is also part of any applied settings."""
+    config = record.config and evolve(record.config, cluster_size=size)
+    return evolve(record, target_size=size, config=config)
+
+
+def size_flag_applies(record: Record, own: Settings, *, stood_by: bool) -> bool:
+    """Return whether a scheduler's -cluster-size takes effect when that scheduler takes over.
+
+    A value that has taken effect before may be left over in a file.  So it never undoes a `resize`,
+    and does not count if the scheduler was a standby, which may have missed a change.
+    """
+    if not own.cluster_size_given:
+        return False
+    if own.cluster_size == record.target_size or own.cluster_size not in record.sizes_given:
+        return True
+    resized_by_command = record.target_size != record.sizes_given[-1]
+    return not (stood_by or resized_by_command)
+
+
+def _with_size_flag(record: Record, own: Settings) -> Record:
+    earlier = (size for size in record.sizes_given if size != own.cluster_size)
+    return evolve(record, target_size=own.cluster_size, sizes_given=(*earlier, own.cluster_size))
+
+
+def _with_record(model: Model, record: Record) -> Model:
+    """Put the settings for `record` into effect, and save their auto-compaction and protections."""
+    if retention := configured_settings(evolve(model, record=record)).auto_compaction:
+        record = evolve(record, auto_compaction=retention)
+    model = with_current_settings(evolve(model, record=record))
+    return evolve(model, record=with_protections(record, model))
