@@ -1,4 +1,4 @@
-"""Handles SIGHUP: reads a daemon's files again, and logs the result.
+"""Handles SIGHUP: reads a daemon's files again, and logs one line with the result.
 
 The adapters read renewable certificates and secrets at each use, so nothing is handed to the daemon
 here, and a failed reload cannot change it.
@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import signal
 import threading
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -40,16 +40,13 @@ class Reloader:
         parse: Callable[[], FlagValues],
         read_files: Callable[[FlagValues], object],
         read_once: Iterable[str],
-        applicable: Collection[str] = (),
     ) -> None:
         """Remember the settings and the file contents that the daemon starts with.
 
         `parse` and `read_files` raise the same errors as at startup.  `read_once` has the keys of
-        the files that the daemon reads only when it starts.  `applicable` names the flags that
-        `config apply` can change.
+        the files that the daemon reads only when it starts.
         """
         self._values = values
-        self._applicable = applicable
         self._parse = parse
         self._read_files = read_files
         self._contents = {key: _content(values[key]) for key in read_once}
@@ -75,14 +72,12 @@ class Reloader:
         if not any(_is_pipe(path) for key, path in values.items() if key.endswith("_file")):
             with values.errors_with_location():
                 self._read_files(values)
-        changed = self._changed_flags(values)
-        if names := ",".join(name for name in changed if name not in self._applicable):
+        if changed := self._changed_flags(values):
             log.warning(
-                "reloaded: restart to apply the changed settings", extra={"settings": names}
+                "reloaded: restart to apply the changed settings",
+                extra={"settings": ",".join(changed)},
             )
-        if names := ",".join(name for name in changed if name in self._applicable):
-            log.warning("reloaded: run etcd-mesos-ctl config apply", extra={"settings": names})
-        if not changed:
+        else:
             log.info("reloaded: no restart is needed")
 
     def _changed_flags(self, values: FlagValues) -> list[str]:

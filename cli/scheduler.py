@@ -7,7 +7,6 @@ import os
 import signal
 import threading
 
-from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS
 from etcdmesos.config.scheduler_setup import FILES_READ_ONCE, SchedulerSetup
 from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
 from etcdmesos.errors import BadUsage
@@ -52,7 +51,6 @@ def _run(values: FlagValues, arguments: list[str]) -> int:
         parse=lambda: scheduler_flags.parse(arguments, os.environ),
         read_files=lambda new_values: SchedulerSetup.read(to_config(SchedulerConfig, new_values)),
         read_once=FILES_READ_ONCE,
-        applicable=CLUSTER_FLAGS,
     ).start()
     if message := scheduler.run(on_ready=notify_ready):
         print_stderr(f"{PROGRAM}: {message}")

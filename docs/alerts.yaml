@@ -155,7 +155,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: the active scheduler's settings weaken the backups, their encryption or the reseed policy"
-          action: "restart it with the flags that `etcd-mesos-ctl status` names, or run `etcd-mesos-ctl acknowledge protection`.
+          action: "set the flags that `etcd-mesos-ctl status` names, or run `etcd-mesos-ctl acknowledge protection`.
             Runbook: `etcd-mesos-ctl explain EtcdProtectionWeakened`"
           runbook_url: docs/guide/runbooks.md#etcdprotectionweakened
 

@@ -624,11 +624,12 @@ class Code(enum.Enum):
         "etcd-mesos-ctl rollout start -without-backup"
     )
     MEMBERS_OUTDATED = (
-        "the settings are not in effect on {members} ({said}): {command}, or correct the settings"
+        "the settings call for an update of {members} ({said}): {command}, or correct them"
     )
     SIZE_DIFFERS = (
-        "-cluster-size={given} is not in effect, and the size stays {size}: correct the setting, "
-        "or run etcd-mesos-ctl resize {given}[, or {said}]"
+        "-cluster-size={given} is not in effect: to keep the size, put cluster-size: {size} in the "
+        "file and run etcd-mesos-ctl config apply; to change it, run etcd-mesos-ctl resize {given}"
+        "[, or {said}]"
     )
     UP_TO_DATE = "no member differs from the current flags"
     ROLLOUT_PAUSED = "the rollout is paused: run etcd-mesos-ctl rollout resume to continue"

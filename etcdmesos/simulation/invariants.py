@@ -232,6 +232,8 @@ class Invariant(enum.Enum):
         database's leader. A large database and a heavy load are not faults."""
     ADVICE = """Once faults stop, an operator who does only what the status advises gets a cluster
         with the newest usable copy. An advised command is not refused."""
+    APPLIED = """Members are launched with the applied settings, whichever scheduler is active,
+        unless a rollout has failed or is being undone."""
 
     def __init__(self, *parts: str) -> None:
         """Take the invariant's text, optionally preceded by the ID under which it was released."""

@@ -55,6 +55,8 @@ TLS_SHARE = 0.5
 """The share of the worlds with authentication that use TLS.  For others, it is a tenth."""
 OPERATOR_COMMAND_SHARE = 0.25
 """Worlds in which an operator pauses the scheduler, resizes the cluster and replaces members."""
+SETTINGS_SHARE = 0.25
+"""Worlds in which an operator applies settings."""
 HIDDEN_SHARE = 0.5
 """The probability that the master hides another framework of the same name."""
 ADOPTION_SHARE = 0.08
@@ -189,6 +191,7 @@ def draw(
             **rollback_faults,
             **auth_faults,
             **_draw_group(seed, "paused", OPERATOR_COMMAND_SHARE, groups["operators"]),
+            **_draw_group(seed, "settings", SETTINGS_SHARE, groups["settings"]),
             **power_faults,
             **volume_faults,
             **_draw_maintenance(seed, groups["maintenance"]),

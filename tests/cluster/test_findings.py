@@ -174,7 +174,7 @@ def test_the_identifiers_of_status_warnings_never_change() -> None:
     assert {kind.value for kind in FindingKind} == {
         *("dead", "out_of_reach", "silent", "starting", "learner", "no_leader", "closed"),
         *("diverging_leaders", "term_flapping", "cluster_id_mismatch"),
-        *("scheduler_path", "catching_up", "open_files", "unmanaged"),
+        *("scheduler_path", "catching_up", "open_files", "unmanaged", "configuration"),
         *("stuck_commit_index", "stuck_applied_index", "nospace", "corrupt", "backup", "no_access"),
         *("principal", "etcd_version", "quota", "record_exposed", "lost_writes", "certificate"),
         *("no_quorum", "role", "memory", "mixed_versions", "data_loss", "protection"),

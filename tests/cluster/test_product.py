@@ -19,6 +19,7 @@ from etcdmesos.change_log.model import FollowerCommand, TailState
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.defrag import Defragmented
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.reseed import Continuation
@@ -349,6 +350,9 @@ def events_of(model: Model) -> Iterator[Event]:
     yield e.AcknowledgeAsked(number=1)
     for action in ("start", "pause", "resume", "stop", "nonsense"):
         yield e.RolloutAsked(number=1, action=action)
+    yield e.ApplyConfigAsked(number=1, settings=ClusterConfig(cluster_size=1, compare_interval=0.0))
+    yield e.ApplyConfigAsked(number=1, settings=ClusterConfig(cluster_size=5, sandbox_cpu_limit=2))
+    yield e.ResetConfigAsked(number=1)
     for size in (1, 3, 5, 8):
         yield e.ResizeAsked(number=1, size=size)
     for reason in ("", "/x: no"):

@@ -15,6 +15,8 @@ import pytest
 from etcdmesos.version import VERSION
 from tests.alerts.prometheus import Job, assert_alerts
 from tests.end_to_end.commands import ctl
+from tests.end_to_end.credentials import token_flag
+from tests.end_to_end.json_api import put
 from tests.end_to_end.schedulers import (
     SESSION,
     Scheduler,
@@ -111,6 +113,36 @@ def test_a_standby_takes_over_from_a_killed_paused_or_cut_off_scheduler(tmp_path
         assert here.etcds(*gang[1:]) == {name: pids[name] for name in gang[1:]}
         assert here.frameworks() == framework
         assert last.stats()["epoch"] == 4
+
+
+def test_an_applied_option_survives_a_failover_and_a_replacement(tmp_path: Path) -> None:
+    """Both schedulers keep their old file.  etcd's default limit would refuse the large value."""
+    old, new = tmp_path / "old.yaml", tmp_path / "new.yaml"
+    old.write_text("cluster-size: 1\nauto-defrag: true\n")
+    flags = (token_flag(tmp_path), f"-config={old}")
+    with zookeeper(1, tmp_path / "zookeeper") as servers, stand(tmp_path) as here:
+        first = standing(here, servers.url("/etcd"), flags=flags)
+        healthy(first)
+        second = standing(here, servers.url("/etcd"), flags=(*flags, "-cluster-size=3"))
+        waits(second, first)
+
+        new.write_text("cluster-size: 3\netcd-option: [no-such-option=1]\n")
+        assert f"{new}:2: -etcd-option" in first.ctl("config", "apply", str(new), status=2)
+        new.write_text("etcd-option: [max-request-bytes=5000000]\nfailover-timeout-seconds: 2d\n")
+        assert "auto-defrag true -> false" in first.ctl("config", "apply", str(new))
+
+        def failover_timeout() -> float:
+            return json.loads(get(here.master, "/state")[1])["frameworks"][0]["failover_timeout"]
+
+        until(lambda: failover_timeout() == 2 * 86400, "Mesos has the new failover timeout")
+        takes_over(second, first.daemon.end)
+        assert "configuration" in second.findings()
+        second.ctl("replace", "etcd-1", "-wait")
+        [member] = healthy(second, without=["etcd-1"])["members"]
+        assert put(member["clientURL"], "large", "x" * 1_900_000)
+        assert "configuration" not in second.findings()
+        assert failover_timeout() == 2 * 86400
+        assert "etcd-option none -> max-request-bytes=5000000" in second.ctl("events")
 
 
 @pytest.mark.long

@@ -9,7 +9,7 @@ from etcdmesos.cluster.configuration import size_flag_applies
 from etcdmesos.cluster.queries.configured import own_settings
 from etcdmesos.cluster.queries.protections import weaker_protections_warning
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.rollout.running import outdated_voters
+from etcdmesos.cluster.rollout.running import outdated_voters, rollout_blocker
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, ClusterConfig
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import RollingUpdate
@@ -115,14 +115,9 @@ def _size_warnings(model: Model) -> Iterator[Reason]:
 
 
 def _outdated_member_warnings(model: Model) -> Iterator[Reason]:
-    """Yield a warning for each group of members with the same differences, except in a rollout."""
-    rollout = model.record.rollout
-    in_progress = rollout is not None and not rollout.stopped
-    if rollout is not None and in_progress and not rollout.paused:
+    """Yield a warning for each group of members that differ from the settings in one way."""
+    if not (command := _rollout_advice(model)):
         return
-    command = f"run etcd-mesos-ctl rollout {'resume' if in_progress else 'start'}"
-    if model.settings.rolling_update is RollingUpdate.OFF and not in_progress:
-        command = f"set -rolling-update=manual and {command}"
     outdated = outdated_voters(model)
     groups: dict[tuple[str, ...], list[str]] = {}
     for member in model.record.members:
@@ -131,3 +126,17 @@ def _outdated_member_warnings(model: Model) -> Iterator[Reason]:
     for changes, names in groups.items():
         said = ", ".join(changes)
         yield Reason(Code.MEMBERS_OUTDATED, members=tuple(names), said=said, command=command)
+
+
+def _rollout_advice(model: Model) -> str:
+    """Return how to update the members, or "" if that is in progress, needless or blocked.
+
+    What blocks it, such as too small a quota, is a finding of its own.
+    """
+    rollout = model.record.rollout
+    if rollout is not None and not rollout.stopped:
+        return "run etcd-mesos-ctl rollout resume" if rollout.paused else ""
+    start = "run etcd-mesos-ctl rollout start"
+    if model.settings.rolling_update is RollingUpdate.OFF:
+        return f"set -rolling-update=manual and {start}"
+    return "" if rollout_blocker(model) else start

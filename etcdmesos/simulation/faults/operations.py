@@ -22,6 +22,8 @@ UNDO_DELAY_FACTOR = 4.0
 """The operator undoes a change after this many times `seconds`."""
 REDUCED_CPUS = 0.9
 """A rollout changes a member's CPU limit between 1 and this."""
+APPLIED_OPTION = "heartbeat-interval=100"
+"""This is etcd's default, so only the members' command line changes."""
 MAX_ROLLOUT_PROBE_INTERVAL = 5.0
 """The longest probe interval, in seconds, with which a rollout finishes before the run ends."""
 
@@ -122,6 +124,36 @@ class MembersRolledOn(Fault):
         world.settings = evolve(world.settings, cpus=cpus)
         world.scheduler.stop()
         world.operator.keep_rolling_out()
+
+
+@frozen(kw_only=True)
+class SettingsApplied(Fault):
+    """The operator applies an etcd option, a longer member timeout and a CPU limit, in any phase.
+    Depending on `pick`, the size changes for 4 times `seconds`, a rollout follows, or the operator
+    returns to the schedulers' files after that time."""
+
+    group = "settings"
+
+    def available(self, world: World) -> bool:
+        return world.scheduler.running
+
+    def inject(self, world: World) -> None:
+        """Apply the settings, and schedule what the random number `pick` selects."""
+        operator, initial = world.operator, world.initial_settings
+        variant, later = self.pick % 4, UNDO_DELAY_FACTOR * self.seconds
+        other_size = 1 + self.pick % MAX_CLUSTER_SIZE
+        operator.apply_config(
+            cluster_size=other_size if variant == 1 else None,
+            etcd_option=(*initial.config.etcd_option, APPLIED_OPTION),
+            member_timeout=initial.member_timeout + 5.0,
+            sandbox_cpu_limit=initial.cpus * (REDUCED_CPUS if self.pick % 3 else 1.0),
+        )
+        if variant == 1:
+            world.undo_after(later, lambda: operator.resize(initial.cluster_size))
+        elif variant == 2 and initial.probe_interval <= MAX_ROLLOUT_PROBE_INTERVAL:
+            operator.keep_rolling_out()
+        elif variant == 3:
+            world.undo_after(later, operator.reset_config)
 
 
 @frozen(kw_only=True)

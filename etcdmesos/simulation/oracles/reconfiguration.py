@@ -383,6 +383,21 @@ def the_way_back_has_an_end(ledger: Ledger, fact: Stored) -> Iterator[str]:
             yield f"the rollout counts as undone, but {member.name} still has its settings"
 
 
+@oracle(Invariant.APPLIED, CommandSent)
+def members_get_the_applied_options(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
+    """Check that a member's etcd gets the options that an operator has applied."""
+    record = ledger.record_of(fact.process)
+    if not isinstance(fact.command, Launch) or record is None or record.config is None:
+        return
+    if record.rollout is not None and (record.rollout.stopped or record.rollout.undone):
+        return
+    for task in fact.command.tasks:
+        options = MemberSpec.from_json(task.data).options
+        for option in record.config.etcd_option:
+            if f"--{option}" not in options and record.member_of_task(task.id):
+                yield f"{task.id} is launched without the applied option {option}"
+
+
 def _is_rollout_undone(record: Record | None) -> bool:
     return record is not None and record.rollout is not None and record.rollout.stopped == UNDONE
 

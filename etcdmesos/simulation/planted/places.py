@@ -277,16 +277,22 @@ def gives_the_next_one_what_was_given_up() -> Cores:
     return _launch_with_flag_settings(lambda rollout: bool(rollout.stopped))
 
 
-def _launch_with_flag_settings(when: Callable[[Rollout], bool]) -> Cores:
+@planted("members_get_the_applied_options")
+def prefers_its_own_file() -> Cores:
+    """Plant a bug: members get the scheduler's own settings instead of the applied ones."""
+    return _launch_with_flag_settings(None)
+
+
+def _launch_with_flag_settings(when: Callable[[Rollout], bool] | None) -> Cores:
     """Return buggy controllers that launch members with the command line's settings, instead of
-    those that the rollout requires, while `when(rollout)` is true."""
+    those in effect: always, or while `when(rollout)` is true."""
 
     def wrap_action(name: str) -> Action:
         def plan(context: Context) -> Context:
             real_settings = context.model.settings
             flags = context.model.flag_settings
             rollout = context.model.record.rollout
-            if flags is None or rollout is None or not when(rollout):
+            if flags is None or (when and not (rollout and when(rollout))):
                 return ACTIONS[name](context)
             result = ACTIONS[name](context.update(settings=flags))
             return result.update(settings=real_settings)

@@ -18,6 +18,7 @@ from etcdmesos.backups.moment import END
 from etcdmesos.backups.source import LATEST, Source
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
 from etcdmesos.simulation.advice_facts import AdviceFollowed
@@ -158,6 +159,9 @@ class AdviceFollower:
             "REACTIVATE_AGENT": self._reactivate_agents,
             "etcdctl member remove": lambda _: operator.remove_unwanted_member,
         }
+        model = self._world.scheduler.model
+        if step.name[1:] in CLUSTER_FLAGS and model is not None and model.record.config:
+            return operator.reset_config  # the applied settings would outrank the flag
         return actions[step.name](step)
 
     def _reseed(self, step: AdvisedStep) -> _Action:

@@ -225,6 +225,18 @@ class Operator:
             self._polls_rollouts = True
             self._roll_out_if_outdated()
 
+    def apply_config(self, **changes: Any) -> None:
+        """Send `config apply` for the schedulers' file, with these fields changed."""
+        settings = self._world.settings
+        file = evolve(
+            settings.config, cluster_size=None, reseed_policy=settings.reseed_policy.value
+        )
+        self.send(e.ApplyConfigAsked, settings=evolve(file, **changes))
+
+    def reset_config(self) -> None:
+        """Send `config reset`."""
+        self.send(e.ResetConfigAsked)
+
     def undo_rollout(self) -> None:
         """Ask the scheduler to undo its rolling update (`POST /rollout`)."""
         self.send(RolloutAsked, action="undo")
@@ -251,8 +263,12 @@ class Operator:
         self._world.clock.call_after(STATUS_POLL_SECONDS, self._resize_if_needed)
         model = self._world.scheduler.model
         size = self._wanted_size
-        if model is not None and size is not None and model.record.target_size != size:
+        if model is None or size is None or model.record.target_size == size:
+            return
+        if (applied := model.record.config) is None:
             self.send(ResizeAsked, size=size)
+        else:  # unlike `resize`, this works in every phase
+            self.send(e.ApplyConfigAsked, settings=evolve(applied, cluster_size=size))
 
     def defragment(self) -> None:
         """Send `POST /defrag`."""

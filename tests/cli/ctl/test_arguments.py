@@ -27,6 +27,7 @@ REQUESTS = {
     "acknowledge protection": (e.AcknowledgeAsked, {"finding": "protection"}),
     "backup now": (e.BackupAsked, {}),
     "close": (e.CloseAsked, {}),
+    "config reset": (e.ResetConfigAsked, {}),
     "declare-dead etcd-2 etcd-3": (e.DeclareDeadAsked, {"members": ("etcd-2", "etcd-3")}),
     "defrag": (e.DefragAsked, {}),
     "forget shop": (e.ForgetAsked, {"cluster": "shop"}),
@@ -83,6 +84,7 @@ OUTDATED = "given healthy\nstart cpus=2\nfailover\ntick 6"
 DRY_RUNS = {
     "close -dry-run": ("given-logged", "alarm"),
     "declare-dead etcd-2 etcd-3 -dry-run": (BACKED_UP, "etcd-2 on host-b.*etcd-3 on host-c"),
+    "config reset -dry-run": (BACKED_UP, "no value changes"),
     "defrag -dry-run": (BACKED_UP, "compact"),
     "move-out infra1 -dry-run": (BACKED_UP, "nothing would be done.*infra1"),
     "release etcd-9 -dry-run": (BACKED_UP, "etcd-9"),
@@ -126,6 +128,7 @@ HANDLED_BY_CTL = {
     "close": "-retry-for",
     "clusters": "-master -mesos-authentication-principal -mesos-authentication-secret-file "
     "-mesos-ca-file -mesos-cert-file -mesos-key-file",
+    "config": "FILE",
     "events": "-follow -since -type -member",
     "explain": "WORD",
     "incidents": "ID",
@@ -215,6 +218,7 @@ def test_every_argument_has_a_case_or_is_handled_by_the_program_itself():
 
 def test_every_field_of_every_request_has_a_case():
     tested = {e.RestoreKeysAsked: {"without_backup", "result"}.union(*KEY_RESTORES.values())}
+    tested[e.ApplyConfigAsked] = {"settings"}  # in test_configuration.py
     for kind, fields in REQUESTS.values():
         tested.setdefault(kind, set()).update(fields)
     kinds = [operation.event_type for operation in OPERATIONS]

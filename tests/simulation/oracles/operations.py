@@ -10,6 +10,7 @@ from attrs import evolve
 from etcdmesos.cluster.queries.former_settings import UNDONE
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.record import Record, Rollout
 from etcdmesos.mesos.offers import MachineWindow, Unavailability
 from etcdmesos.mesos.tasks import TaskState
@@ -64,6 +65,11 @@ CASES = {
         (make.stored(launched_with(BEFORE)), LAUNCH),
         (make.stored(launched_with(AFTER)), LAUNCH),
         "etcd-1-1 is not launched with the resources from before the rollout",
+    ),
+    "members_get_the_applied_options": (
+        (make.stored(evolve(make.THREE, config=ClusterConfig())), LAUNCH),
+        (make.stored(evolve(make.THREE, config=ClusterConfig(etcd_option=("a=b",)))), LAUNCH),
+        "etcd-1-1 is launched without the applied option a=b",
     ),
     "the_way_back_has_an_end": (
         (make.stored(launched_with(BEFORE, evolve(UNDONE_ROLLOUT, stopped=UNDONE))),),

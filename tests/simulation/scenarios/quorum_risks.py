@@ -17,7 +17,12 @@ from attrs import evolve
 from etcdmesos.cluster.queries.former_settings import UNDONE
 from etcdmesos.cluster.state.commands import RemoveMember
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.simulation.faults.operations import REDUCED_CPUS, NothingTold, UsersSwitched
+from etcdmesos.simulation.faults.operations import (
+    APPLIED_OPTION,
+    REDUCED_CPUS,
+    NothingTold,
+    UsersSwitched,
+)
 from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.simulated.executor.host import ExecutorHost
 from etcdmesos.simulation.world import World
@@ -147,6 +152,16 @@ def a_rollout_was_undone(cores: Cores | None = None) -> World:
     run_until(
         world, lambda: bool(rollout := saved_record(world).rollout) and rollout.stopped == UNDONE
     )
+    executors_by_member(world)[AHEAD].kill()
+    return world
+
+
+def a_successor_lacks_the_applied_option(cores: Cores | None = None) -> World:
+    """The operator applies an option.  Then the scheduler and a member die."""
+    world = healthy_cluster(cores, agents=6)
+    world.operator.apply_config(etcd_option=(APPLIED_OPTION,))
+    run_until(world, lambda: saved_record(world).config is not None)
+    world.scheduler.kill()
     executors_by_member(world)[AHEAD].kill()
     return world
 

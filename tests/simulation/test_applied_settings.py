@@ -1,0 +1,177 @@
+"""Applied settings take effect in a running scheduler, and in its successors."""
+
+import pytest
+
+from etcdmesos.cluster.queries.protections import effective_protections
+from etcdmesos.cluster.requests.history import request_entries
+from etcdmesos.cluster.state.events import ResizeAsked, RolloutAsked
+from etcdmesos.cluster.status import report
+from etcdmesos.simulation.facts import Stepped
+from etcdmesos.simulation.faults.operations import APPLIED_OPTION, REDUCED_CPUS
+from etcdmesos.simulation.faults.records import RecordLost
+from etcdmesos.simulation.options import Options
+from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.world import World
+from tests.simulation.scenarios.quorum_risks import (
+    cpus,
+    executors_by_member,
+    healthy_cluster,
+    phase,
+    run_until,
+    saved_record,
+)
+
+BACKUPS = {"backup_interval": 3600.0, "change_log_interval": 5.0}
+
+
+def cluster(agents=5, size=3, **options):
+    world = healthy_cluster(None, agents, size, keeps_sandboxes=True, **options)
+    world.run(20.0)
+    return world
+
+
+def apply(world, **changes):
+    """Apply the schedulers' file with `changes`, and return the history's entry about it."""
+    facts = []
+    world.listeners.append(facts.append)
+    world.operator.apply_config(**changes)
+    world.run(1.0)
+    world.listeners.remove(facts.append)
+    steps = (fact for fact in facts if isinstance(fact, Stepped))
+    [entry] = [entry for fact in steps for entry in request_entries(fact.event, fact.step)]
+    return entry.text
+
+
+def finding(world, name="configuration"):
+    found = report.current_findings(world.scheduler.model, world.scheduler.now)
+    return "\n".join(entry.text for entry in found if entry.kind.value == name)
+
+
+def restart(world, **flags):
+    epoch = saved_record(world).epoch
+    world.restart_schedulers(**flags)
+    run_until(world, lambda: saved_record(world).epoch > epoch and phase(world) == "healthy")
+
+
+def backup_count(world):
+    return len(world.scheduler.model.backups.catalogue.backups)
+
+
+def test_a_finding_lasts_from_the_change_until_the_rollout_and_reset_returns_to_the_flags():
+    world = cluster()
+    assert "sandbox-cpu-limit 1 -> 0.9 (needs a rollout)" in apply(world, sandbox_cpu_limit=0.9)
+    restart(world, cpus=0.5, cluster_size=5)
+    assert "etcd-3 (cpus 1 -> 0.9): run etcd-mesos-ctl rollout start" in finding(world)
+    assert cpus(world) == [1.0] * 3
+    world.operator.send(RolloutAsked, action="start")
+    run_until(world, lambda: cpus(world) == [0.9] * 3 and saved_record(world).rollout is None)
+    assert finding(world) == ""
+
+    world.operator.reset_config()
+    run_until(world, lambda: cpus(world) == [0.9] * 3 + [0.5] * 2)
+    assert "(cpus 0.9 -> 0.5)" in finding(world)
+
+
+def test_a_successor_with_other_options_is_a_finding_without_applied_settings():
+    world = cluster()
+    restart(world, etcd_options=(f"--{APPLIED_OPTION}",))
+    assert f"(with --{APPLIED_OPTION})" in finding(world)
+
+
+def test_a_change_stops_a_rollout_which_can_then_be_undone():
+    world = cluster()
+    apply(world, sandbox_cpu_limit=REDUCED_CPUS)
+    world.operator.send(RolloutAsked, action="start")
+    run_until(world, lambda: REDUCED_CPUS in cpus(world) and phase(world) == "healthy")
+    apply(world, sandbox_cpu_limit=REDUCED_CPUS, auto_defrag=True)
+    assert saved_record(world).rollout.stopped == ""
+    apply(world, sandbox_cpu_limit=0.5)
+    assert saved_record(world).rollout.stopped == "the settings were changed"
+    world.operator.undo_rollout()
+    run_until(world, lambda: cpus(world) == [1.0] * 3)
+
+
+def test_a_size_that_is_set_back_takes_effect_but_does_not_undo_the_resize_command():
+    world = cluster(size=5)
+    for size in (3, 5, 3):
+        restart(world, cluster_size=size)
+        run_until(world, lambda size=size: len(saved_record(world).members) == size)
+    run_until(world, lambda: phase(world) == "healthy")
+    world.operator.send(ResizeAsked, size=4)
+    run_until(world, lambda: saved_record(world).target_size == 4)
+    for size in (3, 5):
+        restart(world, cluster_size=size)
+        assert saved_record(world).target_size == 4
+        assert finding(world).endswith(f"run etcd-mesos-ctl resize {size}")
+
+
+def test_a_cluster_that_fits_on_no_agents_starts_once_the_settings_fit():
+    world = World(Options(seed=1, elected=False, agents=3, cluster_size=5))
+    world.start()
+    world.run(30.0)
+    assert phase(world) == "bootstrapping"
+    apply(world, cluster_size=3)
+    run_until(world, lambda: phase(world) == "healthy")
+
+
+def test_a_shorter_backup_interval_does_not_wait_for_the_longer_one():
+    world = cluster(**BACKUPS)
+    before = backup_count(world)
+    apply(world, backup_interval=60.0)
+    run_until(world, lambda: backup_count(world) >= before + 2)
+
+
+def test_the_change_log_can_be_turned_off_and_on():
+    world = cluster(**BACKUPS)
+    assert "acknowledge protection" in apply(world, change_log_interval=0.0)
+    run_until(world, lambda: world.scheduler.model.follower.tail is None)
+    world.run(20.0)
+    assert world.scheduler.model.follower.phase == "waiting"
+    newest = max(write.revision for write in world.ledger.acknowledged.values())
+    apply(world)
+    run_until(world, lambda: world.scheduler.model.follower.restorable_revision > newest)
+    settle(world)
+
+
+def test_settings_change_without_a_quorum_but_the_change_log_stays_on():
+    world = cluster(**BACKUPS)
+    for name in ("etcd-1", "etcd-2"):
+        world.mesos.power_off(executors_by_member(world)[name].container.host.name)
+    world.run(15.0)
+    assert "refused: -change-log-interval=0" in apply(world, change_log_interval=0.0)
+    assert saved_record(world).config is None
+    assert "auto-reseed true -> false" in apply(world, auto_reseed=False)
+    world.run(400.0)
+    assert saved_record(world).reseeds == ()
+
+
+def test_one_member_per_agent_is_refused_while_members_share_one():
+    world = cluster(agents=2, single_instance=False)
+    assert "refused: two members run on one agent" in apply(world, single_instance_per_slave=True)
+
+
+def test_a_quota_below_the_size_of_the_database_is_refused():
+    world = cluster()
+    assert "refused: no member can" in apply(world, etcd_option=("quota-backend-bytes=1",))
+
+
+@pytest.mark.parametrize("loses_record", [False, True])
+def test_an_applied_protection_stays_until_a_weaker_one_is_acknowledged(loses_record):
+    world = cluster(**BACKUPS)
+    before = backup_count(world)
+    apply(world, auto_reseed=False)
+    if loses_record:
+        run_until(world, lambda: backup_count(world) > before)
+        world.inject(RecordLost(pick=0, seconds=0.0))
+        settle(world)
+    else:
+        assert "set -auto-reseed=false, or accept" in apply(world)
+    assert "-auto-reseed=false" in finding(world, "protection")
+    assert effective_protections(world.scheduler.model).manual_reseed
+    world.operator.acknowledge_protection()
+    world.run(1.0)
+    assert not effective_protections(world.scheduler.model).manual_reseed
+
+
+def test_without_backups_the_answer_warns_that_only_the_record_has_a_protection():
+    assert "a lost record loses -auto-reseed=false" in apply(cluster(), auto_reseed=False)
