@@ -9,6 +9,8 @@ import enum
 import re
 from collections.abc import Iterator
 
+from etcdmesos.adapters.etcd_files.protobuf import decode_varint
+
 
 class Kind(enum.Enum):
     """What a request waits for."""
@@ -74,12 +76,7 @@ def _operation_tags(message: bytes) -> Iterator[bytes]:
     """Yield the first byte of each operation.  A protobuf library would need the whole message."""
     position = _GRPC_PREFIX_BYTES
     while field := _FIELD_START.match(message, position):
-        length = varint(field[2])
+        length, _ = decode_varint(field[2], 0)
         if length and field[1] != _COMPARE_TAG:
             yield message[field.end() : field.end() + 1]
         position = field.end() + length
-
-
-def varint(digits: bytes) -> int:
-    """Decode a number that has seven bits in each byte, with the lowest bits first."""
-    return sum((digit & 0x7F) << 7 * place for place, digit in enumerate(digits))

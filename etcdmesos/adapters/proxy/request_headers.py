@@ -11,7 +11,8 @@ from collections import deque
 
 from hpack import Encoder
 
-from etcdmesos.adapters.proxy.methods import GRPC_KINDS, Kind, varint
+from etcdmesos.adapters.etcd_files.protobuf import decode_varint
+from etcdmesos.adapters.proxy.methods import GRPC_KINDS, Kind
 
 _INDEXED = 0x80
 _ADDED_TO_TABLE = 0x40
@@ -97,9 +98,10 @@ def _integer(block: bytes, position: int, mask: int) -> tuple[int, int]:
     """Return the number that begins in the bits `mask` of the byte at `position`, and its end."""
     if (value := block[position] & mask) < mask:
         return value, position + 1
-    if (digits := _DIGITS.match(block, position + 1)) is None:
+    if not _DIGITS.match(block, position + 1):
         raise IndexError(position)
-    return value + varint(digits[0]), digits.end()
+    rest, end = decode_varint(block, position + 1)
+    return value + rest, end
 
 
 def _string(block: bytes, position: int) -> tuple[bytes, int]:
