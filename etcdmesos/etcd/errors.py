@@ -126,6 +126,14 @@ def last_error_in_log(log: str) -> str:
     return _entry_message(candidates[-1]) if candidates else ""
 
 
+def tool_error(output: str) -> str:
+    """Return why etcdutl or etcdctl failed: the cause of its crash, or else its last line."""
+    lines = output.strip().splitlines() or [""]
+    crashes = (line for line in lines if line.startswith(("panic: ", "fatal error: ")))
+    line = next(crashes, lines[-1])
+    return (last_error_in_log(line) if line.startswith("{") else "") or line[-300:]
+
+
 def _trailing_plain_text(lines: list[str]) -> list[str]:
     """Return the lines after the last JSON entry of etcd's log, or all lines if it has none."""
     last_first = list(takewhile(lambda line: _parse_log_entry(line) is None, reversed(lines)))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.etcd.errors import MAX_ERROR_CHARACTERS, last_error_in_log
+from etcdmesos.etcd.errors import MAX_ERROR_CHARACTERS, last_error_in_log, tool_error
 from etcdmesos.executor.observe import describe_exit
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import VERSIONS, binary
@@ -88,3 +88,9 @@ def test_the_exit_reason_omits_logged_errors_after_a_clean_exit_or_sigterm() -> 
     assert describe_exit(0, log) == "exited with status 0"
     assert describe_exit(-15, log) == "was killed by signal 15"
     assert describe_exit(1, "") == "exited with status 1"
+
+
+@pytest.mark.parametrize("cause", ["panic: invalid page type", "fatal error: fault"])
+def test_a_tool_that_crashes_is_quoted_with_the_cause_instead_of_its_stack(cause: str) -> None:
+    output = f"opening\n{cause}\n\ngoroutine 1 [running]:\n\truntime/panic.go:1229 +0x48\n"
+    assert tool_error(output) == cause

@@ -19,7 +19,7 @@ from attrs import frozen
 
 from etcdmesos.adapters.processes.child_process import CannotStart, ChildProcess, ProcessExit
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.etcd.errors import last_error_in_log
+from etcdmesos.etcd.errors import last_error_in_log, tool_error
 from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.threads import WorkerClosed
 
@@ -103,7 +103,7 @@ class ProgramRunner:
             if isinstance(result, ProcessExit) and result.wait_status == 0:
                 return
             # This is "" while the program still runs.
-            failure = _describe_exit(result, _last_line)
+            failure = _describe_exit(result, tool_error)
         raise CannotStart(f"{program.name}: {failure}")
 
     @contextmanager
@@ -228,12 +228,6 @@ def _describe_exit(
         return str(result)
     error = find_error(result.log_tail) or "it printed nothing"
     return f"ended with status {result.wait_status}: {error}"
-
-
-def _last_line(log: str) -> str:
-    """Return the end of the log's last line, or the error in it if the line is JSON."""
-    line = (log.strip().splitlines() or [""])[-1]
-    return (last_error_in_log(line) if line.startswith("{") else "") or line[-300:]
 
 
 def free_port() -> int:

@@ -44,6 +44,7 @@ from etcdmesos.backups.source import (
 )
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.etcd.errors import tool_error
 
 STATUS_SECONDS = 120.0
 """The timeout for `etcdutl snapshot status`."""
@@ -123,33 +124,30 @@ def open_local_snapshot(
         raise UnusableSource("is neither a snapshot nor a data directory on this scheduler's host")
     try:
         with in_plaintext(path, keys, recipients=recipients) as plain:
-            revision = _snapshot_revision(tool, plain)
-            content = plain.open("rb")
+            return Snapshot(point=_verified_point(path, plain, tool), content=plain.open("rb"))
     except age.DecryptionFailed as error:
         raise UnusableSource(str(error)) from None
-    try:
-        return _snapshot_from_file(path, content, revision)
-    except BaseException:
-        content.close()
-        raise
 
 
-def _snapshot_from_file(path: Path, content: IO[bytes], revision: int) -> Snapshot:
-    """Verify the integrity hash of the open file `content`, and wrap it as a Snapshot."""
+def _verified_point(path: Path, plain: Path, tool: Path) -> RestorePoint:
+    """Verify and describe the snapshot `path`, whose unencrypted content is in `plain`."""
     snapshot_hash = SnapshotHash()
-    for block in _blocks(content.fileno()):
-        snapshot_hash.update(block)
+    with plain.open("rb") as content:
+        for block in _blocks(content.fileno()):
+            snapshot_hash.update(block)
+    # This comes first, because `tool` crashes on a truncated file.
     if not snapshot_hash.is_intact:
-        raise UnusableSource("is not a complete snapshot: its integrity hash is missing or wrong")
-    point = RestorePoint(
+        raise UnusableSource(
+            "is truncated, damaged or not a snapshot: its integrity hash is missing or wrong"
+        )
+    return RestorePoint(
         name=str(path),
-        revision=revision,
+        revision=_snapshot_revision(tool, plain),
         taken_at=path.stat().st_mtime,
         size=snapshot_hash.size,
         sha256=snapshot_hash.sha256,
         path=str(path),
     )
-    return Snapshot(point=point, content=content)
 
 
 def _snapshot_from_data_dir(path: Path, etcd: Path, cancelled: threading.Event) -> Snapshot:
@@ -190,10 +188,8 @@ def _snapshot_revision(tool: Path, path: Path) -> int:
         )
         return int(json.loads(result.stdout)["revision"])
     except (ValueError, KeyError, TypeError):
-        last_line = result.stderr.strip().splitlines()[-1:] or ["it printed nothing"]
-        raise UnusableSource(
-            f"is not a snapshot, according to {tool.name}: {last_line[0][-200:]}"
-        ) from None
+        error = tool_error(result.stderr) or "it printed nothing"
+        raise UnusableSource(f"is not a snapshot, according to {tool.name}: {error}") from None
     except subprocess.TimeoutExpired:
         raise UnusableSource(f"could not be checked within {STATUS_SECONDS:g} s") from None
 

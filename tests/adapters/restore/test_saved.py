@@ -140,10 +140,17 @@ def damage_found(here: Scheduler, source: Source, *refused: str) -> str:
 def _damaged(here: Scheduler, file: Path, data: Path) -> None:
     """Damage the snapshot file and the data directory, and assert that both are rejected."""
     content = bytearray(file.read_bytes())
+    half = file.with_name("half.db")
+    half.write_bytes(content[: len(content) // 2])
     content[len(content) // 2] ^= 1
     file.write_bytes(content)
     shutil.rmtree(data / "member" / "wal")
-    for path, says in ((file, "hash"), (data, "has no member/wal"), (data / "x", "is neither")):
+    for path, says in (
+        (file, "hash"),
+        (half, "is truncated"),
+        (data, "has no member/wal"),
+        (data / "x", "is neither"),
+    ):
         event = here.checks(Source(path=str(path)))
         assert isinstance(event, BackupDamaged), event
         assert event.name == str(path)
