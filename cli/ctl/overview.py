@@ -81,7 +81,8 @@ def _mark_gone_advice(status: Status) -> list[Line]:
     if advice is None:
         return []
     commands = (Line(f"  {command}", no_wrap=True) for command in advice["commands"])
-    return [Line(advice["text"], YELLOW), *commands]
+    alternatives = "Or use etcd-mesos-ctl declare-dead or reseed, first with -dry-run."
+    return [Line(advice["text"], YELLOW), *commands, Line(alternatives)]
 
 
 def _labelled_lines(facts: Iterable[tuple[str, str]]) -> list[Line]:

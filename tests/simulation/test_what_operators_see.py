@@ -164,6 +164,7 @@ def test_marking_the_suggested_agents_gone_ends_an_outage(world, seconds):
     world.run(seconds)
     suggested = re.findall(r'MARK_AGENT_GONE.*"value":"(.*?)"', "\n".join(world.screen()))
     assert suggested == [member.agent_id for member in lost]
+    assert any("declare-dead or reseed" in line for line in world.screen())
     for member in lost:
         world.mesos.mark_agent_gone(member.hostname)
     world.run(10.0)

@@ -217,6 +217,28 @@ def test_the_page_counts_down_to_the_automatic_reseed_after_quorum_loss(window):
         window.wait(f"{countdown} !== arguments[0]", first)
 
 
+@needs_browser
+def test_after_quorum_loss_the_page_offers_the_same_ways_out_as_status(window):
+    with opened(window, NO_QUORUM, width=320):
+        window.wait("document.querySelector('.headline button')")
+        assert window.texts(".headline button") == [
+            "Reseed from a survivor",
+            "Declare members dead",
+        ]
+        assert ["MARK_AGENT_GONE" in text for text in window.texts(".headline pre")] == [True, True]
+        assert window.run("return document.documentElement.scrollWidth") == 320
+
+
+@needs_browser
+def test_cancel_restore_needs_a_restore_and_defragment_counts_as_dangerous(window):
+    with opened(window, "given healthy") as shown:
+        window.click(".dangerous summary")
+        assert "Defragment" in window.texts(".dangerous button")
+        assert "Cancel restore" not in window.texts("#actions button")
+        shown.tell("given healthy backups=yes\nfailed etcd-1 etcd-2 etcd-3\ntick 30\nrestore")
+        window.wait(SHOWN.format("actions"), "Cancel restore")
+
+
 GREEN = """return [...document.querySelectorAll("main *")].some((element) => {
     const { color, backgroundColor, fill } = getComputedStyle(element);
     return [color, backgroundColor, fill].includes("rgb(26, 127, 55)");

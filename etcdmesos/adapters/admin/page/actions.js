@@ -26,11 +26,14 @@ const LABELS = {
   rollout: "Update members",
 };
 const OF_A_MEMBER = ["restart", "replace", "move-leader"];
-const DANGEROUS = ["close", "declare-dead", "release", "reopen", "reseed", "restore", "forget", "uninstall"];
+const DANGEROUS = ["close", "declare-dead", "defrag", "release", "reopen", "reseed", "restore", "forget", "uninstall"];
 const CHANGING = ["healthy", "degraded", "reconfiguring"]; // phases in which members can be changed
 
 /** etcd accepts no membership changes without a quorum. */
 const changeable = (status) => status.serving && CHANGING.includes(status.phase);
+
+/** A restore over a running cluster, which has no `attempts`, cannot be cancelled. */
+const cancellable = (restore) => restore?.attempts !== undefined && restore.stage !== "failed";
 
 const label = (name) => LABELS[name] ?? capital(name.replaceAll("-", " "));
 
@@ -108,7 +111,8 @@ export function actions({ status, acts }, redraw) {
   if (!acts || known.value === null) return null; // a standby accepts no commands
   const elsewhere = [...OF_A_MEMBER, ...DANGEROUS, "acknowledge", "backup", "restore-keys", "resume"];
   if (["paused", "closed"].includes(status.phase)) elsewhere.push("pause");
-  if (!changeable(status)) elsewhere.push("rollout", "resize", "defrag", "move-out");
+  if (!changeable(status)) elsewhere.push("rollout", "resize", "move-out");
+  if (!cancellable(status.restore)) elsewhere.push("cancel-restore");
   if (status.outside === null) elsewhere.push("move-in");
   const names = known.value.operations.map((one) => one.name);
   return [

@@ -32,9 +32,15 @@ export function state(view, redraw) {
       h("p", { class: "why" }, sentence(verdict.text)),
       status.next && h("p", { class: "next" }, h("strong", {}, "Next: "), sentence(status.next.text), " ", countdown(status.next.at, now)),
       status.next?.details.map((text) => h("p", { class: "quiet" }, sentence(text))),
+      markGone(status.mark_gone),
       remedies(view, redraw)),
     verdict.since !== "" && lasting(view, verdict),
   ];
+}
+
+/** The commands that tell Mesos that the machines of a lost majority are off. */
+function markGone(advice) {
+  return advice && h("div", { class: "mark-gone" }, h("p", {}, advice.text), advice.commands.map((command) => h("pre", {}, command)));
 }
 
 /** How long the verdict has applied.  Only the history knows the time before a scheduler failover. */
