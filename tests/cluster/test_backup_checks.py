@@ -27,7 +27,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.protections import UNPROTECTED
 from etcdmesos.cluster.status import leftovers
-from etcdmesos.cluster.status.backups import backup_changes, backup_stats
+from etcdmesos.cluster.status.backups import backup_history, backup_stats
 from etcdmesos.cluster.status.findings import findings
 from etcdmesos.units import iso
 from tests.adapters.backups.places import PLACES, target_of
@@ -92,7 +92,9 @@ class Site(Stage):
             self.put(event.manifest)
         before = self.model
         super().feed(event, label, quiet)
-        self.warnings += [text for text, warning in backup_changes(before, self.model) if warning]
+        self.warnings += [
+            entry.text for entry in backup_history(before, self.model) if entry.warning
+        ]
 
     def do_listed(self):
         self.feed(e.CatalogueRead(catalogue=self.repository.catalogue()))

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
+from string import ascii_lowercase
+
 import pytest
 from attrs import evolve
 
+from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.commands import ProbeMember, Teardown
+from etcdmesos.cluster.state.commands import Defragment, ProbeMember, Teardown
 from etcdmesos.cluster.state.model import MemberView, Model, PendingKill
 from etcdmesos.cluster.state.record import ChangeKind, MembershipChange, Record, Step
 from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed, ReseedStage
@@ -201,3 +205,47 @@ def test_a_reseed_logs_each_stage_and_the_writes_that_may_be_missing() -> None:
         "have served until its members were stopped."
     )
     assert told_of_records(begun, begun) == []
+
+
+def stored(events: Iterable[e.Event]) -> list[tuple[str, int]]:
+    """Return the text and the count of each entry that `events` leave in the history."""
+    log = EventLog()
+    for event in events:
+        for entry in history_of(event, START, Taken(model=START), 1.0):
+            log.add(entry, 1.0)
+    return [(entry.event.text, entry.count) for entry in log.after(0)]
+
+
+def defrag_failure(error: str, member: str = "etcd-1") -> e.Event:
+    command = Defragment(client_url="http://a:2379", member=member, revision=1)
+    return e.CommandFailed(command=command, reason=error)
+
+
+@pytest.mark.parametrize(
+    "failure",
+    [
+        defrag_failure,
+        lambda error: e.Disconnected(reason=error),
+        lambda error: e.RecordUnavailable(reason=error, unreadable=False),
+    ],
+)
+@pytest.mark.parametrize(
+    ("errors", "counts"),
+    [
+        ([f"denied: .7.seg.{name}.tmp" for name in ("0a1b2c3d", "deadbeef", "f0000000")], [3]),
+        ([f"port {n}: {cause}" for n in range(9) for cause in ("refused", "timeout")], [9, 9]),
+        ([f"request {letter} failed" for letter in ascii_lowercase], [1, 1, 1, 23]),
+    ],
+)
+def test_a_failure_is_counted_although_its_text_varies(
+    failure: Callable[[str], e.Event], errors: list[str], counts: list[int]
+) -> None:
+    entries = stored(map(failure, errors))
+    assert [count for _, count in entries] == counts
+    assert entries[-1][0].endswith(errors[-1])
+
+
+def test_failures_of_different_members_stay_apart() -> None:
+    names = [f"{prefix}-{number}" for prefix in ("etcd", "adopted") for number in range(5)]
+    entries = stored(defrag_failure("timeout", name) for name in 2 * names)
+    assert entries == [(f"Defragment failed for {name}: timeout", 2) for name in names]

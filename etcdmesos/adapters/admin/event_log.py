@@ -11,7 +11,7 @@ import re
 import secrets
 import threading
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Hashable, Iterable, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
@@ -29,6 +29,8 @@ REPEAT_WINDOW_SECONDS = 3600.0
 """An event that recurs after a longer pause than this gets a new entry."""
 MAX_FLAPPING_ENTRIES = 5
 """An event that alternates with others gets this many entries, and is then only counted."""
+MAX_CAUSES = 3
+"""A repeated failure gets an entry for each of this many causes, and one for all others."""
 MAX_SERIES = 200
 """The number of different events that are watched for repeats at one time."""
 
@@ -153,8 +155,8 @@ class EventLog:
         # The operators' unfinished requests, by ID.
         self._unfinished_orders: dict[str, PendingRequest] = {}
         self._counts: Counter[HistoryKind] = Counter()
-        self._series: dict[tuple[HistoryKind, str, bool], _Series] = {}
-        """The repeats of each event by (kind, text, is a warning), least recently seen first."""
+        self._series: dict[tuple[Hashable, str], _Series] = {}
+        """The repeats of each event by `_series_key`, least recently seen first."""
 
     def add(self, event: HistoryEntry, now: float, at: datetime | None = None) -> bool:
         """Add `event`, and return whether it should also be written to the scheduler's log.
@@ -167,14 +169,14 @@ class EventLog:
         with self._lock:
             self._counts[event.kind] += 1
             self._update_series(event, now)
-            key = (event.kind, event.text, event.warning)
+            key = self._series_key(event)
             position = self._next_position()  # readers resume from this counter of changes
             # An event with details (`about`) is never merged: the timeline needs its own time.
             series = None if event.about else self._series.pop(key, None)
             if series is not None and series.absorbs_repeats():
                 entry = self._entries[series.global_id]
                 self._entries[series.global_id] = evolve(
-                    entry, count=entry.count + 1, last_time=at, last_position=position
+                    entry, event=event, count=entry.count + 1, last_time=at, last_position=position
                 )
                 self._series[key] = series
                 return series.note_repeat(now)
@@ -197,6 +199,12 @@ class EventLog:
             self._evict()
             self._lock.notify_all()
             return True
+
+    def _series_key(self, event: HistoryEntry) -> tuple[Hashable, str]:
+        """Return the key of the series in which `event` is counted."""
+        topic, cause = event.repeat_key()
+        causes = [known_cause for known_topic, known_cause in self._series if known_topic == topic]
+        return topic, cause if cause in causes or len(causes) < MAX_CAUSES else ""
 
     def _update_series(self, event: HistoryEntry, now: float) -> None:
         """Drop the stale series, and mark those that `event` supersedes.

@@ -19,7 +19,8 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.backups import BackupRun
 from etcdmesos.cluster.state.commands import DeleteBackup
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.status.change_log import change_log_changes, change_log_stats
+from etcdmesos.cluster.status.change_log import backup_entry, change_log_history, change_log_stats
+from etcdmesos.cluster.status.entry import HistoryEntry
 
 
 def newest_backup_reason(model: Model) -> Reason | None:
@@ -130,23 +131,24 @@ def _backup_run_json(run: BackupRun) -> dict[str, Any]:
     }
 
 
-def backup_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
-    """Yield (text, is_warning) for each backup event between two models, for the history."""
+def backup_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield a history entry for each backup event between two models."""
     change_log_changed = after.follower is not before.follower
     if change_log_changed:
-        yield from change_log_changes(before, after)
+        yield from change_log_history(before, after)
     new_backup_fault_found = after.checks.fault not in ("", before.checks.fault)
     if new_backup_fault_found:
-        yield str(backup_check_problem(after)), True
+        yield backup_entry(str(backup_check_problem(after)), problem="check")
     # A drill is a trial restore of a backup.
     drill = after.drills.last
     if drill is not None and drill is not before.drills.last:
-        yield f"{drill.backup} {drill.result}", not drill.passed_with_intact_log
+        problem = "" if drill.passed_with_intact_log else "drill"
+        yield backup_entry(f"{drill.backup} {drill.result}", problem)
     yield from _backup_command_results(before, after)
 
 
-def _backup_command_results(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
-    """Yield (text, is_warning) if a backup has been completed, has failed, or has been deleted."""
+def _backup_command_results(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield a history entry if a backup has been completed, has failed, or has been deleted."""
     old_view = before.backups
     view = after.backups
     if old_view is view:
@@ -155,11 +157,11 @@ def _backup_command_results(before: Model, after: Model) -> Iterator[tuple[str, 
         backup = view.last
         no_quorum_note = f", from {backup.member} without quorum" if backup.survivor else ""
         details = f"{backup.size} bytes at revision {backup.revision}{no_quorum_note}"
-        yield f"{backup.name} is complete: {details}", False
+        yield backup_entry(f"{backup.name} is complete: {details}")
     if view.failed_count > old_view.failed_count:
-        yield f"failed: {view.failure}", True
+        yield backup_entry(f"failed: {view.failure}", problem="backup")
     # A deletion has succeeded if its command has ended and the list of backups has changed.
     deletion = before.under_way(DeleteBackup)
     catalogue_changed = view.catalogue is not old_view.catalogue
     if deletion is not None and not after.under_way(DeleteBackup) and catalogue_changed:
-        yield f"{deletion.name} was deleted", False
+        yield backup_entry(f"{deletion.name} was deleted")

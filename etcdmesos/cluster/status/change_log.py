@@ -11,6 +11,7 @@ from etcdmesos.cluster.queries.copies import newest_logged_revision
 from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.units import iso
 
 MAX_LAG_INTERVALS = 3
@@ -63,21 +64,28 @@ def change_log_stats(model: Model, now: float) -> dict[str, Any] | None:
     }
 
 
-def change_log_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
-    """Yield (text, is_warning) for each change log event between two models, for the history."""
+def backup_entry(text: str, problem: str = "") -> HistoryEntry:
+    """Return a history entry about backups.  It is a warning if it names a kind of `problem`."""
+    return HistoryEntry(kind=HistoryKind.BACKUP, text=text, warning=bool(problem), topic=problem)
+
+
+def change_log_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield a history entry for each change log event between two models."""
     old_log = before.follower
     log = after.follower
     backup_just_requested = log.requested_at > old_log.requested_at and log.requests
     if backup_just_requested:
         # There is a gap if the next segment would begin after the end of the stored log.
         has_gap = log.tail is not None and log.tail.stored > log.restorable_revision
-        yield f"the change log needs a new backup, because {new_backup_reason(log)}", has_gap
+        text = f"the change log needs a new backup, because {new_backup_reason(log)}"
+        yield backup_entry(text, problem="gap" if has_gap else "")
     clock_jump_already_reported = old_log.tail and old_log.tail.clock_step
     if log.tail and log.tail.clock_step and not clock_jump_already_reported:
         clock_jump = f"the scheduler's clock has jumped by {log.tail.clock_step:+.0f} s"
-        yield f"{clock_jump}; restore by revision until the clock has settled", True
+        text = f"{clock_jump}; restore by revision until the clock has settled"
+        yield backup_entry(text, problem="clock")
     has_backup_to_continue = log.base is not None
     if log.store_failure and not old_log.store_failure:
-        yield f"the change log cannot be stored: {log.store_failure}", True
+        yield backup_entry(f"the change log cannot be stored: {log.store_failure}", problem="log")
     elif old_log.store_failure and not log.store_failure and has_backup_to_continue:
-        yield "the change log is being stored again", False
+        yield backup_entry("the change log is being stored again")

@@ -7,12 +7,16 @@ from the code that creates them, because the client and `etcd-mesos-ctl` need no
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping
+import re
+from collections.abc import Hashable, Mapping
 from typing import Any
 
 from attrs import field, frozen
 
 from etcdmesos.untrusted_text import truncate_text
+
+_MEMBER_NAME = re.compile(r"\betcd-[0-9]+\b")
+_NUMBER_OR_ID = re.compile(r"\b(?:[A-Za-z_]*[0-9]\w*|[a-f]{8,})")
 
 
 class HistoryKind(enum.Enum):
@@ -57,6 +61,18 @@ class HistoryEntry:
     """The reason code, as in /stats.  It is "" if the kind is specific enough."""
     about: Mapping[str, str | bool] = {}
     """Facts for the timeline and for incidents; openapi.yaml describes them."""
+    topic: str = field(default="", eq=False)
+    """What has happened, for an event whose text can vary between repeats.  It is not stored."""
+
+    def repeat_key(self) -> tuple[Hashable, str]:
+        """Return what all repeats of this event have in common, and the cause of this one.
+
+        The cause is the text without numbers and IDs, such as a port or a temporary file's name.
+        """
+        if not self.topic:
+            return (self.kind, self.warning, self.text), ""
+        members = frozenset(_MEMBER_NAME.findall(self.text))
+        return (self.kind, self.warning, self.topic, members), _NUMBER_OR_ID.sub("#", self.text)
 
     def supersedes(self, earlier: HistoryEntry) -> bool:
         """Return whether, after this history entry, a repeat of `earlier` must be reported again.
@@ -76,6 +92,15 @@ def verdict_label(state: str) -> str:
     return "DOWN" if state == "down" else state.replace("_", " ")
 
 
+def overruling_verdict(status: Mapping[str, Any]) -> str:
+    """Return the verdict in /v1/status if it contradicts the phase "healthy", or else "".
+
+    That phase only means that all members agree on a leader, as they do during an alarm.
+    """
+    state = str(status.get("verdict", {}).get("state", "healthy"))
+    return state if status["phase"] == "healthy" and state != "healthy" else ""
+
+
 def phase_and_why(status: Mapping[str, Any]) -> tuple[str, str]:
     """Summarise the body of /v1/status as a short label and a one-line explanation.
 
@@ -83,7 +108,7 @@ def phase_and_why(status: Mapping[str, Any]) -> tuple[str, str]:
     alike.
     """
     state = status.get("verdict", {}).get("state")
-    if state == "down":
+    if state == "down" or overruling_verdict(status):
         return verdict_label(state), status["why"]
     if state == "healthy" and status["under_way"] is not None:
         return "planned work", describe_current_step(status["under_way"])

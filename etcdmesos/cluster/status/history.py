@@ -53,7 +53,7 @@ from etcdmesos.cluster.state.record import (
     Step,
     task_number,
 )
-from etcdmesos.cluster.status.backups import backup_changes
+from etcdmesos.cluster.status.backups import backup_history
 from etcdmesos.cluster.status.closing import closure_history
 from etcdmesos.cluster.status.corruption import corruption_history
 from etcdmesos.cluster.status.defrag import defrag_changes
@@ -112,7 +112,7 @@ def history_of(
         *leftover_history(baseline.record, step.model),
         *_lost_volume_history(baseline, step.model),
         *_command_history(step),
-        *_backup_history(before, step.model),
+        *backup_history(before, step.model),
         *timeline_history(before, step.model),
         *ignored_flag_history(event, before, step.model),
         *scheduler_history(before, step.model),
@@ -130,7 +130,9 @@ def history_of(
 def _certificate_refusal_history(event: Event, before: Model) -> Iterator[HistoryEntry]:
     """Yield a warning if an executor requested a certificate that is not its own."""
     if blocker := certificate_request_blocker(event, before):
-        yield HistoryEntry(kind=HistoryKind.FAILURE, text=str(blocker), warning=True)
+        yield HistoryEntry(
+            kind=HistoryKind.FAILURE, text=str(blocker), warning=True, topic=str(blocker.code)
+        )
 
 
 def _lost_volume_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
@@ -141,18 +143,15 @@ def _lost_volume_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
         yield HistoryEntry(kind=HistoryKind.LEFTOVER, text=text, warning=True, reason=code)
 
 
-def _backup_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """Yield a history entry for each backup event between the models `before` and `after`."""
-    for text, warning in backup_changes(before, after):
-        yield HistoryEntry(kind=HistoryKind.BACKUP, text=text, warning=warning)
-
-
 def _defrag_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     """Yield a history entry if a defragmentation has begun, finished a member, or ended."""
     for reason, warning in defrag_changes(before, after):
         text = join_reasons([reason])
         code = str(reason.code)
-        yield HistoryEntry(kind=HistoryKind.DEFRAG, text=text, warning=warning, reason=code)
+        topic = code if warning else ""
+        yield HistoryEntry(
+            kind=HistoryKind.DEFRAG, text=text, warning=warning, reason=code, topic=topic
+        )
 
 
 def _launch_blocker_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
@@ -165,7 +164,9 @@ def _launch_blocker_history(before: Model, after: Model) -> Iterator[HistoryEntr
         return  # ETCD_LOG_UNKNOWN is temporary: the executors have just been asked
     if reason != launch_blocker(before):
         code = str(reason.code)
-        yield HistoryEntry(kind=HistoryKind.LAUNCH, text=str(reason), warning=True, reason=code)
+        yield HistoryEntry(
+            kind=HistoryKind.LAUNCH, text=str(reason), warning=True, reason=code, topic=code
+        )
 
 
 def _phase_history(before: Model, after: Model, now: float) -> Iterator[HistoryEntry]:
@@ -236,21 +237,25 @@ def _event_history(event: Event, before: Model, now: float) -> Iterator[HistoryE
         text = f"the sandbox of {event.task_id} has no data, according to its agent"
         yield HistoryEntry(kind=HistoryKind.TASK, text=text, warning=True)
     elif isinstance(event, _LEADERSHIP_EVENTS):
-        gained = isinstance(event, LeadershipGained)
-        yield HistoryEntry(
-            kind=HistoryKind.LEADERSHIP, text=_describe_event(event), warning=not gained
-        )
+        yield _event_entry(HistoryKind.LEADERSHIP, event)
     elif isinstance(event, _MASTER_EVENTS):
-        warning = not isinstance(event, Subscribed)
-        yield HistoryEntry(kind=HistoryKind.MASTER, text=_describe_event(event), warning=warning)
+        yield _event_entry(HistoryKind.MASTER, event)
     elif isinstance(event, _RECORD_EVENTS):
-        yield HistoryEntry(kind=HistoryKind.RECORD, text=_describe_event(event), warning=True)
+        yield _event_entry(HistoryKind.RECORD, event)
     elif isinstance(event, CommandFailed | CommandUnknown):
         command = event.command
         if not isinstance(command, ProbeMember | ProbeProgress | ListSandbox):
-            outcome = "failed" if isinstance(event, CommandFailed) else "has an unknown result"
-            text = f"{type(command).__name__} {outcome}: {_single_line(event.reason)}"
-            yield HistoryEntry(kind=HistoryKind.FAILURE, text=text, warning=True)
+            yield _failure_entry(event)
+
+
+def _failure_entry(event: CommandFailed | CommandUnknown) -> HistoryEntry:
+    """Return the warning for a command that has not succeeded, with its member or task."""
+    command = event.command
+    outcome = "failed" if isinstance(event, CommandFailed) else "has an unknown result"
+    target = getattr(command, "member", "") or getattr(command, "task_id", "")
+    topic = f"{type(command).__name__} {outcome}" + (f" for {target}" if target else "")
+    text = f"{topic}: {_single_line(event.reason)}"
+    return HistoryEntry(kind=HistoryKind.FAILURE, text=text, warning=True, topic=topic)
 
 
 def _task_update_history(event: TaskUpdated, before: Model, now: float) -> Iterator[HistoryEntry]:
@@ -271,7 +276,8 @@ def _task_update_history(event: TaskUpdated, before: Model, now: float) -> Itera
         return
     text = _describe_task_status(status)
     warning = _is_unplanned_failure(before, status, now)
-    yield HistoryEntry(kind=HistoryKind.TASK, text=text, warning=warning)
+    topic = f"{status.task_id} {state_and_health}"
+    yield HistoryEntry(kind=HistoryKind.TASK, text=text, warning=warning, topic=topic)
 
 
 def _describe_task_status(status: TaskStatus) -> str:
@@ -302,15 +308,21 @@ def _is_expected_to_run(task_id: str, record: Record) -> bool:
     return not owner.renewal and owner.name != member_in_planned_removal(record)
 
 
-def _describe_event(event: Event) -> str:
-    """Return the event's class name in words, followed by its details."""
+def _event_entry(kind: HistoryKind, event: Event) -> HistoryEntry:
+    """Return an entry with the event's class name in words, followed by its details."""
     details = [
         str(value)
         for name in ("reason", "holder", "message", "master", "name")
         if (value := getattr(event, name, ""))
     ]
     title = _camel_case_to_words(type(event).__name__)
-    return f"{title}: {_single_line('; '.join(details))}" if details else title
+    quotes_error = getattr(event, "reason", "") or getattr(event, "message", "")
+    return HistoryEntry(
+        kind=kind,
+        text=f"{title}: {_single_line('; '.join(details))}" if details else title,
+        warning=not isinstance(event, LeadershipGained | Subscribed),
+        topic=title if quotes_error else "",
+    )
 
 
 def _camel_case_to_words(name: str) -> str:

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from attrs import evolve
+
 from etcdmesos.cluster.queries.copies import leftover_backup_name
 from etcdmesos.cluster.queries.kept_data import (
     data_location,
@@ -156,7 +158,8 @@ def _kept_data_history(after: Model, old: Leftover, new: Leftover) -> Iterator[H
     member_just_came_back = new.returned and not old.returned
     if read_result_changed or (is_running(after, new) and member_just_came_back):
         reason = _leftover_reason(after, new)
-        yield _leftover_entry(str(reason), str(reason.code), warning=_has_lost_writes(new))
+        entry = _leftover_entry(str(reason), str(reason.code), warning=_has_lost_writes(new))
+        yield evolve(entry, topic=f"reading {name}") if new.failure else entry
     if new.backup != old.backup:
         yield _leftover_entry(f"the snapshot of {name} was saved as backup {new.backup}")
     if new.released and not old.released:

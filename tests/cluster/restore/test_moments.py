@@ -17,7 +17,7 @@ from etcdmesos.cluster.state.codec import decode, encode
 from etcdmesos.cluster.state.restore import CompletedRestore, RestoreDetails, RestorePoint
 from etcdmesos.cluster.state.settings import RestoreSettings
 from etcdmesos.cluster.status import v1
-from etcdmesos.cluster.status.change_log import change_log_changes
+from etcdmesos.cluster.status.change_log import change_log_history
 from etcdmesos.cluster.status.restore import describe_restore
 from etcdmesos.etcd.users import Users
 from etcdmesos.units import iso
@@ -203,5 +203,5 @@ def test_a_jump_of_the_schedulers_clock_is_reported_as_an_event() -> None:
     stage = logged()
     before = stage.model
     stage.feed(e.ChangesRead(cluster_id="c1", tail=evolve(before.follower.tail, clock_step=-30.0)))
-    [(text, _)] = change_log_changes(before, stage.model)
+    [text] = (entry.text for entry in change_log_history(before, stage.model))
     assert "clock has jumped by -30 s" in text
