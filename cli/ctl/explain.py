@@ -16,6 +16,7 @@ from attrs import asdict, frozen
 from etcdmesos.client.admin import Client
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.status.advice import read_advice
+from etcdmesos.cluster.status.entry import overruling_verdict
 from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine import definition
 from etcdmesos.statemachine.strict_yaml import load
@@ -95,7 +96,8 @@ def _entries_for_status(status: Mapping[str, Any], glossary: tuple[Entry, ...]) 
     """
     by_kind_and_name = {(entry.kind, entry.name): entry for entry in glossary}
     finding_name_by_code = {item["reason"]: item["name"] for item in status["findings"]}
-    entries = [by_kind_and_name["phase", status["phase"]]]
+    verdict = overruling_verdict(status)
+    entries = [by_kind_and_name[("verdict", verdict) if verdict else ("phase", status["phase"])]]
     codes = {reason["reason"] for reason in status["reasons"]}
     other_findings = [item for item in status["findings"] if item["reason"] not in codes]
     for reason in (*status["reasons"], *other_findings):

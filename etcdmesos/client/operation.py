@@ -131,7 +131,8 @@ def await_healthy(connection: Connection, timeout: float | None) -> Status:
             status = Status(connection.get("status"))
             if status.healthy:
                 return status
-            state = ", ".join(phase_and_why(status.document))
+            label, why = phase_and_why(status.document)
+            state = why if why.startswith(label) else f"{label}, {why}"
         except (NoAnswer, Refused) as error:
             state = str(error)
         if timeout is not None and time.monotonic() >= deadline:

@@ -8,6 +8,7 @@ from typing import Any
 from attrs import fields_dict, frozen
 
 from etcdmesos.client.errors import NotServing
+from etcdmesos.cluster.status.entry import overruling_verdict
 
 Document = Mapping[str, Any]
 """A JSON object of the admin API, as `openapi.yaml` describes it."""
@@ -70,10 +71,14 @@ class Status:
 
     @property
     def healthy(self) -> bool:
-        """Whether the cluster is full-sized, writable and not corrupt, and no operation runs."""
+        """Whether the verdict is healthy, the cluster has its full size, and no operation runs."""
         status = self.document
         complete = len(status["members"]) == status["cluster_size"]
-        sound = all(finding["name"] not in ("corrupt", "closed") for finding in status["findings"])
+        # The findings decide for an older scheduler, which reports no verdict.
+        sound = not overruling_verdict(status) and all(
+            finding["name"] not in ("corrupt", "closed", "nospace")
+            for finding in status["findings"]
+        )
         return self.phase == HEALTHY and complete and sound and status["under_way"] is None
 
     @property

@@ -440,10 +440,9 @@ class Code(enum.Enum):
     MEMBER_IS_LEARNER = "{member} is still a learner"
     MEMBER_WITHOUT_LEADER = "{member} has no leader"
     MEMBER_DISAGREES = "{member} last reported a different leader ({leader}, term {term})"
-    MEMBER_BEHIND = "{member} has applied {applied} of {committed} committed entries"
+    MEMBER_BEHIND = "{member} is {count:# entry|# entries} behind"
     MEMBER_STUCK = (
-        "{member} has been stuck for over {seconds:g} s, with {applied} of {committed} entries "
-        "applied"
+        "{member} has been stuck for over {seconds:g} s[, {count:# entry|# entries} behind]"
     )
     MANY_OPEN_FILES = (
         "{member} has {count} open files, and accepts at most {limit} connections: look for a "
@@ -637,10 +636,10 @@ class Code(enum.Enum):
     REMOVED_BY_OTHERS = "{member} was removed from etcd by another client"
 
     # Adding and removing members
-    ADDING_LEARNER = "adding {member} as a learner[ (etcd said: {said})]"
-    PROMOTING_LEARNER = "promoting {member}[ (etcd said: {said})]"
-    REMOVING_MEMBER = "removing {member}[ (etcd said: {said})]"
-    WAITING_FOR_LEARNER = "waiting for {member} to catch up[ (etcd said: {said})]"
+    ADDING_LEARNER = "adding {member} as a learner[ (last error: {said})]"
+    PROMOTING_LEARNER = "promoting {member}[ (last error: {said})]"
+    REMOVING_MEMBER = "removing {member}[ (last error: {said})]"
+    WAITING_FOR_LEARNER = "waiting for {member} to catch up[ (last error: {said})]"
     FOREIGN_MEMBERS = (
         "etcd lists members that this scheduler did not add: remove {members} with etcdctl member "
         "remove"
@@ -663,7 +662,7 @@ class Code(enum.Enum):
     DRAINING_CLIENTS = "proxies are moving their clients off {member}"
     WAITING_FOR_BACKUP = "waiting for a backup before {member} is stopped"
     REMOVAL_UNSAFE = "{members} cannot be replaced: the remaining members would have no quorum"
-    ETCD_REFUSED = "etcd said: {said}"
+    ETCD_REFUSED = "the last request to etcd failed: {said}"
 
     # The quota and defragmentation
     QUOTA_NEARLY_REACHED = (

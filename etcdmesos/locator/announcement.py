@@ -74,6 +74,8 @@ def parse_announcement(stats: Any, cluster_name: str, asked_at: float = 0.0) -> 
         members_by_id = {
             str(member["id"]): member for member in stats["members"] if member.get("id")
         }
+        # During an alarm, a cluster is not healthy, but has a leader and serves reads.
+        serves = bool(stats.get("healthy") or stats.get("leader"))
         announcement = Announcement(
             cluster_id=str(stats["cluster_id"]),
             framework_name=str(stats.get("framework_name", "")),
@@ -82,7 +84,7 @@ def parse_announcement(stats: Any, cluster_name: str, asked_at: float = 0.0) -> 
             ),
             knows_cluster=bool(stats.get("knows_cluster", True)),
             # In the phase "recovering", the scheduler has yet to compare its record with Mesos.
-            confirmed=bool(stats.get("healthy")) and stats["phase"] != "recovering",
+            confirmed=serves and stats["phase"] != "recovering",
             client_urls=tuple(str(member["clientURL"]) for member in stats["members"]),
             client_url_by_id={
                 str(member["id"]): str(member["clientURL"])

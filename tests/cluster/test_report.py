@@ -151,7 +151,7 @@ def test_a_planned_member_removal_causes_no_warning_in_events_or_status() -> Non
         (
             "given healthy\netcd etcd-1 etcd-2 etcd-3 nospace=etcd-1\ntick 3",
             False,
-            "refuses writes, healthy: all 3 members are healthy; etcd-1 has raised NOSPACE",
+            "refuses writes, DOWN: etcd-1 has raised NOSPACE",
         ),
         ("given healthy\nfailed etcd-2 etcd-3", False, "not serving, reconfiguring: removing"),
         ("given healthy\nfailed etcd-1 etcd-2 etcd-3", False, "not serving, lost: every member"),
@@ -164,6 +164,7 @@ def test_healthz_reports_the_health_of_the_cluster_in_one_line(
     """The scheduler's own health, such as its connection to Mesos, does not count."""
     said, line = report.health(*staged(story))
     assert said is good
+    assert report.stats(*staged(story))["healthy"] == good
     assert line.startswith(begins)
     assert "\n" not in line
 

@@ -44,7 +44,7 @@ def test_leadership_moves_away_from_a_slow_disk(version: str, tmp_path: Path) ->
             assert re.fullmatch(rf"the disk of {leader} on .* takes \d+ ms", texts[leader])
             until(lambda: here.stats()["leader"] not in ("", leader), "another member leads")
             assert "because the leader's disk is slow" in here.ctl("events")
-            here.ctl("wait", "healthy")
+            until(lambda: here.stats()["phase"] == "healthy", "all members follow the new leader")
         until(lambda: not found(), "the finding clears")
         assert here.stats()["launched_servers"] == 3
 

@@ -176,6 +176,15 @@ def test_the_finder_keeps_the_newer_cluster_if_the_scheduler_reports_an_older_on
     assert site.clusters_found() == [OTHER_ID]
 
 
+def test_the_finder_returns_to_an_older_cluster_that_serves_during_an_alarm():
+    site = Site()
+    site.serve(OTHER_ID, 4)
+    site.announce(OTHER_ID, 4, generation=2)
+    assert site.clusters_found() == [OTHER_ID]
+    site.announce(ID, 1, 2, 3, healthy=0, leader="etcd-1")
+    assert site.clusters_found() == [ID]
+
+
 def test_the_finder_ignores_a_cluster_id_that_the_scheduler_has_retracted():
     site = Site()
     site.announce(OTHER_ID, 7)

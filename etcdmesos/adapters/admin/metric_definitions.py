@@ -20,7 +20,7 @@ GROUPS = (
                 ("verdict",),
             ),
             Metric("writable", "1 while clients can write"),
-            Metric("healthy", "1 while the cluster serves, as in /healthz"),
+            Metric("healthy", "1 while the cluster serves reads and writes, as in /healthz"),
             Metric("complete", "1 while all members serve and agree on a stable leader"),
             Metric(
                 "findings", "Number of current findings of each kind; 0 on a standby", ("name",)

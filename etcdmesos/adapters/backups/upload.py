@@ -13,6 +13,7 @@ import hashlib
 import os
 import pwd
 import queue
+import socket
 import tempfile
 import threading
 import time
@@ -284,7 +285,7 @@ def _describe_write_error(error: OSError) -> str:
     """Return why a snapshot could not be written to the backup folder, with the likely cause."""
     reason = os.strerror(error.errno).lower() if error.errno else type(error).__name__
     if isinstance(error, PermissionError):
-        reason += f" for user {_user_name()}, which this member runs as"
+        reason += f" for user {_user_name()} on {socket.gethostname()}"
     if isinstance(error, FileNotFoundError):
         reason += ": do this agent and the scheduler share this folder?"
     return reason

@@ -385,12 +385,14 @@ def _diagnose_responding_member(
         )
     health = assess(model, now)
     if name in health.performance.stuck:
+        committed = max(latest.commit_index, _commit_index(model, health))
         stuck = Reason(
             Code.MEMBER_STUCK,
             member=name,
             seconds=model.settings.stuck_after,
             applied=latest.applied_index,
-            committed=max(latest.commit_index, _commit_index(model, health)),
+            committed=committed,
+            count=max(0, committed - latest.applied_index),
         )
         return _finding(FindingKind.STUCK_APPLIED_INDEX, stuck, name)
     disagrees = Reason(Code.MEMBER_DISAGREES, member=name, leader=latest.leader, term=latest.term)
@@ -459,8 +461,10 @@ def _raft_progress_findings(model: Model, health: Assessment, now: float) -> Ite
         if latest is None or latest.defragmenting or name == model.comparison.hashing:
             continue  # etcd applies nothing while it defragments or hashes
         applied = latest.applied_index
-        if committed - applied > MAX_APPLY_LAG_ENTRIES:
-            reason = Reason(Code.MEMBER_BEHIND, member=name, applied=applied, committed=committed)
+        if (lag := committed - applied) > MAX_APPLY_LAG_ENTRIES:
+            reason = Reason(
+                Code.MEMBER_BEHIND, member=name, applied=applied, committed=committed, count=lag
+            )
             previous = model.member_view(name).previous
             gains = previous is not None and (
                 previous.defragmenting

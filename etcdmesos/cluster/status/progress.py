@@ -27,6 +27,7 @@ from etcdmesos.cluster.queries.quorum import learner, voters
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.rollout.running import outdated_voters
 from etcdmesos.cluster.safety.operations import Operation, in_progress
+from etcdmesos.cluster.safety.origin import origin_flag_pending
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Rollout, Step
@@ -34,6 +35,7 @@ from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.entry import describe_current_step
+from etcdmesos.cluster.status.restore import abandoned_restore_reason
 from etcdmesos.cluster.uninstall import tasks_to_stop
 
 ROLLOUT = "rollout"
@@ -83,8 +85,10 @@ def describe_planned_work(model: Model, now: float) -> str:
 
 
 def _bootstrap_progress(model: Model, _now: float) -> Progress | None:
-    """Return the progress of a bootstrap, or None while an earlier cluster's backups block it."""
+    """Return the progress of a bootstrap, or None if no empty cluster is going to start."""
     if model.record.unended_backups:  # of a cluster that was never uninstalled
+        return None
+    if origin_flag_pending(model) or abandoned_restore_reason(model) is not None:
         return None
     members = model.record.members
     size = model.record.target_size

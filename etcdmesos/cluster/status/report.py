@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from etcdmesos.cluster.health.availability import availability
 from etcdmesos.cluster.membership.client_drain import is_draining
 from etcdmesos.cluster.membership.leader_transfer import seconds_until_transfer
 from etcdmesos.cluster.queries.alarms import alarm_kinds
@@ -24,6 +25,7 @@ from etcdmesos.cluster.status import backups, leftovers, progress, reseed
 from etcdmesos.cluster.status.closing import closure_stats
 from etcdmesos.cluster.status.corruption import comparison_stats
 from etcdmesos.cluster.status.defrag import defrag_stats
+from etcdmesos.cluster.status.entry import verdict_label
 from etcdmesos.cluster.status.findings import Finding, findings
 from etcdmesos.cluster.status.migration import external_member_stats
 from etcdmesos.cluster.status.progress import progress_of
@@ -51,7 +53,7 @@ def stats(model: Model, now: float, proxies: Sequence[SeenProxy] = ()) -> dict[s
         "failed_servers": model.counters.failed,
         "cluster_livelocks": record.quorum_losses,
         "cluster_reseeds": record.reseed_count,
-        "healthy": int(state.serving),
+        "healthy": int(_accepts_writes(model, now)),
         "role": role(model),
         "holder": model.leadership.holder,
         "phase": model.phase,
@@ -119,16 +121,23 @@ def health(model: Model, now: float) -> tuple[bool, str]:
     if role(model) == STANDBY:
         return False, f"not known to this scheduler: {describe_standby(model)}"
     state = assess(model, now)
-    if state.serving and state.alarms:
-        return False, f"refuses writes, {model.phase}: {why(model, now)}"
+    verdict = verdict_label(availability(model, now).state.value)
+    label = verdict if model.phase == "healthy" else model.phase
+    if not _accepts_writes(model, now):
+        problem = "refuses writes" if state.serving else "not serving"
+        return False, f"{problem}, {label}: {why(model, now)}"
     if state.healthy:
         problems = "; ".join(finding.text for finding in findings(model, state, now))
-        summary = f"healthy: {len(state.agreeing)} of {state.voters} members"
+        summary = f"{verdict}: {len(state.agreeing)} of {state.voters} members"
         return True, summary + (f", but {problems}" if problems else "")
-    if state.serving:
-        explanation = progress.describe_planned_work(model, now) or why(model, now)
-        return True, f"serving, {model.phase}: {explanation}"
-    return False, f"not serving, {model.phase}: {why(model, now)}"
+    explanation = progress.describe_planned_work(model, now) or why(model, now)
+    return True, f"serving, {label}: {explanation}"
+
+
+def _accepts_writes(model: Model, now: float) -> bool:
+    """Return whether a quorum is seen to serve, and nothing makes it refuse clients' writes."""
+    state = assess(model, now)
+    return state.serving and not state.alarms and availability(model, now).writable is not False
 
 
 def role(model: Model) -> str:

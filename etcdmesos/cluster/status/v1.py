@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from etcdmesos.cluster.data_loss import unacknowledged_losses
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.mixed_versions import auth_enabled
 from etcdmesos.cluster.reason import join_reasons
 from etcdmesos.cluster.state.codec import encode
@@ -45,7 +46,6 @@ def status(model: Model, now: float, proxies: Sequence[SeenProxy] = ()) -> dict[
     """Return the body of GET /v1/status."""
     stats = report.stats(model, now, proxies)
     counters = {name: stats.pop(old_name) for old_name, name in _COUNTER_NAMES.items()}
-    serving = bool(stats["healthy"])
     for name in _REDUNDANT_FIELDS:
         del stats[name]
     return {
@@ -59,7 +59,7 @@ def status(model: Model, now: float, proxies: Sequence[SeenProxy] = ()) -> dict[
         "phase": stats.pop("phase"),
         "phase_since": _iso_time(model, model.phase_since),
         "pause": _pause_json(model, now),
-        "serving": serving,
+        "serving": assess(model, now).serving,
         **stats,
         "framework_name": model.settings.framework_name,
         "counters": counters,

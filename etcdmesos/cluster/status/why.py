@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from etcdmesos.cluster.defrag.running import current_defrag_step
-from etcdmesos.cluster.health.availability import voters_hidden_from_scheduler
+from etcdmesos.cluster.health.availability import availability, voters_hidden_from_scheduler
 from etcdmesos.cluster.lost_record.plan import rebuild_blocker
 from etcdmesos.cluster.membership.bootstrap import reason_to_abandon_bootstrap
 from etcdmesos.cluster.membership.client_drain import drain_blocker
@@ -38,6 +38,7 @@ from etcdmesos.cluster.reason import Code, Reason, join_reasons
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BootstrapEmpty, RestoreLost, UseOriginFlag
 from etcdmesos.cluster.safety.origin import origin_flag_pending
+from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.constraints import describe_exclusions
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_MOVE, ChangeKind, Step
@@ -203,9 +204,10 @@ def _previous_failure_reasons(failure: tuple[Reason, ...]) -> Iterator[Reason]:
 
 
 def _healthy_reasons(model: Model, now: float) -> Iterator[Reason]:
-    """Yield that all members are healthy, followed by any findings and pending changes."""
-    yield Reason(Code.ALL_MEMBERS_HEALTHY, size=assess(model, now).voters)
+    """Yield that all members are healthy if they are, then any findings and pending changes."""
     problems = tuple(_finding_reasons(model, assess(model, now), now))
+    if not problems or availability(model, now).state is State.HEALTHY:
+        yield Reason(Code.ALL_MEMBERS_HEALTHY, size=assess(model, now).voters)
     defrag_step = current_defrag_step(model)
     # The finding for a NOSPACE alarm already names the step of the defragmentation.
     has_nospace_finding = any(reason.code is Code.ALARM_NOSPACE for reason in problems)
@@ -385,10 +387,11 @@ def _paused_reasons(model: Model, now: float) -> Iterator[Reason]:
         until = iso(pause.until) if pause.until else ""
         yield Reason(Code.PAUSED, since=iso(pause.since), until=until, said=pause.reason)
     health = assess(model, now)
-    if health.healthy:
+    if not health.healthy:
+        yield _serving_count_reason(model, health, now)
+    elif availability(model, now).state is State.HEALTHY:
         yield Reason(Code.ALL_MEMBERS_HEALTHY, size=health.voters)
         return
-    yield _serving_count_reason(model, health, now)
     yield from _finding_reasons(model, health, now)
 
 

@@ -41,7 +41,7 @@ def test_members_can_write_to_a_folder_created_by_a_root_scheduler(tmp_path) -> 
     os.seteuid(pwd.getpwnam("nobody").pw_uid)
     try:
         send(iter([b"x"]), 1, theirs, LIMITS)
-        with pytest.raises(UploadFailed, match=r"/new/ours: permission denied for user nobody"):
+        with pytest.raises(UploadFailed, match=r"/new/ours: permission denied for user nobody on "):
             send(iter([b"x"]), 1, ours, LIMITS)
     finally:
         os.seteuid(0)

@@ -36,6 +36,18 @@ from tests.cluster.test_scripts import blocks
 HEALTHY = "given healthy"
 ONE_DEAD = 'given healthy\netcd etcd-1 etcd-3\nfailed etcd-2 message="gone"\ntick 3'
 NO_SPACE = "given healthy\netcd etcd-1 etcd-2 etcd-3 nospace=etcd-1\ntick 3"
+SEED_SERVES = """given healthy reseed_timeout=20
+etcd etcd-1 leader=none progress=lost
+unreachable etcd-2 etcd-3
+running etcd-1 healthy=false
+tick 30
+report etcd-1 unheld snapshot=10
+tick 0.01
+report etcd-1 held commit=10 snapshot=10
+tick 0.01
+etcd etcd-1
+seeded etcd-1
+tick 3"""
 MOVES_OUT = "given healthy\nmove-out x=http://x:2380\noutcome done add x\ntick 3"
 
 
@@ -270,6 +282,46 @@ def test_wait_healthy_succeeds_or_times_out_with_the_reason(capsys):
         ctl_output(capsys, "given healthy\nresize 5", "wait", "healthy", "-timeout=1s")
     with pytest.raises(BadUsage, match="must be healthy"):
         ctl_output(capsys, HEALTHY, "wait", "ready")
+
+
+@pytest.mark.parametrize(
+    ("story", "state"),
+    [
+        (NO_SPACE, "DOWN, etcd-1 has raised NOSPACE"),
+        (f"{NO_SPACE}\npause", r"DOWN, paused since \S+; etcd-1 has raised NOSPACE"),
+        (
+            "given healthy\netcd etcd-1 etcd-2 etcd-3 fsync-etcd-2=300\ntick 60",
+            "at risk, the disk",
+        ),
+        (
+            "given healthy\netcd etcd-1 etcd-2 etcd-3 stuck=etcd-2\ntick 16",
+            ".*etcd-2 has been stuck for over 5 s, 7 entries behind",
+        ),
+        (SEED_SERVES, r"reseeding \(generation 2\)"),
+    ],
+)
+def test_wait_healthy_keeps_waiting_and_says_why(capsys, story, state):
+    with pytest.raises(WaitTimeout, match=rf"not healthy within \S+: {state}"):
+        ctl_output(capsys, story, "wait", "healthy", "-timeout=1ms")
+
+
+def test_wait_healthy_ignores_a_problem_that_does_not_affect_clients(capsys):
+    story = "given healthy\nby-hand add x started\ntick 12"
+    output = ctl_output(capsys, story, "wait", "healthy", "-timeout=1ms")
+    assert output.startswith("all 3 members are healthy; ")
+
+
+def test_explain_does_not_call_a_cluster_healthy_while_it_refuses_writes(capsys):
+    output = ctl_output(capsys, NO_SPACE, "explain")
+    assert "down (verdict): Clients cannot write" in output
+    assert "healthy" not in output
+
+
+def test_status_says_why_a_restore_was_abandoned_instead_of_announcing_a_new_cluster(capsys):
+    story = "given connected backups=yes restore-from=latest\ntick 0.1\ndamaged 100"
+    next_step = ctl_output(capsys, story, "status").splitlines()[1]
+    assert "is damaged" in next_step
+    assert "starting a new cluster" not in next_step
 
 
 def test_wait_prints_a_reseed_countdown_only_once(capsys):
