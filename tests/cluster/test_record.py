@@ -280,6 +280,15 @@ def test_an_older_record_is_migrated_to_the_current_schema(schema: int) -> None:
     assert decode(encode(record)) == record
 
 
+def test_only_a_record_with_applied_settings_has_schema_7() -> None:
+    """An older scheduler must refuse it as too new, and can read it again after `config reset`."""
+    example = (EXAMPLES / "schema-7.json").read_bytes()
+    assert json.loads(encode(decode(example))) == json.loads(example)
+    assert json.loads(encode(evolve(decode(example), config=None)))["schema"] == 6
+    with pytest.raises(RecordUnreadable, match="damaged"):
+        decode(example.replace(b"UNIQUE", b"NONSENSE"))
+
+
 def test_every_older_schema_has_a_migration_and_an_example() -> None:
     """A schema that was once written is never refused."""
     assert set(MIGRATIONS) == set(range(1, SCHEMA))

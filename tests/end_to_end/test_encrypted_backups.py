@@ -55,7 +55,7 @@ def test_encrypted_backups_are_read_and_restored_only_with_a_private_key(tmp_pat
         here.flags = tuple(flag for flag in here.flags if flag not in PUBLIC)
         here.restart_scheduler(given)
         url = here.healthy()["members"][0]["clientURL"]
-        assert f"restart it with {' '.join(PUBLIC)}, or" in here.ctl("status")
+        assert f"set {' '.join(PUBLIC)}, or" in here.ctl("status")
         here.back_up()
         put(url, "key-7", PLAINTEXT.decode())
         last = int(call(url, "/v3/maintenance/status", {})["header"]["revision"])

@@ -115,6 +115,7 @@ def test_a_standby_takes_over_from_a_killed_paused_or_cut_off_scheduler(tmp_path
         assert last.stats()["epoch"] == 4
 
 
+@pytest.mark.ci
 def test_an_applied_option_survives_a_failover_and_a_replacement(tmp_path: Path) -> None:
     """Both schedulers keep their old file.  etcd's default limit would refuse the large value."""
     old, new = tmp_path / "old.yaml", tmp_path / "new.yaml"
