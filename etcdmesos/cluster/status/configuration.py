@@ -131,8 +131,10 @@ def _outdated_member_warnings(model: Model) -> Iterator[Reason]:
 def _rollout_advice(model: Model) -> str:
     """Return how to update the members, or "" if that is in progress, needless or blocked.
 
-    What blocks it, such as too small a quota, is a finding of its own.
+    What blocks it, such as an outage or too small a quota, is a finding of its own.
     """
+    if not model.availability.commits:
+        return ""
     rollout = model.record.rollout
     if rollout is not None and not rollout.stopped:
         return "run etcd-mesos-ctl rollout resume" if rollout.paused else ""

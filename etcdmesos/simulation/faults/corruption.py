@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
 ALARMS = ("none", "none", "none", "unnamed", "right", "wrong")
 """Whether etcd's own check raises CORRUPT, and which member it names."""
+DAILY_CHECK_SECONDS = 300.0
 
 
 @frozen(kw_only=True)
@@ -32,6 +33,8 @@ class DataDiffers(Fault):
         candidates = _etcds_with_keys(world)
         process = chosen(candidates, self.pick)
         process.corrupt_value(chosen(_keys_on_disk(process), self.pick))
+        if world.options.database_keys:
+            _move_damaged_leader_later(world)
         # `pick` is a random integer.  Dividing it makes this choice independent of the member.
         alarm = chosen(ALARMS, self.pick // len(candidates))
         others = [voter for voter in process.raft.state.voters if voter != process.member_id]
@@ -43,6 +46,21 @@ class DataDiffers(Fault):
             "wrong": chosen(others, self.pick),
         }
         process.server.raise_alarm(CORRUPT, blamed_member_id[alarm])
+
+
+def _move_damaged_leader_later(world: World) -> None:
+    """Stand in for the daily comparison of a large database's leader, as no run lasts a day.
+
+    The scheduler would move the leadership for it, too.  It still has to find the damage.
+    """
+
+    def move() -> None:
+        leaders = (etcd for etcd in _etcds_with_keys(world) if etcd.raft.leadership is not None)
+        if any(leader.raft.state.corruptions_from(leader.cluster_id) for leader in leaders):
+            world.operator.move_leader()
+        _move_damaged_leader_later(world)
+
+    world.clock.call_after(DAILY_CHECK_SECONDS, move)
 
 
 def _etcds_with_keys(world: World) -> list[EtcdProcess]:
