@@ -113,13 +113,25 @@ def _report_lines(
         for name, row in rows.items()
     ]
     yield table(cells, {name.upper(): name for name in cells[0]})
+    yield from _conditions(rows)
     if advice := [line for name, row in rows.items() for line in _advice(name, row)]:
-        yield "\nWhat would help:"
+        yield "\nWhat would help, with the results of all these changes together:"
         yield from advice
     yield "\nAll times are simulated, with a small database and the default timeouts of Mesos."
-    yield f"Clients write once a second.  An operator responds after {duration(OPERATOR_DELAY)}."
+    yield "Clients write once a second.  AT MOST is the span of writes that the settings can lose."
+    yield f"An operator responds after {duration(OPERATOR_DELAY)}, or after a longer outage."
     if ignored:
         yield f"Not simulated: {' '.join(ignored)}"
+
+
+def _conditions(rows: Mapping[str, Row]) -> Iterator[str]:
+    """Yield each condition once, with the failures whose results depend on it."""
+    conditions = dict.fromkeys(text for row in rows.values() for text in row.conditions)
+    if conditions:
+        yield "\nThese results hold only if:"
+    for text in conditions:
+        failures = (name for name, row in rows.items() if text in row.conditions)
+        yield f"  {', '.join(failures)}: {text}"
 
 
 def _advice(failure: str, row: Row) -> Iterator[str]:
@@ -138,6 +150,7 @@ def _cells(effects: Effects) -> dict[str, str]:
         "no writes": _format_seconds(effects.seconds_without_writes, "for ever"),
         "members back": _format_seconds(effects.seconds_until_members_back, "never"),
         "lost writes": "all" if effects.all_data_lost else str(effects.lost_writes),
+        "at most": _format_seconds(effects.max_seconds_of_lost_writes, "no limit"),
         "two clusters": "yes" if effects.two_clusters else "no",
         "operator": " + ".join(effects.operator_actions) or "no",
     }

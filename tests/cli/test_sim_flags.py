@@ -68,6 +68,15 @@ def test_simulator_flags_override_the_config_file(tmp_path, capsys):
     assert 10 < row["advice"]["effects"]["seconds_until_members_back"] < 30
 
 
+def test_the_report_prints_the_limit_on_lost_writes_and_its_conditions(capsys):
+    flags = "-backup-url=s3://backups/etcd -restore-policy=auto -failure=all-data -seeds=1 -jobs=1"
+    assert sim.run(flags.split()) == 0
+    output = capsys.readouterr().out
+    header, row = output.splitlines()[2:4]
+    assert row[header.index("AT MOST") :].startswith("10s ")
+    assert "only if:\n  all-data: the backup target survives" in output
+
+
 def test_the_simulator_reports_a_config_file_error_with_its_line_number(tmp_path):
     (path := tmp_path / "scheduler.yaml").write_text("master: m:5050\ncluster-size: 9\n")
     with pytest.raises(BadUsage, match=r"scheduler.yaml:2: -cluster-size=9"):

@@ -5,12 +5,14 @@ from __future__ import annotations
 import math
 
 import pytest
+from attrs import asdict
 
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import BadUsage
 from etcdmesos.simulation.survival import DoesNotStart, survival_report
 from tests.support.pages import blocks
 
+DAY = 86400
 BACKUPS = {"backup_url": "s3://backups/etcd"}
 ZOOKEEPER = {"zk_framework_persist": "zk://zk1:2181/etcd"}
 # Fewer probes make a long run cheaper.
@@ -46,21 +48,19 @@ def test_a_minor_failure_needs_no_operator_and_loses_nothing(failure, seconds_ba
 
 def test_simulated_recovery_times_are_within_25_percent_of_those_on_real_mesos():
     """The figures are those of bench/outage.py in docs/reference/benchmarks.md."""
-    machine, majority = row("machine", advise=False), row("majority")
+    machine, majority = row("machine", advise=False), row("majority", advise=False)
     assert machine.seconds_without_writes == 0
     assert machine.seconds_until_members_back == pytest.approx(68, rel=0.25)
     assert majority.seconds_without_writes == pytest.approx(323, rel=0.25)
     assert majority.seconds_until_members_back == pytest.approx(349, rel=0.25)
     assert not majority.operator_actions
-    assert majority.advice.flags == "-reseed-timeout=30s"
-    assert majority.advice.effects.seconds_without_writes == pytest.approx(117, rel=0.25)
 
 
 def test_without_auto_reseed_a_lost_majority_waits_for_the_operator():
-    result = row("majority", auto_reseed=False, reseed_timeout=30, **CALM)
+    result = row("majority", auto_reseed=False, reseed_timeout=30, **BACKUPS, **CALM)
     assert "reseed" in result.operator_actions
     assert 600 < result.seconds_without_writes < 700
-    assert result.advice.flags == "-auto-reseed=true"
+    assert result.advice is None  # the partition row would advise the opposite of -auto-reseed
 
 
 def test_a_partition_causes_split_brain_only_with_automatic_reseed_after_a_timeout():
@@ -91,7 +91,8 @@ def test_automatic_restore_works_with_volumes_and_tls_enabled():
         "all-data", advise=False, **BACKUPS, **ZOOKEEPER, **tls, **volumes, restore_policy="auto"
     )
     assert result.seconds_without_writes < 30
-    assert result.lost_writes <= 1
+    # The scheduler is lost too, with the changes that it has not stored.
+    assert 4 <= result.lost_writes <= result.max_seconds_of_lost_writes == 10
 
 
 def test_without_a_change_log_the_writes_since_the_last_backup_are_lost():
@@ -100,10 +101,10 @@ def test_without_a_change_log_the_writes_since_the_last_backup_are_lost():
         **BACKUPS,
         restore_policy="auto",
         change_log_interval=0,
-        backup_interval=300,
+        backup_interval=DAY,
         **CALM,
     )
-    assert 200 < result.lost_writes <= 300
+    assert DAY - 10 < result.lost_writes <= result.max_seconds_of_lost_writes == DAY
     assert not (result.all_data_lost)
     assert not (result.operator_actions)
     assert result.advice.flags == "-change-log-interval=10s"
@@ -131,10 +132,10 @@ def test_the_report_on_a_zone_outage_assumes_that_the_zone_does_not_come_back():
 
 
 def test_without_zookeeper_a_power_cut_requires_manual_recovery():
-    result = row("power-cut")
+    result = row("power-cut", auto_reseed=False, **CALM)
     assert result.operator_actions == ("-rebuild-record",)
     assert result.advice.flags == "-zk-framework-persist=URL"
-    assert 420 < result.advice.effects.seconds_without_writes < 480
+    assert result.advice.effects.seconds_without_writes == pytest.approx(24 * 60, abs=30)
     assert result.advice.effects.lost_writes == 0
 
 
@@ -144,11 +145,37 @@ def test_losing_scheduler_state_causes_no_downtime_or_lost_writes():
     assert result.operator_actions == ("-rebuild-record",)
 
 
-def test_mesos_kills_the_cluster_if_schedulers_are_down_beyond_the_failover_timeout():
-    result = row("schedulers", failover_timeout_seconds=120, **ZOOKEEPER, **CALM)
+@pytest.mark.parametrize("timeout", [120, DAY])
+def test_mesos_kills_the_cluster_if_schedulers_are_down_beyond_the_failover_timeout(timeout):
+    result = row("schedulers", failover_timeout_seconds=timeout, **ZOOKEEPER, **CALM)
     assert result.seconds_without_writes < math.inf
     assert result.operator_actions == ("-rebuild-record",)
     assert result.advice.flags == "-failover-timeout-seconds=7d"
+
+
+@pytest.mark.parametrize(("failure", "size"), [("zone", 4), ("slow-member", 1)])
+def test_an_even_size_or_a_single_member_is_advised_three_members(failure, size):
+    result = row(failure, cluster_size=size, **CALM)
+    assert not result.operator_actions
+    assert result.advice.flags == "-cluster-size=3"
+    assert result.advice.effects.seconds_without_writes < 10
+
+
+def test_a_zone_takes_a_scheduler_with_its_record_file():
+    result = row("zone", zk_framework_persist="file:///var/lib/record", **CALM)
+    assert result.operator_actions == ("new scheduler", "-rebuild-record")
+    assert result.advice.flags == "-zk-framework-persist=URL"
+
+
+def test_following_all_advice_gives_the_promised_results():
+    def report(advise, **settings):
+        config = SchedulerConfig(master="mesos1:5050", reseed_timeout=60, **CALM, **settings)
+        return survival_report(config, failures=["majority", "partition"], seeds=1, advise=advise)
+
+    advice = {failure: result.advice for failure, result in report(True).items()}
+    assert [item.flags for item in advice.values()] == ["-backup-url=URL", "-reseed-policy=proven"]
+    for failure, result in report(False, **BACKUPS, reseed_policy="proven").items():
+        assert asdict(advice[failure].effects).items() <= asdict(result).items()
 
 
 def test_a_longer_election_timeout_means_a_longer_outage():

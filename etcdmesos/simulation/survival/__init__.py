@@ -1,7 +1,8 @@
 """Reports what a scheduler's configuration survives.  See docs/library/survival.md.
 
-`failures` defines what breaks, and `experiment` measures one failure with the `clients`.  `advice`
-looks for a better setting, and `report` combines the runs.
+`failures` defines what breaks, and `timing` for how long.  `experiment` measures one failure with
+the `clients`, and `conditions` says what the result depends on.  `advice` looks for better
+settings, and `report` combines the runs.
 """
 
 from etcdmesos.simulation.survival.experiment import DoesNotStart

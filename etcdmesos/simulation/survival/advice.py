@@ -1,23 +1,38 @@
-"""Finds a setting that improves a bad result.  A setting counts only if a new run proves it."""
+"""Finds settings that improve bad results.  They count only if new runs with all of them prove it.
+
+No advice makes a reseed more likely, because another row would then advise the opposite.
+"""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from attrs import evolve, frozen
 
+from etcdmesos.simulation.engine.workers import Map
 from etcdmesos.simulation.options import Options
-from etcdmesos.simulation.simulated.scheduler.configuration import TARGET
-from etcdmesos.simulation.survival.experiment import TIME_LIMIT, DoesNotStart, Effects, measure
+from etcdmesos.simulation.simulated.scheduler.configuration import TARGET, record_is_in_zookeeper
+from etcdmesos.simulation.survival.experiment import DoesNotStart, Effects, measure
+from etcdmesos.simulation.survival.timing import SAFE_FAILOVER_SECONDS
+from etcdmesos.units import duration
 
 ACCEPTABLE_OUTAGE_SECONDS = 30.0
 """A shorter time without writes, in seconds, needs no advice."""
+ACCEPTABLE_REPAIR_SECONDS = 1500.0
+"""Nor does a shorter time until all members are back."""
 IMPROVEMENT_RATIO = 0.75
 """A figure is better only if it is at most this share of the earlier one."""
-_WEEK = 7 * 86400.0
+_COUNTS = ("agents", "zones")
+_SPREAD = "@zone:GROUP_BY:3"
+_DRAWBACKS = {
+    "reseed_policy": "a lost majority then waits for an operator",
+    "restore_policy": "a backup may replace newer data on agents that return late",
+}
+
+_Change = dict[str, Any]
+"""New values for _COUNTS and for fields of SchedulerConfig."""
 
 
 @frozen
@@ -27,37 +42,99 @@ class Advice:
     flags: str
     drawback: str
     effects: Effects
-    """The result of the same run with the change."""
+    """The result of the same run with all the changes that the report advises."""
 
 
 @frozen
-class _Change:
-    flags: str
+class Run:
+    """A failure in one world, and its result."""
+
+    failure: str
     options: Options
-    drawback: str = ""
+    effects: Effects
 
 
 def severity(effects: Effects) -> tuple[float, ...]:
     """Return figures by which results sort from good to bad, with the most important first."""
     return (
         effects.two_clusters,
-        math.inf if effects.all_data_lost else effects.lost_writes,
+        effects.all_data_lost,
+        effects.max_seconds_of_lost_writes,
         max(effects.seconds_without_writes, ACCEPTABLE_OUTAGE_SECONDS),
         len(effects.operator_actions),
-        math.isinf(effects.seconds_until_members_back),
+        max(effects.seconds_until_members_back, ACCEPTABLE_REPAIR_SECONDS),
     )
 
 
-def find_advice(options: Options, failure: str, effects: Effects) -> Advice | None:
-    """Return the first change that improves `effects`, which is the result with `options`."""
-    for change in _changes(options, failure, effects):
-        if change.options == options:
-            continue
-        with suppress(DoesNotStart):
-            result = measure(change.options, failure)
-            if _is_better(result, effects):
-                return Advice(change.flags, change.drawback, result)
+def find_advice(runs: list[Run], run_all: Map) -> dict[str, Advice]:
+    """Return the advice for each failure that has any.  All of it can be followed at once."""
+    found = dict(zip((run.failure for run in runs), run_all(_first_improvement, runs), strict=True))
+    while runs := [run for run in runs if found[run.failure]]:
+        combined = _combine(found[run.failure][0] for run in runs)
+        effects = {run.failure: found[run.failure][1] for run in runs}
+        untried = [run for run in runs if found[run.failure][0] != combined]
+        results = run_all(_improvement, untried, [combined] * len(untried))
+        effects.update(zip((run.failure for run in untried), results, strict=True))
+        spoiled = [run for run in runs if effects[run.failure] is None]
+        if not spoiled:
+            return {
+                failure: _advice({name: combined[name] for name in found[failure][0]}, result)
+                for failure, result in effects.items()
+            }
+        # Drop the least important advice that the rest has spoiled, and try again.
+        runs.remove(min(spoiled, key=lambda run: severity(run.effects)))
+    return {}
+
+
+def _first_improvement(run: Run) -> tuple[_Change, Effects] | None:
+    """Return the first change that improves `run`, and its result."""
+    for proposal in _changes(run.options, run.failure, run.effects):
+        change = {
+            name: value
+            for name, value in proposal.items()
+            if _apply({name: value}, run.options) != run.options
+        }
+        if change and (effects := _improvement(run, change)):
+            return change, effects
     return None
+
+
+def _improvement(run: Run, change: _Change) -> Effects | None:
+    """Repeat `run` with `change`, and return the result if it is better."""
+    try:
+        effects = measure(_apply(change, run.options), run.failure)
+    except DoesNotStart:
+        return None
+    return effects if _is_better(effects, run.effects) else None
+
+
+def _apply(change: _Change, options: Options) -> Options:
+    values = dict(change)
+    counts = {name: values.pop(name) for name in _COUNTS if name in values}
+    return evolve(options, config=evolve(options.scheduler_config(), **values), **counts)
+
+
+def _combine(changes: Iterable[_Change]) -> _Change:
+    """Merge `changes`.  They can differ only in _COUNTS, where the highest number serves all."""
+    combined: _Change = {}
+    for change in changes:
+        for name, value in change.items():
+            combined[name] = max(value, combined.get(name, value))
+    return combined
+
+
+def _advice(change: _Change, effects: Effects) -> Advice:
+    flags = (f"-{name.replace('_', '-')}={_flag_value(value)}" for name, value in change.items())
+    drawbacks = (_DRAWBACKS[name] for name in change if name in _DRAWBACKS)
+    return Advice(" ".join(flags), ", and ".join(drawbacks), effects)
+
+
+def _flag_value(value: object) -> str:
+    if isinstance(value, float):
+        return duration(value)
+    if isinstance(value, tuple):
+        return ",".join(value)
+    return "URL" if "://" in str(value) else str(value).lower()
 
 
 def _is_better(new: Effects, old: Effects) -> bool:
@@ -72,14 +149,18 @@ def _is_better(new: Effects, old: Effects) -> bool:
 def _changes(options: Options, failure: str, effects: Effects) -> Iterator[_Change]:
     """Yield the changes that may help, with the most promising first."""
     long_outage = effects.seconds_without_writes > ACCEPTABLE_OUTAGE_SECONDS
-    if long_outage:
+    stays_degraded = math.isinf(effects.seconds_until_members_back) and not effects.all_data_lost
+    if long_outage or (stays_degraded and failure == "slow-member"):
         yield from _placement_changes(options, failure)
-    if effects.two_clusters or effects.lost_writes:
-        yield from _safety_changes(options, effects)
+    if effects.max_seconds_of_lost_writes:
+        yield from _safety_changes(options, failure)
     if long_outage or effects.operator_actions:
         yield from _recovery_changes(options, failure, effects)
-    if math.isinf(effects.seconds_until_members_back) and not effects.all_data_lost:
+    if stays_degraded:
         yield from _replacement_changes(options, failure)
+    slow_repair = effects.seconds_until_members_back > ACCEPTABLE_REPAIR_SECONDS
+    if slow_repair and not long_outage:
+        yield {"member_timeout": min(options.scheduler_config().member_timeout, 60.0)}
 
 
 def _placement_changes(options: Options, failure: str) -> Iterator[_Change]:
@@ -87,73 +168,51 @@ def _placement_changes(options: Options, failure: str) -> Iterator[_Change]:
     if failure not in ("member", "machine", "leader-machine", "zone", "slow-member"):
         return
     size = options.settings().cluster_size
-    if size < 3:
-        yield _config_change(options, "-cluster-size=3", cluster_size=3)
-    yield _config_change(options, "-single-instance-per-slave=true", single_instance_per_slave=True)
-    if failure == "zone" and options.zones < 3:
-        yield _Change("-zones=3", evolve(options, zones=3))
-    elif failure == "zone":
-        yield _config_change(
-            options, "-constraints=@zone:GROUP_BY:3", constraints=("@zone:GROUP_BY:3",)
-        )
+    # An even size survives no more failures than the odd size below it.
+    odd_size = max(3, size if size % 2 else size - 1)
+    change: _Change = {"cluster_size": odd_size} if odd_size != size else {}
+    change |= {"single_instance_per_slave": True, "agents": max(options.agents, odd_size)}
+    if failure == "zone":
+        change["zones"] = max(options.zones, 3)
+    yield change
+    if failure == "zone":
+        yield change | {"constraints": (_SPREAD,)}
 
 
-def _safety_changes(options: Options, effects: Effects) -> Iterator[_Change]:
+def _safety_changes(options: Options, failure: str) -> Iterator[_Change]:
     """Yield the changes that could prevent a second cluster or lost writes."""
     config = options.scheduler_config()
-    if effects.two_clusters:
-        drawback = "a lost majority then waits for an operator"
-        yield _config_change(options, "-reseed-policy=proven", drawback, reseed_policy="proven")
-    if not config.backup_url:
-        yield _config_change(options, "-backup-url=URL", backup_url=TARGET)
-    elif not 0 < config.change_log_interval <= 10:
-        yield _config_change(options, "-change-log-interval=10s", change_log_interval=10.0)
+    if failure in ("partition", "power-cut"):
+        yield {"reseed_policy": "proven"}
+    change: _Change = {} if config.backup_url else {"backup_url": TARGET}
+    if not 0 < config.change_log_interval <= 10:
+        change["change_log_interval"] = 10.0
+    yield change
 
 
 def _recovery_changes(options: Options, failure: str, effects: Effects) -> Iterator[_Change]:
     """Yield the changes that could make the recovery faster or automatic."""
     config = options.scheduler_config()
-    if config.failover_timeout_seconds < TIME_LIMIT:
-        yield _config_change(
-            options, "-failover-timeout-seconds=7d", failover_timeout_seconds=_WEEK
-        )
-    if failure in ("schedulers", "power-cut") and not config.zk_framework_persist:
-        url = "zk://zookeeper:2181/etcd"
-        yield _config_change(options, "-zk-framework-persist=URL", zk_framework_persist=url)
-    if "restore" in effects.operator_actions:
-        drawback = "a backup may replace newer data on agents that return late"
-        yield _config_change(options, "-restore-policy=auto", drawback, restore_policy="auto")
-    if failure not in ("majority", "zone"):
-        return
-    drawback = "a long partition can then lead to two clusters"
-    yield _config_change(options, "-auto-reseed=true", drawback, auto_reseed=True)
-    yield _config_change(options, "-reseed-policy=timeout", drawback, reseed_policy="timeout")
-    if config.reseed_timeout > 30:
-        drawback = "machines have less time to return, and a partition less time to heal"
-        yield _config_change(options, "-reseed-timeout=30s", drawback, reseed_timeout=30.0)
+    actions = effects.operator_actions
+    if "-rebuild-record" in actions:
+        timeout = max(config.failover_timeout_seconds, SAFE_FAILOVER_SECONDS)
+        change: _Change = {"failover_timeout_seconds": timeout}
+        if failure != "record" and not record_is_in_zookeeper(config):
+            change["zk_framework_persist"] = "zk://zookeeper:2181/etcd"
+        yield change
+    # A scheduler refuses to start with this policy if it cannot decrypt the backups.
+    if "restore" in actions and (config.backup_private_key_file or not config.backup_public_key):
+        yield {"restore_policy": "auto"}
 
 
 def _replacement_changes(options: Options, failure: str) -> Iterator[_Change]:
     """Yield the changes that could let the scheduler replace the failed members."""
-    if failure == "slow-member":
-        yield _config_change(options, "-repair-slow-members=true", repair_slow_members=True)
     size = options.settings().cluster_size
     spare = size // 2 + 1 if failure in ("zone", "majority") else 1
-    agents = max(options.agents, size + spare)
-    yield _Change(f"-agents={agents}", evolve(options, agents=agents))
+    change: _Change = {"repair_slow_members": True} if failure == "slow-member" else {}
+    change["agents"] = max(options.agents, size + spare)
+    yield change
     if failure == "zone":
-        zones = options.zones + 1
-        yield _Change(
-            f"-agents={agents} -zones={zones}", evolve(options, agents=agents, zones=zones)
-        )
+        yield change | {"zones": options.zones + 1}
     elif options.settings().constraints:  # they may need the spare agents in a particular zone
-        agents = options.agents + spare * options.zones
-        yield _Change(f"-agents={agents}", evolve(options, agents=agents))
-    if options.scheduler_config().member_timeout > 60:
-        yield _config_change(options, "-member-timeout=1m", member_timeout=60.0)
-
-
-def _config_change(options: Options, flags: str, drawback: str = "", **values: Any) -> _Change:
-    """Return a suggestion that sets these config `values`, and is shown as `flags`."""
-    config = evolve(options.scheduler_config(), **values)
-    return _Change(flags, evolve(options, config=config), drawback)
+        yield change | {"agents": options.agents + spare * options.zones}

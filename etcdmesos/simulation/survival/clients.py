@@ -6,7 +6,7 @@ not that of a connection.  It does not depend on the scheduler's idea of health.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from etcdmesos.adapters.etcd.gateway import GatewayError
 from etcdmesos.simulation.simulated.etcd import EtcdClient, EtcdProcess
@@ -20,18 +20,20 @@ RETRY_DELAY = 0.1
 class Client:
     """A client at a network endpoint.  It sends its first write at once."""
 
-    def __init__(self, world: World, endpoint: str) -> None:
+    def __init__(self, world: World, endpoint: str, timeout: float = WRITE_TIMEOUT) -> None:
         """Start a client that writes once a second from the simulated network's `endpoint`."""
         self.endpoint = endpoint
-        self.acknowledged: set[str] = set()
+        self.acknowledged: dict[str, int] = {}
+        """The keys that were written, each with the number of writes that it stands for."""
+        self.avoided_hosts: Collection[str] = ()
         self.served_by: list[tuple[float, int]] = []
         """The time and the cluster ID of each acknowledgement."""
         self.longest_outage = 0.0
-        """The longest time from sending a write that failed to the next acknowledgement."""
+        """The longest time from sending a failed or slow write to the next acknowledgement."""
         self.failing_since: float | None = None
         self._world = world
         self._random = world.apart(endpoint)
-        self._etcd = EtcdClient(world.network, endpoint, WRITE_TIMEOUT, user=True)
+        self._etcd = EtcdClient(world.network, endpoint, timeout, user=True)
         self._next_write = world.clock.call_after(0.0, self._write)
 
     @property
@@ -49,11 +51,18 @@ class Client:
             and self._world.network.connected(self.endpoint, process.host.name)
         ]
 
+    def skip(self, seconds: float) -> None:
+        """Count `seconds` that are not simulated, in which writes keep failing or succeeding."""
+        if self.failing_since is not None:
+            self.failing_since -= seconds
+        elif self.acknowledged:
+            self.acknowledged[next(reversed(self.acknowledged))] += int(seconds / WRITE_INTERVAL)
+
     def _write(self) -> None:
         """Write a new key to a random member, preferably one with a good disk.  Retry on errors."""
         world = self._world
         sent_at = world.clock.now
-        members = self.members()
+        members = [m for m in self.members() if m.host.name not in self.avoided_hosts]
         if not members:
             self._retry(sent_at)
             return
@@ -65,7 +74,7 @@ class Client:
             if isinstance(response, GatewayError):
                 self._retry(sent_at)
             else:
-                self._succeed(key, member.cluster_id)
+                self._succeed(key, member.cluster_id, sent_at)
 
         self._etcd.put(member.options.client_url, key, on_response)
 
@@ -75,11 +84,13 @@ class Client:
             self.failing_since = sent_at
         self._next_write = self._world.clock.call_after(RETRY_DELAY, self._write)
 
-    def _succeed(self, key: str, cluster_id: int) -> None:
+    def _succeed(self, key: str, cluster_id: int, sent_at: float) -> None:
         """Record an acknowledged write, end any outage, and schedule the next write."""
         clock = self._world.clock
-        self.acknowledged.add(key)
+        self.acknowledged[key] = 1
         self.served_by.append((clock.now, cluster_id))
+        if clock.now - sent_at > WRITE_TIMEOUT:
+            self.longest_outage = max(self.longest_outage, clock.now - sent_at)
         if self.failing_since is not None:
             self.longest_outage = max(self.longest_outage, clock.now - self.failing_since)
             self.failing_since = None

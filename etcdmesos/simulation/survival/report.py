@@ -10,7 +10,8 @@ from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import BadUsage
 from etcdmesos.simulation.engine.workers import parallel_map
 from etcdmesos.simulation.options import Options
-from etcdmesos.simulation.survival.advice import Advice, find_advice, severity
+from etcdmesos.simulation.survival.advice import Advice, Run, find_advice, severity
+from etcdmesos.simulation.survival.conditions import conditions
 from etcdmesos.simulation.survival.experiment import Effects, measure
 from etcdmesos.simulation.survival.failures import FAILURES
 
@@ -29,6 +30,8 @@ class Row(Effects):
     worst_seed: int
     advice: Advice | None
     """None if the result is good, or if no known change improves it."""
+    conditions: tuple[str, ...] = ()
+    """What must be true for the result to be no worse."""
 
 
 def survival_report(
@@ -53,17 +56,10 @@ def survival_report(
     with parallel_map(jobs) as run_all:
         # With several jobs, `run_all` returns at once, so all runs are queued first.
         queued = {name: run_all(measure, worlds, [name] * seeds) for name in failures}
-        results = {}
-        advice = {}
-        for name, pending in queued.items():
-            results[name] = runs = list(pending)
-            if advise:
-                seed = _worst_seed(runs)
-                advice[name] = run_all(find_advice, [worlds[seed]], [name], [runs[seed]])
-        return {
-            name: _row(name, runs, next(advice[name]) if advise else None)
-            for name, runs in results.items()
-        }
+        results = {name: list(pending) for name, pending in queued.items()}
+        worst = [_worst_run(name, worlds, runs) for name, runs in results.items()]
+        advice = find_advice(worst, run_all) if advise else {}
+    return {run.failure: _row(run, results[run.failure], advice.get(run.failure)) for run in worst}
 
 
 def world_for(config: SchedulerConfig, agents: int, zones: int) -> Options:
@@ -80,25 +76,30 @@ def _check_count(name: str, count: int) -> None:
         raise BadUsage(f"-{name}={count}: must be 1 to {MAX_COUNT}")
 
 
-def _worst_seed(runs: Sequence[Effects]) -> int:
-    """Return the random seed of the worst run, which is also its index in `runs`."""
+def _worst_run(failure: str, worlds: Sequence[Options], results: Sequence[Effects]) -> Run:
     return max(
-        range(len(runs)),
-        key=lambda seed: (severity(runs[seed]), runs[seed].seconds_until_members_back),
+        (Run(failure, world, effects) for world, effects in zip(worlds, results, strict=True)),
+        key=lambda run: (
+            severity(run.effects),
+            run.effects.lost_writes,
+            run.effects.seconds_until_members_back,
+        ),
     )
 
 
-def _row(failure: str, runs: Sequence[Effects], advice: Advice | None) -> Row:
+def _row(worst: Run, runs: Sequence[Effects], advice: Advice | None) -> Row:
     """Combine a failure's runs into one row, with the worst value of each figure."""
     actions = (action for run in runs for action in run.operator_actions)
     return Row(
-        description=FAILURES[failure].description,
+        description=FAILURES[worst.failure].describe(worst.options.scheduler_config()),
         seconds_without_writes=max(run.seconds_without_writes for run in runs),
         seconds_until_members_back=max(run.seconds_until_members_back for run in runs),
         lost_writes=max(run.lost_writes for run in runs),
+        max_seconds_of_lost_writes=max(run.max_seconds_of_lost_writes for run in runs),
         all_data_lost=any(run.all_data_lost for run in runs),
         two_clusters=any(run.two_clusters for run in runs),
         operator_actions=tuple(dict.fromkeys(actions)),
-        worst_seed=_worst_seed(runs),
+        worst_seed=worst.options.seed,
+        conditions=tuple(conditions(worst.options, worst.failure, worst.effects)),
         advice=advice,
     )
