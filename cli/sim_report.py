@@ -52,7 +52,7 @@ def run(values: FlagValues) -> int:
         return _replay(config, values)
     seeds = values["seeds"] if "seeds" in values.settings else SEEDS
     if sys.stderr.isatty():
-        print_stderr("Simulating.  A whole report takes about a minute.")
+        print_stderr("Simulating.  A whole report takes a minute or two.")
     rows = survival_report(
         config,
         agents=values["agents"],

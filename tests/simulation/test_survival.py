@@ -128,7 +128,7 @@ def test_the_report_on_a_zone_outage_assumes_that_the_zone_does_not_come_back():
     result = row("zone", constraints=("rack:UNIQUE",), **CALM)
     assert result.seconds_without_writes < 10
     assert result.seconds_until_members_back == math.inf
-    assert result.advice.flags == "-agents=6 -zones=4"
+    assert result.advice.flags == "-zones=4"
 
 
 def test_without_zookeeper_a_power_cut_requires_manual_recovery():
@@ -169,7 +169,7 @@ def test_a_zone_takes_a_scheduler_with_its_record_file():
 
 def test_following_all_advice_gives_the_promised_results():
     def report(advise, **settings):
-        config = SchedulerConfig(master="mesos1:5050", reseed_timeout=60, **CALM, **settings)
+        config = SchedulerConfig(master="mesos1:5050", probe_interval_seconds=15, **settings)
         return survival_report(config, failures=["majority", "partition"], seeds=1, advise=advise)
 
     advice = {failure: result.advice for failure, result in report(True).items()}

@@ -76,6 +76,10 @@ def check_guarantees(failure, config, zones):
         assert row.lost_writes >= (
             unsaved // 3 if lost_members == size and config.backup_url else 1
         )
+    elif failure == "record" and row.seconds_without_writes:
+        # Mesos has killed the members before the operator came, and no record shows their data.
+        assert config.failover_timeout_seconds < 660
+        assert row.max_seconds_of_lost_writes == (math.inf if row.lost_writes else 0)
     else:
         assert row.max_seconds_of_lost_writes == 0
 

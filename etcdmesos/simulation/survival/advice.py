@@ -148,19 +148,25 @@ def _is_better(new: Effects, old: Effects) -> bool:
 
 def _changes(options: Options, failure: str, effects: Effects) -> Iterator[_Change]:
     """Yield the changes that may help, with the most promising first."""
+    config = options.scheduler_config()
     long_outage = effects.seconds_without_writes > ACCEPTABLE_OUTAGE_SECONDS
     stays_degraded = math.isinf(effects.seconds_until_members_back) and not effects.all_data_lost
     if long_outage or (stays_degraded and failure == "slow-member"):
         yield from _placement_changes(options, failure)
+    lost_scheduler = long_outage and failure in ("power-cut", "schedulers", "zookeeper", "record")
+    if lost_scheduler or "-rebuild-record" in effects.operator_actions:
+        yield from _scheduler_changes(options, failure)
     if effects.max_seconds_of_lost_writes:
         yield from _safety_changes(options, failure)
-    if long_outage or effects.operator_actions:
-        yield from _recovery_changes(options, failure, effects)
+    # A scheduler refuses to start with this policy if it cannot decrypt the backups.
+    can_decrypt = config.backup_private_key_file or not config.backup_public_key
+    if "restore" in effects.operator_actions and can_decrypt:
+        yield {"restore_policy": "auto"}
     if stays_degraded:
         yield from _replacement_changes(options, failure)
     slow_repair = effects.seconds_until_members_back > ACCEPTABLE_REPAIR_SECONDS
     if slow_repair and not long_outage:
-        yield {"member_timeout": min(options.scheduler_config().member_timeout, 60.0)}
+        yield {"member_timeout": min(config.member_timeout, 60.0)}
 
 
 def _placement_changes(options: Options, failure: str) -> Iterator[_Change]:
@@ -171,7 +177,9 @@ def _placement_changes(options: Options, failure: str) -> Iterator[_Change]:
     # An even size survives no more failures than the odd size below it.
     odd_size = max(3, size if size % 2 else size - 1)
     change: _Change = {"cluster_size": odd_size} if odd_size != size else {}
-    change |= {"single_instance_per_slave": True, "agents": max(options.agents, odd_size)}
+    change["single_instance_per_slave"] = True
+    if odd_size > min(size, options.agents):
+        change["agents"] = max(options.agents, odd_size + 2)  # with room for replacements
     if failure == "zone":
         change["zones"] = max(options.zones, 3)
     yield change
@@ -190,19 +198,20 @@ def _safety_changes(options: Options, failure: str) -> Iterator[_Change]:
     yield change
 
 
-def _recovery_changes(options: Options, failure: str, effects: Effects) -> Iterator[_Change]:
-    """Yield the changes that could make the recovery faster or automatic."""
+def _scheduler_changes(options: Options, failure: str) -> Iterator[_Change]:
+    """Yield the changes that could let the members and the record outlive the schedulers."""
     config = options.scheduler_config()
-    actions = effects.operator_actions
-    if "-rebuild-record" in actions:
-        timeout = max(config.failover_timeout_seconds, SAFE_FAILOVER_SECONDS)
-        change: _Change = {"failover_timeout_seconds": timeout}
-        if failure != "record" and not record_is_in_zookeeper(config):
-            change["zk_framework_persist"] = "zk://zookeeper:2181/etcd"
-        yield change
-    # A scheduler refuses to start with this policy if it cannot decrypt the backups.
-    if "restore" in actions and (config.backup_private_key_file or not config.backup_public_key):
-        yield {"restore_policy": "auto"}
+    timeout = max(config.failover_timeout_seconds, SAFE_FAILOVER_SECONDS)
+    change: _Change = {"failover_timeout_seconds": timeout}
+    # A file survives a power cut, but not the loss of its machine.
+    has_safe_record = record_is_in_zookeeper(config) or (
+        config.zk_framework_persist and failure in ("power-cut", "schedulers")
+    )
+    if failure != "record" and not has_safe_record:
+        change["zk_framework_persist"] = "zk://zookeeper:2181/etcd"
+        if failure == "power-cut" and config.auto_reseed:
+            change["reseed_policy"] = "proven"  # with its record, the scheduler would reseed
+    yield change
 
 
 def _replacement_changes(options: Options, failure: str) -> Iterator[_Change]:

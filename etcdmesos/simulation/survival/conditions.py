@@ -22,7 +22,7 @@ def conditions(options: Options, failure: str, effects: Effects) -> Iterator[str
     yield from _placement_conditions(options, failure, effects)
     if failure in _WITHOUT_SCHEDULER and not effects.seconds_until_members_back:
         timeout = duration(failover_timeout(options.scheduler_config()))
-        yield f"Mesos is not left without a scheduler for {timeout}, when it kills all members"
+        yield f"Mesos has a scheduler again within {timeout}; after that it kills all members"
     if failure in ("partition", "power-cut") and not effects.max_seconds_of_lost_writes:
         yield "no operator starts a recovery before the majority has returned"
     if failure == "slow-member":
@@ -58,5 +58,9 @@ def _placement_conditions(options: Options, failure: str, effects: Effects) -> I
             yield "a standby scheduler runs in another zone"
         yield "the members are spread over the zones as in a new cluster"
     needs_scheduler = failure == "zone" or effects.max_seconds_of_lost_writes
-    if needs_scheduler and failure != "power-cut" and not config.zk_framework_persist:
+    if (
+        needs_scheduler
+        and failure not in ("power-cut", *_WITHOUT_SCHEDULER)
+        and not config.zk_framework_persist
+    ):
         yield "the scheduler survives, because its record is only in memory"

@@ -179,7 +179,7 @@ class _Experiment:
         )
         two_clusters = two_clusters_served(clients)
         was_replaced = client.served_by[0][1] != client.served_by[-1][1]
-        if two_clusters or surviving is None:
+        if two_clusters or surviving is None or (lost and not took_majority):
             limit = math.inf
         elif lost or (took_majority and (was_replaced or not self._timing.seconds)):
             limit = max(_store_interval(self._world), lost * WRITE_INTERVAL)
@@ -266,6 +266,8 @@ class _Experiment:
             return
         if fact.before.settings.run_mode is RunMode.REBUILD:
             self._actions["-rebuild-record"] = None
+        if fact.before.settings.restore.source is not None:
+            self._actions["-restore-from"] = None
         if command := _COMMANDS.get(type(fact.event)):
             self._actions[command] = None
 

@@ -43,7 +43,7 @@ def beyond_reseed(config: SchedulerConfig) -> Timing:
     """Time a failure that lasts until the scheduler could have reseeded."""
     short = evolve(config, reseed_timeout=min(config.reseed_timeout, MAX_TIMEOUT))
     # With slow probes, it takes longer to detect the failure.
-    probes = FRESH_INTERVALS * (config.probe_interval_seconds + config.probe_timeout_seconds)
+    probes = (FRESH_INTERVALS + 1) * (config.probe_interval_seconds + config.probe_timeout_seconds)
     margin = max(MARGIN_SECONDS, MARGIN_SECONDS / 2 + probes)
     seconds = max(OUTAGE_SECONDS, reseed_timeout(short) + margin)
     return Timing(short, seconds, reseed_timeout(config) - reseed_timeout(short))
