@@ -19,7 +19,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -32,7 +32,8 @@ from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.processes import programs
 from etcdmesos.adapters.stores.traces import notes_in_state_folder
-from etcdmesos.backups.timelines import open_timelines
+from etcdmesos.backups.manifest import origin_in
+from etcdmesos.backups.timelines import group_into_timelines, open_timelines
 from etcdmesos.cli import (
     flags,
     scheduler_flags,
@@ -156,7 +157,7 @@ def _run_cluster(values: FlagValues, port_reservation: ExitStack) -> int:
     if values["tls"]:
         _create_ca(values, work_dir / "tls")
     try:
-        values["start_empty"] = values["start_empty"] or _start_empty_backups(values)
+        values["start_empty"] = values["start_empty"] or _give_up_earlier_clusters(values)
         _forget_earlier_runs(values)
         command = None if values["mesos_only"] else _scheduler_command(values)
         configure_logging(PROGRAM, str(work_dir / "log"), values["log_format"], on_stderr=False)
@@ -273,11 +274,12 @@ def _forget_earlier_runs(values: Mapping[str, Any]) -> None:
         notes.delete_all()
 
 
-def _start_empty_backups(values: Mapping[str, Any]) -> tuple[str, ...]:
+def _give_up_earlier_clusters(values: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the backups to list in -start-empty, so that this run can start a new cluster.
 
     The clusters of earlier runs stopped with their Mesos and were never uninstalled.  Each blocks a
-    new cluster until -start-empty names its newest backup.  Raises BadUsage.
+    new cluster until -start-empty names its newest backup.  Before an empty start, the clusters
+    that they replaced are marked as uninstalled here.  Raises BadUsage.
     """
     if values["mesos_only"]:
         return ()
@@ -287,7 +289,8 @@ def _start_empty_backups(values: Mapping[str, Any]) -> tuple[str, ...]:
     cluster = values["cluster_name"]
     owner = framework_name(cluster, values["framework_name"])
     try:
-        catalogue = BackupRepository(opener(access, cluster)(), cluster, time.time).catalogue()  # noqa: TID251
+        repository = BackupRepository(opener(access, cluster)(), cluster, time.time)  # noqa: TID251
+        catalogue = repository.catalogue()
     except TargetFailed:
         return ()  # the scheduler reports it
     newest = [timeline.backups[0] for timeline in open_timelines(catalogue, owner)]
@@ -296,6 +299,12 @@ def _start_empty_backups(values: Mapping[str, Any]) -> tuple[str, ...]:
         return tuple(
             backup.name for backup in newest if backup.origin_flags or backup.restored_from
         )
+    # The scheduler marks only the clusters that block it.  One from which a later run was restored
+    # would remain a candidate for `latest`.
+    earlier = {t.origin for t in group_into_timelines(catalogue) if t.owner == owner}
+    with suppress(TargetFailed):
+        for origin in earlier - catalogue.uninstalled - {origin_in(b.name) for b in newest}:
+            repository.mark_uninstalled(origin)
     if names := tuple(backup.name for backup in newest):
         print_line(
             f"starting empty; the earlier cluster's backups are kept, up to {','.join(names)}"

@@ -8,6 +8,7 @@ ambiguous.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from attrs import frozen
 
@@ -49,12 +50,12 @@ def origins_with_newest_data(repository: RepositoryView, origins: Sequence[str])
     """
     if len(origins) < 2:
         return list(origins)
-    remaining = [_make_candidate(repository, origin) for origin in origins]
+    remaining = everyone = [_make_candidate(repository, origin) for origin in origins]
     for is_ruled_out in (
         _is_ruled_out_as_empty,
         _is_unused_copy,
         _was_replaced_by_restore,
-        _was_uninstalled_earlier,
+        partial(_was_uninstalled_earlier, everyone),
     ):
         passed = [candidate for candidate in remaining if not is_ruled_out(candidate, remaining)]
         if passed:
@@ -141,13 +142,20 @@ def _restored_everything(branch: Branch, source: _Candidate) -> bool:
     return restored_up_to >= (source.last_timeline.generation, source.end.revision)
 
 
-def _was_uninstalled_earlier(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
+def _was_uninstalled_earlier(
+    everyone: Sequence[_Candidate], candidate: _Candidate, candidates: Sequence[_Candidate]
+) -> bool:
     """Return whether the cluster `candidate` was uninstalled, and another one ran for longer.
 
     That other cluster must be the one that `candidate` was restored from, or else have writes and
-    still be installed.
+    still be installed.  A new start among `everyone` counts even if a restore has replaced it.
     """
-    ran_later = (other for other in candidates if other.end.at > candidate.end.at)
+    new_starts = (
+        other
+        for other in everyone
+        if other.branch is None and not (other.uninstalled or other.closed_to_writes)
+    )
+    ran_later = (other for other in (*candidates, *new_starts) if other.end.at > candidate.end.at)
     return candidate.uninstalled and any(
         candidate.was_restored_from(other) or (other.has_own_writes and not other.uninstalled)
         for other in ran_later

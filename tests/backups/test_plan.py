@@ -165,6 +165,14 @@ def test_restoring_latest_picks_the_cluster_with_the_newest_data(store, case):
             store.plan(owner="prod")
 
 
+@pytest.mark.parametrize("life", [IDLE, GONE])
+def test_an_uninstalled_cluster_stays_ruled_out_when_its_successor_is_restored(store, life):
+    store.run("first", 1000, **GONE)
+    store.run("second", 2000)
+    store.run("third", 3000, source=store.plan(END), **life)
+    assert store.restored(owner="prod")[0] == "third"
+
+
 @pytest.mark.parametrize("life", [{}, IDLE, GONE, IDLE | GONE, {"owner": ""}])
 @pytest.mark.parametrize("origin", ["", origin_of("try")])
 def test_restoring_an_early_point_in_time_does_not_prevent_restoring_a_later_one(

@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from etcdmesos.backups.manifest import origin_in
+from tests.end_to_end.commands import ctl, run
 from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.stand import (
     BIN,
@@ -25,6 +27,7 @@ from tests.end_to_end.stand import (
     until,
 )
 from tests.support import real_mesos
+from tests.support.admin_stand import TOKEN
 from tests.support.real_etcd import binary
 from tests.support.real_zookeeper import shared
 from tests.support.waiting import LIMIT
@@ -127,9 +130,20 @@ def test_the_scheduler_finds_the_master_in_zookeeper(tmp_path: Path, mesos: str)
         until(lambda: get(admin, "/events")[1].count(subscribed) > before, "subscribed again")
 
 
-def test_backups_of_an_earlier_local_run_do_not_block_a_new_local_cluster(tmp_path: Path) -> None:
-    flags = ("-agents=1", "-cluster-size=1", f"-etcd-bin={binary('3.5.30')}")
-    for file in ("*-e1.json", "*.uninstalled"):
-        with local(tmp_path, *flags, f"-backup-url=file://{tmp_path}/backups") as daemon:
-            daemon.wait_for("client endpoints: ")
-            until(lambda file=file: list(tmp_path.glob(f"backups/*/{file}")), file)
+def test_the_tutorials_backup_and_restore_work_a_second_time(tmp_path: Path) -> None:
+    """The backups of earlier runs neither block a new cluster nor make `latest` ambiguous."""
+    etcd = Path(binary("3.5.30"))
+    target = (f"-backup-url=file://{tmp_path}/backups", "-cluster-name=demo")
+    (tmp_path / "token").write_text(TOKEN)
+    flags = ("-agents=1", "-cluster-size=1", f"-etcd-bin={etcd}", *target)
+    for restore in ([], ["-restore-from=latest"], []):
+        with local(tmp_path, *flags, f"-admin-token-file={tmp_path}/token", *restore) as daemon:
+            endpoints = daemon.wait_for("client endpoints: ").strip()
+            admin = daemon.wait_for("dashboard: http://").split("/")[0]
+            if not restore:
+                run(etcd.with_name("etcdctl"), f"--endpoints={endpoints}", "put", "greeting", "hi")
+            taken = ctl(
+                f"-admin={admin}", f"-token-file={tmp_path}/token", "backup", "now", "-wait"
+            )
+    latest = json.loads(ctl("backup", "verify", *target, "-o=json"))["name"]
+    assert origin_in(latest) in taken
