@@ -23,6 +23,7 @@ from etcdmesos.backups.drill import NotTried
 from etcdmesos.certificates.contents import CLIENT_WARNING_SECONDS
 from etcdmesos.config.addresses import Addresses
 from etcdmesos.config.certificates import Certificates, admin_identity
+from etcdmesos.config.ciphers import cipher_problem
 from etcdmesos.config.programs import find_programs
 from etcdmesos.config.scheduler import SchedulerConfig, etcd_options
 from etcdmesos.config.scheduler_setup import read_admin_tokens, read_etcd_user
@@ -88,6 +89,8 @@ def _client_expiries(folder: Path, authority: Authority) -> dict[Path, float]:
 def check_programs(config: SchedulerConfig, certificates: Certificates) -> str:
     """Check that the members' programs are installed, and that etcd starts with their options."""
     programs = find_programs(config, certificates)
+    if config.ca_cert_file and (problem := cipher_problem(config.etcd_option)):
+        raise Problem(problem)
     if programs.restorer is None:
         raise Problem(
             "no etcdutl (before 3.5: etcdctl), so reseeds, restores and drills would fail",

@@ -100,7 +100,9 @@ def test_the_check_command_passes_a_valid_setup_and_leaves_no_files_znodes_or_fr
 ):
     (tmp_path / "tmp").mkdir()
     before, (session, path) = tree(tmp_path), zookeeper
-    done = execute(CTL, "check", config, "-scratch-dir=tmp", "-o", "json")
+    suites = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"
+    option = f"-etcd-option=cipher-suites={suites}"
+    done = execute(CTL, "check", config, option, "-scratch-dir=tmp", "-o", "json")
     assert (done.returncode, done.stderr) == (0, ""), done.stdout
     assert {result["outcome"] for result in json.loads(done.stdout)} == {"ok"}, done.stdout
     assert tree(tmp_path) == before
@@ -134,7 +136,14 @@ def test_the_check_command_passes_a_valid_setup_and_leaves_no_files_znodes_or_fr
             "disks": ("-log_dir=right/log", "cannot write", "create right/log"),
             "credentials": ("-zk-authentication-file=missing", "No such file", "readable"),
         },
-        {"master": ("-mesos-role=other", "--roles", "choose another role")},
+        {
+            "etcd": (
+                "-etcd-option=cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+                "members have ECDSA keys",
+                "add TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
+            ),
+            "master": ("-mesos-role=other", "--roles", "choose another role"),
+        },
         {"agents": ("-sandbox-mem-limit=5GB", "excluded by mem < 5120", "lower the")},
         {"agents": ("-constraints=rack:LIKE:r7", "excluded by rack:LIKE:r7", "relax -constraints")},
         {"settings": ("-cluster-size=9", "must be 1 to 7", "correct the setting")},
