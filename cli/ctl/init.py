@@ -16,6 +16,7 @@ from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.deployment.account import Account
 from etcdmesos.deployment.config_text import FlagTexts
 from etcdmesos.deployment.folder import ClusterFolder, create
+from etcdmesos.deployment.plan import file_name
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import iso
 
@@ -104,6 +105,13 @@ def _summary(folder: ClusterFolder, account: Account) -> Iterator[Line]:
             BOLD,
         )
     yield Line(f"For each proxy, copy only {', '.join(folder.proxy_files)}.")
+    if file_name("mesos-authentication-secret-file") in folder.copies:
+        yield Line(
+            "If Mesos requires a login for reading, give the proxies their own principal and "
+            "secret in proxy.yaml.  It needs only view_frameworks and view_tasks."
+        )
+    if file_name("zk-authentication-file") in folder.copies:
+        yield Line("If ZooKeeper requires a login for reading, give the proxies their own user.")
     yield Line(f"Renew proxy.crt before {iso(folder.proxy_valid_until).partition('T')[0]}.")
 
 

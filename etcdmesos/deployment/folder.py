@@ -27,6 +27,13 @@ from etcdmesos.errors import BadUsage
 Parse = Callable[[FlagTexts], SchedulerConfig]
 """Parses settings as the scheduler does.  Raises BadUsage."""
 
+_SCHEDULER_LOGINS = (
+    "mesos-authentication-principal",
+    "mesos-authentication-secret-file",
+    "zk-authentication-file",
+)
+"""With these, an application's machine could remove the framework, or overwrite its record."""
+
 
 @frozen(kw_only=True)
 class ClusterFolder:
@@ -145,10 +152,13 @@ def _public_keys(setup: SchedulerSetup) -> tuple[str, ...]:
 def _proxy_settings(planned: Plan, user_flags: FlagTexts) -> FlagTexts:
     """Return the settings for proxy.yaml.
 
-    The proxy shares the operator's flags for reaching Mesos.  It does not get the ZooKeeper
-    password that was generated for the scheduler's record.
+    The proxy shares the operator's flags for reaching Mesos, apart from the scheduler's logins.
     """
-    shared = [flag for flag in user_flags if flag.replace("-", "_") in fields_dict(MasterConfig)]
+    shared = [
+        flag
+        for flag in user_flags
+        if flag.replace("-", "_") in fields_dict(MasterConfig) and flag not in _SCHEDULER_LOGINS
+    ]
     return {
         **{flag: planned.settings[flag] for flag in ("cluster-name", "ca-cert-file", *shared)},
         "front": "tcp",

@@ -148,11 +148,13 @@ def test_init_reuses_an_existing_ca_and_secrets(tmp_path):
     old, new = tmp_path / "old", tmp_path / "new"
     init(old, *FLAGS)
     earlier = read(old)
+    (old / "login").write_text("user:password")
     output = init(
         new,
         *FLAGS,
         *(f"-ca-cert-file={old}/ca.crt", f"-ca-key-file={old}/ca.key", "-output=json"),
         *("-mesos-authentication-principal=etcd", f"-mesos-authentication-secret-file={old}/token"),
+        f"-zk-authentication-file={old}/login",
         f"-backup-public-key={earlier.backups.public_keys[0]}",
     )
     shutil.rmtree(old)
@@ -161,7 +163,8 @@ def test_init_reuses_an_existing_ca_and_secrets(tmp_path):
     assert setup.backups.public_keys[1:] == earlier.backups.public_keys
     assert setup.backups.warnings() == []
     for_proxies = set(json.loads(output)["proxy_files"])
-    assert "mesos-authentication-secret" in for_proxies
+    assert not for_proxies & {"mesos-authentication-secret", "zk-authentication"}
+    assert "authentication" not in (new / "proxy.yaml").read_text()
     assert for_proxies & SECRETS == {"proxy.key"}
 
 
