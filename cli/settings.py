@@ -70,6 +70,11 @@ class FlagValues(dict[str, Any]):
         self.settings = settings
         self.from_file = {name: setting for name, setting in settings.items() if setting.file}
 
+    def on_command_line(self, flag: str) -> bool:
+        """Return whether the command line gave `flag` a value, and not a variable or the file."""
+        setting = self.settings.get(flag)
+        return setting is not None and setting.name == f"-{flag}" and bool(setting.text)
+
     def with_location(self, message: str) -> str:
         """Add the file, the line and the likely cause to a message that names a flag or a path.
 

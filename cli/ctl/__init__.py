@@ -96,6 +96,7 @@ _INCIDENTS = "etcdmesos.cli.ctl.incidents"
 _INIT = "etcdmesos.cli.ctl.init"
 _LOST_WRITES = "etcdmesos.cli.ctl.lost_writes"
 _OPERATIONS = "etcdmesos.cli.ctl.operations"
+_REPORT = "etcdmesos.cli.ctl.report"
 _RESTORE = "etcdmesos.cli.ctl.restore"
 _STATUS = "etcdmesos.cli.ctl.status"
 _UNITS = "etcdmesos.cli.ctl.units"
@@ -156,9 +157,10 @@ _INVESTIGATE = (
                 f.Flag("follow", f.boolean, False, "keep printing new lines", short="f"),
                 f.Flag("before", f.boolean, False, "print the logs of the member's previous task"),
             ), listed_by="members", example="etcd-2 -follow"),
-    Command("report", _STATUS, "collect diagnostics for a bug report", ("file?",),
-            details="The file contains the status, events, record, member logs and versions, "
-            "without secrets.", example="report.tar.gz"),
+    Command("report", _REPORT, "collect diagnostics for a bug report", ("file?",),
+            details="The file contains the settings, status, events, record, logs and versions, "
+            "without secrets.  If no scheduler responds, they come from the places that -config "
+            "names.", example="report.tar.gz"),
 )  # fmt: skip
 
 _MAINTAIN = (
@@ -370,7 +372,7 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
         read_file=command.own_file_reader() or partial(_read_file, command, environment),
     )
     values["arguments"] = tuple(arguments)  # for advice that repeats the command
-    values["from_file"] = frozenset(values.from_file)
+    values["environment"] = environment
     from etcdmesos.cli.logs import print_stderr
 
     from .connection import admin_client
@@ -378,6 +380,8 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
 
     if not command.offline and not values["config"] and "admin" not in values.settings:
         _use_local_scheduler(values)
+    if command.offline and values["config"] and values.on_command_line("admin"):
+        print_stderr(f"warning: -admin has no effect: {command.name} uses only local files")
     if command.module != _CHECK:  # `check` includes these warnings in its report
         for warning in value_warnings.about_values(flags, values, value_warnings.IF_EMPTY):
             print_stderr(f"warning: {warning}")

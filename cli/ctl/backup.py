@@ -30,7 +30,7 @@ from etcdmesos.statemachine.file_sync import sync, sync_if_possible
 from etcdmesos.units import counted, iso_ms
 
 from . import target
-from .operations import backup_now
+from .operations import show_operation
 from .output import Line, Output, Values, age
 
 FLAGS = (
@@ -69,22 +69,37 @@ def backup(client: Client, values: Values, output: Output) -> None:
     if values["name"]:
         if action not in (_verify, _fetch):
             raise BadUsage(f"backup {values['action']} {values['name']:.80}: takes no name")
-        values = {**values, "backup": values["name"]}
+        if values.on_command_line("backup") and values["backup"] != values["name"]:
+            raise BadUsage("NAME and -backup name different backups: set only one")
+        values["backup"] = values["name"]
     if values["at"] and action not in (_verify, _fetch):
         raise BadUsage(f"backup {values['action']} takes no -at")
     with target.suggest_last_good_revision(values):
         action(client, values, output)
 
 
+def _now(client: Client, values: Values, output: Output) -> None:
+    """Take a backup now."""
+    target.require_scheduler_target(client, values, "for a copy elsewhere, use backup fetch")
+    show_operation(client.backup(), output, wait=values["wait"])
+
+
+def _repository_config(client: Client, values: Values, output: Output) -> RepositoryConfig:
+    """Return where to read backups, and tell `output` whose they are if no scheduler will."""
+    config = target.repository_config(RepositoryConfig, client, values)
+    if config.backup_url:
+        output.cluster_name = config.cluster_name
+    return config
+
+
 def _list(client: Client, values: Values, output: Output) -> None:
     """Print the backups, newest first, and the periods that can be restored."""
-    body = backups.list_backups(
-        client.connection, target.repository_config(RepositoryConfig, client, values)
-    )
+    body = backups.list_backups(client.connection, _repository_config(client, values, output))
     output.show(body, _backup_table_lines(body, output.width))
     # On stderr, as scripts and shell completion read every line of the table as a backup.
     if output.form != "table":
         return
+    print_stderr(f"these are the backups of cluster {output.cluster_name}")
     # A timeline is one cluster's history, and a window is a period of it that can be restored.
     for timeline in reversed(body.get("timelines", [body])):  # earlier schedulers send none
         if "text" in timeline:
@@ -139,22 +154,25 @@ def _member_cell(backup: Mapping[str, Any]) -> str:
     return f"{backup['member']} (no quorum)" if backup["survivor"] else str(backup["member"])
 
 
-def _select_backup(client: Client, values: Values, *, snapshot_alone: bool) -> Selection:
+def _select_backup(
+    client: Client, values: Values, output: Output, *, snapshot_alone: bool
+) -> Selection:
     """Find the backup, or the point in time, that -backup and -at select."""
-    location = Location(target.repository_config(RepositoryConfig, client, values))
+    output.name_cluster()
+    location = Location(_repository_config(client, values, output))
     name = values["backup"]
     return select(client.connection, location, name, values["at"], snapshot_alone=snapshot_alone)
 
 
 def _verify(client: Client, values: Values, output: Output) -> None:
     """Read a backup and its change log, and with -restore, restore it on this machine."""
-    selection = _select_backup(client, values, snapshot_alone=True)
+    selection = _select_backup(client, values, output, snapshot_alone=True)
     etcd = f.to_config(backups.EtcdPrograms, values) if values["restore"] else None
     if values["at"]:
         rebuilt = backups.verify_moment(selection, etcd)
         how = "etcd serves it" if etcd else "its snapshot and change log are undamaged"
         text = f"revision {rebuilt.revision} can be restored: {how}"
-        output.show(_rebuilt_json(selection.plan, rebuilt), [Line(text)])
+        output.show_result(_rebuilt_json(selection.plan, rebuilt), [Line(text)])
         return
     if etcd:
         result = backups.verify_restore(selection, etcd)
@@ -172,7 +190,7 @@ def _verify(client: Client, values: Values, output: Output) -> None:
         if last_revision
         else []
     )
-    output.show(
+    output.show_result(
         {"name": selection.plan.base.name, **body, "log_checked_until": last_revision}, lines
     )
 
@@ -195,7 +213,7 @@ def _fetch(client: Client, values: Values, output: Output) -> None:
     path = Path(values["to"])
     if not values["to"] or path.exists():
         raise BadUsage("-to=FILE is required, and must name a file that does not exist yet")
-    selection = _select_backup(client, values, snapshot_alone=False)
+    selection = _select_backup(client, values, output, snapshot_alone=False)
     plan = selection.plan
     try:
         rebuilt = selection.write(path)
@@ -204,7 +222,7 @@ def _fetch(client: Client, values: Values, output: Output) -> None:
     except OSError as error:
         raise NoBackup(f"-to={path}: {error.strerror or error}") from None
     text = f"{plan.base.name}: {rebuilt.size} bytes at revision {rebuilt.revision} in {path}"
-    output.show({**_rebuilt_json(plan, rebuilt), "file": str(path)}, [Line(text)])
+    output.show_result({**_rebuilt_json(plan, rebuilt), "file": str(path)}, [Line(text)])
 
 
 def _describe_drill(drill: TrialResult) -> str:
@@ -220,7 +238,7 @@ def _describe_drill(drill: TrialResult) -> str:
 
 ACTIONS: Mapping[str, Callable[[Client, Values, Output], None]] = {
     "list": _list,
-    "now": backup_now,
+    "now": _now,
     "verify": _verify,
     "fetch": _fetch,
 }

@@ -12,6 +12,7 @@ from etcdmesos.backups.browsing import Gap, LogStart, Period
 from etcdmesos.backups.keys import key_text
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import BOLD, YELLOW
+from etcdmesos.cli.settings import without_logins
 from etcdmesos.client.admin import Client
 from etcdmesos.client.changes import Change, History, open_history
 from etcdmesos.client.location import RepositoryConfig
@@ -141,7 +142,11 @@ def _restore_hint(history: History, change: Change, values: Values) -> str:
     backup_name, before = history.restore_point_before(change)
     source = [backup_name] if backup_name else []
     scope_flag = f"-prefix={values['prefix']}" if values["prefix"] else "-over-living"
-    command = shlex.join([PROGRAM, "restore", *source, f"-at={before}", scope_flag, "-dry-run"])
+    flags = [f"-at={before}", scope_flag, "-dry-run"]
+    for name in ("config", "admin", "cluster-name", "framework-name"):
+        if values.on_command_line(name):  # without it, the command could restore another cluster
+            flags.append(f"-{name}={without_logins(values.settings[name].text)}")
+    command = shlex.join([PROGRAM, "restore", *source, *flags])
     return (
         "to restore to just before a change, use its revision minus 1; for the last change listed: "
         + command

@@ -19,13 +19,14 @@ def close(client: Client, values: Values, output: Output) -> None:
         show_dry_run(client.dry_run.close_cluster(), output)
         return
     operation = client.close_cluster(retry_for=values["retry_for"])
+    output.name_cluster()
     output.note(operation.message)
     text = operation.wait()
     handover = operation.handover()
     lines = [Line(text)]
     if flags := shlex.join(handover.restore_flags):
         lines.append(Line(f"start the scheduler at the other site with {flags}"))
-    output.show({"text": text, **asdict(handover)}, lines)
+    output.show_result({"text": text, **asdict(handover)}, lines)
 
 
 def reopen(client: Client, values: Values, output: Output) -> None:
@@ -39,6 +40,9 @@ def reopen(client: Client, values: Values, output: Output) -> None:
         return
     if values["force"] and must_confirm(values):
         client.connection.require_token()
-        confirm("If the closed mark stays, a later restore can lose new writes without a warning.")
+        confirm(
+            client,
+            "If the closed mark stays, a later restore can lose new writes without a warning.",
+        )
     operation = client.reopen_cluster(force=values["force"], retry_for=values["retry_for"])
     show_operation(operation, output, wait=True)

@@ -35,6 +35,8 @@ COLUMNS = {
 
 def clusters(client: Client, values: Values, output: Output) -> None:
     """Print one line for each cluster, whether its schedulers answer or not."""
+    if values.on_command_line("admin") and not values.on_command_line("master"):
+        values["master"] = ""  # that of a variable or the file may be another Mesos
     from_zookeeper = values["admin"].startswith("zk://") and not values["master"]
     summaries = in_zookeeper(client) if from_zookeeper else _clusters_on_mesos(client, values)
     entries = [asdict(summary) for summary in summaries]

@@ -10,6 +10,7 @@ import sys
 from collections.abc import Iterable
 
 from etcdmesos.cli.logs import print_stderr
+from etcdmesos.client.admin import Client
 from etcdmesos.errors import EtcdMesosError
 
 from .output import Values
@@ -36,9 +37,10 @@ def _leads_foreground_job() -> bool:
         return False
 
 
-def confirm(loss: str, details: Iterable[str] = ()) -> None:
-    """Print what would be lost, and return if the operator agrees.  Raises Cancelled."""
-    for line in (*details, loss):
+def confirm(client: Client, loss: str, details: Iterable[str] = ()) -> None:
+    """Print what which cluster would lose, and return if the operator agrees.  Raises Cancelled."""
+    cluster = client.get("status")["cluster_name"]
+    for line in (*details, f"Cluster {cluster}: {loss}"):
         print_stderr(line)
     answer = b""
     try:

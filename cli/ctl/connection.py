@@ -13,9 +13,11 @@ from etcdmesos.cli.settings import FlagValues
 from etcdmesos.client.admin import Client, ClientConfig, token_from_file
 from etcdmesos.client.connection import Token
 from etcdmesos.client.reporter import Reporter
+from etcdmesos.client.status import Document
 from etcdmesos.errors import BadUsage
 
 from . import TOKEN_VARIABLE
+from .named_cluster import require_names, required_names
 from .output import Output
 
 NO_TOKEN = Token(
@@ -24,12 +26,24 @@ NO_TOKEN = Token(
 
 
 def admin_client(values: FlagValues, environment: Mapping[str, str], output: Output) -> Client:
-    """Return the client for the schedulers at -admin.  Raises BadUsage."""
+    """Return the client for the schedulers at -admin.  Raises BadUsage.
+
+    Its requests raise WrongCluster if the settings name another cluster than the scheduler's.
+    """
     if values["admin"].startswith("zk://"):
         for name in ("kazoo", "etcdmesos.adapters.zookeeper"):
             logging.getLogger(name).addHandler(logging.NullHandler())  # noqa: TID251
     token = _token(values, f.cleaned_variables(environment))
-    return Client(f.to_config(ClientConfig, {**values, "token": token}), reporter=_Printer(output))
+    names = required_names(values, environment)
+
+    def on_scheduler(stats: Document) -> None:
+        require_names(names, stats)
+        output.cluster_name = stats.get("cluster_name", "")
+
+    config = f.to_config(ClientConfig, {**values, "token": token})
+    client = Client(config, reporter=_Printer(output))
+    client.connection.on_scheduler = on_scheduler
+    return client
 
 
 class _Printer(Reporter):
@@ -65,8 +79,6 @@ def _token(values: FlagValues, variables: Mapping[str, str]) -> Token:
     try:
         return token_from_file(path)
     except BadUsage as error:
-        # `name` is the flag, environment variable or config key that gave the value.
-        on_command_line = values.settings["token-file"].name == "-token-file"
-        if on_command_line and path != variables.get(f.variable("token-file")):
+        if values.on_command_line("token-file") and path != variables.get(f.variable("token-file")):
             raise
         return Token(missing_error=str(error))

@@ -4,6 +4,7 @@ chosen keys back."""
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from etcdmesos.backups.keys import key_text
@@ -54,7 +55,7 @@ def lost_writes(client: Client, values: Values, output: Output) -> None:
             config=repository_config(KeysConfig, client, values),
         ) as plan:
             if values["put_back"]:
-                _put_back(plan, values, output)
+                _put_back(client, plan, values, output)
             else:
                 _print_lost_writes(plan, output)
     except NoLostWrites as error:
@@ -115,21 +116,23 @@ def _table_lines(writes: Sequence[Mapping[str, Any]], member: str) -> Iterator[L
 # Putting back
 
 
-def _confirm(changes: KeyChanges) -> None:
+def _confirm(client: Client, changes: KeyChanges) -> None:
     counts = (
         f"keys to create: {changes.created.count}, to overwrite: {changes.overwritten.count}, "
         f"to delete: {changes.deleted.count}"
     )
-    confirm("The current values of these keys are lost.  No backup is taken first.", [counts])
+    confirm(
+        client, "The current values of these keys are lost.  No backup is taken first.", [counts]
+    )
 
 
-def _put_back(plan: LostWritesPlan, values: Values, output: Output) -> None:
+def _put_back(client: Client, plan: LostWritesPlan, values: Values, output: Output) -> None:
     """Write the lost writes to the cluster, unless -dry-run is set, and print the result."""
     printer = ProgressPrinter(output)
     if values["dry_run"]:
         result = plan.dry_run(on_progress=printer)
     else:
-        confirm_changes = _confirm if must_confirm(values) else None
+        confirm_changes = partial(_confirm, client) if must_confirm(values) else None
         result = plan.apply(before_writing=confirm_changes, on_progress=printer)
     deleted = result.deleted.count
     changed = result.changed_since
@@ -152,4 +155,4 @@ def _put_back(plan: LostWritesPlan, values: Values, output: Output) -> None:
         *key_list_lines(result.changed_meanwhile, "skipped because a client changed them just now"),
         *key_list_lines(result.too_large, "skipped because they exceed etcd's request size limit"),
     ]
-    output.show(document, lines)
+    output.show_result(document, lines)

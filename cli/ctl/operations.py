@@ -21,15 +21,16 @@ ROLLOUT_ACTIONS = ("start", "status", "pause", "resume", "stop", "undo")
 
 def show_operation(operation: Operation, output: Output, *, wait: bool = False) -> None:
     """Print the scheduler's response, and with `wait`, the progress and the result."""
+    output.name_cluster()
     text = operation.message
     if wait and operation.pending:
         output.note(text)
         text = operation.wait()
-    output.show({"text": text}, [Line(text)])
+    output.show_result({"text": text}, [Line(text)])
 
 
 def show_dry_run(dry_run: DryRun, output: Output) -> None:
-    output.show(dry_run.document, map(Line, dry_run.lines))
+    output.show_result(dry_run.document, map(Line, dry_run.lines))
 
 
 def _should_proceed(
@@ -47,7 +48,7 @@ def _should_proceed(
         preview = dry_run()
         if preview.refused:
             raise Refused(preview.refused)
-        confirm(loss, preview.lines)
+        confirm(client, loss, preview.lines)
     return True
 
 
@@ -56,7 +57,7 @@ def uninstall(client: Client, values: Values, output: Output) -> None:
     if must_confirm(values):
         client.connection.require_token()
         loss = f"This stops all members of cluster {values['name']}, and their data is lost."
-        confirm(loss, [_describe_newest_backup(client.get("status"))])
+        confirm(client, loss, [_describe_newest_backup(client.get("status"))])
     show_operation(client.uninstall(values["name"]), output, wait=values["wait"])
 
 
@@ -76,7 +77,7 @@ def forget(client: Client, values: Values, output: Output) -> None:
             f"This abandons cluster {values['name']} and its data.  The next scheduler bootstraps "
             "a new cluster.  To keep the data, restart the scheduler with -rebuild-record instead."
         )
-        confirm(loss, [_describe_newest_backup(client.get("status"))])
+        confirm(client, loss, [_describe_newest_backup(client.get("status"))])
     show_operation(client.forget(values["name"]), output)
 
 
@@ -171,7 +172,7 @@ def move_out(client: Client, values: Values, output: Output) -> None:
     if not operation.pending:
         show_operation(operation, output)
         return
-    print_stderr(operation.message)
+    print_stderr(f"cluster {output.cluster_name}: {operation.message}")
     command = operation.wait()
     migration = client.get("status")["outside"]
     if migration and (cert_command := migration["certificate"]):
@@ -179,7 +180,7 @@ def move_out(client: Client, values: Values, output: Output) -> None:
             f"copy ca.crt to that machine, with the files that this command creates: {cert_command}"
         )
     if output.form != "table":
-        output.show({"command": command}, [])
+        output.show_result({"command": command}, [])
         return
     for line in multiline_command(command):
         print_line(line)
@@ -197,11 +198,6 @@ def defrag(client: Client, values: Values, output: Output) -> None:
     loss = "This deletes all earlier revisions of every key."
     if skip_prompt or _should_proceed(client, values, output, client.dry_run.defrag, loss):
         show_operation(client.defrag(), output, wait=True)
-
-
-def backup_now(client: Client, values: Values, output: Output) -> None:
-    """Take a backup now."""
-    show_operation(client.backup(), output, wait=values["wait"])
 
 
 def wait(client: Client, values: Values, output: Output) -> None:

@@ -19,10 +19,11 @@ from typing import Any
 from attrs import frozen
 
 from etcdmesos.cli.logs import print_line, print_stderr
+from etcdmesos.cli.settings import FlagValues
 from etcdmesos.units import duration
 from etcdmesos.untrusted_text import printable
 
-Values = Mapping[str, Any]
+Values = FlagValues
 
 CURSOR_HOME, ERASE_TO_LINE_END, ERASE_TO_SCREEN_END = "\x1b[H", "\x1b[K", "\x1b[J"
 
@@ -45,6 +46,10 @@ class Output:
 
     def __init__(self, form: str, environment: Mapping[str, str]) -> None:
         self.form = form
+        self.cluster_name = ""
+        """The cluster that the command works on, once that is known."""
+        self._names_cluster = False
+        self._printed_name = ""
         self.is_terminal = sys.stdout.isatty()
         plain = environment.get("NO_COLOR") or environment.get("TERM") == "dumb"
         self._coloured = self.is_terminal and not plain
@@ -65,6 +70,19 @@ class Output:
             self._print_lines(lines)
         else:
             print_document(self.form, body)
+
+    def name_cluster(self) -> None:
+        """Begin the next output with the cluster's name, unless that was printed already.
+
+        It gets its own line, because scripts parse the others.
+        """
+        self._names_cluster = True
+
+    def show_result(self, body: Mapping[str, Any], lines: Lines) -> None:
+        """Show the result of an operation or a dry run, with the cluster's name."""
+        self.name_cluster()
+        name = {"cluster_name": self.cluster_name} if self.cluster_name else {}
+        self.show({**name, **body}, lines)
 
     def show_stream_item(self, body: Any, lines: Lines) -> None:
         """Print one item of a stream: a line of JSON, a YAML document after `---`, or `lines`."""
@@ -96,6 +114,9 @@ class Output:
         print(end=ERASE_TO_SCREEN_END, flush=True)
 
     def _print_lines(self, lines: Lines) -> None:
+        if self._names_cluster and self._printed_name != self.cluster_name:
+            self._printed_name = self.cluster_name
+            self._print_line(Line(f"cluster {self.cluster_name}:"))
         for line in self._wrap_lines(lines):
             self._print_line(line)
 

@@ -20,6 +20,7 @@ from etcdmesos.client.key_restore import RestoredKeys, plan_key_restore
 from etcdmesos.client.keys import KeysConfig
 from etcdmesos.client.repository import report_moment
 from etcdmesos.client.restore import Restore, RestoreRequest
+from etcdmesos.config.target import target_url
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import counted
 
@@ -27,7 +28,7 @@ from .confirmation import confirm, must_confirm
 from .keys import ACCESS_FLAGS, ProgressPrinter, key_list_lines, keys_json
 from .operations import show_dry_run, show_operation
 from .output import Line, Output, Values
-from .target import repository_config, suggest_last_good_revision
+from .target import repository_config, require_scheduler_target, suggest_last_good_revision
 
 SOURCES = (LATEST,)
 """The values that shell completion offers for SOURCE."""
@@ -58,10 +59,11 @@ FLAGS = (
 
 def restore(client: Client, values: Values, output: Output) -> None:
     """Restore the cluster, or the keys of -prefix or -key.  Raises EtcdMesosError."""
+    output.name_cluster()
     if values["cancel"]:
         _cancel(client, values, output)
         return
-    values = {**values, "source": values["source"] or LATEST}
+    values["source"] = values["source"] or LATEST
     some_keys = values["prefix"] or values["key"] is not None
     with suggest_last_good_revision(values):
         if some_keys:
@@ -93,7 +95,7 @@ def _cancel(client: Client, values: Values, output: Output) -> None:
 
 def _restore_cluster(client: Client, values: Values, output: Output) -> None:
     """Ask the scheduler to restore the whole cluster, or with -dry-run show what it would do."""
-    _check_cluster_flags(values)
+    _check_cluster_flags(client, values)
     connection, request = client.connection, f.to_config(RestoreRequest, values)
     waits = values["wait"] and not values["dry_run"]
     if waits and (running := cluster_restore.find_running_restore(connection, request)):
@@ -111,7 +113,7 @@ def _restore_cluster(client: Client, values: Values, output: Output) -> None:
     show(operation, output, wait=waits)
 
 
-def _check_cluster_flags(values: Values) -> None:
+def _check_cluster_flags(client: Client, values: Values) -> None:
     """Reject or warn of flags that do not apply to a restore of the whole cluster."""
     for name in ("delete_newer", "overwrite_leased", "skip_leased", "without_backup"):
         if values[name]:
@@ -119,10 +121,11 @@ def _check_cluster_flags(values: Values) -> None:
     if values["at"] and values["dry_run"]:
         # This dry run reads the backups itself, so the flags below do have an effect.
         return
+    require_scheduler_target(client, values, "to restore from there, give a backup's URL as SOURCE")
     for flag in backup_flags.SOURCE_FLAGS:
-        if values[flag.key] and flag.name not in values["from_file"]:
+        if values[flag.key] and flag.name not in values.from_file:
             print_stderr(f"-{flag.name} has no effect without -prefix: set it on the scheduler")
-    if values["backup_private_key_file"] and "backup-private-key-file" not in values["from_file"]:
+    if values["backup_private_key_file"] and "backup-private-key-file" not in values.from_file:
         print_stderr(
             "-backup-private-key-file has no effect without -prefix: the scheduler restores a "
             "whole cluster with its own keys"
@@ -163,7 +166,7 @@ def _confirm(client: Client, request: RestoreRequest, values: Values) -> None:
     if preview.refused and preview.document["backup"] is not None:
         raise Refused(preview.refused)
     loss = "This replaces all data: the cluster loses every write after the restored revision."
-    confirm(loss, [f"warning: {preview.refused}"] if preview.refused else preview.lines)
+    confirm(client, loss, [f"warning: {preview.refused}"] if preview.refused else preview.lines)
 
 
 def _show_chosen_revision(operation: Restore, output: Output, *, wait: bool = False) -> None:
@@ -180,7 +183,7 @@ def _show_chosen_revision(operation: Restore, output: Output, *, wait: bool = Fa
             output.note(line)
         text = operation.wait()
         lines = [text]
-    output.show({"text": text, **asdict(choice)}, map(Line, lines))
+    output.show_result({"text": text, **asdict(choice)}, map(Line, lines))
 
 
 # Some keys
@@ -193,6 +196,7 @@ def _restore_keys(client: Client, values: Values, output: Output) -> None:
         raise BadUsage(f"{flag} cannot be used with -over-living or -older")
     if values["without_leased"]:
         raise BadUsage(f"-without-leased is for a whole cluster: with {flag}, use -skip-leased")
+    config = repository_config(KeysConfig, client, values)
     with plan_key_restore(
         client,
         values["source"],
@@ -202,19 +206,23 @@ def _restore_keys(client: Client, values: Values, output: Output) -> None:
         delete_newer=values["delete_newer"],
         overwrite_leased=values["overwrite_leased"],
         skip_leased=values["skip_leased"],
-        config=repository_config(KeysConfig, client, values),
+        config=config,
     ) as plan:
+        if config.backup_url and "://" not in values["source"]:
+            output.note(f"the backup is of cluster {config.cluster_name}, at {target_url(config)}")
         if must_confirm(values):
             loss = "Keys that are overwritten or deleted lose their current values."
             confirm(
-                loss, (line.text for line in _summary_lines(plan.dry_run(), values, dry_run=True))
+                client,
+                loss,
+                (line.text for line in _summary_lines(plan.dry_run(), values, dry_run=True)),
             )
         printer = ProgressPrinter(output)
         if values["dry_run"]:
             result = plan.dry_run(on_progress=printer)
         else:
             result = plan.apply(without_backup=values["without_backup"], on_progress=printer)
-    output.show(
+    output.show_result(
         _key_restore_json(result), _summary_lines(result, values, dry_run=values["dry_run"])
     )
 

@@ -2,16 +2,10 @@
 
 from __future__ import annotations
 
-import io
-import json
-import platform
 import re
-import tarfile
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
-from functools import partial
-from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
@@ -20,9 +14,7 @@ from etcdmesos.cli.table import table
 from etcdmesos.client.admin import Client
 from etcdmesos.client.errors import NoAnswer, Refused
 from etcdmesos.cluster.status.entry import text_with_count
-from etcdmesos.errors import BadUsage
 from etcdmesos.units import without_seconds
-from etcdmesos.version import VERSION
 
 from .output import Line, Output
 from .overview import Status, format_bytes, member_table, overview, stable_lines
@@ -242,91 +234,3 @@ class _LogReader:
             return self.read_new()
         self._task, self._query["offset"] = response["task"], str(response["end"])
         return str(response["text"]).splitlines()
-
-
-# etcd-mesos-ctl report: one file with all that helps to understand a cluster, without a secret.
-
-
-HIDDEN = "***"
-_SECRETS = (
-    # etcd-mesos logs no secrets itself, but the members' logs quote other programs.
-    re.compile(r"(?<=://)[^/\s@\"']+(?=@)"),
-    re.compile(r"(?<=[Bb]earer )[\w.~+/=-]+"),
-    re.compile(r"(?<=[Pp]assword[=:])[^\s&,;\"']+|(?<=[Pp]assword\":\")[^\"]+"),
-    # etcd logs a user's token when it rejects the token, or is slow to issue it.
-    re.compile(r"(?<=\"token\":\")[^\"]+|(?<=simple_token:)[\w.-]+|(?<=invalid auth token: )\S+"),
-    re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|\Z)", re.S),
-)
-
-
-def report(client: Client, values: Mapping[str, Any], output: Output) -> None:
-    """Write a .tar.gz of the status, metrics and logs, without secrets.  Raises EtcdMesosError."""
-    status = client.get("status")
-    now = datetime.now(UTC)
-    name = f"etcd-mesos-report-{status['cluster_name']}-{now:%Y%m%dT%H%M%SZ}"
-    path = Path(values["file"] or f"{name}.tar.gz")
-    packed: dict[str, str] = {}
-    missing: list[str] = []
-    for file, read in _report_files(client, status):
-        try:
-            packed[file] = without_secrets(read())
-        except (NoAnswer, Refused) as error:
-            missing.append(f"{file}: {error}")
-    if missing:
-        packed["missing.txt"] = "".join(f"{line}\n" for line in missing)
-    try:
-        with path.open("xb") as archive_file:
-            path.chmod(0o600)
-            archive_file.write(_archive(name, packed, now))
-    except OSError as error:
-        raise BadUsage(f"{path}: {error.strerror}") from None
-    lines = [f"{path} has {', '.join(packed)}", *(f"not in it: {line}" for line in missing)]
-    output.show({"file": str(path), "packed": list(packed), "missing": missing}, map(Line, lines))
-
-
-def _report_files(
-    client: Client, status: Mapping[str, Any]
-) -> Iterator[tuple[str, Callable[[], str]]]:
-    """Yield each file's name, and a function that reads it or raises NoAnswer or Refused."""
-
-    def read_json(path: str) -> str:
-        return _json_text(client.get(path, with_token=True))
-
-    def read_log(member: str, program: str) -> str:
-        query = urlencode({"member": member, "of": program})
-        return str(client.get(f"logs?{query}", with_token=True)["text"])
-
-    programs = {"etcd-mesos-ctl": VERSION, "python": platform.python_version()}
-    yield "versions.json", partial(_json_text, {**programs, "platform": platform.platform()})
-    yield "status.json", partial(_json_text, status)
-    yield "metrics.txt", client.connection.metrics
-    for path in ("events", "incidents", "backups", "record", "measurements"):
-        yield f"{path}.json", partial(read_json, path)
-    for member in status["members"]:
-        for program in LOG_SOURCES:
-            yield f"logs/{member['name']}.{program}.log", partial(read_log, member["name"], program)
-
-
-def _json_text(value: Any) -> str:
-    return json.dumps(value, indent=2) + "\n"
-
-
-def without_secrets(text: str) -> str:
-    """Replace everything that looks like a password, a token or a private key with `***`."""
-    for secret in _SECRETS:
-        text = secret.sub(HIDDEN, text)
-    return text
-
-
-def _archive(folder: str, files: Mapping[str, str], now: datetime) -> bytes:
-    """Return a .tar.gz archive that has `files` in `folder`."""
-    buffer = io.BytesIO()
-    with tarfile.open(fileobj=buffer, mode="w:gz") as archive:
-        for name, text in files.items():
-            data = text.encode(errors="replace")
-            entry = tarfile.TarInfo(f"{folder}/{name}")
-            entry.size = len(data)
-            entry.mtime = int(now.timestamp())
-            entry.mode = 0o600
-            archive.addfile(entry, io.BytesIO(data))
-    return buffer.getvalue()

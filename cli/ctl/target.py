@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TypeVar
 
 from attrs import evolve
@@ -16,8 +16,10 @@ from etcdmesos.client.admin import Client
 from etcdmesos.client.errors import NoAnswer, NoBackup, Refused
 from etcdmesos.client.location import RepositoryConfig
 from etcdmesos.config.target import target_url
+from etcdmesos.errors import BadUsage
 
 from . import PROGRAM
+from .named_cluster import WrongCluster, require_names
 from .output import Values
 
 Config = TypeVar("Config", bound=RepositoryConfig)
@@ -29,7 +31,7 @@ LOCATION_FLAGS = f.group(
     _GROUP,
     *backup_flags.TARGET_FLAGS,
     backup_flags.PRIVATE_KEY_FILE,
-    _flag("cluster-name", f.text, "the cluster's name, with -backup-url"),
+    _flag("cluster-name", f.text, "the cluster's name; with -backup-url, whose backups to read"),
     _flag("framework-name", f.text, "whose backups to use, with -backup-url",
           unset="the only framework that has backups there"),
 )  # fmt: skip
@@ -50,13 +52,39 @@ def repository_config(config_class: type[Config], client: Client, values: Values
     scheduler responds and uses the same folder.
     """
     config = f.to_config(config_class, values)
-    url = target_url(config) if "backup-url" in values["from_file"] else None
+    if values.on_command_line("admin") and (name := values.from_file.get("cluster-name")):
+        with suppress(NoAnswer, Refused):  # the file's backups are not those of another cluster
+            require_names({"cluster_name": name}, client.get("status"))
+    url = target_url(config) if "backup-url" in values.from_file else None
     if url is None:
         return config
     source = values.get("source", "")
-    if "backup-credentials-file" in values["from_file"] and _is_on_other_server(source, url):
+    if "backup-credentials-file" in values.from_file and _is_on_other_server(source, url):
         config = evolve(config, backup_credentials_file="")  # never sent to another host
     return evolve(config, backup_url="") if _scheduler_uses(client, url, config) else config
+
+
+def require_scheduler_target(client: Client, values: Values, advice: str) -> None:
+    """Raise BadUsage if flags name a backup target that the scheduler would not use.
+
+    A variable causes only a warning, because it may be meant for the commands that read backups.
+    """
+    for flag, field in (("backup-url", "target"), ("backup-s3-endpoint", "s3_endpoint")):
+        named = values[flag.replace("-", "_")]
+        if not named or flag in values.from_file:
+            continue
+        if flag == "backup-url":
+            named = str(target_url(f.to_config(RepositoryConfig, values)))
+        status = client.get("status")
+        actual = (status["backups"] or {field: ""}).get(field, named)  # older ones omit S3's
+        if actual.rstrip("/") != named.rstrip("/"):
+            problem = (
+                f"{values.settings[flag].name} differs from that of cluster "
+                f"{status['cluster_name']} ({actual or 'none'}): {advice}"
+            )
+            if values.on_command_line(flag):
+                raise BadUsage(problem)
+            client.connection.reporter.warning(f"warning: {problem}")
 
 
 def _is_on_other_server(source: str, url: TargetUrl) -> bool:
@@ -69,6 +97,8 @@ def _scheduler_uses(client: Client, url: TargetUrl, config: RepositoryConfig) ->
     """Return whether the scheduler responds, and stores this cluster's backups at `url`."""
     try:
         status = client.get("status")
+    except WrongCluster:
+        return False  # reading needs no scheduler, and a write raises this again
     except (NoAnswer, Refused) as error:
         client.connection.reporter.warning(f"{error}; reading {url} without a scheduler")
         return False

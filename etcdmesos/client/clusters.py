@@ -3,31 +3,34 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.mesos.http import MasterAddress, https_hint
-from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
+from etcdmesos.adapters.mesos.master_detection import MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, Unreadable
 from etcdmesos.client.admin import Client
-from etcdmesos.client.connection import Connection, normalize_addresses
+from etcdmesos.client.connection import OTHER_CA_ADVICE, Connection, normalize_addresses
 from etcdmesos.client.zookeeper import ZooKeeperSchedulers
 from etcdmesos.cluster.status.entry import phase_and_why
-from etcdmesos.cluster.tasks.labels import CLUSTER
+from etcdmesos.cluster.tasks.labels import CLUSTER, LEFTOVER, PREFIX
 from etcdmesos.config.master import MasterAccess, MasterConfig
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.mesos.master_state import FrameworkSearch, MatchedFramework
+from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.units import counted
 
 DEFAULT_PREFIX = "etcd-"
 """The prefix of a framework's default name."""
 ZOOKEEPER_SECONDS = 10.0
 """The timeout for finding the leading master."""
+_OTHER_CA = "it has its own CA: for its status, use its -config"
 
 
 @frozen(kw_only=True)
 class ClusterSummary:
-    """One cluster.  If none of its schedulers responds, `phase` is empty and `why` is the error."""
+    """One cluster.  If none of its schedulers responds, `phase` is empty."""
 
     name: str
     """The framework's name."""
@@ -59,19 +62,33 @@ def master_of(client: Client) -> str:
 def on_mesos(client: Client, config: MasterConfig, *, try_https: bool) -> Iterator[ClusterSummary]:
     """Yield the clusters at a Mesos master.  Raises BadUsage and Unreadable."""
     for framework in _frameworks(config, try_https=try_https):
-        # `value` is the cluster label of its tasks, or "" if only the framework's name matched.
-        name, cluster, url = framework.name, framework.value, framework.webui_url
         try:
-            schedulers = normalize_addresses(url)
+            schedulers = normalize_addresses(framework.webui_url)
         except ValueError:
-            if cluster:
-                why = "-framework-weburi is not a scheduler's address: set -admin to query it"
-                yield ClusterSummary(name=name, cluster_name=cluster, dashboard=url, why=why)
-            continue
-        summary = _summary(client.connection.for_other_cluster(schedulers), name, cluster)
-        # With neither a scheduler's response nor a cluster label, this may be another framework.
-        if summary.phase or cluster:
+            why = "-framework-weburi is not a scheduler's address: set -admin to query it"
+            summary = ClusterSummary(name=framework.name, cluster_name="", why=why)
+        else:
+            summary = _summary(client.connection.for_other_cluster(schedulers), framework.name)
+        if summary.phase:
             yield summary
+        # Without a task that has the cluster label, this may be another kind of framework.
+        elif framework.value or summary.why == _OTHER_CA:
+            yield _summary_from_master(framework, summary.why)
+
+
+def _summary_from_master(framework: MatchedFramework, problem: str) -> ClusterSummary:
+    """Describe a cluster whose scheduler cannot be queried, because of `problem`."""
+    running = sum(
+        task.state is TaskState.RUNNING and PREFIX + LEFTOVER not in task.labels
+        for task in framework.tasks
+    )
+    scheduler = "connected" if framework.connected else "disconnected"
+    return ClusterSummary(
+        name=framework.name,
+        cluster_name=framework.value,
+        dashboard=framework.webui_url,
+        why=f"{counted(running, 'member')} running, scheduler {scheduler}; {problem}",
+    )
 
 
 def _frameworks(config: MasterConfig, *, try_https: bool) -> tuple[MatchedFramework, ...]:
@@ -88,22 +105,30 @@ def _frameworks(config: MasterConfig, *, try_https: bool) -> tuple[MatchedFramew
 def _read_frameworks(config: MasterConfig) -> tuple[MatchedFramework, ...]:
     """Ask the leading master for frameworks with a cluster label or the default name prefix."""
     access = MasterAccess.read(config)
-    with closing(access.new_sessions()) as sessions:
-        detector = access.start_detector(sessions)
-        if isinstance(detector, ZooKeeperMaster):
-            detector.wait(ZOOKEEPER_SECONDS)
+    with master_detector(access) as detector:
         reader = MasterReader(
             detector, credentials=access.credentials, tls_identity=access.tls_identity
         )
         return reader.read(STATE_PATHS, FrameworkSearch(CLUSTER, DEFAULT_PREFIX))
 
 
-def _summary(connection: Connection, framework: str, cluster: str = "") -> ClusterSummary:
-    """Query a cluster's scheduler.  `cluster` is the name to use if no scheduler responds."""
+@contextmanager
+def master_detector(access: MasterAccess) -> Iterator[MasterDetector]:
+    """Yield a detector that has had time to find the leading master."""
+    with closing(access.new_sessions()) as sessions:
+        detector = access.start_detector(sessions)
+        if isinstance(detector, ZooKeeperMaster):
+            detector.wait(ZOOKEEPER_SECONDS)
+        yield detector
+
+
+def _summary(connection: Connection, framework: str) -> ClusterSummary:
+    """Query a cluster's scheduler."""
     try:
         status, dashboard = connection.get("status"), connection.dashboard_url()
     except EtcdMesosError as error:
-        return ClusterSummary(name=framework, cluster_name=cluster, why=str(error))
+        why = _OTHER_CA if OTHER_CA_ADVICE in str(error) and "expired" not in str(error) else error
+        return ClusterSummary(name=framework, cluster_name="", why=str(why))
     voters = [member for member in status["members"] if member["role"] == "voter"]
     return ClusterSummary(
         name=framework,

@@ -43,6 +43,7 @@ MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 HTTPS = "https"
 LEADER_SECONDS = 3.0
 """The timeout for the leader that a standby names, which may be unreachable from here."""
+OTHER_CA_ADVICE = "-admin-ca-file=FILE must be the scheduler's -ca-cert-file"
 
 Schedulers = str | Callable[[], Sequence[str]]
 """The result of `normalize_addresses`, or a function that returns the current addresses."""
@@ -122,6 +123,8 @@ class Connection:
     ) -> None:
         """`schedulers` is "host:port,..." or a lookup function.  `tls_identity` enables HTTPS."""
         self.reporter = Reporter() if reporter is None else reporter
+        self.on_scheduler: Callable[[Document], None] = lambda _stats: None
+        """Gets the scheduler's /stats before each request, which it can prevent by raising."""
         self._tls_identity = tls_identity
         self._scheme = HTTPS if tls_identity else "http"
         self._addresses = schedulers if callable(schedulers) else partial(schedulers.split, ",")
@@ -272,6 +275,12 @@ class Connection:
         raise RequestFailed("the stream ended")
 
     def _find_scheduler(self) -> tuple[str, dict[str, Any]]:
+        """Return the address and the /stats of the scheduler that gets the next request."""
+        address, stats = self._leader_or_standby()
+        self.on_scheduler(stats)
+        return address, stats
+
+    def _leader_or_standby(self) -> tuple[str, dict[str, Any]]:
         """Return the address and the /stats of the leader, or else of the first standby."""
         standbys, failures = [], []
         for address in self._addresses():
@@ -369,7 +378,7 @@ class Connection:
         """Return advice if the two sides disagree about TLS, or "" for any other failure."""
         if url.startswith(HTTPS):
             if "certificate is not trusted" in str(error):
-                return "; -admin-ca-file=FILE must be the scheduler's -ca-cert-file"
+                return f"; {OTHER_CA_ADVICE}"
             # This is OpenSSL's error when the server answers in plain HTTP.
             plain = "wrong version number" in str(error)
             return ": it does not use HTTPS, so omit -admin-ca-file and https://" if plain else ""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from attrs import AttrsInstance, asdict
 
-_SECRET_FILE_SUFFIXES = (
+SECRET_FILE_SUFFIXES = (
     "key_file",
     "secret_file",
     "token_file",
@@ -33,7 +33,7 @@ def permission_warnings(config: AttrsInstance) -> list[str]:
     """Return a warning for each secret file in `config` that every local user can read."""
     lines = []
     for name, path in asdict(config, recurse=False).items():
-        if not (path and name.endswith(_SECRET_FILE_SUFFIXES)):
+        if not (path and name.endswith(SECRET_FILE_SUFFIXES)):
             continue
         with suppress(OSError):  # the file may not be needed yet
             if Path(path).stat().st_mode & stat.S_IROTH:

@@ -327,6 +327,9 @@ class MatchedFramework:
     value: str
     """The label's value, or "" if only the framework's name matched."""
     webui_url: str
+    connected: bool = False
+    tasks: tuple[ListedTask, ...] = ()
+    """The tasks with the label that have not completed."""
 
 
 class FrameworkSearch:
@@ -346,6 +349,8 @@ class FrameworkSearch:
         self._names: dict[int, str] = {}
         self._urls: dict[int, str] = {}
         self._label_values: dict[int, str] = {}
+        self._connected: dict[int, bool] = {}
+        self._tasks: dict[int, list[ListedTask]] = {}
 
     def feed(self, data: bytes) -> None:
         """Parse the next bytes of the body."""
@@ -361,6 +366,8 @@ class FrameworkSearch:
                 name=name,
                 value=self._label_values.get(index, ""),
                 webui_url=self._urls.get(index, ""),
+                connected=self._connected.get(index, False),
+                tasks=tuple(self._tasks.get(index, ())),
             )
             for index, name in self._names.items()
             if index in self._label_values or name.startswith(self._name_prefix)
@@ -372,15 +379,19 @@ class FrameworkSearch:
         self._saw_frameworks = self._saw_frameworks or (path == ("frameworks",) and not is_object)
 
     def _on_piece(self, path: Path, value: Any) -> None:
-        """Store a framework's name or URL, or the label's value from one of its tasks."""
+        """Store a field of a framework, or one of its tasks if that has the label."""
         match path:
             case ("frameworks", int(index), "name"):
                 self._names[index] = str(value)
             case ("frameworks", int(index), "webui_url"):
                 self._urls[index] = str(value)
+            case ("frameworks", int(index), "connected"):
+                self._connected[index] = bool(value)
             case ("frameworks", int(index), str(key), _) if key in _ALL_TASK_KEYS:
-                if self._label in (labels := _parse_task(value).labels):
-                    self._label_values[index] = labels[self._label]
+                if self._label in (task := _parse_task(value)).labels:
+                    self._label_values[index] = task.labels[self._label]
+                    if key in _CURRENT_TASK_KEYS:
+                        self._tasks.setdefault(index, []).append(task)
 
 
 def is_connected(agent: Mapping[str, Any]) -> bool:

@@ -86,7 +86,7 @@ def test_defrag_clears_nospace_so_that_clients_can_write_again(
             return (leader, done.stdout) if done else None
 
         leader, said = until(defragmented, "defrag is accepted")
-        _, *freed, outcome = said.splitlines()
+        _cluster, _accepted, *freed, outcome = said.splitlines()
         assert [line.split()[1] for line in freed] == ["freed"] * SIZE
         assert freed[-1].startswith(leader)
         assert "NOSPACE is disarmed" in outcome

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import threading
 from typing import Any
 
@@ -11,26 +10,16 @@ from starlette.requests import Request
 
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, authenticate
 from etcdmesos.adapters.mesos.master_reading import Unreadable
-from etcdmesos.adapters.mesos.sandbox_reading import Sandboxes, SandboxFileMissing
+from etcdmesos.adapters.mesos.sandbox_reading import (
+    LOG_FILES,
+    NOISE_LINES,
+    Sandboxes,
+    SandboxFileMissing,
+)
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.member_logs import find_log_task
 from etcdmesos.mesos.master_state import virtual_sandbox_path
-
-FILES = {"executor": "stderr", "etcd": "etcd.log"}
-"""The name of each process's log file in the sandbox."""
-
-
-NOISE_LINES = re.compile(
-    r".*(?:lease_revoke:<id:0+ ?>.*lease not found"
-    r'|cannot find a user for permission check","user-name":"").*\n'
-)
-"""Lines of etcd's log that are left out, because they would hide the rest.
-
-etcd logs one for each write probe.  If it has users, it also logs every anonymous request, and a
-grpc-proxy sends 20 of those per second.
-"""
-
 
 MAX_CONCURRENT_READS = 8
 """A read may take seconds, so this limit leaves threads for other requests."""
@@ -62,8 +51,8 @@ class MemberLogs:
         process = query.get("of", "executor")
         before = query.get("before", "false")
         offset = query.get("offset")
-        if process not in FILES:
-            raise Refused(400, f"of={process[:40]!r}: must be {' or '.join(FILES)}")
+        if process not in LOG_FILES:
+            raise Refused(400, f"of={process[:40]!r}: must be {' or '.join(LOG_FILES)}")
         if before not in ("true", "false"):
             raise Refused(400, f"before={before[:40]!r}: must be true or false")
         if offset is not None and not _is_offset(offset):
@@ -77,7 +66,7 @@ class MemberLogs:
             authenticate(request, tokens, "logs are not shown")
         member = request.query_params.get("member", "")
         sections = []
-        for process, file in FILES.items():
+        for process, file in LOG_FILES.items():
             try:
                 text = self._read(snapshot, member, process)["text"]
             except Refused as error:
@@ -101,9 +90,8 @@ class MemberLogs:
         task = find_log_task(model, member, before=before)
         if task is None:
             raise Refused(404, _why_no_task(model.record, member, before=before))
-        path = (
-            f"{virtual_sandbox_path(model.record.framework_id, task.executor_id)}/{FILES[process]}"
-        )
+        sandbox = virtual_sandbox_path(model.record.framework_id, task.executor_id)
+        path = f"{sandbox}/{LOG_FILES[process]}"
         if not self._read_slots.acquire(blocking=False):
             raise Refused(
                 503,

@@ -62,6 +62,18 @@ _STATUS_HINTS = {
 }
 """An explanation for each HTTP error status of an agent."""
 
+LOG_FILES = {"executor": "stderr", "etcd": "etcd.log"}
+"""The name of each process's log file in the sandbox."""
+NOISE_LINES = re.compile(
+    r".*(?:lease_revoke:<id:0+ ?>.*lease not found"
+    r'|cannot find a user for permission check","user-name":"").*\n'
+)
+"""Lines of etcd's log that are left out, because they would hide the rest.
+
+etcd logs one for each write probe.  If it has users, it also logs every anonymous request, and a
+grpc-proxy sends 20 of those per second.
+"""
+
 
 class SandboxFileMissing(Unreadable):
     """There is no such file: it was not written yet, or Mesos has deleted it."""

@@ -81,3 +81,25 @@ def test_a_master_certificate_for_another_host_is_reported_as_a_name_mismatch(
     flags = [f"-master=localhost:{master.port}", f"-mesos-ca-file={master.ca_file}"]
     with pytest.raises(Unreadable, match="must be issued for this name"):
         ctl.run(["clusters", *flags], {})
+
+
+def test_a_cluster_with_its_own_ca_is_listed_with_what_the_master_knows(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with scheduler() as running, tls_front(running.address, tmp_path, anybody=True) as front:
+        url = f"https://{front.address}"
+        tasks = [task(1, url), task(2, url), task(3, url, state="TASK_STAGING")]
+        framework = {"name": "etcd-c", "webui_url": url, "connected": True, "tasks": tasks}
+        with closing(Server({STATE: {"frameworks": [framework]}})) as mesos:
+            ctl.run(["clusters", f"-master={mesos.address}"], {})
+    row = " ".join(capsys.readouterr().out.splitlines()[1].split())
+    assert row.startswith("c ")
+    assert f"{url} 2 members running, scheduler connected; it has its own CA" in row
+    assert "not trusted" not in row
+
+
+def test_the_admin_flag_outranks_the_master_in_a_variable(master: TlsFront, admin: str) -> None:
+    with closing(Server({})) as other:
+        environment = {"ETCD_MESOS_MASTER": other.address}
+        ctl.run([admin, "clusters", f"-mesos-ca-file={master.ca_file}"], environment)
+        assert other.asked == []

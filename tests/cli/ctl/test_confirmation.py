@@ -41,6 +41,7 @@ def test_a_destructive_command_says_what_would_be_lost_and_does_nothing_if_decli
         status, screen = on_a_terminal(running.environment, command)
     before, _, after = screen.partition(QUESTION)
     assert loss in before
+    assert before.splitlines()[-1].startswith("Cluster c: ")
     assert "cancelled: nothing was changed" in after
     assert (status, running.requests) == (1, [])
 
@@ -117,6 +118,7 @@ def test_keys_are_overwritten_only_after_confirmation(tmp_path, command, counted
         told = {
             "role": "leader",
             "why": "",
+            "cluster_name": "c",
             "members": [{"name": "m", "client_url": url, "serving": True}],
             "leftovers": [{"member": "old", "revision": 2, "base_revision": 1}],
         }

@@ -268,7 +268,7 @@ def test_uninstall_starts_and_prints_the_schedulers_response(
         environment = {"ETCD_MESOS_TOKEN": TOKEN, "ETCD_MESOS_ADMIN": running.address}
         ctl.run(["uninstall", "c"], environment)
         assert running.runtime.model.record.uninstalling
-    assert capsys.readouterr().out.startswith("uninstalling cluster c: ")
+    assert capsys.readouterr().out.startswith("cluster c:\nuninstalling cluster c: ")
 
 
 @pytest.mark.parametrize("arguments", [["-dry-run", "etcd-1", "etcd-2"], ["etcd-1", "-dry-run"]])
@@ -279,7 +279,7 @@ def test_declare_dead_refuses_an_unknown_member(
     environment = {"ETCD_MESOS_ADMIN": leader.address}
     ctl.run(["declare-dead", *arguments], environment)
     refused = "there is no member etcd-1; the members are: none"
-    assert capsys.readouterr().out == f"nothing would be done: {refused}\n"
+    assert capsys.readouterr().out == f"cluster c:\nnothing would be done: {refused}\n"
     with pytest.raises(BadUsage, match="needs the token"):
         ctl.run(["declare-dead", "etcd-1"], environment)
     with pytest.raises(Refused, match="not now: waiting for the Mesos master|" + refused):
@@ -326,4 +326,4 @@ def test_invalid_arguments_are_refused_with_a_usage_error(arguments: list[str], 
 
 def test_the_acknowledge_command_says_so_if_there_is_no_data_loss_to_acknowledge(leader, capsys):
     ctl.run([f"-admin={leader.address}", "acknowledge"], {ctl.TOKEN_VARIABLE: TOKEN})
-    assert capsys.readouterr().out == "there is no data loss to acknowledge\n"
+    assert capsys.readouterr().out == "cluster c:\nthere is no data loss to acknowledge\n"

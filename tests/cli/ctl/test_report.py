@@ -2,12 +2,17 @@
 
 import json
 import tarfile
+from contextlib import closing
 
 import pytest
 
+from etcdmesos.adapters.stores.file import FileStore
+from etcdmesos.adapters.stores.history import FileHistory
 from etcdmesos.cli import ctl
-from etcdmesos.cli.ctl.status import without_secrets
+from etcdmesos.cli.ctl.report import without_secrets
 from etcdmesos.errors import BadUsage
+from tests.adapters.locator.servers import STATE, Server, task
+from tests.cluster import make
 from tests.support.admin_stand import TOKEN, TOKENS, scheduler
 
 
@@ -36,6 +41,54 @@ def test_a_report_contains_the_clusters_state_but_no_token(tmp_path):
     less = packed(tmp_path / "less")
     assert "record.json" not in less
     assert less["missing.txt"].startswith("record.json: a token is needed")
+
+
+def report_without_scheduler(folder, settings, **variables):
+    (folder / "s.yaml").write_text(settings)
+    with closing(Server({})) as silent:
+        flags = [f"-config={folder}/s.yaml", f"-admin={silent.address}"]
+        ctl.run(["report", str(folder / "report"), *flags], variables)
+    return packed(folder / "report")
+
+
+def test_without_a_scheduler_a_report_has_what_can_be_reached(tmp_path):
+    with closing(FileStore(tmp_path, "etcd-c")) as store:
+        store.load()
+        store.save(make.record())
+    FileHistory(tmp_path, "etcd-c").write("piece", b"an event\n")
+    (tmp_path / "etcd-mesos-scheduler.log").write_text("last words\n")
+    framework = {"id": "fw-1", "name": "etcd-c", "active": False, "tasks": [task(1, "http://a:1")]}
+    with closing(Server({STATE: {"slaves": [], "frameworks": [framework]}})) as mesos:
+        found = report_without_scheduler(
+            tmp_path,
+            f"cluster-name: c\nmaster: {mesos.address}\ncluster-size: many\nlog_dir: .\n"
+            f"zk-framework-persist: file://{tmp_path}\nbackup-url: file://{tmp_path}/none",
+            ETCD_MESOS_RESEED_TIMEOUT="6m",
+        )
+    settings = json.loads(found["settings.json"])
+    assert settings["cluster-size"]["values"] == ["many"]
+    assert settings["reseed-timeout"] == {"values": ["6m"], "from": "ETCD_MESOS_RESEED_TIMEOUT"}
+    assert json.loads(found["record.json"])["record"]["cluster_name"] == "c"
+    assert (found["events.jsonl"], found["logs/scheduler.log"]) == ("an event\n", "last words\n")
+    assert "TASK_RUNNING" in found["mesos.json"]
+    for name in ("status.json", "backups.json", "logs/etcd-1-1.etcd.log"):
+        assert f"{name}: " in found["missing.txt"]
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        'zk-framework-persist: zk://user:a/"@ hunter2@host/path',
+        "master: user:hunter2@host:port",
+        "restore-from: https://host/backup?signature=hunter2",
+        "admin-token-file: hunter2",
+        "backup-public-key: AGE-SECRET-KEY-1hunter2",
+    ],
+)
+def test_a_report_has_no_secret_from_the_settings(tmp_path, setting, capsys):
+    found = report_without_scheduler(tmp_path, setting, ETCD_MESOS_TOKEN=f"{TOKEN}hunter2")
+    assert setting.partition(":")[0] in json.loads(found["settings.json"])
+    assert "hunter2" not in f"{found}{capsys.readouterr()}"
 
 
 @pytest.mark.parametrize(

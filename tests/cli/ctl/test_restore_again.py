@@ -57,6 +57,7 @@ def test_restore_with_wait_attaches_to_a_restore_that_is_already_in_progress(
         subprocess.Popen(command, env=running.environment, **streams) as process,
     ):
         try:
+            assert process.stdout.readline() == "cluster c:\n"
             assert process.stdout.readline().startswith("following the restore from ")
             running.play(then)
             assert process.wait(60) == status

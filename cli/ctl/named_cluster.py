@@ -1,0 +1,50 @@
+"""Keeps every command to the cluster that its flags, variables and -config file name."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from etcdmesos.cli import flags as f
+from etcdmesos.cli.settings import FlagValues, Setting
+from etcdmesos.client.status import Document
+from etcdmesos.errors import BadUsage
+
+NAME_FLAGS = tuple(f.Flag(name, f.text, "", "") for name in ("cluster-name", "framework-name"))
+"""Their keys are also fields of a scheduler's /stats."""
+
+
+class WrongCluster(BadUsage):
+    """The scheduler manages another cluster than the one that the operator named."""
+
+
+def required_names(values: FlagValues, environment: Mapping[str, str]) -> dict[str, Setting]:
+    """Return the settings that a scheduler must match, by the field of its /stats.
+
+    Variables and the file count even if the command has no such flags.
+    """
+    settings = {**values.from_file}
+    if values.on_command_line("admin") and not values.on_command_line("config"):
+        settings = {}  # ETCD_MESOS_CONFIG is only a default
+    if not _names_a_source(values):
+        settings |= f.from_environment(NAME_FLAGS, environment)
+        settings |= {name: s for name, s in values.settings.items() if not s.file}
+    return {flag.key: settings[flag.name] for flag in NAME_FLAGS if flag.name in settings}
+
+
+def _names_a_source(values: FlagValues) -> bool:
+    """Return whether the names select the backups at -backup-url from which keys are restored."""
+    if "source" not in values or "://" in values["source"]:
+        return False
+    return bool((values["prefix"] or values["key"]) and values.on_command_line("backup-url"))
+
+
+def require_names(names: Mapping[str, Setting], stats: Document) -> None:
+    """Raise WrongCluster unless a scheduler's `stats` have the `required_names`."""
+    for field, setting in names.items():
+        actual = stats.get(field)  # older schedulers do not send the framework's name
+        if actual and setting.text not in ("", actual):
+            raise WrongCluster(
+                f"{setting.origin()} is {setting.text}, but the scheduler manages "
+                f"{field.removesuffix('_name')} {actual}: use the -config or -admin of "
+                f"{setting.text}"
+            )
