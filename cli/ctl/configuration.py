@@ -16,6 +16,7 @@ from etcdmesos.config.applied_settings import check_size
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import BadUsage
 
+from .named_cluster import require_names
 from .operations import should_proceed, show_operation
 from .output import Line, Output, Values
 
@@ -69,7 +70,12 @@ def _apply(client: Client, values: Values, output: Output, file: FlagValues) -> 
     check_size(settings)
     if file["master"]:  # otherwise the file relies on flags that only the scheduler knows
         f.to_config(SchedulerConfig, file)
-    _require_same_cluster(client, file)
+    names = {
+        name.replace("-", "_"): file.settings[name]
+        for name in ("cluster-name", "framework-name")
+        if name in file.settings
+    }
+    require_names(names, client.get("status"))
     about_values = value_warnings.about_values(scheduler_flags.FLAGS, file)
     for warning in (*about_values, *value_warnings.about_retention(file)):
         print_stderr(f"warning: {warning}")
@@ -82,14 +88,3 @@ def _apply(client: Client, values: Values, output: Output, file: FlagValues) -> 
             show_operation(client.apply_config(settings), output)
     except InvalidRequest as error:
         raise BadUsage(str(error)) from None
-
-
-def _require_same_cluster(client: Client, file: FlagValues) -> None:
-    """Raise BadUsage if the file names another cluster than the one that would get it."""
-    status = client.get("status")
-    for name, key in (("cluster-name", "cluster_name"), ("framework-name", "framework_name")):
-        if name in file.settings and file[key] not in ("", status[key]):
-            raise BadUsage(
-                f"-{name}={file[key]}, but this command has reached {status[key]}: "
-                "correct -config or -admin"
-            )

@@ -10,6 +10,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, ClusterConfig, cluster_values
 from etcdmesos.config.backups import BackupSetup
+from etcdmesos.config.ciphers import cipher_problem
 from etcdmesos.config.programs import ProgramSet, try_etcd
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_setup import SchedulerSetup
@@ -28,6 +29,8 @@ def check_settings(
     """Return the settings to store, after a test with a real etcd.  Raises BadUsage."""
     config = with_new_file(setup.config, from_file, values)
     BackupSetup.read(config, setup.task_user, setup.backups.open_target)
+    if config.ca_cert_file and (problem := cipher_problem(config.etcd_option)):
+        raise BadUsage(problem)
     try_etcd(config, setup.certificates, programs.etcd, programs.etcd_version)
     return ClusterConfig(**cluster_values(config))
 

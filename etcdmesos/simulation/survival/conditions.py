@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdmesos.config.scheduler import failover_timeout, reseed_timeout
+from etcdmesos.cluster.state.cluster_config import reseed_timeout
+from etcdmesos.config.scheduler import failover_timeout
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.simulated.scheduler.configuration import record_is_in_zookeeper
 from etcdmesos.simulation.survival.experiment import Effects

@@ -5,7 +5,8 @@ from __future__ import annotations
 from attrs import evolve, frozen
 
 from etcdmesos.cluster.queries.health import FRESH_INTERVALS
-from etcdmesos.config.scheduler import SchedulerConfig, failover_timeout, reseed_timeout
+from etcdmesos.cluster.state.cluster_config import reseed_timeout
+from etcdmesos.config.scheduler import SchedulerConfig, failover_timeout
 
 OUTAGE_SECONDS = 420.0
 """The shortest length of a temporary failure."""
