@@ -32,7 +32,7 @@ def config(client: Client, values: Values, output: Output) -> None:
     if action == "apply":
         if not path:
             raise BadUsage("config apply: FILE is missing: name the cluster's scheduler.yaml")
-        file = f.parse_settings(scheduler_flags.FLAGS, scheduler_flags.read_config_file(path))
+        file = _read(path)
         with file.errors_with_location():
             _apply(client, values, output, file)
     elif path:
@@ -43,6 +43,14 @@ def config(client: Client, values: Values, output: Output) -> None:
         effect = "Each scheduler will use the settings that it was started with."
         if should_proceed(client, values, output, client.dry_run.reset_config, effect):
             show_operation(client.reset_config(), output)
+
+
+def _read(path: str) -> FlagValues:
+    """Parse a scheduler's file.  Raises BadUsage."""
+    try:
+        return f.parse_settings(scheduler_flags.FLAGS, scheduler_flags.read_config_file(path))
+    except BadUsage as error:  # the file was not named with that flag
+        raise BadUsage(str(error).removeprefix("-config=")) from None
 
 
 def _show(client: Client, output: Output) -> None:

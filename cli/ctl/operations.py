@@ -135,7 +135,7 @@ def restart(client: Client, values: Values, output: Output) -> None:
 
 
 def rollout(client: Client, values: Values, output: Output) -> None:
-    """Control a rollout, or show which members differ from the scheduler's flags."""
+    """Control a rollout, or show which members differ from the settings."""
     action = values["action"]
     if action not in ROLLOUT_ACTIONS:
         raise BadUsage(f"rollout {action}: must be one of {', '.join(ROLLOUT_ACTIONS)}")

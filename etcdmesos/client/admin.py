@@ -116,7 +116,7 @@ class Client:
         *,
         without_backup: bool = False,
     ) -> Operation:
-        """Start or control an update of the members to the scheduler's flags."""
+        """Start or control an update of the members to the settings."""
         # Send `without_backup` only if it is set, because older schedulers do not know it.
         fields = {"action": action, **({"without_backup": True} if without_backup else {})}
         # The lambda tells whether some members still differ from the flags, because only then is a

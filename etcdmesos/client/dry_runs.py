@@ -37,7 +37,7 @@ class DryRuns:
         self._connection = connection
 
     def rollout(self) -> DryRun:
-        """Describe how the members would be updated to the scheduler's flags."""
+        """Describe how the members would be updated to the settings."""
         return self._get("rollout", action="start")
 
     def apply_config(self, settings: Document) -> DryRun:

@@ -136,7 +136,7 @@ def rollout_outcome(members_differ: Callable[[], bool]) -> Outcome:
             raise OperationFailed(
                 "an operator stopped the rollout: members still differ from the flags"
             )
-        return "all members match the scheduler's flags"
+        return "all members match the settings"
 
     return outcome
 

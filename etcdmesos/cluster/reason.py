@@ -625,6 +625,7 @@ class Code(enum.Enum):
     MEMBERS_OUTDATED = (
         "the settings call for an update of {members} ({said}): {command}, or correct them"
     )
+    MEMBER_MISPLACED = "{member} violates {said}: run etcd-mesos-ctl replace {member}"
     SIZE_DIFFERS = (
         "-cluster-size={given} is not in effect: to keep the size, put cluster-size: {size} in the "
         "file and run etcd-mesos-ctl config apply; to change it, run etcd-mesos-ctl resize {given}"

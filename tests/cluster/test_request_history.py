@@ -53,11 +53,11 @@ def request_entries(script: str) -> list[str]:
             "restore (over_living): the result is unknown, because another scheduler",
         ),
         ("set_back_takeover", "restore (over_living): 2026-11-18T11:06:48Z: restored from "),
-        ("rollout", "rollout resume: all members match the scheduler's flags"),
+        ("rollout", "rollout resume: all members match the settings"),
         ("rollout_given_up", "rollout start: the rollout has stopped, because etcd-2 is dead"),
         ("rollout_undone", "rollout start: an operator stopped the rollout"),
         ("rollout_undone", "rollout undo: all members have been rolled back"),
-        ("rollout_flags_taken_back", "rollout start: all members match the scheduler's flags"),
+        ("rollout_flags_taken_back", "rollout start: all members match the settings"),
         ("removal_unheard_and_another_lost", "resize (size 3): there are 3 members"),
     ],
 )

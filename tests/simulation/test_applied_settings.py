@@ -1,10 +1,12 @@
 """Applied settings take effect in a running scheduler, and in its successors."""
 
 import pytest
+from attrs import evolve
 
 from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.requests.history import request_entries
-from etcdmesos.cluster.state.events import ResizeAsked, RolloutAsked
+from etcdmesos.cluster.state.constraints import parse
+from etcdmesos.cluster.state.events import RecordLoaded, ReplaceAsked, ResizeAsked, RolloutAsked
 from etcdmesos.cluster.status import report
 from etcdmesos.simulation.facts import Stepped
 from etcdmesos.simulation.faults.operations import APPLIED_OPTION, REDUCED_CPUS
@@ -12,6 +14,7 @@ from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
+from tests.cluster.make import CONTROLLER
 from tests.simulation.scenarios.quorum_risks import (
     cpus,
     executors_by_member,
@@ -76,6 +79,18 @@ def test_a_successor_with_other_options_is_a_finding_without_applied_settings():
     world = cluster()
     restart(world, etcd_options=(f"--{APPLIED_OPTION}",))
     assert f"(with --{APPLIED_OPTION})" in finding(world)
+
+
+def test_members_whose_spread_violates_a_new_constraint_are_replaced_as_advised():
+    world = cluster(agents=9, zones=3, constraints="@zone:CLUSTER")
+    apply(world, constraints=("@zone:GROUP_BY:3",))
+    world.ledger.settings = evolve(world.ledger.settings, constraints=parse("@zone:GROUP_BY:3"))
+    for name in ("etcd-3", "etcd-2"):
+        run_until(world, lambda: finding(world))
+        assert finding(world).endswith(f"@zone:GROUP_BY:3: run etcd-mesos-ctl replace {name}")
+        world.operator.send(ReplaceAsked, member=name)
+        run_until(world, lambda name=name: saved_record(world).member(name) is None)
+    assert finding(world) == ""
 
 
 def test_a_change_stops_a_rollout_which_can_then_be_undone():
@@ -148,6 +163,9 @@ def test_settings_change_without_a_quorum_but_the_change_log_stays_on():
 def test_one_member_per_agent_is_refused_while_members_share_one():
     world = cluster(agents=2, single_instance=False)
     assert "refused: two members run on one agent" in apply(world, single_instance_per_slave=True)
+    successor = CONTROLLER.start(evolve(world.settings, single_instance_per_agent=True))
+    [ending] = CONTROLLER.step(successor, RecordLoaded(record=saved_record(world)), 0.0).commands
+    assert (ending.status, "-single-instance-per-slave=false" in ending.reason) == (2, True)
 
 
 def test_a_quota_below_the_size_of_the_database_is_refused():

@@ -164,7 +164,7 @@ OPERATIONS = (
     Operation(
         name="rollout",
         event_type=RolloutAsked,
-        summary="Update members that differ from the scheduler's flags, one by one",
+        summary="Update members that differ from the settings, one by one",
         descriptions={
             "action": "start, pause, resume, stop, or undo",
             "without_backup": "continue even if backups fail",

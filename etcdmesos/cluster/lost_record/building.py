@@ -20,6 +20,7 @@ from etcdmesos.cluster.migration.members import (
     updated_from_member_list,
 )
 from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
+from etcdmesos.cluster.queries.members import share_an_agent
 from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
 from etcdmesos.cluster.queries.protections import with_protections
 from etcdmesos.cluster.queries.stale_record import member_name, reported_generations
@@ -229,12 +230,10 @@ def _leftovers_to_keep(
 def _flags_blocker(record: Record, settings: Settings) -> Reason | None:
     """Return why the scheduler's flags do not allow the members of `record`, or None."""
     size = len(record.members)
-    on_mesos = [member for member in record.members if member.outside is None]
     if size > settings.cluster_size:
         wanted = settings.cluster_size
         return Reason(Code.MORE_MEMBERS_THAN_WANTED, count=size, size=wanted)
-    agent_ids = {member.agent_id for member in on_mesos}
-    if settings.single_instance_per_agent and len(agent_ids) < len(on_mesos):
+    if settings.single_instance_per_agent and share_an_agent(record.members):
         return Reason(Code.MEMBERS_SHARE_AGENT)
     return None
 

@@ -10,8 +10,11 @@ from attrs import evolve
 
 from etcdmesos.cluster.configuration import after_takeover, select_settings
 from etcdmesos.cluster.migration.members import uninstall_blocker
+from etcdmesos.cluster.queries.configured import own_settings
+from etcdmesos.cluster.queries.members import share_an_agent
 from etcdmesos.cluster.queries.new_cluster import awaits_origin, is_half_rebuilt
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
+from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.origin import with_origin
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -40,7 +43,7 @@ def handle_record_loaded(context: Context) -> Context:
     record, or if another scheduler has taken over.
     """
     loaded: Record | None = event_of(context, e.RecordLoaded).record
-    settings = context.model.settings
+    settings = own_settings(context.model)
     leadership = context.model.leadership
     store = context.model.store
     own_epoch = leadership.epoch  # This is 0 until this scheduler has claimed the record.
@@ -161,6 +164,9 @@ def _settings_error(record: Record, settings: Settings) -> str:
             f"-cluster-name={settings.cluster_name}, but the record of framework "
             f"{record.framework_name} belongs to cluster {record.cluster_name}"
         )
+    one_per_agent = record.config is None and settings.single_instance_per_agent
+    if one_per_agent and share_an_agent(record.members):
+        return str(Reason(Code.MEMBERS_SHARE_AGENT))
     if settings.run_mode in (RunMode.RUN, RunMode.REBUILD) and not record.uninstalling:
         return missing_ca_error(record, settings)
     if settings.run_mode is RunMode.UNINSTALL and not record.uninstalling:

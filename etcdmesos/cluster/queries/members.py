@@ -146,3 +146,9 @@ def only_learners_reason(learners: Iterable[Member]) -> Reason:
 def external_members(record: Record) -> tuple[Member, ...]:
     """Return the members that run outside this framework."""
     return tuple([member for member in record.members if member.outside is not None])
+
+
+def share_an_agent(members: Iterable[Member]) -> bool:
+    """Return whether two of `members` run on the same Mesos agent."""
+    agents = [member.agent_id for member in members if member.outside is None]
+    return len(set(agents)) < len(agents)

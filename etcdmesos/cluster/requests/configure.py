@@ -10,6 +10,7 @@ from attrs import evolve
 from etcdmesos.cluster.configuration import after_applying, select_settings
 from etcdmesos.cluster.queries.configured import own_settings
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.members import share_an_agent
 from etcdmesos.cluster.queries.protections import missing_flags, weaker_protections_warning
 from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.reason import Code, Reason, refusal
@@ -68,10 +69,9 @@ def _blocker(before: Model, after: Model, now: float) -> Reason | None:
     if blocker := request_blocker(before):
         return blocker
     record, old, new = before.record, before.settings, after.settings
-    for members in (record.members, record.lost_members):
-        agents = [member.agent_id for member in members if member.outside is None]
-        if new.single_instance_per_agent and len(set(agents)) < len(agents):
-            return Reason(Code.MEMBERS_SHARE_AGENT)
+    shared = share_an_agent(record.members) or share_an_agent(record.lost_members)
+    if shared and new.single_instance_per_agent:
+        return Reason(Code.MEMBERS_SHARE_AGENT)
     ends_log = old.change_log_interval and not new.change_log_interval and record.served
     needs_log = record.closure or record.reseed or not assess(before, now).serving
     if ends_log and needs_log:

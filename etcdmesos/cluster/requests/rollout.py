@@ -1,4 +1,4 @@
-"""The command `rollout`, which controls the update of members to the scheduler's flags.
+"""The command `rollout`, which controls the update of members to the settings.
 
 The preconditions that the planner also uses, `rollout_blocker` and `undo_blocker`, are in
 `cluster/rollout/`.
@@ -136,7 +136,7 @@ def _undo(context: Context) -> Context:
 
 
 def dry_run_of_rollout(model: Model, now: float) -> dict[str, Any]:
-    """Describe which members differ from the scheduler's flags, and how."""
+    """Describe which members differ from the settings, and how."""
     lines = [f"{name}: {', '.join(changes)}" for name, changes in outdated_voters(model).items()]
     lines += [str(reason) for reason in rollout_reasons(model, now)]
     rollout = model.record.rollout
@@ -166,4 +166,4 @@ def rollout_result(
         return succeeded("all members have been rolled back")
     if rollout is not None or outdated_voters(after):
         return failed("an operator stopped the rollout: members still differ from the flags")
-    return succeeded("all members match the scheduler's flags")
+    return succeeded("all members match the settings")

@@ -204,8 +204,8 @@ findings:
       [Set the flags](guide/operating.md#change-settings) that the message names.  If the change is intended, run
       `etcd-mesos-ctl acknowledge protection`.  See [protections](guide/operating.md#protections)
   configuration:
-    reasons: members_outdated, size_differs
-    means: What runs differs from what is configured.  A member that is launched now gets the configured settings
+    reasons: members_outdated, member_misplaced, size_differs
+    means: What runs differs from what is configured
     do: >-
       Read `etcd-mesos-ctl config show`.  If the settings are right, run the command in the message.  If they are
       wrong, as after a takeover by a standby with an old file, [apply the right

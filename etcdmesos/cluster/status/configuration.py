@@ -11,6 +11,7 @@ from etcdmesos.cluster.queries.protections import weaker_protections_warning
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.rollout.running import outdated_voters, rollout_blocker
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, ClusterConfig
+from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import RollingUpdate
 from etcdmesos.units import exact_duration
@@ -101,7 +102,9 @@ def configuration_warnings(model: Model) -> Iterator[Reason]:
     """Yield each difference between the settings and the cluster that needs an operator."""
     if model.record.served and not model.store.rebuilding:
         yield from _size_warnings(model)
+    if model.availability.commits:  # members cannot be changed during an outage
         yield from _outdated_member_warnings(model)
+        yield from _spread_warnings(model)
 
 
 def _size_warnings(model: Model) -> Iterator[Reason]:
@@ -112,6 +115,22 @@ def _size_warnings(model: Model) -> Iterator[Reason]:
         yield Reason(
             Code.SIZE_DIFFERS, given=own.cluster_size, size=record.target_size, said=restart
         )
+
+
+def _spread_warnings(model: Model) -> Iterator[Reason]:
+    """Name the newest member that violates a constraint only because of where the others run.
+
+    A rollout replaces the members that violate one by themselves.
+    """
+    members, constraints = model.record.members, model.settings.constraints
+    is_changing = len(members) != model.record.target_size or any(m.leaving for m in members)
+    if is_changing or model.record.move or any(first_violated(constraints, m, ()) for m in members):
+        return
+    for member in reversed(members):
+        others = [other for other in members if other is not member]
+        if violated := first_violated(constraints, member, others):
+            yield Reason(Code.MEMBER_MISPLACED, member=member.name, said=str(violated))
+            return
 
 
 def _outdated_member_warnings(model: Model) -> Iterator[Reason]:
@@ -131,10 +150,8 @@ def _outdated_member_warnings(model: Model) -> Iterator[Reason]:
 def _rollout_advice(model: Model) -> str:
     """Return how to update the members, or "" if that is in progress, needless or blocked.
 
-    What blocks it, such as an outage or too small a quota, is a finding of its own.
+    What blocks it, such as too small a quota, is a finding of its own.
     """
-    if not model.availability.commits:
-        return ""
     rollout = model.record.rollout
     if rollout is not None and not rollout.stopped:
         return "run etcd-mesos-ctl rollout resume" if rollout.paused else ""

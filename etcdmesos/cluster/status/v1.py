@@ -77,7 +77,7 @@ def _data_loss_json(model: Model) -> dict[str, str] | None:
 def _security_json(model: Model) -> dict[str, Any]:
     """Return whether the members enforce TLS and authentication.
 
-    This may differ from the scheduler's flags until a rollout.  `authentication` is None while it
+    This may differ from the settings until a rollout.  `authentication` is None while it
     is unknown.
     """
     return {"tls": _tls_enforcement(model), "authentication": _auth_enforcement(model)}
