@@ -271,7 +271,7 @@ PLANNED = {
     "rollout": roll_out,
     "restarting": restart_two,
     "replacing": lambda world: world.operator.replace(0),
-    "adding": lambda world: world.operator.resize(5),
+    "adding": lambda world: world.operator.apply_config(cluster_size=5),
     "freeing": lambda world: world.operator.defragment(),
 }
 

@@ -377,7 +377,7 @@ class CopyWatch:
         others = tuple(self._durable_copies())
         if not in_use:
             # Old data matters only for recovery by hand, for which other old data serves as well.
-            others += tuple(self._former_members_copies())
+            others += (*self._former_members_copies(), *self._equally_damaged_copies(stored.data))
             # Mesos deletes a sandbox long after its task has ended.  Faults in between are not the
             # product's doing.
             spare = self._spare_keys.get(sandbox_of(stored.path), frozenset())
@@ -393,6 +393,12 @@ class CopyWatch:
         """Yield the intact data directories that no current member uses."""
         for stored in self._intact_directories():
             if not self._is_in_use(stored.data):
+                yield self._as_copy(stored)
+
+    def _equally_damaged_copies(self, data: DataDirectory) -> Iterator[f.Copy]:
+        """Yield the data directories that have wrong values, but only those that `data` has too."""
+        for stored in self._intact_directories():
+            if _has_wrong_values(stored.data) and stored.data.log.base.flips <= data.log.base.flips:
                 yield self._as_copy(stored)
 
     def _others_are_a_quorum(self, data: DataDirectory) -> bool:

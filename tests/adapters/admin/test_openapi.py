@@ -7,6 +7,7 @@ import pytest
 import schemathesis
 from hypothesis import given, settings
 from schemathesis import GenerationMode
+from schemathesis.specs.openapi.checks import positive_data_acceptance
 
 from tests.support.admin_stand import TOKEN, scheduler
 
@@ -33,6 +34,9 @@ def test_responses_conform_to_the_openapi_document(leader, mode):
         @settings(max_examples=8, derandomize=True, database=None, deadline=None)
         @given(case=operation.as_strategy(generation_mode=mode))
         def holds(case):
-            case.call_and_validate(headers={"Authorization": f"Bearer {TOKEN}"})
+            # No schema can say which settings etcd accepts, so they may get a 400.
+            excluded = [positive_data_acceptance] if "apply-config" in case.path else []
+            headers = {"Authorization": f"Bearer {TOKEN}"}
+            case.call_and_validate(headers=headers, excluded_checks=excluded)
 
         holds()
