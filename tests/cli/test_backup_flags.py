@@ -11,17 +11,18 @@ from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source
 from etcdmesos.cli import ctl
 from etcdmesos.client.errors import NoAnswer
-from etcdmesos.cluster.state.settings import RestoreSettings
+from etcdmesos.cluster.state.settings import Artifacts, RestoreSettings
 from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.config.target import source_access, target_access
 from etcdmesos.errors import BadUsage
 from tests.cli.scheduler_setups import config_of, setup_of
 
 NAME = "20261122T204500Z-0a0b0c0d-g1-e4"
+ARTIFACTS = Artifacts(executor_uri="", etcd_uri="", etcd_sha256="")
 
 
 def settings(*arguments: str) -> object:
-    return setup_of(["-master=m:5050", *arguments]).backups.settings
+    return setup_of(["-master=m:5050", *arguments]).settings(ARTIFACTS).backups
 
 
 def test_backups_are_off_without_a_backup_url() -> None:
@@ -125,7 +126,7 @@ def test_verify_asks_for_the_backup_url_if_no_scheduler_responds() -> None:
 
 
 def restoring(*arguments: str) -> RestoreSettings:
-    return setup_of(["-master=m:5050", *arguments]).backups.restore
+    return setup_of(["-master=m:5050", *arguments]).settings(ARTIFACTS).restore
 
 
 def test_nothing_is_restored_by_default() -> None:
