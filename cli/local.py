@@ -14,6 +14,7 @@ import os
 import shlex
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -30,7 +31,7 @@ from etcdmesos.adapters.admin_tokens import make_token
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.backups.targets.target_url import opener
-from etcdmesos.adapters.http.listen_socket import listen
+from etcdmesos.adapters.http.listen_socket import reserve_port
 from etcdmesos.adapters.processes import programs
 from etcdmesos.adapters.stores.traces import notes_in_state_folder
 from etcdmesos.backups.manifest import origin_in
@@ -140,16 +141,16 @@ def run(arguments: list[str]) -> int:
     os.environ.pop(CONFIG.variable, None)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, _interrupt)
-    with ExitStack() as port_reservation:
-        if not values["mesos_only"]:
-            # If another program took this port, we would poll it instead of the scheduler.
-            listener = port_reservation.enter_context(listen("127.0.0.1", values["admin_port"]))
-            values["admin_port"] = listener.getsockname()[1]
-        return _run_cluster(values, port_reservation)
+    if values["mesos_only"]:
+        return _run_cluster(values, None)
+    # If another program took this port, we would poll it instead of the scheduler.
+    with reserve_port("127.0.0.1", values["admin_port"]) as admin_socket:
+        values["admin_port"] = admin_socket.getsockname()[1]
+        return _run_cluster(values, admin_socket)
 
 
-def _run_cluster(values: FlagValues, port_reservation: ExitStack) -> int:
-    """Run Mesos and the scheduler.  The admin port stays reserved while Mesos picks its ports."""
+def _run_cluster(values: FlagValues, admin_socket: socket.socket | None) -> int:
+    """Run Mesos, and the scheduler on the port that `admin_socket` reserves for it."""
     work_dir = _prepare_work_dir(values["work_dir"])
     values["admin_token_file"] = values["admin_token_file"] or _create_token_file(work_dir)
     values["zk_framework_persist"] = values["zk_framework_persist"] or f"file://{work_dir}/record"
@@ -158,7 +159,7 @@ def _run_cluster(values: FlagValues, port_reservation: ExitStack) -> int:
     try:
         values["start_empty"] = values["start_empty"] or _give_up_earlier_clusters(values)
         _forget_earlier_runs(values)
-        command = None if values["mesos_only"] else _scheduler_command(values)
+        command = [] if values["mesos_only"] else _scheduler_command(values)
         configure_logging(PROGRAM, str(work_dir / "log"), values["log_format"], on_stderr=False)
         library, description = _choose_mesos(values)
         with _running_mesos(library, values, work_dir) as mesos:
@@ -167,11 +168,11 @@ def _run_cluster(values: FlagValues, port_reservation: ExitStack) -> int:
             # Programs look for this line, whichever Mesos it is.
             print_line(f"control of Mesos: {mesos.control}")
             print_line(f"work directory: {work_dir}")
-            if command is None:
+            if admin_socket is None:
                 return _wait_for_interrupt()
             master = values["zk"] or mesos.master
             _print_warnings(values, master)
-            port_reservation.close()
+            admin_socket.shutdown(socket.SHUT_RD)
             return _run_scheduler([*command, f"-master={master}"], values, work_dir)
     finally:
         if not values["work_dir"]:

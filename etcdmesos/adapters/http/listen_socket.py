@@ -47,3 +47,14 @@ def listen(host: str, port: int) -> socket.socket:
         reason = os.strerror(error.errno).lower() if error.errno else str(error)
         message = f"cannot listen on port {port} of {host}: {reason}"
         raise error_class(error, host)(message) from error
+
+
+def reserve_port(host: str, port: int) -> socket.socket:
+    """Like `listen`, but for a port that another process will use after the socket's `shutdown`.
+
+    Until the socket is closed, Linux does not pick the port for programs that ask for a free one.
+    """
+    with listen(host, port) as probe:
+        port = probe.getsockname()[1]
+    # `shutdown` would release a port that was not requested by its number.
+    return listen(host, port)
