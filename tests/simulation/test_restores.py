@@ -72,8 +72,15 @@ def test_a_damaged_backup_is_rejected_and_named_in_the_status() -> None:
     assert f"{newest} is damaged" in waits[Code.RESTORE_GIVEN_UP]
 
 
-def test_restore_falls_back_from_a_damaged_backup_to_the_previous_one_if_allowed() -> None:
-    world = lost(restore_automatic=True, restore_older=True)
+@pytest.mark.parametrize(
+    "options",
+    [
+        pytest.param({"restore_automatic": True, "restore_older": True}, id="by a flag"),
+        pytest.param({"restore_answered": True, "operator": False}, id="as the status advises"),
+    ],
+)
+def test_restore_falls_back_from_a_damaged_backup_to_the_previous_one_if_allowed(options) -> None:
+    world = lost(**options)
     before = world.operator.restorable_backups()[-2].name
     world.inject(BackupRots(pick=1))
     assert ended(world)[:2] == ("healthy", 1)

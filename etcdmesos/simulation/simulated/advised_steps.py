@@ -22,8 +22,10 @@ _STEP = re.compile(
     rf"|(?:with|and|or|set) ({_FLAGS})(?:=([\w-]+))?"
     r"|(REACTIVATE_AGENT|etcdctl member remove)"
 )
-_CONDITION = re.compile(r"\b(if (they|no)|or (accept|run|replace|continue|stop|name|etcd))\b")
-"""The words that introduce a step which is only a second choice."""
+_CONDITION = re.compile(
+    r"\b(if (they|no)|(?<!name it, )or (accept|run|replace|continue|stop|name|etcd))\b"
+)
+"""The words that introduce a second choice.  "name it, or run" offers two equal choices."""
 _COUNTDOWN = re.compile(r"\([1-9]\d* s left\)|\b(up to|in) [1-9]\d* s\b")
 
 _advice = cache(read_advice)
