@@ -157,9 +157,9 @@ test-long: all run-mesos ## run the overnight tests that `make test-all` skips
 	@.venv/bin/pytest -n $(TEST_JOBS) -m long $(PYTEST_FLAGS)
 
 .PHONY: test-apps
-test-apps: all etcd mesos zookeeper ## run kube-apiserver, Patroni and HDFS with a real cluster through failures (AUTH=on|off PYTEST_FLAGS=)
+test-apps: all etcd mesos zookeeper ## run kube-apiserver, Patroni, etcd's Go client and HDFS with a real cluster through failures (AUTH=on|off PYTEST_FLAGS=)
 	@$(PYTHON) packaging/debian.py ip nft
-	@for app in kubernetes postgresql patroni hdfs; do .venv/bin/python tests/downloads $$app >/dev/null || exit; done
+	@for app in kubernetes postgresql patroni go-client hdfs; do .venv/bin/python tests/downloads $$app >/dev/null || exit; done
 	@for auth in $(or $(AUTH),off on); do AUTH=$$auth .venv/bin/python -m tests.apps.run $(PYTEST_FLAGS) || exit; done
 
 .PHONY: chaos

@@ -8,9 +8,11 @@ from __future__ import annotations
 import os
 import signal
 import tempfile
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
+from itertools import cycle
 from pathlib import Path
 
 import stand
@@ -31,6 +33,10 @@ VALUE_BYTES = 8000
 """Such a value takes about 8 KiB in the database."""
 NEW_OPTION = "snapshot-count=20000"
 """A rollout applies this to every member."""
+STALL_SECONDS = (4.0, 2.0, 6.0, 3.0, 5.0)
+"""Both clusters get stalls of these lengths in turn.  All are shorter than etcd's write timeout."""
+RETRANSMISSION_SECONDS = 4.0
+"""After such a stall, TCP delivers the delayed packets within this time."""
 POLL_SECONDS = 0.1
 LIMIT_SECONDS = 600.0
 """The timeout of a step whose duration depends on the size of the database."""
@@ -81,6 +87,7 @@ class Cluster(ABC):
     def __init__(self, etcd: Path, folder: Path) -> None:
         self._etcd = etcd
         self._folder = folder
+        self._stall_seconds = cycle(STALL_SECONDS)
 
     @abstractmethod
     def members(self) -> list[Member]: ...
@@ -176,19 +183,21 @@ class Cluster(ABC):
         os.kill(self.pid(member), signal.SIGKILL)
         yield
 
-    @contextmanager
-    def cut_off(self, member: Member) -> Iterator[None]:
+    def cut_off(self, member: Member) -> AbstractContextManager[None]:
         """Drop all packets between the member and its peers.  Clients still reach it."""
-        network.cut(member.host, self._peer_hosts(member))
-        yield
-        network.mend(member.host)
+        return network.cut_off(member.host, self._peer_hosts(member))
+
+    def vanished(self, member: Member) -> AbstractContextManager[None]:
+        """Drop all packets to and from the member's host, which closes no connection."""
+        return network.cut_off(member.host, [*self._peer_hosts(member), network.OWN_ADDRESS])
 
     @contextmanager
-    def vanished(self, member: Member) -> Iterator[None]:
-        """Drop all packets to and from the member's host, which closes no connection."""
-        network.cut(member.host, [*self._peer_hosts(member), network.OWN_ADDRESS])
+    def stalled(self, fault: AbstractContextManager[None]) -> Iterator[None]:
+        """Apply `fault` for the next of STALL_SECONDS, and enter the block after it."""
+        with fault:
+            time.sleep(next(self._stall_seconds))
+        time.sleep(RETRANSMISSION_SECONDS)
         yield
-        network.mend(member.host)
 
     def _peer_hosts(self, member: Member) -> list[str]:
         return [peer.host for peer in self.members() if peer != member]

@@ -10,6 +10,7 @@ from disruption_clusters import Cluster
 from disruption_links import delayed, throttled
 from disruption_load import downloading
 
+from tests.end_to_end.reseeds import stopped
 from tests.support.gray_failures import hung_disk, slow_disk, starved
 
 
@@ -55,6 +56,12 @@ EVENTS: dict[str, Operation | Failure] = {
     "leader-killed": Failure("the leader is killed", lambda c: c.killed(c.leader()), 20),
     "leader-vanishes": Failure(
         "the leader's machine vanishes", lambda c: c.vanished(c.leader()), 30
+    ),
+    "leader-paused": Failure(
+        "the leader is paused for 2 to 6 s", lambda c: c.stalled(stopped(c.pid(c.leader()))), 20
+    ),
+    "leader-unplugged": Failure(
+        "the leader's link is cut for 2 to 6 s", lambda c: c.stalled(c.vanished(c.leader())), 20
     ),
     "follower-cut-off": Failure("a follower is cut off", lambda c: c.cut_off(c.follower()), 20),
     "leader-starved": Failure("the leader is starved", lambda c: starved(c.pid(c.leader())), 55),

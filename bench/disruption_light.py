@@ -32,7 +32,7 @@ COLUMNS = (
     "back to usual after",
     "three members work after",
 )
-REPEAT_COLUMNS = ("event", "cluster", "failed writes", "median gap", "longest gap")
+REPEAT_COLUMNS = ("event", "cluster", "failed writes", "reordered", "median gap", "longest gap")
 
 
 def measure(event: Operation | Failure, etcd: Path, folder: Path, timeout: float) -> None:
@@ -56,7 +56,13 @@ def repeat(
     def cells(cluster: Cluster) -> list[str]:
         runs = [_apply_briefly(event, timeout, cluster) for _ in range(times)]
         gaps = [writers.longest_gap() for writers in runs]
-        return [_format_failures(*runs), f"{statistics.median(gaps):.2f} s", f"{max(gaps):.2f} s"]
+        writes = (write for writers in runs for write in writers.writes_since_event())
+        return [
+            _format_failures(*runs),
+            str(sum(write.found_older_value for write in writes)),
+            f"{statistics.median(gaps):.2f} s",
+            f"{max(gaps):.2f} s",
+        ]
 
     with _both_clusters(etcd, folder) as clusters, ThreadPoolExecutor() as pool:
         plain, managed = pool.map(cells, clusters)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import statistics
 import threading
 import time
@@ -40,6 +41,8 @@ class Write:
     start: float
     end: float
     failed: bool
+    found_older_value: bool = False
+    """Whether an earlier write had replaced the writer's last acknowledged one."""
 
     @property
     def latency(self) -> float:
@@ -47,7 +50,7 @@ class Write:
 
 
 class Writers:
-    """Clients that each send one write at a time, and never repeat a failed one."""
+    """Clients that each count upwards on their own key, and never repeat a failed write."""
 
     def __init__(self, event_at: float) -> None:
         self.histories: list[list[Write]] = [[] for _ in range(WRITERS)]
@@ -61,21 +64,26 @@ class Writers:
 
     def run(self, history: list[Write], target: Callable[[], str], timeout: float) -> None:
         """Write until `stop`.  When the endpoints change, reconnect between two writes."""
-        request = etcd3.etcdrpc.PutRequest(key=b"key", value=bytes(256))
+        key = os.urandom(8)
+        acknowledged = b""
         while not self._stopped.is_set():
             endpoints = target()
             with grpc.insecure_channel(endpoints, CHANNEL_OPTIONS) as channel:
                 put = etcd3.etcdrpc.KVStub(channel).Put
                 while not self._stopped.wait(PAUSE_SECONDS) and target() == endpoints:
+                    value = b"%0256d" % len(history)
+                    request = etcd3.etcdrpc.PutRequest(key=key, value=value, prev_kv=True)
                     start = self.elapsed()
-                    failed = False
+                    failed = found_older = False
                     try:
-                        put(request, timeout, wait_for_ready=True)
+                        previous = put(request, timeout, wait_for_ready=True).prev_kv.value
                     except grpc.RpcError:
-                        failed = True
+                        failed = not self._stopped.is_set()
+                    else:
+                        found_older, acknowledged = previous < acknowledged, value
                     # A write that is in progress at the stop counts only up to that moment.
                     end = min(self.elapsed(), self.stopped_after)
-                    history.append(Write(start, end, failed and not self._stopped.is_set()))
+                    history.append(Write(start, end, failed, found_older))
 
     def wait_for_successes(self) -> None:
         """Wait until each writer has begun another write, and one of those has succeeded."""

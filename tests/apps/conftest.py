@@ -1,9 +1,7 @@
-"""One cluster with TLS and both applications.  Each application process has its own proxy.
+"""One cluster with TLS, and the applications that use it.
 
-A run can create the hosts' network only once, so all tests of this cluster must be in one module.
+A run can create the hosts' network only once, so the cluster lasts for the whole run.
 """
-
-from contextlib import contextmanager
 
 import pytest
 
@@ -13,11 +11,11 @@ from tests.apps.database import Database
 from tests.apps.etcd import Etcd
 from tests.apps.kubernetes import Kubernetes
 from tests.apps.patroni import patroni
+from tests.apps.proxies import proxy_for
 from tests.apps.run import AUTH, isolated
 from tests.apps.users import kubernetes_flags, patroni_login
 from tests.chaos.hosts import machines
-from tests.end_to_end.credentials import Certificates, user_flag
-from tests.end_to_end.proxies import proxy
+from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, user_flag
 from tests.end_to_end.schedulers import stand_on_master
 from tests.support import real_mesos
 
@@ -34,7 +32,7 @@ def own_network():
         pytest.fail("these tests need their own network: run `make test-apps`", pytrace=False)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def etcd(tmp_path_factory):
     if not real_mesos.is_installed():
         pytest.fail("these tests need Apache Mesos: run `make mesos`", pytrace=False)
@@ -46,9 +44,10 @@ def etcd(tmp_path_factory):
         "-member-timeout=20",
         "-reseed-timeout=20",
         "-sandbox-disk-limit=1024",
+        "-certificate-domain=localhost",
     )
     if AUTH == "on":
-        flags += (user_flag(folder), "-certificate-domain=localhost")
+        flags += (user_flag(folder), CHEAP_LOGINS)
     with (
         machines(folder, HOSTS, apart=True) as hosts,
         stand_on_master(folder, hosts.master) as stand,
@@ -60,17 +59,6 @@ def etcd(tmp_path_factory):
         yield cluster
         lines = [line for scheduler in stand.started for line in scheduler.daemon.drain()]
         (folder / "scheduler.log").write_text("\n".join(lines))
-
-
-@contextmanager
-def proxy_for(application, etcd):
-    flags = ("-front=tcp", f"-cluster-name={etcd.name}", *etcd.tls.client_flags)
-    with proxy(etcd.stand.master, etcd.version, *flags) as started:
-        try:
-            started.daemon.wait_for_part("forwarding new connections")
-            yield started
-        finally:
-            (etcd.folder / f"proxy-{application}.log").write_text(started.said())
 
 
 @pytest.fixture(scope="module")

@@ -37,6 +37,16 @@ class Etcd(Cluster):
         with self.client() as client, ThreadPoolExecutor(20) as pool:
             list(pool.map(lambda number: client.put("/history", str(number)), range(5000)))
 
+    def leader(self):
+        """Return the leader's name.  Ask etcd, because the scheduler's view may be older."""
+        members = json.loads(self.etcdctl("endpoint", "status", "-w=json"))
+        [url] = (
+            member["Endpoint"]
+            for member in members
+            if member["Status"]["leader"] == member["Status"]["header"]["member_id"]
+        )
+        return next(name for name, client_url in self.urls.items() if client_url == url)
+
     def make_leader(self, member):
         if self.healthy()["leader"] != member:
             self.ctl("move-leader", member, "-wait")
@@ -60,6 +70,12 @@ class Etcd(Cluster):
         # After a short cut, the member still names its leader before its peers have reconnected.
         gateway = Gateway(self.urls[member], tls_identity=self.identity)
         waiting.until(gateway.list_members, f"{member} has caught up", 0.5, (GatewayError,))
+
+    def unplugged(self, member, from_clients=True):
+        """Drop the packets of the member's machine for the duration of a `with` block."""
+        host = self._host(member)
+        clients = [network.OWN_ADDRESS] if from_clients else []
+        return network.cut_off(host.address, [*clients, *self._other_addresses(host)])
 
     def vanish(self, member):
         """Stop the member's machine without closing any connection."""

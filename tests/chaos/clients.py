@@ -18,10 +18,13 @@ from etcdmesos.adapters.etcd.interceptors import LoginInterceptor
 from tests.chaos import copies
 from tests.chaos.checker import LEASED_PREFIX, Answer, Change, Excerpt, Lease
 from tests.chaos.corruption import FLIPPED
+from tests.chaos.order import ETCD_TIMEOUT
 
 rpc = etcd3.etcdrpc
 KEYS = 10
 TIMEOUT_SECONDS = 5.0
+PATIENT_SECONDS = 20.0
+"""The timeout of the clients that wait for etcd's own error."""
 WATCH_SECONDS = 12.0
 """The duration of one watch.  The next watch resumes after its last revision."""
 TTL = 5
@@ -107,6 +110,8 @@ class Client(threading.Thread):
 class ReadWriteClient(Client):
     """Writes and reads random keys."""
 
+    timeout = TIMEOUT_SECONDS
+
     def __init__(self, name: str, access: Access, seed: str, pause: float) -> None:
         self.answers: list[Answer] = []
         super().__init__(name, access, seed, pause)
@@ -128,7 +133,11 @@ class ReadWriteClient(Client):
         request = (rpc.PutRequest if pending.write else rpc.RangeRequest)(
             key=pending.key.encode(), **fields
         )
-        response = call(request, timeout=TIMEOUT_SECONDS)
+        try:
+            response = call(request, timeout=self.timeout)
+        except grpc.RpcError:
+            self.answers[-1] = evolve(pending, ended=time.monotonic())
+            raise
         self.served_at = time.monotonic()
         value = pending.value
         if not pending.write and response.kvs:
@@ -140,6 +149,77 @@ class ReadWriteClient(Client):
             cluster=response.header.cluster_id,
             revision=response.header.revision,
         )
+
+
+class CountingClient(ReadWriteClient):
+    """Writes one value after the other to its own key, and goes on after an error."""
+
+    timeout = PATIENT_SECONDS
+
+    def use(self, etcd: Any) -> None:
+        while not self._stopped.wait(self._pause):
+            value = copies.value(self.name, len(self.answers))
+            self._send_and_record(etcd.kvstub.Put, Answer(True, self.name, value, time.monotonic()))
+
+
+class LockClient(ReadWriteClient):
+    """Takes and releases a lock as the Go client's Mutex does, with one key for each session.
+
+    The oldest key holds the lock.  So another client gets it too if the holder's key is deleted.
+    """
+
+    timeout = PATIENT_SECONDS
+
+    def __init__(self, name: str, access: Access, seed: str, pause: float, lock: str) -> None:
+        self.violations: list[str] = []
+        self.acquisitions = 0
+        self._prefix = f"{LEASED_PREFIX}{lock}/"
+        self._lease = 0
+        super().__init__(name, access, seed, pause)
+
+    def use(self, etcd: Any) -> None:
+        while not self._stopped.wait(self._pause):
+            if not (self._lease and self._renew(etcd)):
+                request = rpc.LeaseGrantRequest(TTL=HELD_TTL)
+                self._lease = etcd.leasestub.LeaseGrant(request, timeout=self.timeout).ID
+            key = f"{self._prefix}{self._lease:x}"
+            write = Answer(True, key, copies.value(self.name, len(self.answers)), time.monotonic())
+            self._send_and_record(etcd.kvstub.Put, write, lease=self._lease)
+            cluster, holder = self._holder(etcd)
+            if holder == key:
+                self._hold(etcd, key, cluster)
+                self._release(etcd, key)
+
+    def _hold(self, etcd: Any, key: str, cluster: int) -> None:
+        """Keep the lock for a moment, and note a violation if it is gone but its lease is not."""
+        self.acquisitions += 1
+        self._stopped.wait(2 * self._pause)
+        request = rpc.RangeRequest(key=key.encode())
+        response = etcd.kvstub.Range(request, timeout=self.timeout)
+        if not response.kvs and response.header.cluster_id == self._renew(etcd) == cluster:
+            self.violations.append(f"{self.name} held {key} with a live lease, and it was deleted")
+
+    def _release(self, etcd: Any, key: str) -> None:
+        """Delete the key.  After etcd's own timeout, a careful client gives up its session."""
+        begun = time.monotonic()
+        try:
+            etcd.kvstub.DeleteRange(rpc.DeleteRangeRequest(key=key.encode()), timeout=self.timeout)
+        finally:
+            if time.monotonic() - begun >= ETCD_TIMEOUT:
+                self._lease = 0
+
+    def _holder(self, etcd: Any) -> tuple[int, str]:
+        """Return the cluster's ID, and the key that holds the lock."""
+        request = rpc.RangeRequest(key=self._prefix.encode(), range_end=f"{self._prefix}~".encode())
+        response = etcd.kvstub.Range(request, timeout=self.timeout)
+        oldest = min(response.kvs, key=lambda pair: pair.create_revision, default=None)
+        return response.header.cluster_id, oldest.key.decode() if oldest else ""
+
+    def _renew(self, etcd: Any) -> int:
+        """Renew the session's lease.  Return the cluster's ID, or 0 if the lease has expired."""
+        request = iter([rpc.LeaseKeepAliveRequest(ID=self._lease)])
+        renewal = next(iter(etcd.leasestub.LeaseKeepAlive(request, timeout=self.timeout)))
+        return renewal.header.cluster_id if renewal.TTL > 0 else 0
 
 
 class LeaseClient(ReadWriteClient):

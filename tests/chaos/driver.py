@@ -28,6 +28,7 @@ from attrs import define, field
 
 from tests.chaos import apart
 from tests.chaos.checker import (
+    History,
     early_lease_expiries,
     leases_lost_without_fault,
     successions,
@@ -43,15 +44,19 @@ from tests.chaos.faults import (
     INTERRUPTIBLE,
     PLANNED,
     SOLITARY,
+    STALLS,
     Faults,
     accident_during,
     possible_faults,
 )
+from tests.chaos.order import order_violations
 from tests.support.gray_failures import slow_disk_blocker
 
 EVERY, PAUSE = 20.0, 0.04
 OVERLAP_CHANCE = 0.5
 """The chance that an accident happens during a fault that allows it."""
+STALL_CHANCE = 0.3
+"""The chance that a fault is followed by short stalls."""
 FLIP_WITHIN = 5
 """A byte is flipped within so many faults of each round, so that short runs have it, too."""
 LOG_FOLDER = Path(".cache/chaos")
@@ -150,6 +155,7 @@ class Run:
         draw = random.Random(f"{self.seed}/order")
         kinds = possible_faults((*ACCIDENTS, *INTERRUPTIBLE, *SOLITARY, *GRAY), running)
         flip_draw = random.Random(f"{self.seed}/flips")
+        stalls, stall_draw = possible_faults(STALLS, running), random.Random(f"{self.seed}/stalls")
         while True:
             names = draw.sample(kinds, len(kinds))
             if self.flips:
@@ -157,6 +163,8 @@ class Run:
             for name in names:
                 overlaps = name not in (*SOLITARY, *GRAY, FLIP) and draw.random() < OVERLAP_CHANCE
                 yield [name, accident_during(name, running, draw)] if overlaps else [name]
+                if stall_draw.random() < STALL_CHANCE:
+                    yield [stall_draw.choice(stalls)]
 
     def _check_histories(self, running: Cluster, workload: Clients) -> object:
         """Check the members' data and the clients' responses, and return the checker's input."""
@@ -170,6 +178,7 @@ class Run:
         for succession in successions(histories, answers):
             print(succession)
         self.violations += [*running.violations, *violations(histories, answers, watches, truth)]
+        self._check_order(workload, histories)
         held = workload.leases(LeaseHolder)
         print(f"held leases: {len(held)}")
         self.violations += leases_lost_without_fault(held, self.planned_periods)
@@ -180,6 +189,16 @@ class Run:
         else:
             self.violations += early
         return histories, answers, watches, leases, truth
+
+    def _check_order(self, workload: Clients, histories: list[History]) -> None:
+        """Check that no write that failed early undid a later one, or released a lock again."""
+        proxied, direct = (workload.late_writes(route, histories) for route in ("proxy", "direct"))
+        print(f"late writes: {len(proxied)} through the proxy, {len(direct)} directly")
+        self.violations += order_violations(proxied, direct)
+        print(f"locks taken: {sum(client.acquisitions for client in workload.lock_clients())}")
+        self.violations += (
+            line for client in workload.lock_clients() for line in client.violations
+        )
 
     def _check_reports(self, running: Cluster) -> None:
         """Check the schedulers' reports of corruption, their backups, and their internal errors."""

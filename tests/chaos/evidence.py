@@ -12,8 +12,10 @@ from etcdmesos.adapters.etcd.client import grpc
 from tests.chaos.checker import Answer, Change, History, Lease, first_answer_time, join_excerpts
 from tests.chaos.clients import (
     Compactor,
+    CountingClient,
     LeaseClient,
     LeaseHolder,
+    LockClient,
     ReadWriteClient,
     WatchClient,
     count_leased_keys,
@@ -22,10 +24,15 @@ from tests.chaos.clients import (
     hash_of,
 )
 from tests.chaos.cluster import Cluster, NotRecovered
+from tests.chaos.order import late_writes
 from tests.end_to_end.proxies import proxy
 
 SERVED_WITHIN = 60.0
 """Seconds in which a healthy cluster must serve every client."""
+ORDERED_CLIENTS = 3
+"""The number of clients that count upwards on each route, and of those that share each lock."""
+ORDERED_PAUSES = 5
+"""These clients wait so many times as long after each response as the others."""
 
 
 @define(eq=False)
@@ -39,6 +46,8 @@ class Clients:
     asking: list[ReadWriteClient]
     watching: list[WatchClient]
     compacting: Compactor
+    counting: dict[str, list[CountingClient]]
+    """The clients of each route that count upwards.  They are also in `asking`."""
 
     def stop(self) -> None:
         for client in (self.compacting, *self.asking):
@@ -67,6 +76,14 @@ class Clients:
     def leases(self, kind: type[LeaseClient] = LeaseClient) -> list[Lease]:
         lease_clients = [client for client in self.asking if isinstance(client, kind)]
         return [lease for client in lease_clients for lease in client.leases.values()]
+
+    def lock_clients(self) -> list[LockClient]:
+        return [client for client in self.asking if isinstance(client, LockClient)]
+
+    def late_writes(self, route: str, histories: list[History]) -> list[Answer]:
+        """Return the failed writes on `route` that replaced a later one of their client."""
+        counting = self.counting[route]
+        return [write for client in counting for write in late_writes(histories, client.answers)]
 
     def watches(self) -> list[tuple[int, list[Change]]]:
         return [item for client in self.watching for item in client.histories.items()]
@@ -149,8 +166,14 @@ def clients(cluster: Cluster, seed: str, pause: float) -> Iterator[Clients]:
         asking += [LeaseClient(f"l{n}", route, seed, pause) for n, route in enumerate(routes)]
         # One holder connects to the members, and one to the tcp front.
         asking += [LeaseHolder(f"h{n}", route, seed, pause) for n, route in enumerate(routes[2:])]
+        counting = {}
+        slow = seed, pause * ORDERED_PAUSES
+        for first, name, route in (0, "direct", routes[2]), (ORDERED_CLIENTS, "proxy", routes[3]):
+            numbers = range(first, first + ORDERED_CLIENTS)
+            counting[name] = [CountingClient(f"n{n}", route, *slow) for n in numbers]
+            asking += [*counting[name], *(LockClient(f"m{n}", route, *slow, name) for n in numbers)]
         watching = [WatchClient(f"w{n}", route, seed, pause) for n, route in enumerate(routes)]
         compacting = Compactor(cluster.access, seed, watching)
         for client in (*asking, *watching, compacting):
             stack.callback(client.stop)
-        yield Clients(cluster, asking, watching, compacting)
+        yield Clients(cluster, asking, watching, compacting, counting)

@@ -25,6 +25,7 @@ from tests.chaos.clients import put, value_of
 from tests.chaos.cluster import NEWEST, RESEED_TIMEOUT, Cluster
 from tests.chaos.hosts import Host
 from tests.end_to_end.operators import drain, drained, reactivate
+from tests.end_to_end.reseeds import stopped
 from tests.end_to_end.stand import etcd_process, executor_process
 from tests.support.gray_failures import hung_disk, slow_disk, slow_disk_blocker, starved
 from tests.support.real_etcd import binary
@@ -89,12 +90,16 @@ GRAY = (
 )
 """Faults that leave members alive but slow.  They check the scheduler's response, which a second
 fault would change, so they overlap with no other."""
+STALLS = ("leader_paused", "leader_unplugged", "follower_loses_its_peers")
+"""Faults that outlast an election, but not etcd's write timeout.  They overlap with no other."""
+STALL_SECONDS = 2.0, 6.0
+STALLS_IN_A_ROW = 3
 FLIP = "byte_flipped"
 """The corruption fault.  It overlaps with no other, which could spread the damage."""
 _PADDING = b"." * 8192
 """Gives a value database pages of its own, which later writes do not rewrite."""
 _SLOW_FINDINGS = ("slow_member", "slow_disk")
-_NEED_NAMESPACES = ("host_cut_off", "disk_full")
+_NEED_NAMESPACES = ("host_cut_off", "disk_full", "leader_unplugged", "follower_loses_its_peers")
 _NEED_STRACE = ("follower_disk_hangs", "leader_disk_slow", "all_disks_slow")
 _SINGLE_SERVERS = ("master", "zookeeper")
 """A run has one of each, so two faults cannot hit it at the same time."""
@@ -304,6 +309,37 @@ class Faults:
         for executor in executors:
             _signal(executor, signal.SIGCONT)
 
+    # Short stalls
+
+    def leader_paused(self) -> Fault:
+        yield from self._stall(lambda _, pid: stopped(pid), leader=True)
+
+    def leader_unplugged(self) -> Fault:
+        yield from self._stall(lambda name, _: self._cut(name, network.OWN_ADDRESS), leader=True)
+
+    def follower_loses_its_peers(self) -> Fault:
+        yield from self._stall(lambda name, _: self._cut(name), leader=False)
+
+    def _stall(
+        self, stall: Callable[[str, int], AbstractContextManager[None]], *, leader: bool
+    ) -> Fault:
+        """Stall the leader or a follower several times.  `stall` takes a name and a pid."""
+        self.cluster.settle()
+        with self._keeps_members(cause="a member stalled briefly"):
+            for _ in range(STALLS_IN_A_ROW):
+                with stall(*self._pick_voter(leader=leader)):
+                    seconds = self.random.uniform(*STALL_SECONDS)
+                    self._print_detail(f"{seconds:.0f} s")
+                    time.sleep(seconds)
+                self.cluster.wait(STALL_SECONDS[1])
+            yield
+
+    def _cut(self, name: str, *others: str) -> AbstractContextManager[None]:
+        """Drop the packets between the member's host and all other hosts, and `others`."""
+        own = next(member["hostname"] for member in self.cluster.members if member["name"] == name)
+        peers = [host.address for host in self.cluster.machines.hosts if host.address != own]
+        return network.cut_off(own, [*peers, *others])
+
     # Gray failures
 
     def follower_disk_hangs(self) -> Fault:
@@ -381,14 +417,14 @@ class Faults:
         return name, etcd_process(self.cluster.here.folder, name)
 
     @contextmanager
-    def _keeps_members(self, but: str = "") -> Iterator[None]:
+    def _keeps_members(self, but: str = "", cause: str = "all disks were slow") -> Iterator[None]:
         """Report a violation if the block leads to a reseed, or to another member's removal."""
         cluster = self.cluster
         cluster_id = cluster.cluster_id()
         voters = cluster.voters().keys() - {but}
         yield
         cluster.settle()
-        cause = f"only {but} was slow" if but else "all disks were slow"
+        cause = f"only {but} was slow" if but else cause
         if cluster.cluster_id() != cluster_id:
             cluster.violations.append(f"the cluster was reseeded when {cause}")
         elif removed := voters - cluster.voters().keys():

@@ -72,6 +72,16 @@ def mend(host: str) -> None:
     _nft(host, "delete table inet cut")
 
 
+@contextmanager
+def cut_off(host: str, others: Iterable[str]) -> Iterator[None]:
+    """Drop the packets between `host` and `others` during the block."""
+    cut(host, others)
+    try:
+        yield
+    finally:
+        mend(host)
+
+
 def _nft(host: str, *commands: str) -> None:
     run(f"nsenter --net=/run/netns/{host} nft -f -", *commands)
 

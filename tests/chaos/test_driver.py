@@ -30,6 +30,7 @@ def test_a_one_minute_chaos_run_passes_the_consistency_checks():
     requests, unanswered = (int(number.replace(",", "")) for number in told.groups())
     assert requests - unanswered > 300
     assert re.search("compactions: [1-9]", done.stdout)
+    assert re.search("locks taken: [1-9]", done.stdout)
 
 
 @real_mesos.needed

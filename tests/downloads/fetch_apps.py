@@ -3,6 +3,7 @@
 An application that is not on the PATH is installed into .cache/apps/.
 """
 
+import os
 import re
 import shutil
 import sys
@@ -11,13 +12,16 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from debian import apt_blocker, set_up_private_apt, unpack
+from debian import apt_blocker, set_up_private_apt, unpack, with_dependencies
 from steps import CACHE, ROOT, BuildError, print_stderr, run
 
 # Resolved, because the scripts in an environment contain its path.
 APPS = (CACHE / "apps").resolve()
 PATRONI_LOCK = Path(__file__).with_name("patroni.lock")
 HDFS_LOCK = Path(__file__).with_name("hdfs.lock")
+GO_CLIENT = ROOT / "tests" / "apps" / "go_client" / "main.go"
+GO_SUITE = "trixie"
+"""This Debian release has etcd 3.5's client library.  Its Go compiler also runs on older ones."""
 HADOOP_JARS = re.compile(
     r"(hadoop-(annotations|auth|common|hdfs)|jackson-(core|mapper)-asl|slf4j-(api|log4j12)"
     r"|commons-(cli|codec|collections|configuration|io|lang|logging)|jetty(-util)?|netty(-all)?"
@@ -119,6 +123,39 @@ def download_pyspark(folder: Path) -> Path:
     return next(folder.glob("pyspark-*.tar.gz"))
 
 
+def install_go(folder: Path) -> None:
+    """Unpack Debian's Go compiler and etcd's Go libraries into `folder`."""
+    if reason := apt_blocker():
+        raise BuildError(f"{reason}: the Go client needs Debian's golang-etcd-server-dev")
+    print_stderr(f"apps: fetching Go and etcd's client library from Debian {GO_SUITE}")
+    apt = set_up_private_apt(GO_SUITE, folder / "apt")
+    packages = with_dependencies(apt, ["golang-go", "golang-etcd-server-dev"])
+    unpack(apt, [package for package in packages if package.startswith("golang-")], folder)
+    for package_file in folder.glob("*.deb"):
+        package_file.unlink()
+
+
+def build_go_client(folder: Path) -> None:
+    """Compile the tests' Go client into `folder`/bin."""
+    go = ensure_installed("go", GO_SUITE, install_go).parent
+    environment = {
+        "PATH": os.environ["PATH"],
+        # Debian's libraries are source folders, not modules, so nothing is downloaded.
+        "GO111MODULE": "off",
+        "GOPATH": str(go / "usr" / "share" / "gocode"),
+        "GOCACHE": str(go / "cache"),
+        "CGO_ENABLED": "0",
+    }
+    compiler = go / "usr" / "lib" / "go" / "bin" / "go"
+    output = folder / "bin" / "go-client"
+    run([str(compiler), "build", "-o", str(output), str(GO_CLIENT)], env=environment)
+
+
+def go_client() -> Path:
+    """Return the folder of the tests' Go client, compiling it if its source has changed."""
+    return ensure_installed("go-client", GO_CLIENT.read_text(), build_go_client)
+
+
 def hdfs() -> Path:
     """Return the folder of the HDFS jars, fetching them if needed."""
     return ensure_installed("hdfs", HDFS_LOCK.read_text(), install_hdfs)
@@ -143,4 +180,10 @@ def postgresql() -> Path:
     return folder or from_conda_forge("postgres", "postgresql=15")
 
 
-FETCHERS = {"hdfs": hdfs, "kubernetes": kubernetes, "patroni": patroni, "postgresql": postgresql}
+FETCHERS = {
+    "go-client": go_client,
+    "hdfs": hdfs,
+    "kubernetes": kubernetes,
+    "patroni": patroni,
+    "postgresql": postgresql,
+}

@@ -1,0 +1,88 @@
+"""etcd's Go client fares no worse through the proxy than when it connects to the members.
+
+It repeats some calls by itself, and its locks rely on the order of its writes.
+"""
+
+import random
+import time
+
+import pytest
+
+from tests.apps.go_clients import go_clients
+from tests.apps.proxies import proxy_for
+from tests.end_to_end.reseeds import stopped
+from tests.end_to_end.stand import until
+
+STALLS = 8
+"""The number of stalls of each kind.  They last from 2 to 6 s, less than etcd's timeout."""
+KILLS = 4
+
+
+@pytest.fixture
+def routes(etcd):
+    """Yield the clients of each route to etcd, and print their results afterwards."""
+    etcd.healthy()
+    tls = etcd.tls.etcdctl_flags
+    with (
+        proxy_for("go", etcd) as front,
+        go_clients([front.url], etcd.user) as proxied,
+        go_clients(
+            [front.url.replace("http://127.0.0.1", "https://localhost")], etcd.user, *tls
+        ) as own_tls,
+        go_clients(etcd.endpoints(), etcd.user, *tls) as direct,
+    ):
+        routes = {"proxy": proxied, "own TLS through the proxy": own_tls, "direct": direct}
+        yield routes
+    for name, clients in routes.items():
+        print(f"\n  {name}: {clients}", end="")
+
+
+def wait_for_recovery(etcd, routes):
+    for clients in routes.values():
+        clients.wait_until_served()
+    etcd.healthy()
+
+
+def assert_order_and_locks_are_kept(routes):
+    direct = routes["direct"]
+    for name, clients in routes.items():
+        assert clients.count("reordered").total() <= direct.count("reordered").total(), name
+        assert not clients.count("held twice"), name
+
+
+def freeze_leader(etcd):
+    return stopped(etcd.etcd(etcd.leader()))
+
+
+def unplug_leader(etcd):
+    return etcd.unplugged(etcd.leader())
+
+
+def cut_follower_off_from_its_peers(etcd):
+    follower = random.choice(sorted(etcd.members().keys() - {etcd.leader()}))
+    return etcd.unplugged(follower, from_clients=False)
+
+
+@pytest.mark.parametrize("stall", [freeze_leader, unplug_leader, cut_follower_off_from_its_peers])
+def test_short_stalls_reorder_no_write_and_cause_only_etcds_own_errors(etcd, routes, stall):
+    for number in range(STALLS):
+        with stall(etcd):
+            time.sleep(2 + 4 * number / (STALLS - 1))
+        wait_for_recovery(etcd, routes)
+    assert_order_and_locks_are_kept(routes)
+    for call, error in routes["proxy"].count("error"):
+        assert "etcdserver: " in error, call
+
+
+def test_the_client_repeats_the_lease_calls_that_a_killed_leader_has_lost(etcd, routes):
+    for _ in range(KILLS):
+        leader = etcd.leader()
+        pid = etcd.etcd(leader)
+        etcd.kill_etcds(leader)
+        until(lambda leader=leader, pid=pid: etcd.restarted(leader, pid), f"{leader} restarts")
+        wait_for_recovery(etcd, routes)
+    assert_order_and_locks_are_kept(routes)
+    # A repeated LeaseRevoke finds no lease if the first attempt was applied.
+    lease_errors = {error for call, error in routes["proxy"].count("error") if "Lease" in call}
+    assert lease_errors <= {"etcdserver: requested lease not found"}
+    assert not routes["proxy"].count("session lost")
