@@ -12,6 +12,7 @@ OLDEST_SUPPORTED: Version = (3, 4, 0)
 """The oldest version that members may run."""
 
 OPTIONS: Mapping[str, Mapping[Version, str]] = {
+    "auth-token-ttl": {(3, 4, 10): "auth-token-ttl"},
     "peer-skip-client-san-verification": {
         OLDEST_SUPPORTED: "experimental-peer-skip-client-san-verification",
         (3, 6, 0): "peer-skip-client-san-verification",

@@ -179,6 +179,11 @@ CATCH_UP_ENTRIES = 10_000
 MIN_MEMORY_FOR_LONG_LOG = 1024**3
 """Large values could fill less memory before the executor reacts."""
 
+TOKEN_TTL_SECONDS = 7 * 24 * 3600
+"""A member forgets a client's token that it has not seen for this long.  With etcd's 5 minutes,
+only the client's own member keeps it, so a client that logs in once fails after any move.  The time
+is not longer because every login takes memory until then."""
+
 HOST_WHITELIST_OPTION = "--host-whitelist="
 
 
@@ -194,17 +199,16 @@ def command_line(
 ) -> tuple[str, ...]:
     """Return all arguments for a member's etcd.  The scheduler's start-up test uses them too.
 
-    The raft log's limits are derived from `memory` and `disk`.  A limit that the operator has set
+    The raft log's limits are derived from `memory` and `disk`.  An option that the operator has set
     is skipped, because etcd 3.6 refuses an option that is given under both its old and new name.
     """
     set_by_operator = set(map(option_name, spec.options))
-    log_limits = [
-        argument
-        for argument in raft_log_arguments(memory, disk, version, large_values=large_values)
-        if option_name(argument) not in set_by_operator
-    ]
+    defaults = (
+        *raft_log_arguments(memory, disk, version, large_values=large_values),
+        *option_arguments("auth-token-ttl", TOKEN_TTL_SECONDS, version),
+    )
     return (
-        *log_limits,
+        *(argument for argument in defaults if option_name(argument) not in set_by_operator),
         *tls_arguments(spec, key_file, version),
         *member_arguments(spec, data_directory),
     )

@@ -21,6 +21,7 @@ from etcdmesos.executor.commands import (
     Subscribe,
 )
 from etcdmesos.executor.model import ExecutorRecord
+from etcdmesos.executor.plans import command_line
 from etcdmesos.executor.settings import (
     PROBE_INTERVAL,
     RESTARTS_MAX,
@@ -643,6 +644,7 @@ def test_operator_options_follow_the_generated_flags_on_the_etcd_command_line() 
     world.feed(launched(evolve(SPEC, options=("--heartbeat-interval=50",))))
     world.end(world.of(Prepare)[0])
     assert world.of(StartEtcd)[0].arguments == (
+        "--auth-token-ttl=604800",
         "--name=etcd-1",
         "--data-dir=data/etcd-1",
         "--initial-cluster=etcd-1=http://127.0.0.11:31000,etcd-2=http://127.0.0.12:31000",
@@ -659,3 +661,19 @@ def test_operator_options_follow_the_generated_flags_on_the_etcd_command_line() 
         "--log-outputs=stderr",
         "--heartbeat-interval=50",
     )
+
+
+@pytest.mark.parametrize(
+    ("version", "options", "expected"),
+    [
+        ("3.5.30", (), ["--auth-token-ttl=604800"]),
+        ("3.5.30", ("--auth-token-ttl=60",), ["--auth-token-ttl=60"]),
+        ("3.4.9", (), []),
+    ],
+)
+def test_members_keep_unused_tokens_for_a_week_unless_the_operator_sets_another_time(
+    version, options, expected
+):
+    spec = evolve(SPEC, options=options)
+    arguments = command_line(spec, "data", key_file="", memory=0, disk=0, version=version)
+    assert [argument for argument in arguments if "auth-token" in argument] == expected
