@@ -179,6 +179,8 @@ def handle_member_checked(
         term = leader_changes.after_read(
             model.term, endpoint, event.term, context.now, leads=event.is_leader
         )
+        if event.has_exited:
+            term = leader_changes.after_exit(term, endpoint)
         context = context.update(term=term)
     # If the proxy can only test the connection, it relies on the scheduler's report.
     if condition is Condition.REACHABLE and endpoint.member_id in model.advice.not_serving:
@@ -368,14 +370,13 @@ def set_routes(context: Context) -> Context:
     model, now = context.model, context.now
     # The scheduler reports which members do not serve, or are about to leave.
     avoided = model.advice.not_serving | model.advice.leaving
-    vanished = leader_changes.vanished_leader(model.term, model.checks, now)
-    draining = model.advice.draining | ({vanished.member_id} if vanished else set())
+    silent = leader_changes.silent_former_leader(model.term, model.checks, now)
+    draining = model.advice.draining | ({silent.member_id} if silent else set())
     routes = routing.routes(model.checks, avoided, draining, model.advice.leader)
-    routes = evolve(routes, lost_before=leader_changes.lost_writes(model.term, vanished))
+    routes = evolve(routes, lost=leader_changes.lost_writes(model.term))
     if period := leader_changes.hold_period(model.term, model.transfer_at, now):
-        start, end = period
-        context = context.wake_by(start if now < start else end)
-        routes = evolve(routes, hold_until=None if now < start else end)
+        context = context.wake_by(period.end if now in period else period.start)
+        routes = evolve(routes, hold_until=period.end if now in period else None)
     if routes == model.routes or model.under_way(proxy.SetRoutes):
         return context
     return context.ask(proxy.SetRoutes(routes=routes))

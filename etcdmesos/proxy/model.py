@@ -350,6 +350,8 @@ class MemberChecked(Event):
     term: int = 0
     """The raft term in which the member has completed a linearizable read, or 0."""
     is_leader: bool = False
+    has_exited: bool = False
+    """Whether the member closed the checks' connection, and its port then refused a new one."""
 
 
 @frozen(kw_only=True)

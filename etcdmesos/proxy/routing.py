@@ -2,7 +2,8 @@
 
 One late check keeps new connections away from a member, because that costs nothing.  If it
 completes no read for a while, its clients are moved between two requests.  Closing connections
-breaks requests and watches, so it takes proof that the member is broken, and not only busy.
+breaks requests and watches, so it takes proof that the member is broken, and not only busy.  Even
+then, a write may still be applied, so its connection stays open until etcd has answered it.
 """
 
 from __future__ import annotations
@@ -99,6 +100,17 @@ Checks = Mapping[Endpoint, Health]
 
 
 @frozen(kw_only=True)
+class Period:
+    """The time from `start` up to `end`."""
+
+    start: float
+    end: float
+
+    def __contains__(self, at: float) -> bool:
+        return self.start <= at < self.end
+
+
+@frozen(kw_only=True)
 class Routes:
     """Where the tcp front sends clients."""
 
@@ -106,10 +118,13 @@ class Routes:
     """New connections go to these endpoints, and wait if there are none."""
     keep: frozenset[Endpoint] = frozenset()
     """Connections to any other endpoint are closed."""
+    closing: Mapping[Endpoint, float] = field(factory=dict, hash=False)
+    """These members fail, so they are not kept, but each connection first waits for its writes.
+    The value is when to close those of clients with their own TLS, whose writes cannot be seen."""
     drain: frozenset[Endpoint] = frozenset()
     """Clients of these endpoints are moved between two requests, unless they use their own TLS."""
-    lost_before: Mapping[Endpoint, float] = field(factory=dict, hash=False)
-    """The unanswered writes that an endpoint was sent before this time are failed."""
+    lost: Mapping[Endpoint, Period] = field(factory=dict, hash=False)
+    """The unanswered writes that an endpoint was sent in this period are failed."""
     hold_until: float | None = None
     """While this is set, new requests wait.  It is cleared at this time at the latest."""
 
@@ -204,14 +219,16 @@ def routes(
     if late - draining:
         preferred = [each for each in preferred if each.member_id != leader] or preferred
     drained = draining | (late & {leader})
+    closing = {
+        endpoint: health.first_at + LONG_TOLERANCE_SECONDS
+        for endpoint, health in checks.items()
+        if should_disconnect(health, staying)
+        and not (health.stalled and endpoint.member_id in draining)
+    }
     return Routes(
         accept=tuple(sorted(preferred or prompt or staying or passing or stalled)),
-        keep=frozenset(
-            endpoint
-            for endpoint, health in checks.items()
-            if (health.stalled and endpoint.member_id in draining)
-            or not should_disconnect(health, staying)
-        ),
+        keep=frozenset(checks.keys() - closing.keys()),
+        closing=closing,
         drain=frozenset(
             endpoint
             for endpoint, health in checks.items()

@@ -20,6 +20,7 @@ from etcdmesos.proxy.model import CheckMember
 from etcdmesos.proxy.routing import Condition, Endpoint
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.adapters.locator.servers import master
+from tests.adapters.proxy.messages import LEADER_FAILURE
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.stand import Daemon
 from tests.support.free_ports import free_port
@@ -29,6 +30,8 @@ from tests.support.real_etcd import VERSIONS, enable_users, etcd_cluster, etcdct
 from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
+rpc = etcd3.etcdrpc
+FAILED_WRITES = "failed writes"
 KEY = base64.b64encode(b"key").decode()
 
 
@@ -111,46 +114,75 @@ def test_only_the_watches_on_a_member_without_a_leader_are_closed(stack):
     wait_for_routes(front, *etcd.members)
 
 
-def test_writes_that_a_frozen_leader_leaves_waiting_fail_but_a_waiting_lock_does_not(stack):
-    """etcd's own timeout would be UNAVAILABLE.  A busy machine may need several attempts."""
-    etcd, front = stack
-    rpc = etcd3.etcdrpc
-    ids = {member: int(member.member_id(), 16) for member in etcd.members}
-    enable_users(etcd.version, front.url, "root:secret")
-    token = post(front.url, "/v3/auth/authenticate", {"name": "root", "password": "secret"})[
-        "token"
-    ]
-    as_root = {"metadata": [("token", token)], "timeout": LIMIT}
+def channels_by_member(etcd, front, opened):
+    """Return a gRPC channel through the proxy to each member, and which member leads."""
+    for member in etcd.members:
+        until(member.leader, f"{member.name} serves")
     options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
+    members = {int(member.member_id(), 16): member for member in etcd.members}
+    channels = {}
+
+    def reaches_every_member():
+        channel = opened.enter_context(grpc.insecure_channel(front.address, options))
+        listing = rpc.ClusterStub(channel).MemberList(rpc.MemberListRequest(), timeout=LIMIT)
+        channels[members[listing.header.member_id]] = channel
+        return len(channels) == len(members)
+
+    until(reaches_every_member)
+    return channels, etcd.leading()
+
+
+def test_writes_that_a_killed_leader_has_lost_get_etcds_error_but_a_waiting_lock_does_not(stack):
+    """A busy machine may need several attempts, as the proxy must see both terms and the exit."""
+    etcd, front = stack
 
     def attempt():
         with ExitStack() as opened, suppress(grpc.RpcError):
-            channels, key = {}, os.urandom(8)
-            for _ in range(6):
-                channel = opened.enter_context(grpc.insecure_channel(front.address, options))
-                status = rpc.MaintenanceStub(channel).Status(rpc.StatusRequest(), **as_root)
-                channels[status.header.member_id] = channel
-            if len(channels) < 3:
-                return False
-            leader = max(ids, key=lambda member: ids[member] == status.leader)
-            follower = next(channels[each] for each in channels if each != ids[leader])
-            kv, lock = rpc.KVStub(follower), follower.unary_unary("/v3lockpb.Lock/Lock")
-            holder = kv.Put(rpc.PutRequest(key=key + b"/holder"), **as_root)
-            waiting = lock.future(b"\x0a\x08" + key, **as_root)
-            read = partial(kv.Range, rpc.RangeRequest(key=key), **as_root)
+            channels, leader = channels_by_member(etcd, front, opened)
+            followers = [channel for member, channel in channels.items() if member is not leader]
+            kv, key = rpc.KVStub(followers[0]), os.urandom(8)
+            holder = kv.Put(rpc.PutRequest(key=key + b"/holder"), LIMIT)
+            lock = followers[0].unary_unary("/v3lockpb.Lock/Lock")
+            waiting = lock.future(b"\x0a\x08" + key, LIMIT)
+            read = partial(kv.Range, rpc.RangeRequest(key=key), LIMIT)
             until(lambda: waiting.done() or read().header.revision > holder.header.revision)
 
-            leader.signal(signal.SIGSTOP)
-            opened.callback(leader.signal, signal.SIGCONT)
+            logged = front.said().count(FAILED_WRITES)
+            leader.kill()
+            # The data directory has the member list, so the initial cluster is not needed.
+            opened.callback(leader.start, "", options=etcd.options)
             put = rpc.PutRequest(key=key)
-            writes = [rpc.KVStub(each).Put.future(put, **as_root) for each in channels.values()]
-            if {write.code() for write in writes} != {grpc.StatusCode.INTERNAL}:
-                return False
-            kv.DeleteRange(rpc.DeleteRangeRequest(key=key + b"/holder"), **as_root)
-            return waiting.code() is grpc.StatusCode.OK
+            writes = [rpc.KVStub(channel).Put.future(put, LIMIT) for channel in followers]
+            errors = {(write.code(), write.details()) for write in writes}
+            # The connection's header table must still be intact.
+            kv.DeleteRange(rpc.DeleteRangeRequest(key=key + b"/holder"), LIMIT)
+            return (
+                errors == {(grpc.StatusCode.UNAVAILABLE, LEADER_FAILURE)}
+                and waiting.code() is grpc.StatusCode.OK
+                and front.said().count(FAILED_WRITES) > logged
+            )
         return False
 
-    until(attempt, "all three writes fail early, and the lock is granted")
+    until(attempt, "the proxy fails both writes, and the lock is granted")
+
+
+def test_the_writes_that_a_paused_leader_holds_are_left_to_etcd(stack):
+    etcd, front = stack
+    with ExitStack() as opened:
+        channels, leader = channels_by_member(etcd, front, opened)
+        put = rpc.PutRequest(key=b"key")
+        leader.signal(signal.SIGSTOP)
+        try:
+            writes = [rpc.KVStub(channel).Put.future(put, LIMIT) for channel in channels.values()]
+            wait_for_routes(front, *(member for member in etcd.members if member is not leader))
+            front.put("key", "newer")
+        finally:
+            leader.signal(signal.SIGCONT)
+        assert {write.code() for write in writes} <= {
+            grpc.StatusCode.OK,
+            grpc.StatusCode.UNAVAILABLE,
+        }
+    assert FAILED_WRITES not in front.said()
 
 
 def test_without_an_etcd_binary_the_proxy_listens_before_it_finds_a_cluster(tmp_path):
@@ -213,9 +245,13 @@ def test_health_checks_distinguish_the_ways_in_which_a_member_can_fail(
             return Condition.DEGRADED in {result.condition for result in results}
 
         until(is_slow_before_it_misses_its_leader)
-        reaches(leader.client_url, "1", Condition.UNRESPONSIVE)
+        assert not reaches(leader.client_url, "1", Condition.UNRESPONSIVE)[-1].has_exited
+        reaches(url, member_id, Condition.NO_LEADER)
         follower.kill()
-        until(lambda: reaches(url, member_id, Condition.DOWN)[-1].reason == "connection refused")
+        until(lambda: reaches(url, member_id, Condition.DOWN)[-1].has_exited)
+        # A refusal alone may come from a firewall.
+        refused = reaches(url, "2", Condition.DOWN)[-1]
+        assert (refused.reason, refused.has_exited) == ("connection refused", False)
 
 
 @pytest.mark.parametrize("version", VERSIONS)

@@ -1,7 +1,5 @@
 """When the proxy fails and holds requests around a leader change."""
 
-import math
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -12,61 +10,144 @@ from tests.locator.make import OTHER_ID, cluster
 from tests.proxy.test_routing import World
 
 
-def lost_before(world):
-    return {int(key.member_id, 16): at for key, at in world.model.routes.lost_before.items()}
+def lost(world):
+    return {int(key.member_id, 16): period for key, period in world.model.routes.lost.items()}
 
 
 def holds(world):
     return world.model.routes.hold_until is not None
 
 
-def lose_leader(world, condition):
-    """Let member 1 fail, and the others elect member 2.  Return the time of that election."""
-    world.set(condition, 1)
-    world.set(Condition.NO_LEADER, 2, 3)
+def elect_successor(world, leader=2, voters=(2, 3)):
+    """Let the voters elect a new leader after their timeout.  Return the time of that election."""
+    world.set(Condition.NO_LEADER, *voters)
     world.run(1.3)
-    assert lost_before(world) == {}
-    world.elect(2)
-    world.set(Condition.SERVING, 2, 3)
+    world.elect(leader)
+    world.set(Condition.SERVING, *voters)
     return world.now
 
 
-@given(start=st.floats(0, 1), failure=st.sampled_from([Condition.DOWN, Condition.UNRESPONSIVE]))
-def test_writes_from_before_an_election_fail_within_half_a_second(start, failure):
+@given(start=st.floats(0, 1))
+def test_the_writes_that_a_killed_leader_has_lost_fail_within_half_a_second_of_the_election(start):
     world = World()
     world.run(start)
-    elected_at = lose_leader(world, failure)
+    killed_at = world.now
+    world.kill(1)
+    elected_at = elect_successor(world)
     world.run(0.15)
-    assert lost_before(world) == {}, "the writes that survived need time for their responses"
+    assert lost(world) == {}, "the writes that survived need time for their responses"
     world.run(0.35)
-    lost = lost_before(world)
-    assert elected_at <= lost[2] == lost[3] <= elected_at + 0.25
-    if failure is Condition.UNRESPONSIVE:
-        assert (lost[1], world.drained) == (math.inf, [1])
-    assert world.accept == {2, 3}
+    assert lost(world).keys() == world.accept == {2, 3}
+    for period in lost(world).values():
+        assert killed_at in period
+        assert elected_at <= period.end <= elected_at + 0.25
 
 
-@pytest.mark.parametrize("busy", [1, 3])
-def test_the_writes_on_a_busy_member_are_left_alone_until_it_has_caught_up(busy):
+@given(
+    start=st.floats(0, 1),
+    failure=st.sampled_from([Condition.UNRESPONSIVE, Condition.NO_LEADER, Condition.DOWN]),
+)
+def test_no_write_fails_while_the_former_leader_may_still_forward_it(start, failure):
+    """It is paused or cut off.  Even once it has caught up, a write may be retransmitted to it."""
     world = World()
-    world.set(Condition.DEGRADED, busy)
+    world.run(start)
+    world.set(failure, 1)
+    elect_successor(world)
+    for condition in (failure, Condition.SERVING):
+        world.set(condition, 1)
+        for _ in range(20):
+            world.run(0.25)
+            assert lost(world) == {}
+
+
+@given(start=st.floats(0, 1))
+def test_new_requests_leave_a_silent_leader_within_half_a_second_of_the_election(start):
+    world = World()
+    world.run(start)
+    world.set(Condition.UNRESPONSIVE, 1)
+    elect_successor(world)
+    world.run(0.5)
+    assert (world.drained, world.accept, world.closed) == ([1], {2, 3}, set())
+
+
+def test_writes_fail_once_a_paused_former_leader_is_killed():
+    world = World()
+    world.set(Condition.UNRESPONSIVE, 1)
+    elect_successor(world)
+    world.run(1)
+    world.kill(1)
     world.run(2)
-    world.elect(2)
+    assert lost(world).keys() == {2, 3}
+
+
+def test_the_exit_of_a_follower_proves_nothing_about_the_leader():
+    world = World()
+    world.kill(3)
+    world.run(2)
+    world.set(Condition.UNRESPONSIVE, 1)
+    elect_successor(world)
+    world.run(5)
+    assert lost(world) == {}
+
+
+def test_a_leader_that_serves_again_in_its_term_had_not_exited():
+    world = World()
+    world.kill(1)
+    world.run(2)
+    world.set(Condition.SERVING, 1)
+    world.run(2)
+    world.set(Condition.UNRESPONSIVE, 1)
+    elect_successor(world)
+    world.run(5)
+    assert lost(world) == {}
+
+
+def test_no_write_fails_if_a_term_with_an_unknown_leader_came_in_between():
+    world = World()
+    world.kill(1)
+    world.elect(3)
+    elect_successor(world)
+    world.run(5)
+    assert lost(world) == {}
+
+
+def test_a_killed_leader_does_not_fail_the_writes_that_its_paused_predecessor_holds():
+    world = World()
+    world.lookup = ClusterFound(cluster=cluster(1, 2, 3, 4, 5))
+    world.run(5)
+    world.set(Condition.UNRESPONSIVE, 1)
+    first_election_at = elect_successor(world, 2, (2, 3, 4, 5))
+    world.run(0.5)
+    world.kill(2)
+    elect_successor(world, 3, (3, 4, 5))
+    world.run(1)
+    assert lost(world).keys() == {3, 4, 5}
+    assert all(period.start >= first_election_at for period in lost(world).values())
+
+
+def test_the_writes_on_a_busy_member_are_left_alone_until_it_has_caught_up():
+    world = World()
+    world.set(Condition.DEGRADED, 3)
+    world.kill(1)
+    elect_successor(world, voters=[2])
     world.run(10)
-    assert lost_before(world).keys() == {1, 2, 3} - {busy}
-    world.set(Condition.SERVING, busy)
+    assert lost(world).keys() == {2}
+    world.set(Condition.SERVING, 3)
     world.run(4)
-    assert lost_before(world)[busy] == lost_before(world)[2]
+    assert lost(world)[3].end == lost(world)[2].end
 
 
 def test_a_new_cluster_counts_its_own_terms():
     world = World()
-    world.lookup, world.term = ClusterFound(cluster=cluster(4, 5, cluster_id=OTHER_ID)), 2
+    world.lookup = ClusterFound(cluster=cluster(4, 5, cluster_id=OTHER_ID))
+    world.set(Condition.DOWN, 1, 2, 3)
+    world.term, world.leader = 2, 4
     world.run(5)
-    assert lost_before(world) == {}
-    world.elect(5)
+    assert lost(world) == {}
+    world.kill(4)
+    elect_successor(world, 5, [5])
     world.run(2)
-    assert lost_before(world).keys() == {4, 5}
+    assert lost(world).keys() == {5}
 
 
 @pytest.mark.parametrize(("succeeds", "seconds"), [(True, 0.1), (False, 1.6)])
@@ -93,6 +174,7 @@ def test_without_fast_failover_nothing_is_held_or_failed():
     world.advise(transfer_at=world.now + 5)
     world.run(5)
     assert not holds(world)
-    lose_leader(world, Condition.UNRESPONSIVE)
+    world.kill(1)
+    elect_successor(world)
     world.run(5)
-    assert lost_before(world) == {}
+    assert lost(world) == {}

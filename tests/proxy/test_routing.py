@@ -40,7 +40,7 @@ class World:
             kind=kind, syncs_members=kind is not w.FrontKind.GATEWAY, listen="", advertise=""
         )
         self.model = w.Model(settings=w.Settings(front=front, **settings))
-        self.term, self.leader = 5, 1
+        self.term, self.leader, self.exited = 5, 1, set()
         self.lookup = w.ClusterFound(cluster=cluster(1, 2, 3))
         self.conditions = dict.fromkeys(range(1, 6), healthy)
         self.accept, self.keep, self.closed = set(), set(), set()
@@ -51,6 +51,10 @@ class World:
 
     def set(self, condition, *members):
         self.conditions.update(dict.fromkeys(members, condition))
+
+    def kill(self, member):
+        self.set(Condition.DOWN, member)
+        self.exited.add(member)
 
     def elect(self, leader):
         self.term, self.leader = self.term + 1, leader
@@ -83,6 +87,7 @@ class World:
                     condition=condition,
                     term=self.term if condition is Condition.SERVING else 0,
                     is_leader=number == self.leader,
+                    has_exited=condition is Condition.DOWN and number in self.exited,
                 )
             case w.SetRoutes(routes=routes):
                 self.drained += numbers(routes.drain - self.model.routes.drain)
@@ -113,6 +118,20 @@ def test_proxy_closes_connections_only_to_the_failed_member_even_without_a_sched
     world.set(Condition.SERVING, 2)
     world.run(3)
     assert (world.accept, world.closed, world.fronts) == ({1, 2, 3}, {2}, [])
+
+
+@pytest.mark.parametrize("failure", FAILURES)
+def test_a_failed_members_connections_wait_for_their_writes_until_it_leaves_the_cluster(failure):
+    world = World()
+    world.set(failure, 2)
+    failed_at = world.now
+    world.run(10)
+    [(endpoint, unreadable_at)] = world.model.routes.closing.items()
+    assert numbers([endpoint]) == {2}
+    assert unreadable_at >= failed_at + 5, "its leader may still receive a forwarded write"
+    world.lookup = w.ClusterFound(cluster=cluster(1, 3))
+    world.run(3)
+    assert (world.keep, world.model.routes.closing) == ({1, 3}, {})
 
 
 @given(

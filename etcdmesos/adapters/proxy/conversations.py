@@ -1,7 +1,7 @@
 """Follows the requests on one client's connection, and adds the proxy's own messages to it.
 
-There is one class for each protocol, and no I/O.  A write is never repeated, and never gets an
-error that permits a repeat: a new leader may still apply it.
+There is one class for each protocol, and no I/O.  A lost write gets the error that etcd would send
+later, because clients decide by its code and text whether to repeat a call.
 """
 
 from __future__ import annotations
@@ -10,23 +10,40 @@ import json
 import math
 
 from attrs import define
+from hpack import Encoder, NeverIndexedHeaderTuple
 
 from etcdmesos.adapters.proxy import framing
 from etcdmesos.adapters.proxy.framing import GOAWAY, Http1Messages, Http2Frames, reset_frame
-from etcdmesos.adapters.proxy.methods import Kind, json_kind, transaction_writes
+from etcdmesos.adapters.proxy.methods import (
+    OPEN_ENDED,
+    READ_ONLY,
+    Kind,
+    json_kind,
+    transaction_writes,
+)
 from etcdmesos.adapters.proxy.request_headers import RequestHeaders
+from etcdmesos.proxy.routing import Period
 
 INSPECTED_BYTES = 4096
 """At most this much of a request's headers, and of its body, is kept to find out what it does."""
 
-_MESSAGE = "etcd-mesos-proxy: request timed out after a leader change, and may have been applied"
-_ERROR = json.dumps({"error": _MESSAGE, "message": _MESSAGE, "code": 4}).encode()
+_UNAVAILABLE = 14
+_MESSAGE = "etcdserver: request timed out, possibly due to previous leader failure"
+_ERROR = json.dumps({"error": _MESSAGE, "message": _MESSAGE, "code": _UNAVAILABLE}).encode()
 TIMEOUT_RESPONSE = (
-    b"HTTP/1.1 504 Gateway Timeout\r\nContent-Type: application/json\r\n"
+    b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\n"
     b"Content-Length: %d\r\n\r\n%s" % (len(_ERROR), _ERROR)
 )
-"""DEADLINE_EXCEEDED, as etcd's JSON API reports it.  Closing the connection instead would make curl
-and other clients repeat the request."""
+"""etcd's timeout, as its JSON API reports it."""
+_TIMEOUT_HEADERS = Encoder().encode(
+    [
+        NeverIndexedHeaderTuple(":status", "200"),
+        NeverIndexedHeaderTuple("content-type", "application/grpc"),
+        NeverIndexedHeaderTuple("grpc-status", str(_UNAVAILABLE)),
+        NeverIndexedHeaderTuple("grpc-message", _MESSAGE),
+    ]
+)
+"""The same for gRPC.  These headers stay out of the table that the member and the client share."""
 
 
 class Conversation:
@@ -58,6 +75,11 @@ class Conversation:
         """Return whether a request is in progress that ends by itself, unlike a watch."""
         return False
 
+    @property
+    def may_be_writing(self) -> bool | None:
+        """Return whether a request in progress may change keys, or None if the proxy cannot see."""
+        return None
+
     def drain(self) -> None:
         """Ask the client to reconnect, if that is how it gets to another member."""
 
@@ -65,12 +87,15 @@ class Conversation:
         """Ask the client to send no more requests here.  Return False if it cannot be asked."""
         return False
 
-    def fail_requests(self, _writes_before: float, _renewals_before: float, /) -> int:
-        """Fail the unanswered writes and lease renewals from before these times.
-
-        Returns the number of writes.
-        """
+    def fail_writes(self, _sent: Period, /) -> int:
+        """Fail the unanswered writes from this period, and return their number."""
         return 0
+
+    def fail_renewals(self, _sent_before: float, /) -> None:
+        """Fail the unanswered lease renewals from before this time."""
+
+    def fail_read_only_requests(self) -> None:
+        """Fail the reads, watches and renewals that share this connection with writes."""
 
 
 class Http1Conversation(Conversation):
@@ -121,15 +146,19 @@ class Http1Conversation(Conversation):
 
     @property
     def awaits_response(self) -> bool:
-        return not self.movable and json_kind(self._request_start) is not Kind.OPEN_ENDED
+        return not self.movable and json_kind(self._request_start) not in OPEN_ENDED
+
+    @property
+    def may_be_writing(self) -> bool:
+        return not self.movable and json_kind(self._request_start) not in READ_ONLY
 
     def close(self) -> bool:
         self._closing = True
         return True
 
-    def fail_requests(self, writes_before: float, _renewals_before: float) -> int:
-        is_late = self._only_request_waits and self._sent_at < writes_before
-        if self.abandoned or not is_late or json_kind(self._request_start) is not Kind.WRITE:
+    def fail_writes(self, sent: Period) -> int:
+        is_lost = self._only_request_waits and self._sent_at in sent
+        if self.abandoned or not is_lost or json_kind(self._request_start) is not Kind.WRITE:
             return 0
         self.abandoned = True
         return 1
@@ -178,9 +207,13 @@ class Http2Conversation(Conversation):
         return any(
             stream.waiting_since < math.inf
             if stream.kind is Kind.RENEWALS
-            else stream.kind is not Kind.OPEN_ENDED
+            else stream.kind not in OPEN_ENDED
             for stream in self._streams.values()
         )
+
+    @property
+    def may_be_writing(self) -> bool:
+        return any(stream.kind not in READ_ONLY for stream in self._streams.values())
 
     def drain(self) -> None:
         if not self._goaway_sent:
@@ -191,20 +224,33 @@ class Http2Conversation(Conversation):
         self.drain()
         return True
 
-    def fail_requests(self, writes_before: float, renewals_before: float) -> int:
-        writes = 0
-        for stream_id, stream in list(self._streams.items()):
-            if stream.waiting_since < writes_before and stream.writes:
-                self._reset(stream_id, framing.INTERNAL_ERROR)
-                writes += 1
-            elif stream.waiting_since < renewals_before and stream.kind is Kind.RENEWALS:
-                # gRPC reports this as UNAVAILABLE, and the client renews on another connection.
-                self._reset(stream_id, framing.REFUSED_STREAM)
-        return writes
+    def fail_writes(self, sent: Period) -> int:
+        lost = [
+            stream_id
+            for stream_id, stream in self._streams.items()
+            if stream.waiting_since in sent and stream.writes
+        ]
+        for stream_id in lost:
+            self._end_stream(stream_id, framing.last_headers_frame(stream_id, _TIMEOUT_HEADERS))
+        return len(lost)
 
-    def _reset(self, stream_id: int, error: int) -> None:
+    def fail_renewals(self, sent_before: float) -> None:
+        for stream_id, stream in list(self._streams.items()):
+            if stream.waiting_since < sent_before and stream.kind is Kind.RENEWALS:
+                self._refuse(stream_id)
+
+    def fail_read_only_requests(self) -> None:
+        for stream_id, stream in list(self._streams.items()):
+            if stream.kind in READ_ONLY:
+                self._refuse(stream_id)
+
+    def _refuse(self, stream_id: int) -> None:
+        """End a stream as UNAVAILABLE, so that the client repeats it on another connection."""
+        self._end_stream(stream_id, reset_frame(stream_id, framing.REFUSED_STREAM))
+
+    def _end_stream(self, stream_id: int, frame_for_client: bytes) -> None:
         del self._streams[stream_id]
-        self._to_client.to_insert.append(reset_frame(stream_id, error))
+        self._to_client.to_insert.append(frame_for_client)
         self._to_member.to_insert.append(reset_frame(stream_id, framing.CANCEL))
 
     def _on_client_frame(self, frame_type: int, flags: int, stream_id: int, payload: bytes) -> None:

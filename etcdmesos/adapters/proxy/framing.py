@@ -24,7 +24,7 @@ _REPORTED_TYPES = frozenset((DATA, RESET, GOAWAY_TYPE, *HEADER_TYPES))
 # Flags
 END_STREAM, END_HEADERS, _PADDED, _PRIORITY = 0x1, 0x4, 0x8, 0x20
 # Error codes
-INTERNAL_ERROR, REFUSED_STREAM, CANCEL = 2, 7, 8
+REFUSED_STREAM, CANCEL = 7, 8
 
 _FRAME_HEADER = struct.Struct(">IBI")
 """The payload's length (3 bytes) together with the type, then the flags and the stream ID."""
@@ -41,6 +41,12 @@ _START_LINE = re.compile(
 def reset_frame(stream_id: int, error: int) -> bytes:
     """Return a RST_STREAM frame."""
     return _FRAME_HEADER.pack(4 << 8 | RESET, 0, stream_id) + error.to_bytes(4)
+
+
+def last_headers_frame(stream_id: int, block: bytes) -> bytes:
+    """Return a HEADERS frame that ends its stream."""
+    flags = END_HEADERS | END_STREAM
+    return _FRAME_HEADER.pack(len(block) << 8 | HEADERS, flags, stream_id) + block
 
 
 def content(frame_type: int, flags: int, payload: bytes) -> bytes:

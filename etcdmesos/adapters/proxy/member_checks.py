@@ -99,12 +99,18 @@ class MemberChecks(Functions):
         condition, reason = probe.check()
         has_read = condition in (Condition.SERVING, Condition.BUSY)
         term, is_leader = (probe.reader.term, probe.reader.is_leader) if has_read else (0, False)
+        has_exited = condition is Condition.DOWN and probe.reader.has_exited
         if condition is Condition.UNRESPONSIVE and self._answers_clients(endpoint):
             condition = Condition.BUSY
         with self._lock:
             self._idle_probes[endpoint] = probe, time.monotonic()
         return MemberChecked(
-            endpoint=endpoint, condition=condition, reason=reason, term=term, is_leader=is_leader
+            endpoint=endpoint,
+            condition=condition,
+            reason=reason,
+            term=term,
+            is_leader=is_leader,
+            has_exited=has_exited,
         )
 
     def _answers_clients(self, endpoint: Endpoint) -> bool:
@@ -182,6 +188,10 @@ class Probe:
         # The raft term of the last successful check, and whether the member led in it.
         self.term = 0
         self.is_leader = False
+        # Whether the last check found that the member's process had exited.
+        self.has_exited = False
+        # Whether the last connection that worked was closed or reset, and did not time out.
+        self._was_closed = False
         self.cancellation = Cancellation()
         self._endpoint = endpoint
         self._timeout = timeout
@@ -216,16 +226,24 @@ class Probe:
         """Run `check` on an open connection, and turn its errors into a result."""
         self._close_if_certificate_is_outdated()
         reused = self._http.sock is not None
+        self.has_exited = False
         try:
             return self._connect_and_check(check)
         except _CheckFailed as failure:
             return failure.condition, str(failure)
         except (NotConnected, OSError, http.client.HTTPException) as error:
             self.close()
-            if isinstance(error.__cause__ or error, TimeoutError):
+            cause = error.__cause__ or error
+            if isinstance(cause, TimeoutError):
+                self._was_closed = False
                 return Condition.UNRESPONSIVE, reason_of(error)
-            # Only a new connection shows whether the member is down, and why.
-            return self._result_of(check) if reused else (Condition.DOWN, reason_of(error))
+            if reused:
+                self._was_closed = True
+                # Only a new connection shows whether the member is down, and why.
+                return self._result_of(check)
+            # A firewall can refuse new connections too, but an open one would then time out.
+            self.has_exited = self._was_closed and isinstance(cause, ConnectionRefusedError)
+            return Condition.DOWN, reason_of(error)
         except (ValueError, LookupError, TypeError):
             self.close()
             return Condition.DOWN, "the response is not from etcd"

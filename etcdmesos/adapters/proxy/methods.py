@@ -1,6 +1,8 @@
 """Tells etcd's requests apart, as far as the tcp front treats them differently.
 
-A request that is not recognized is of the kind OTHER, and the proxy never fails it.
+A request that is not recognized is of the kind OTHER.  It may write, so its connection stays open
+for it, and the proxy never fails it.  That includes Unlock, Proclaim and Resign, whose timeouts
+etcd reports with another code than that of a write.
 """
 
 from __future__ import annotations
@@ -19,14 +21,22 @@ class Kind(enum.Enum):
     """etcd responds as soon as it has applied one log entry."""
     TRANSACTION = enum.auto()
     """This is either a write or a read, which may take long."""
+    READ = enum.auto()
     RENEWALS = enum.auto()
     """This stream stays open, and etcd responds to each message at once."""
-    OPEN_ENDED = enum.auto()
-    """This request waits for other clients."""
+    WATCH = enum.auto()
+    LOCK = enum.auto()
+    """This request writes a key and waits for its turn.  Cancelling it deletes that key."""
     OTHER = enum.auto()
 
 
+READ_ONLY = (Kind.READ, Kind.RENEWALS, Kind.WATCH)
+"""These requests change no key, so they can be ended at any time."""
+OPEN_ENDED = (Kind.WATCH, Kind.LOCK)
+"""These requests wait for other clients."""
+
 _METHODS = (
+    (b"/etcdserverpb.KV/Range", b"kv/range", Kind.READ),
     (b"/etcdserverpb.KV/Put", b"kv/put", Kind.WRITE),
     (b"/etcdserverpb.KV/DeleteRange", b"kv/deleterange", Kind.WRITE),
     (b"/etcdserverpb.KV/Txn", b"kv/txn", Kind.TRANSACTION),
@@ -34,13 +44,10 @@ _METHODS = (
     (b"/etcdserverpb.Lease/LeaseRevoke", b"lease/revoke", Kind.WRITE),
     (b"/etcdserverpb.Lease/LeaseRevoke", b"kv/lease/revoke", Kind.WRITE),
     (b"/etcdserverpb.Lease/LeaseKeepAlive", b"lease/keepalive", Kind.RENEWALS),
-    (b"/etcdserverpb.Watch/Watch", b"watch", Kind.OPEN_ENDED),
-    (b"/v3lockpb.Lock/Lock", b"lock/lock", Kind.OPEN_ENDED),
-    (b"/v3lockpb.Lock/Unlock", b"lock/unlock", Kind.WRITE),
-    (b"/v3electionpb.Election/Campaign", b"election/campaign", Kind.OPEN_ENDED),
-    (b"/v3electionpb.Election/Observe", b"election/observe", Kind.OPEN_ENDED),
-    (b"/v3electionpb.Election/Proclaim", b"election/proclaim", Kind.WRITE),
-    (b"/v3electionpb.Election/Resign", b"election/resign", Kind.WRITE),
+    (b"/etcdserverpb.Watch/Watch", b"watch", Kind.WATCH),
+    (b"/v3lockpb.Lock/Lock", b"lock/lock", Kind.LOCK),
+    (b"/v3electionpb.Election/Campaign", b"election/campaign", Kind.LOCK),
+    (b"/v3electionpb.Election/Observe", b"election/observe", Kind.WATCH),
 )
 GRPC_KINDS = {path: kind for path, _, kind in _METHODS}
 _JSON_KINDS = {path: kind for _, path, kind in _METHODS}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import socket
+import struct
 import time
 
 from etcdmesos.adapters.proxy.conversations import (
@@ -14,9 +15,13 @@ from etcdmesos.adapters.proxy.conversations import (
 )
 from etcdmesos.adapters.proxy.direction import Direction
 from etcdmesos.adapters.proxy.framing import HTTP2_PREFACE, TLS_HANDSHAKE
+from etcdmesos.proxy.routing import Period
 
 _RENEWAL_TIMEOUT = 2.0
 """A drained member has this long to renew a lease.  The client must then renew it elsewhere."""
+_UNACKNOWLEDGED_MILLISECONDS = 8000
+"""A drained connection ends if the member's machine acknowledges no data for this long.  A write
+has then either never arrived, or etcd has given up on it.  A paused process still acknowledges."""
 _REVIEW_INTERVAL = 0.25
 _LAST_REQUEST_SECONDS = 0.5
 """A client that is asked to leave may already have sent a request, which gets this long."""
@@ -33,13 +38,16 @@ class Relay:
     def __init__(self, client: socket.socket, member: socket.socket) -> None:
         """Start reading both sockets."""
         self.last_response_at = -math.inf
+        self._member = member
         self._review_timer: asyncio.TimerHandle | None = None
         self._ended = asyncio.Event()
         # Whether the client should leave this member, and whether it has been taken off it.
         self._draining = False
         self._detached = False
         self._hold_until: float | None = None
-        self._lost_before = -math.inf
+        self._lost: Period | None = None
+        self._close_unreadable_at: float | None = None
+        """This is set while the member fails."""
         self._closing_since = math.inf
         self._half_closed_at: float | None = None
         self._first_bytes: bytes | None = b""
@@ -67,6 +75,9 @@ class Relay:
     def drain(self) -> None:
         """Let the requests in progress finish, and make the client's next ones go elsewhere."""
         self._draining = True
+        self._member.setsockopt(
+            socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _UNACKNOWLEDGED_MILLISECONDS
+        )
         self._conversation.drain()
         self._to_client.flush()
         self._on_sent()
@@ -80,13 +91,25 @@ class Relay:
         if until is None:
             self._to_member.release()
 
-    def fail_writes(self, sent_before: float) -> int:
-        """Fail the unanswered writes from before that time, and return their number."""
-        # While the client is slow to read, the responses may be waiting behind other data.
-        if sent_before == self._lost_before or self._to_client.blocked:
+    def fail_writes(self, sent: Period) -> int:
+        """Fail the unanswered writes from that period, and return their number."""
+        # While one side is slow to read, a write or its response may be waiting behind other data.
+        if sent == self._lost or self._to_client.blocked or self._to_member.blocked:
             return 0
-        self._lost_before = sent_before
-        return self._fail_requests()
+        self._lost = sent
+        writes = self._conversation.fail_writes(sent)
+        self._flush()
+        return writes
+
+    def close_after_writes(self, unreadable_at: float | None) -> None:
+        """Drain the connection, and close it once etcd has answered its writes.
+
+        If the client uses its own TLS, close it at `unreadable_at`.  None cancels the closing.
+        """
+        self._close_unreadable_at = unreadable_at
+        if unreadable_at is not None:
+            self.drain()
+            self._review_later()
 
     def close_soon(self) -> None:
         """Ask the client to leave, or else forward no more of its requests."""
@@ -169,17 +192,30 @@ class Relay:
         self._review_timer = None
         if self._half_closed_at is not None:
             self._finish_half_closed(self._half_closed_at)
+        elif self._close_unreadable_at is not None:
+            self._close_unless_writing(self._close_unreadable_at)
         elif self._conversation.awaits_response:
-            self._fail_requests()
+            self._conversation.fail_renewals(time.monotonic() - _RENEWAL_TIMEOUT)
+            self._flush()
             self._review_later()
 
-    def _fail_requests(self) -> int:
-        """Fail the lost writes, and the renewals without which a lease would expire."""
-        renewals_before = time.monotonic() - _RENEWAL_TIMEOUT if self._draining else -math.inf
-        writes = self._conversation.fail_requests(self._lost_before, renewals_before)
+    def _close_unless_writing(self, unreadable_at: float) -> None:
+        """Close a failed member's connection, or else end all its requests except the writes."""
+        is_writing = self._conversation.may_be_writing
+        if is_writing is None:
+            is_writing = time.monotonic() < unreadable_at
+        if is_writing:
+            self._conversation.fail_read_only_requests()
+            self._flush()
+            self._review_later()
+        else:
+            # Reset the connection, or the kernel would still deliver what the client gave up on.
+            self._member.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            self._stop()
+
+    def _flush(self) -> None:
         self._to_client.flush()
         self._to_member.flush()
-        return writes
 
     def _stop(self) -> None:
         if self._ended.is_set():

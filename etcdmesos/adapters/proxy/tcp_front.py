@@ -139,15 +139,15 @@ class TcpFront:
         for client, (endpoint, relay) in self._relays.items():
             if endpoint in routes.drain:
                 relay.drain()
-            failed += relay.fail_writes(routes.lost_before.get(endpoint, -math.inf))
-            if endpoint in routes.keep:
+            if endpoint in routes.lost:
+                failed += relay.fail_writes(routes.lost[endpoint])
+            if endpoint in routes.keep or endpoint in routes.closing:
                 relay.hold(routes.hold_until)
+                relay.close_after_writes(routes.closing.get(endpoint))
             else:
                 self._clients[client].cancel()
         if failed:
-            log.warning(
-                "failed writes that the former leader left waiting", extra={"count": failed}
-            )
+            log.warning("failed writes that were lost with the leader", extra={"count": failed})
         self._post(RoutesSet(routes=routes))
 
     def _accept(self) -> None:

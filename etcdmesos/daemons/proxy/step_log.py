@@ -105,7 +105,7 @@ def _log_routes(old: Routes, new: Routes) -> None:
     if drained := new.drain - old.drain:
         log.info("moving clients", extra={"from": _urls(drained)})
     if closed := old.keep - new.keep:
-        log.info("closed connections", extra={"to": _urls(closed)})
+        log.info("closing connections", extra={"to": _urls(closed)})
     if new.accept and new.accept != old.accept:
         log.info("forwarding new connections", extra={"to": _urls(new.accept)})
     elif old.accept and not new.accept:

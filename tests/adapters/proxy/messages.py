@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 SETTINGS = frame.SettingsFrame(settings={5: 16384}).serialize()
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + SETTINGS
 PUT_METHOD = "/etcdserverpb.KV/Put"
+LEADER_FAILURE = "etcdserver: request timed out, possibly due to previous leader failure"
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
 
 
@@ -36,6 +37,19 @@ def call(stream_id, method=PUT_METHOD, *, ends=True, headers=b""):
 
 def response(stream_id):
     return frame.HeadersFrame(stream_id, flags=["END_HEADERS", "END_STREAM"]).serialize()
+
+
+def timed_out(*stream_ids):
+    """Return the responses that etcd sends when writes time out after a leader's death."""
+    headers = [
+        (":status", "200"),
+        ("content-type", "application/grpc"),
+        ("grpc-status", "14"),
+        ("grpc-message", LEADER_FAILURE),
+    ]
+    block = hpack.Encoder().encode([hpack.NeverIndexedHeaderTuple(*each) for each in headers])
+    flags = ["END_HEADERS", "END_STREAM"]
+    return b"".join(frame.HeadersFrame(key, block, flags=flags).serialize() for key in stream_ids)
 
 
 def reset(error, *stream_ids):

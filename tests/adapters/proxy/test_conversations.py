@@ -17,6 +17,7 @@ from etcdmesos.adapters.proxy.conversations import (
     Http2Conversation,
 )
 from etcdmesos.adapters.proxy.framing import GOAWAY
+from etcdmesos.proxy.routing import Period
 from tests.adapters.proxy.messages import (
     OK,
     PREFACE,
@@ -27,6 +28,7 @@ from tests.adapters.proxy.messages import (
     json_request,
     reset,
     split,
+    timed_out,
 )
 
 rpc = etcd3.etcdrpc
@@ -53,6 +55,7 @@ OTHERS = [
     ("/etcdserverpb.Lease/LeaseKeepAlive", grpc_message()),
     ("/etcdserverpb.Watch/Watch", grpc_message()),
     ("/v3lockpb.Lock/Lock", grpc_message()),
+    ("/v3lockpb.Lock/Unlock", grpc_message()),
     ("/v3electionpb.Election/Campaign", grpc_message()),
     transaction(compare=[COMPARE], success=[READ, rpc.RequestOp(), READ]),
     ("/etcdserverpb.KV/Txn", b"\1" + transaction(success=[DELETE])[1][1:]),  # compressed
@@ -70,9 +73,9 @@ def connected():
     return conversation
 
 
-def failures(conversation, before=math.inf):
+def failures(conversation, since=0, before=math.inf):
     """Fail the writes, and return what the client and the member are sent."""
-    conversation.fail_requests(before, -math.inf)
+    conversation.fail_writes(Period(start=since, end=before))
     return conversation.from_member(b""), conversation.from_client(b"", 0)
 
 
@@ -105,7 +108,7 @@ def test_grpc_writes_are_told_from_other_requests(requests, data):
         assert conversation.from_client(part, 0) == part
     conversation.from_member(SETTINGS)
     writes = [key for key, request in streams.items() if request in WRITES]
-    assert failures(conversation) == (reset("INTERNAL_ERROR", *writes), reset("CANCEL", *writes))
+    assert failures(conversation) == (timed_out(*writes), reset("CANCEL", *writes))
     assert failures(conversation) == (b"", b"")
 
 
@@ -116,17 +119,18 @@ def test_methods_are_recognized_by_their_index_while_other_headers_come_and_go(s
         path = draw.choice([PUT_METHOD, "/v3lockpb.Lock/Lock", "/etcdserverpb.KV/Range"])
         others = [("n", str(draw.randrange(300))) for _ in range(draw.randrange(5))]
         conversation.from_client(call(key, headers=encoder.encode([(":path", path), *others])), 0)
-        assert failures(conversation)[0] == reset("INTERNAL_ERROR", key) * (path == PUT_METHOD)
+        assert failures(conversation)[0] == timed_out(key) * (path == PUT_METHOD)
 
 
-def test_a_grpc_write_is_spared_if_it_is_answered_cancelled_incomplete_or_new():
+def test_a_grpc_write_is_spared_if_it_is_answered_cancelled_incomplete_older_or_newer():
     conversation = connected()
     conversation.from_client(call(1) + call(3) + reset("CANCEL", 3) + call(5, ends=False), 1)
     conversation.from_client(call(7), 1)
     conversation.from_client(call(9), 3)
+    conversation.from_client(call(11), 0)
     conversation.from_member(frame.HeadersFrame(1, flags=["END_HEADERS"]).serialize())
     conversation.from_member(frame.WindowUpdateFrame(7, 100).serialize())
-    assert failures(conversation, before=2)[0] == reset("INTERNAL_ERROR", 7)
+    assert failures(conversation, since=1, before=2)[0] == timed_out(7)
 
 
 def test_headers_that_are_too_long_to_read_do_not_turn_a_later_lock_into_a_write():
@@ -139,7 +143,7 @@ def test_headers_that_are_too_long_to_read_do_not_turn_a_later_lock_into_a_write
     }
     for key, headers in requests.items():
         conversation.from_client(call(key, headers=encoder.encode(headers, huffman=False)), 0)
-    assert failures(conversation)[0] == reset("INTERNAL_ERROR", 1)
+    assert failures(conversation)[0] == timed_out(1)
 
 
 @pytest.mark.parametrize("received", [4, 12, 17])
@@ -171,7 +175,7 @@ def test_json_writes_are_told_from_other_requests(message, data):
     conversation.from_member(OK)
     for part in split(data, message):
         conversation.from_client(part, 2)
-    assert failures(conversation, before=1) == (b"", b"")
+    assert failures(conversation, before=1) == failures(conversation, since=3) == (b"", b"")
     assert failures(conversation) == (TIMEOUT_RESPONSE * (message in JSON_WRITES), b"")
 
 

@@ -23,9 +23,18 @@ from etcdmesos.adapters.proxy.member_checks import MemberChecks
 from etcdmesos.adapters.proxy.tcp_front import TcpFront
 from etcdmesos.certificates.contents import DAY, client_contents, with_server_hosts
 from etcdmesos.proxy.model import CheckMember, RoutesSet, SetRoutes
-from etcdmesos.proxy.routing import Condition, Endpoint, Routes
+from etcdmesos.proxy.routing import Condition, Endpoint, Period, Routes
 from tests.adapters.etcd.peers import peer
-from tests.adapters.proxy.messages import OK, PREFACE, SETTINGS, call, json_request, reset, response
+from tests.adapters.proxy.messages import (
+    OK,
+    PREFACE,
+    SETTINGS,
+    call,
+    json_request,
+    reset,
+    response,
+    timed_out,
+)
 from tests.support.free_ports import free_port
 from tests.support.waiting import LIMIT, until
 
@@ -33,6 +42,7 @@ MEBIBYTE = random.Random(1).randbytes(2**20)
 HTTP2, HTTP1 = b"PRI * HTTP/2.0\r\n", b"POST /v3/kv/put HTTP/1.1\r\n"
 PUT = json_request("kv/put")
 WATCH, RENEW = "/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"
+WRITES = ("/etcdserverpb.KV/Put", "/etcdserverpb.KV/Txn", "/v3lockpb.Lock/Lock", "/unknown")
 
 
 class Network(ExitStack):
@@ -132,6 +142,10 @@ def works(receiver, sender, data=b"event"):
     """Send `data` from `sender`, and return whether `receiver` gets it."""
     sender.sendall(data)
     return gets(receiver, data)
+
+
+def until_now():
+    return Period(start=0, end=time.monotonic())
 
 
 def owner(server):
@@ -312,7 +326,7 @@ def test_draining_a_member_loses_no_data_that_a_slow_client_has_yet_to_read(netw
         while True:
             server.sendall(frame)
             sent += 1
-    network.route(network.member(), keep=[old], drain=[old], lost_before={old: time.monotonic()})
+    network.route(network.member(), keep=[old], drain=[old], lost={old: until_now()})
     server.close()
     before, after = receive(client, -1).split(GOAWAY)
     assert len(before) % len(frame) == 0
@@ -349,14 +363,58 @@ def test_a_lost_write_is_failed_and_cancelled_and_its_client_stays_connected(net
     client, server = network.connect(PREFACE + call(1))
     json_client, json_server = network.connect(PUT)
     assert works(client, server, SETTINGS)
-    network.route(member, lost_before={member: time.monotonic()})
-    assert gets(client, reset("INTERNAL_ERROR", 1))
+    network.route(member, lost={member: until_now()})
+    assert gets(client, timed_out(1))
     assert gets(server, reset("CANCEL", 1))
     assert works(server, client, call(3))
     assert gets(json_client, TIMEOUT_RESPONSE)
     assert is_closed(json_server)
     json_client.sendall(read := json_request("kv/range"))
     assert works(json_client, network.server(read), OK)
+
+
+def test_a_failed_members_connections_close_only_after_their_writes_are_answered(network):
+    network.start()
+    network.route(failed := network.member())
+    watch = PREFACE + call(1, WATCH, ends=False)
+    reader = network.connect(watch + call(3, "/etcdserverpb.KV/Range"))
+    writers = [network.connect(watch + call(3, method)) for method in WRITES]
+    json_writer = network.connect(PUT)
+    for pair in (reader, *writers):
+        assert works(*pair, SETTINGS)
+    network.route(network.member(), closing={failed: 0})
+    assert receive(reader[0], -1) == GOAWAY
+    assert not select.select([json_writer[0]], [], [], 0.5)[0]  # the member is slow
+    assert works(*json_writer, OK)
+    for client, server in writers:
+        assert gets(client, GOAWAY + reset("REFUSED_STREAM", 1))
+        server.sendall(response(3))
+        assert receive(client, -1) == response(3)
+
+
+def test_a_client_with_its_own_tls_stays_on_a_failed_member_until_the_given_time(network):
+    network.start()
+    network.route(member := network.member())
+    client, server = network.connect(b"\x16\3\1\0")
+    network.route(closing={member: time.monotonic() + LIMIT})
+    assert not select.select([client], [], [], 0.5)[0]
+    assert works(client, server)
+    network.route(closing={member: time.monotonic()})
+    assert is_closed(client)
+    with pytest.raises(ConnectionResetError):
+        server.recv(1)
+
+
+def test_a_member_that_recovers_keeps_the_connections_that_were_waiting_to_close(network):
+    network.start()
+    network.route(member := network.member())
+    client, server = network.connect(PREFACE + call(3))
+    assert works(client, server, SETTINGS)
+    network.route(closing={member: 0})
+    assert gets(client, GOAWAY)
+    network.route(member)
+    assert works(client, server, response(3))
+    assert not select.select([client], [], [], 0.5)[0]
 
 
 def test_a_hold_delays_new_requests_but_no_renewal_and_does_not_make_them_count_as_lost(network):
@@ -372,7 +430,7 @@ def test_a_hold_delays_new_requests_but_no_renewal_and_does_not_make_them_count_
     for _ in range(20):
         assert works(*reversed(renewing), DataFrame(1, b"renewal").serialize())
     assert not select.select([server for _, server in writers.values()], [], [], 0)[0]
-    network.route(member, lost_before={member: time.monotonic()})
+    network.route(member, lost={member: until_now()})
     for request, (client, server) in writers.items():
         assert gets(server, request)
         assert works(client, server)
