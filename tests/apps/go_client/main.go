@@ -109,7 +109,8 @@ func (c client) isAlive(session *concurrency.Session) bool {
 
 func (c client) compete(alive context.Context, session *concurrency.Session, l lock) {
 	for ; alive.Err() == nil; time.Sleep(holdFor) {
-		if c.succeeded(l.name, l.acquire(alive)) {
+		// A lost session cancels the wait, and is reported by itself.
+		if err := l.acquire(alive); alive.Err() == nil && c.succeeded(l.name, err) {
 			c.hold(session, l)
 		}
 		// This also follows a failed attempt, which may have left the key behind.
@@ -131,6 +132,8 @@ func (c client) hold(session *concurrency.Session, l lock) {
 }
 
 func (c client) keepSession() {
+	// Spread the renewals over their interval, or a fault would hit all sessions or none.
+	time.Sleep(sessionSeconds * time.Second / 3 * time.Duration(c.number) / time.Duration(*clients))
 	for ; ; time.Sleep(pause) {
 		alive, end := context.WithCancel(forever)
 		session, err := concurrency.NewSession(
