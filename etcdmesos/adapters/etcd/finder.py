@@ -60,9 +60,6 @@ class Finder:
         with ThreadPoolExecutor(max(8, len(client_urls))) as pool:
             statuses = list(pool.map(self._status_or_error, client_urls))
             listing, version = self._list_members(client_urls, statuses)
-            if any(isinstance(status, GatewayError) and status.lacks_access for status in statuses):
-                # Listing the members has logged the user in, so try again.
-                statuses = list(pool.map(self._status_or_error, client_urls))
             url_by_id = {
                 status.member_id: url
                 for url, status in zip(client_urls, statuses, strict=True)

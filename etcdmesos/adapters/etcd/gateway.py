@@ -107,7 +107,7 @@ class Gateway:
         host_and_port(self.client_url)
 
     def status(self) -> MemberHealth:
-        """Return the member's status, which needs no quorum or login.  Raises GatewayError.
+        """Return the member's status, usually without a quorum or a login.  Raises GatewayError.
 
         A blocked database means that etcd's Status call has timed out.  `probe` then returns what
         other endpoints reveal, whereas this reports the timeout.
@@ -121,11 +121,18 @@ class Gateway:
         """Return the member's status, even if its database is blocked, as by a defragmentation.
 
         If Status hangs but the member still answers other requests, this may take twice the
-        timeout.  Raises GatewayError.
+        timeout.  It takes longer still if it has to log in.  Raises GatewayError.
         """
         if self.user is None:
             return self._status("")
-        health = self._status(self.user.token)
+        try:
+            health = self._status(self.user.token)
+        except GatewayError as error:
+            if not error.lacks_access:
+                raise
+            # The endpoints that need no login have failed too.  The token may only have been
+            # missing or outdated, so log in before reporting that etcd rejects the user.
+            health = _parse_health(self.call("/v3/maintenance/status", {}))
         self.user.drop_token_unless_from(health.cluster_id)
         return health
 

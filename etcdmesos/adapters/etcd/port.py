@@ -28,7 +28,7 @@ from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError
 from etcdmesos.adapters.etcd.response_time import response_delay
 from etcdmesos.adapters.etcd.spare_connection import SpareConnection
-from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.etcd.user import EtcdUser, LoginInProgress
 from etcdmesos.adapters.etcd.without_login import (
     parse_fsyncs,
     parse_open_files,
@@ -316,7 +316,7 @@ class EtcdAdapter(_MemberPort):
             # After a denial, this logs in and calls `prove_as_user` again with the new token.
             self._user.call_with_token(prove_as_user, anonymous.authenticate, timeout)
         except GatewayError as error:
-            if not error.lacks_access:
+            if not (error.lacks_access or isinstance(error, LoginInProgress)):
                 raise
             anonymous.confirm_quorum()
 

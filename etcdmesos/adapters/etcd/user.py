@@ -40,6 +40,13 @@ LOGIN_PAUSE_SECONDS = 5.0
 """The pause after etcd has rejected the credentials, because each login costs it a slow hash."""
 
 
+class LoginInProgress(GatewayError):
+    """etcd denied a call for want of a valid token, and the login has not finished in time.
+
+    This says nothing about the credentials, so it does not count as a lack of access.
+    """
+
+
 class EtcdUser:
     """An etcd user and its current token.  It is thread-safe."""
 
@@ -66,9 +73,9 @@ class EtcdUser:
         self._login_error = GatewayError(Outcome.REFUSED, "")
         """The error with which etcd last rejected the credentials."""
         self._lock = threading.Lock()
-        self._login: Future[None] = Future()
-        """The latest login, which may be in progress."""
-        self._login.set_result(None)
+        self._login: Future[str] = Future()
+        """The latest login, which may be in progress.  Its result is the token."""
+        self._login.set_result("")
 
     @property
     def token(self) -> str:
@@ -92,12 +99,12 @@ class EtcdUser:
     ) -> T:
         """Return `call(token)`.  If access is denied, log in within `seconds` and retry once.
 
-        Raises whatever `call` and `authenticate` raise, including GatewayError.
+        Raises LoginInProgress, and whatever `call` and `authenticate` raise.
         """
         try:
             token_is_old = time.monotonic() >= self._token_issued_at + TOKEN_SECONDS
             if self._token and (token_is_old or self._token_rejected):
-                self._renew_token(authenticate, None, seconds)
+                return call(self._renew_token(authenticate, None, seconds))
             return call(self._token)
         except GatewayError as error:
             if not error.lacks_access:
@@ -107,13 +114,14 @@ class EtcdUser:
                 raise
             if time.monotonic() < self._pause_until:  # etcd has just rejected the credentials
                 raise self._login_error from error
-            self._renew_token(authenticate, error, seconds)
-        return call(self._token)
+            # Use this login's own token, because another call's timeout may drop the current one.
+            token = self._renew_token(authenticate, error, seconds)
+        return call(token)
 
     def _renew_token(
         self, authenticate: Authenticate, access_error: GatewayError | None, seconds: float
-    ) -> None:
-        """Read the credentials again, and start a login.
+    ) -> str:
+        """Read the credentials again, start a login, and return the token to use.
 
         After an `access_error`, wait up to `seconds` for the login, and raise an error if it fails.
         Without one, the renewal is only a precaution, and its failure is ignored.
@@ -125,7 +133,7 @@ class EtcdUser:
             self._read_error_suffix = f"; {error}"
         if self._last_credentials is None:
             if access_error is None:
-                return  # the current token may still work
+                return self._token  # it may still work
             raise GatewayError(Outcome.REFUSED, f"{access_error}{self._read_error_suffix}")
         name, password = self._last_credentials
         login = self._start_or_join_login(lambda: authenticate(name, password))
@@ -133,13 +141,13 @@ class EtcdUser:
             if self._token_rejected:
                 # A member does not know the current token, so a short wait is worthwhile.
                 wait([login], seconds / 2)
-            return  # use the current token until the login finishes
+            return self._token  # use the current token until the login finishes
         try:
-            login.result(max(0.0, seconds))
+            return login.result(max(0.0, seconds))
         except TimeoutError:
-            raise access_error from None
+            raise LoginInProgress(Outcome.REFUSED, "no answer to the login yet") from None
 
-    def _start_or_join_login(self, authenticate: Callable[[], tuple[str, str]]) -> Future[None]:
+    def _start_or_join_login(self, authenticate: Callable[[], tuple[str, str]]) -> Future[str]:
         """Return the login that is in progress, or start one in a new thread."""
         with self._lock:
             if self._login.done():
@@ -148,10 +156,11 @@ class EtcdUser:
                 threading.Thread(target=log_in, name="etcd-login", daemon=True).start()
             return self._login
 
-    def _log_in(self, authenticate: Callable[[], tuple[str, str]], login: Future[None]) -> None:
+    def _log_in(self, authenticate: Callable[[], tuple[str, str]], login: Future[str]) -> None:
         """Get a token, and complete the future `login`.  Pause logins if the password is wrong."""
         try:
-            self._token, self._cluster_id = authenticate()
+            token, self._cluster_id = authenticate()
+            self._token = token
             self._token_issued_at = time.monotonic()
             self._token_rejected = False
         except Exception as error:
@@ -166,4 +175,4 @@ class EtcdUser:
             else:
                 login.set_exception(error)
         else:
-            login.set_result(None)
+            login.set_result(token)

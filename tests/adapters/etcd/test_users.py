@@ -26,7 +26,7 @@ from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
 from etcdmesos.cluster.state.events import CommandFailed, MemberProbed, ProgressMade
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import Fsyncs
-from tests.adapters.etcd.peers import answering, peer, post
+from tests.adapters.etcd.peers import answering, peer, post, relaying
 from tests.support.real_etcd import (
     PATIENCE,
     VERSIONS,
@@ -254,7 +254,7 @@ def test_a_changed_password_is_read_again(guarded: EtcdCluster) -> None:
     until(lambda: gateway.list_members().refusal == "", "the new password is taken")
 
 
-def test_calls_made_during_a_slow_login_do_not_start_a_second_login() -> None:
+def test_calls_made_during_a_slow_login_wait_for_it_and_report_no_denial() -> None:
     """The login outlasts their timeouts.  A second login would slow a busy etcd further."""
     logins, ready = [], threading.Event()
 
@@ -271,19 +271,62 @@ def test_calls_made_during_a_slow_login_do_not_start_a_second_login() -> None:
         head = b"HTTP/1.1 %b\r\nContent-Length: %d\r\n\r\n" % (status, len(body))
         connection.sendall(head + body)
 
-    def refused() -> bool:
+    def waits_for_login() -> bool:
         with pytest.raises(GatewayError) as error:
             gateway.promote("1" * 16)
-        return "user name is empty" in str(error.value)
+        assert not error.value.lacks_access
+        return str(error.value) == "no answer to the login yet" and error.value.certain
 
     with peer(serve) as url:
         gateway = Gateway(url, 0.5, user())
         for _ in range(3):
-            until(refused, "it is refused while the login goes on")
+            until(waits_for_login, "the call fails while the login is in progress")
         ready.set()
         until(lambda: gateway.user.token, "it is over")
         Gateway(url, PATIENCE, gateway.user).promote("1" * 16)
         assert len(logins) == 1
+
+
+def test_a_probe_logs_in_if_the_endpoints_that_need_no_login_fail(tmp_path: Path) -> None:
+    """The user has no token, as after any timeout.  Only a wrong password counts as a denial."""
+
+    def drop_debug_vars(request: bytes) -> None:
+        if b"/debug/vars" in request:
+            raise ConnectionResetError
+
+    with etcd_cluster("3.5.30", 1, tmp_path / "etcd") as cluster:
+        member_url = cluster.members[0].client_url
+        enable_users(cluster.version, member_url, ROOT)
+        with peer(relaying(member_url, drop_debug_vars)) as url:
+            assert Gateway(url, PATIENCE, user()).probe().is_serving_voter
+            with pytest.raises(GatewayError, match="authentication failed"):
+                Gateway(url, PATIENCE, EtcdUser(lambda: ("root", "wrong"))).probe()
+
+
+def test_the_write_probe_succeeds_during_a_slow_login(tmp_path: Path) -> None:
+    finished = threading.Event()
+
+    def delay_login(request: bytes) -> None:
+        if b"/auth/authenticate" in request:
+            finished.wait()
+
+    events: queue.SimpleQueue[object] = queue.SimpleQueue()
+
+    def succeeds() -> bool:
+        adapter.submit(ProbeProgress(member="m", client_url=url))
+        return events.get(timeout=PATIENCE) == ProgressMade(member="m")
+
+    with etcd_cluster("3.5.30", 1, tmp_path / "etcd") as cluster:
+        member_url = cluster.members[0].client_url
+        enable_users(cluster.version, member_url, ROOT)
+        with (
+            peer(relaying(member_url, delay_login)) as url,
+            closing(EtcdAdapter(events.put, progress_timeout=1.0, user=user())) as adapter,
+        ):
+            try:
+                until(succeeds, "a write probe succeeds without a token")
+            finally:
+                finished.set()
 
 
 def test_a_user_without_permissions_can_list_the_members(guarded: EtcdCluster) -> None:
