@@ -32,6 +32,9 @@ NO_USER_ERROR = "etcdserver: user name is empty"
 
 COMMON_NAME_ERROR = "with authentication, etcd's JSON gateway rejects a certificate's common name"
 
+SCHEDULER_STARVED = "the scheduler was short of CPU time"
+"""This precedes the error of a probe during most of which the scheduler did not run."""
+
 # These are the messages of our HTTP client and of gRPC.
 _CERTIFICATE_REJECTED = re.compile(
     r"certificate is not trusted|TLS: .*(?:certificate|unknown ca)|CERTIFICATE_VERIFY_FAILED"
@@ -74,6 +77,14 @@ def is_auth_disabled_error(message: str) -> bool:
 def is_unanswered(message: str) -> bool:
     """Return whether the error `message` means that etcd took a request, but sent no response."""
     return "no answer" in message
+
+
+def is_scheduler_delay(message: str) -> bool:
+    """Return whether the error `message` means that the scheduler was too slow for its probe.
+
+    The scheduler hardly ran during the probe, or the probe timed out before it had started.
+    """
+    return message.startswith(SCHEDULER_STARVED) or message.endswith("s in the queue")
 
 
 def is_compacted(message: str) -> bool:

@@ -23,6 +23,7 @@ from tests.cluster import make
 
 MEMBERSHIP = (c.AddLearner, c.PromoteLearner, c.RemoveMember)
 REFUSAL = "etcdserver: user name is empty"
+STARVED = "the scheduler was short of CPU time: no connection within 2 s"
 RECURRING = (c.ProbeMember, c.ProbeProgress, c.ListMembers, c.HashMembers)
 
 
@@ -78,6 +79,10 @@ class Etcd:
         distrusting = self.options.get("distrusts", "").split(",")
         if isinstance(command, c.ProbeMember | c.ProbeProgress) and command.member in distrusting:
             return e.CommandFailed(command=command, reason="TLS: sslv3 alert certificate expired")
+        # `starved=etcd-1,etcd-2`: the scheduler is too slow to read the answers of these members.
+        missed = self.options.get("starved", "").split(",")
+        if isinstance(command, c.ProbeMember | c.ProbeProgress) and command.member in missed:
+            return e.CommandFailed(command=command, reason=STARVED)
         if isinstance(command, c.ProbeProgress):
             # `progress=slow`: a write takes longer than the usual timeout.
             waits_long_enough = command.patient and self.options.get("progress") == "slow"

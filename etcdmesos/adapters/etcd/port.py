@@ -28,6 +28,7 @@ from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError
 from etcdmesos.adapters.etcd.response_time import response_delay
 from etcdmesos.adapters.etcd.spare_connection import SpareConnection
+from etcdmesos.adapters.etcd.starvation import reporting_starvation
 from etcdmesos.adapters.etcd.user import EtcdUser, LoginInProgress
 from etcdmesos.adapters.etcd.without_login import (
     parse_fsyncs,
@@ -220,9 +221,11 @@ class EtcdAdapter(_MemberPort):
         """Execute `command` against etcd, and return the event that reports its result."""
         match command:
             case ProbeMember():
-                return self._probe(command)
+                with reporting_starvation(self._probe_timeout):
+                    return self._probe(command)
             case ProbeProgress(member=member):
-                self._check_progress(command)
+                with reporting_starvation(self._progress_timeout):
+                    self._check_progress(command)
                 token = self._user.token if self._user else ""
                 return ProgressMade(member=member, user_token=token)
             case ListMembers():

@@ -23,6 +23,7 @@ from etcdmesos.cluster.queries.health import (
 from etcdmesos.cluster.queries.members import down_reason, refuses_status, seconds_silent, statuses
 from etcdmesos.cluster.queries.open_files import members_out_of_connections
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
+from etcdmesos.cluster.queries.quorum_loss import task_may_be_healthy
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.reason import Code
@@ -176,9 +177,12 @@ def _state_with_commits(model: Model, now: float) -> State:
         return State.AT_RISK
     if assess(model, now).healthy:
         return State.HEALTHY
-    if failed_voters(model, now):
-        return State.AT_RISK
-    return _state_without_failed_voters(model, now)
+    failed = {member.name for member in failed_voters(model, now)}
+    if not failed:
+        return _state_without_failed_voters(model, now)
+    if failed <= voters_missed_by_scheduler(model):
+        return _state_without_evidence(model)
+    return State.AT_RISK
 
 
 def _state_without_failed_voters(model: Model, now: float) -> State:
@@ -195,15 +199,24 @@ def _state_without_failed_voters(model: Model, now: float) -> State:
         return State.AT_RISK
     if all(is_up(model, m, now) or is_absent_as_planned(model, m, now) for m in members):
         return State.HEALTHY
-    # Some member has not been probed for long enough.  Report no recovery before it has.
-    return State.AT_RISK if last_state in (State.AT_RISK, State.DOWN) else State.UNKNOWN
+    return _state_without_evidence(model)
+
+
+def _state_without_evidence(model: Model) -> State:
+    """Return the state of a writable cluster in which some voter could not be judged yet.
+
+    No recovery is reported before it was.
+    """
+    had_failed = model.availability.state in (State.AT_RISK, State.DOWN)
+    return State.AT_RISK if had_failed else State.UNKNOWN
 
 
 def _without_writes(model: Model, now: float) -> State:
     """Return the state of a cluster in which the scheduler sees no commits: down or unknown.
 
     The state is unknown if a quorum may still serve clients.  Its members may reject only this
-    scheduler, be unreachable only from here, or not have been probed for long enough.
+    scheduler, be unreachable only from here, or not have been probed for long enough.  Or the
+    scheduler may be too slow to read their answers.
     """
     members = voters(model.record)
     write_probe = model.write_probe
@@ -219,6 +232,7 @@ def _without_writes(model: Model, now: float) -> State:
     if scheduler_shut_out and has_quorum(len(with_leader | inaccessible), len(members)):
         return State.UNKNOWN
     not_judged = {m.name for m in members if _too_early_to_judge(model, m, now)}
+    not_judged |= voters_missed_by_scheduler(model)
     may_have_quorum = has_quorum(len(with_leader | inaccessible | not_judged), len(members))
     was_already_down = model.availability.state is State.DOWN
     if not may_have_quorum or _test_writes_keep_failing(model, now) or was_already_down:
@@ -232,6 +246,8 @@ def _test_writes_keep_failing(model: Model, now: float) -> bool:
     One failed test write may only mean that the member it went through hangs.
     """
     write_probe = model.write_probe
+    if errors.is_scheduler_delay(write_probe.failure):
+        return False
     failing_for = 0.0 if write_probe.failing_since is None else now - write_probe.failing_since
     return write_probe.tries > 1 and failing_for > model.settings.probe_patience
 
@@ -350,6 +366,20 @@ def voters_hidden_from_scheduler(model: Model, now: float) -> tuple[str, ...]:
             status.state is TaskState.RUNNING and status.healthy
             for status in statuses(model, member)
         )
+    )
+
+
+def voters_missed_by_scheduler(model: Model) -> frozenset[str]:
+    """Return the names of the voters whose last probe failed because the scheduler was too slow.
+
+    Nothing is known against them.  A voter that Mesos reports as failed or unreachable is left out.
+    """
+    return frozenset(
+        member.name
+        for member in voters(model.record)
+        if errors.is_scheduler_delay(model.member_view(member.name).failure)
+        and task_may_be_healthy(model, member)
+        and not model.has_exited(member)
     )
 
 

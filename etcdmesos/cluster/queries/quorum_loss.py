@@ -78,7 +78,7 @@ def _mesos_reports_quorum(model: Model) -> bool:
     # Until a member has answered a probe, a starting task counts as healthy: it may already serve
     # while its TASK_RUNNING is in transit.  After a loss of quorum, only TASK_RUNNING counts.
     never_answered = not (model.record.cluster_id or model.record.quorum_lost_at)
-    is_healthy = _task_may_be_healthy if never_answered else _task_healthy
+    is_healthy = task_may_be_healthy if never_answered else _task_healthy
     unhealthy = frozenset(m.name for m in model.record.members if not is_healthy(model, m))
     return any(
         has_quorum(len(config - unhealthy), len(config))
@@ -94,7 +94,7 @@ def _task_healthy(model: Model, member: Member) -> bool:
     )
 
 
-def _task_may_be_healthy(model: Model, member: Member) -> bool:
+def task_may_be_healthy(model: Model, member: Member) -> bool:
     """Return whether `member` has no status yet, or a live task not reported as unhealthy."""
     task_statuses = statuses(model, member)
     alive = (status for status in task_statuses if status.state in ALIVE)

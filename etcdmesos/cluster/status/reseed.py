@@ -11,7 +11,10 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.health.availability import voters_hidden_from_scheduler
+from etcdmesos.cluster.health.availability import (
+    voters_hidden_from_scheduler,
+    voters_missed_by_scheduler,
+)
 from etcdmesos.cluster.queries.health import writes_stopped_at
 from etcdmesos.cluster.queries.members import last_report, seconds_silent, statuses
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
@@ -72,7 +75,8 @@ def unreported_loss_reasons(model: Model, now: float) -> Iterator[Reason]:
     This applies while too few voters answer for a quorum, but Mesos still reports running tasks.
     """
     all_voters = voters(model.record)
-    silent = [member for member in all_voters if seconds_silent(model, member, now)]
+    missed = voters_missed_by_scheduler(model)
+    silent = [m for m in all_voters if seconds_silent(model, m, now) and m.name not in missed]
     running = _names(
         member
         for member in silent

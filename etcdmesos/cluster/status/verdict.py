@@ -11,6 +11,7 @@ from etcdmesos.cluster.health.availability import (
     is_up,
     seed_serves,
     voters_hidden_from_scheduler,
+    voters_missed_by_scheduler,
 )
 from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.health import assess, fresh_view
@@ -63,7 +64,7 @@ def _verdict_explanation(model: Model, now: float) -> str:
         return f"etcd has raised {' and '.join(alarms)}"
     if current.state is State.DOWN:
         return _why_down(model, now)
-    if not current.commits:
+    if current.state is State.UNKNOWN or not current.commits:
         return _why_unknown(model, now)
     if seed_serves(model, now):
         return "only the seed member is up"
@@ -105,13 +106,15 @@ def _why_down(model: Model, now: float) -> str:
 
 
 def _why_unknown(model: Model, now: float) -> str:
-    """Return why the scheduler cannot tell whether the cluster commits writes."""
+    """Return why the scheduler cannot tell whether the cluster commits writes, or is healthy."""
     if not model.leadership.held:
         return "this scheduler is not the active one"
     if not (model.store.loaded and model.record.served):
         return "the scheduler has not found the cluster yet"
     if any(refuses_status(model, member) for member in voters(model.record)):
         return "etcd rejects this scheduler"
+    if voters_missed_by_scheduler(model):
+        return "the scheduler is too short of CPU time to check the members"
     if voters_hidden_from_scheduler(model, now):
         return "the scheduler cannot connect to the members"
     if assess(model, now).performance.stalling_disks:

@@ -9,7 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from etcdmesos.cluster.defrag.running import current_defrag_step
-from etcdmesos.cluster.health.availability import availability, voters_hidden_from_scheduler
+from etcdmesos.cluster.health.availability import (
+    availability,
+    voters_hidden_from_scheduler,
+    voters_missed_by_scheduler,
+)
 from etcdmesos.cluster.lost_record.plan import rebuild_blocker
 from etcdmesos.cluster.membership.bootstrap import reason_to_abandon_bootstrap
 from etcdmesos.cluster.membership.client_drain import drain_blocker
@@ -326,6 +330,8 @@ def _serving_unknown_reason(model: Model, health: Assessment, now: float) -> Rea
     hidden = voters_hidden_from_scheduler(model, now)
     if hidden and has_quorum(len(health.agreeing) + len(hidden), health.voters):
         return Reason(Code.MEMBERS_UNSEEN, members=hidden)
+    if voters_missed_by_scheduler(model) and availability(model, now).state is not State.DOWN:
+        return Reason(Code.CHECKING_MEMBERS)
     return None
 
 

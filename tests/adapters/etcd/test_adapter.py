@@ -29,6 +29,7 @@ from etcdmesos.cluster.state.events import (
     MembersListed,
     ProgressMade,
 )
+from etcdmesos.etcd.errors import is_scheduler_delay
 from etcdmesos.etcd.members import Alarm
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.support.free_ports import free_port
@@ -323,6 +324,7 @@ def test_probes_that_wait_too_long_for_a_thread_time_out_in_the_queue() -> None:
         "no answer within 0.4 s",
         "timed out after 0.4 s in the queue",
     }
+    assert {is_scheduler_delay(text) for text in reasons} == {False, True}
 
 
 def test_close_fails_all_pending_commands_and_ends_all_threads() -> None:
