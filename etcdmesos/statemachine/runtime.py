@@ -10,6 +10,7 @@ import math
 import queue
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from inspect import iscoroutinefunction
 from typing import Generic, TypeVar
 
@@ -232,6 +233,12 @@ class Runtime(BaseRuntime[M, R]):
         """Wait for the next event.  Return TimerFired if the timer expires, or None to stop."""
         if self._loop.urgent_events:
             return self._loop.urgent_events.popleft()
+        # After it has returned an event, CPython's SimpleQueue wakes its next reader once for
+        # nothing.  If the timeout has passed by then, it waits without one, and the timer never
+        # fires.  A read that does not wait uses up that wake-up.  queue.Queue has no such bug, but
+        # signal handlers cannot use it.
+        with suppress(queue.Empty):
+            return self._events.get_nowait()
         wake_at = math.inf if self._loop.wake_at is None else self._loop.wake_at
         while True:
             remaining = max(0.0, wake_at - self._clock())

@@ -37,7 +37,7 @@ clients.
 """
 _CLEAN_EXIT_STATUSES = (0, -signal.SIGTERM)
 
-ExitQueue = queue.SimpleQueue[ProcessExit | CannotStart]
+ExitQueue = queue.Queue[ProcessExit | CannotStart]
 """Receives a program's exit, or its failure to start."""
 
 
@@ -180,7 +180,7 @@ class ProgramRunner:
         """Start `command` in the background, and return the queue that will receive its exit."""
         self._run_number += 1
         run = self._run_number
-        exits: ExitQueue = queue.SimpleQueue()
+        exits: ExitQueue = queue.Queue()
 
         def run_child() -> None:
             try:

@@ -25,6 +25,7 @@ from etcdmesos.errors import (
     StoreForbidden,
     StoreUnavailable,
 )
+from etcdmesos.statemachine.ports import NoRecord
 from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import (
     Command,
@@ -44,6 +45,7 @@ from etcdmesos.statemachine.step import (
     TimerFired,
 )
 from tests.cluster import make
+from tests.support.waiting import LIMIT
 
 
 @frozen(kw_only=True)
@@ -565,3 +567,20 @@ def test_the_second_writer_to_a_store_gets_a_conflict_and_writes_nothing() -> No
     stored = MemoryStore(place).load()
     assert stored is not None
     assert stored.epoch == 5
+
+
+def test_a_timer_that_is_almost_due_fires_although_no_further_event_arrives():
+    """Each timer is a microsecond away when the loop starts to wait, just after an event."""
+    timers = 20_000
+
+    def step(fired, event, now):
+        if not isinstance(event, TimerFired):
+            return Step(model=fired, wake_at=now + 1e-6)
+        runtime.post(Said(word="another event"))
+        return Step(model=fired + 1, commands=(Exit(status=0),) * (fired == timers))
+
+    runtime = Runtime(step, 0, NoRecord(), clock=lambda: 0.0)
+    thread = threading.Thread(target=runtime.run, daemon=True)
+    thread.start()
+    thread.join(LIMIT)
+    assert runtime.model > timers
