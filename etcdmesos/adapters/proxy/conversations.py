@@ -132,9 +132,12 @@ class Http1Conversation(Conversation):
         return data.replace(b"\r\n", b"\r\nConnection: close\r\n", 1) if is_last else data
 
     @property
+    def _is_pipelining(self) -> bool:
+        return self._requests.completed - self._responses.completed > 1
+
+    @property
     def _only_request_waits(self) -> bool:
-        unanswered = self._requests.completed - self._responses.completed
-        return not self._response_has_begun and unanswered <= 1
+        return not (self._response_has_begun or self._is_pipelining)
 
     @property
     def movable(self) -> bool:
@@ -150,7 +153,8 @@ class Http1Conversation(Conversation):
 
     @property
     def may_be_writing(self) -> bool:
-        return not self.movable and json_kind(self._request_start) not in READ_ONLY
+        only_reads = json_kind(self._request_start) in READ_ONLY and not self._is_pipelining
+        return not (self.movable or only_reads)
 
     def close(self) -> bool:
         self._closing = True

@@ -20,8 +20,8 @@ from etcdmesos.proxy.routing import Period
 _RENEWAL_TIMEOUT = 2.0
 """A drained member has this long to renew a lease.  The client must then renew it elsewhere."""
 _UNACKNOWLEDGED_MILLISECONDS = 8000
-"""A drained connection ends if the member's machine acknowledges no data for this long.  A write
-has then either never arrived, or etcd has given up on it.  A paused process still acknowledges."""
+"""A drained connection ends if the member's machine acknowledges no data for this long.  That
+exceeds etcd's own timeout for a write.  The machine of a paused process still acknowledges."""
 _REVIEW_INTERVAL = 0.25
 _LAST_REQUEST_SECONDS = 0.5
 """A client that is asked to leave may already have sent a request, which gets this long."""

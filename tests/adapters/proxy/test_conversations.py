@@ -179,6 +179,23 @@ def test_json_writes_are_told_from_other_requests(message, data):
     assert failures(conversation) == (TIMEOUT_RESPONSE * (message in JSON_WRITES), b"")
 
 
+@pytest.mark.parametrize(
+    ("paths", "may_be_writing"),
+    [
+        ([], False),
+        (["watch"], False),
+        (["kv/range"], False),
+        (["kv/txn"], True),
+        (["lock/lock"], True),
+        (["kv/range", "kv/put"], True),
+    ],
+)
+def test_a_json_connection_may_be_writing_unless_it_is_known_to_read(paths, may_be_writing):
+    conversation = Http1Conversation()
+    conversation.from_client(b"".join(map(json_request, paths)), 0)
+    assert conversation.may_be_writing is may_be_writing
+
+
 FRAMED_GARBAGE = st.builds(
     lambda kind, flags, key, payload: (
         len(payload).to_bytes(3) + bytes([kind, flags]) + key.to_bytes(4) + payload
