@@ -1,9 +1,12 @@
-"""The check of the writes' order finds a late write, and accepts those that did no harm."""
+"""The checks of order find late writes and lost locks, and accept what did no harm."""
 
 import pytest
 
-from tests.chaos.checker import Answer, Change, History
+from tests.chaos.checker import LEASED_PREFIX, Answer, Change, History
+from tests.chaos.clients import Access, LockClient
 from tests.chaos.order import late_writes, order_violations
+from tests.support.real_etcd import VERSIONS, etcd_cluster
+from tests.support.waiting import until
 
 
 def failed(seconds):
@@ -35,3 +38,24 @@ def test_the_proxy_may_not_fail_such_writes_early_more_often_than_the_members_do
 ):
     violations = order_violations([*map(failed, proxied)], [*map(failed, direct)])
     assert any(violations) is is_violation
+
+
+@pytest.mark.real
+def test_a_lock_client_reports_only_the_deletion_of_a_key_that_it_holds(tmp_path):
+    with etcd_cluster(VERSIONS[-1], 1, tmp_path) as cluster:
+        url = cluster.members[0].client_url
+        access = Access(lambda: [url])
+        clients = [LockClient(f"m{n}", access, "1", 0.02, "lock") for n in range(2)]
+
+        def is_reported_after_deletion():
+            etcd.delete_prefix(LEASED_PREFIX)
+            return any(client.violations for client in clients)
+
+        try:
+            until(lambda: all(client.acquisitions > 3 for client in clients), "both take the lock")
+            assert [client.violations for client in clients] == [[], []]
+            with access.at(url) as etcd:
+                until(is_reported_after_deletion, "a client misses its key", 0.1)
+        finally:
+            for client in clients:
+                client.stop()
