@@ -38,14 +38,16 @@ class Etcd(Cluster):
             list(pool.map(lambda number: client.put("/history", str(number)), range(5000)))
 
     def leader(self):
-        """Return the leader's name.  Ask etcd, because the scheduler's view may be older."""
-        members = json.loads(self.etcdctl("endpoint", "status", "-w=json"))
-        [url] = (
-            member["Endpoint"]
-            for member in members
-            if member["Status"]["leader"] == member["Status"]["header"]["member_id"]
-        )
-        return next(name for name, client_url in self.urls.items() if client_url == url)
+        """Wait for a leader, and return its name.  The scheduler's view may be outdated."""
+
+        def ask_members():
+            for name, url in self.urls.items():
+                status = Gateway(url, tls_identity=self.identity).status()
+                if status.leader == status.member_id:
+                    return name
+            return ""
+
+        return waiting.until(ask_members, "a member leads", 0.2, (GatewayError,))
 
     def make_leader(self, member):
         if self.healthy()["leader"] != member:
