@@ -41,13 +41,13 @@ class Etcd(Cluster):
         """Wait for a leader, and return its name.  The scheduler's view may be outdated."""
 
         def ask_members():
-            for name, url in self.urls.items():
-                status = Gateway(url, tls_identity=self.identity).status()
-                if status.leader == status.member_id:
-                    return name
+            names = {url: name for name, url in self.urls.items()}
+            for member in json.loads(self.etcdctl("endpoint", "status", "-w=json")):
+                if member["Status"].get("leader") == member["Status"]["header"]["member_id"]:
+                    return names[member["Endpoint"]]
             return ""
 
-        return waiting.until(ask_members, "a member leads", 0.2, (GatewayError,))
+        return until(ask_members, "a member leads")
 
     def make_leader(self, member):
         if self.healthy()["leader"] != member:
