@@ -172,6 +172,11 @@ disruption: all run-etcd mesos ## measure what clients see during failures, besi
 	@$(PYTHON) packaging/debian.py ip nft strace
 	@.venv/bin/python bench/disruption.py $(BENCH_FLAGS) $(addprefix -only=,$(EVENTS)) "$$(cat $(RUN_ETCD))/etcd"
 
+.PHONY: fleet
+fleet: all run-etcd mesos zookeeper ## measure what up to 2,000 proxies cost the servers (BENCH_FLAGS=-only=clients)
+	@$(PYTHON) packaging/debian.py ip nft
+	@.venv/bin/python bench/fleet.py $(BENCH_FLAGS) "$$(cat $(RUN_ETCD))/etcd"
+
 .PHONY: check
 check: $(VENV) ## check style, types and imports, and that generated files are up to date
 	@.venv/bin/ruff check .

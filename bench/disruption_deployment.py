@@ -32,8 +32,17 @@ PROXY_PORT = 2379
 class DeployedCluster(ManagedCluster):
     """A scheduler and a proxy with the configuration that `etcd-mesos-ctl init` writes."""
 
-    def __init__(self, etcd: Path, folder: Path, master: str, snapshot: Path, logs: Path) -> None:
+    def __init__(
+        self,
+        etcd: Path,
+        folder: Path,
+        master: str,
+        snapshot: Path | None,
+        logs: Path,
+        programs: Path = BIN,
+    ) -> None:
         super().__init__(etcd, folder)
+        self._programs = programs
         self._logs = logs
         self._config = folder / "config"
         (folder / "backups").mkdir()
@@ -50,8 +59,9 @@ class DeployedCluster(ManagedCluster):
         )
         self.tls = Certificates(self._config)
         commands.ctl("client-cert", "client", f"-into={self._config}", *self.tls.scheduler_flags)
-        self.scheduler = self._start("scheduler", f"-restore-from={snapshot.as_uri()}")
-        self._start("proxy", f"-data-dir={folder}/proxy")
+        restore_flags = [f"-restore-from={snapshot.as_uri()}"] if snapshot else []
+        self.scheduler = self.start("scheduler", *restore_flags)
+        self.start("proxy", f"-data-dir={folder}/proxy")
 
     def members(self) -> list[Member]:
         members = (member for member in self._status().members if member.client_url)
@@ -75,6 +85,13 @@ class DeployedCluster(ManagedCluster):
         stand.wait_until(
             lambda: any(self._folder.glob("backups/*/*.drill")), "a drill", 1.0, LIMIT_SECONDS
         )
+
+    def show_status(self) -> bool:
+        """Return whether the request of `etcd-mesos-ctl status` succeeds."""
+        try:
+            return bool(self._status())
+        except EtcdMesosError:
+            return False
 
     def lose_majority(self) -> None:
         """Destroy the leader and a follower with their data, and wait until clients can write."""
@@ -100,11 +117,13 @@ class DeployedCluster(ManagedCluster):
     def _restart_scheduler(self, flag: str) -> None:
         self.scheduler.terminate()
         self.scheduler.wait()
-        self.scheduler = self._start("scheduler", flag)
+        self.scheduler = self.start("scheduler", flag)
         self.settle()
 
-    def _start(self, program: str, *flags: str) -> subprocess.Popen[bytes]:
-        command = [BIN / f"etcd-mesos-{program}", f"-config={self._config}/{program}.yaml", *flags]
+    def start(self, program: str, *flags: str) -> subprocess.Popen[bytes]:
+        """Start the scheduler or a proxy, with its configuration file and further flags."""
+        config = f"-config={self._config}/{program}.yaml"
+        command = [self._programs / f"etcd-mesos-{program}", config, *flags]
         with (self._logs / f"{program}.log").open("ab") as log:
             return subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
 

@@ -52,22 +52,25 @@ def repeat(
     event: Operation | Failure, etcd: Path, folder: Path, timeout: float, times: int
 ) -> None:
     """Apply an event several times to the same two clusters, and print a row for each cluster."""
-
-    def cells(cluster: Cluster) -> list[str]:
-        runs = [_apply_briefly(event, timeout, cluster) for _ in range(times)]
-        gaps = [writers.longest_gap() for writers in runs]
-        writes = (write for writers in runs for write in writers.writes_since_event())
-        return [
-            _format_failures(*runs),
-            str(sum(write.found_older_value for write in writes)),
-            f"{statistics.median(gaps):.2f} s",
-            f"{max(gaps):.2f} s",
-        ]
-
     with _both_clusters(etcd, folder) as clusters, ThreadPoolExecutor() as pool:
-        plain, managed = pool.map(cells, clusters)
+        plain, managed = pool.map(partial(repeated_cells, event, timeout, times), clusters)
         stand.print_row(f"{event.title}, {times} times", "plain etcd", *plain)
         stand.print_row("", "etcd-mesos", *managed)
+
+
+def repeated_cells(
+    event: Operation | Failure, timeout: float, times: int, cluster: Cluster
+) -> list[str]:
+    """Apply an event several times, and return the last four of REPEAT_COLUMNS."""
+    runs = [_apply_briefly(event, timeout, cluster) for _ in range(times)]
+    gaps = [writers.longest_gap() for writers in runs]
+    writes = (write for writers in runs for write in writers.writes_since_event())
+    return [
+        _format_failures(*runs),
+        str(sum(write.found_older_value for write in writes)),
+        f"{statistics.median(gaps):.2f} s",
+        f"{max(gaps):.2f} s",
+    ]
 
 
 def _apply_briefly(event: Operation | Failure, timeout: float, cluster: Cluster) -> Writers:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import resource
 import signal
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from typing import NoReturn
 
 from etcdmesos.daemons.daemon import Daemon
@@ -23,6 +25,13 @@ def run_and_exit(program: str, run: Callable[[list[str]], int]) -> NoReturn:
     except EtcdMesosError as error:
         print_stderr(f"{program}: {error}")
         sys.exit(2 if isinstance(error, BadUsage | BadChart) else 1)
+
+
+def raise_open_file_limit() -> None:
+    """Raise the soft limit to the hard one.  The daemons size their ports by the result."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with suppress(ValueError):  # not permitted
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 def stop_on_signals(daemon: Daemon) -> None:

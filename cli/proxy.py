@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import os
-import resource
 import threading
-from contextlib import suppress
 from functools import partial
 
 from etcdmesos import flags as f
@@ -15,7 +13,7 @@ from etcdmesos.daemons.proxy import Proxy, ProxyConfig
 from etcdmesos.daemons.proxy.step_log import log
 
 from . import config_file
-from .daemon import run_and_exit, stop_on_signals
+from .daemon import raise_open_file_limit, run_and_exit, stop_on_signals
 from .flags import parse
 from .logs import configure_logging
 from .proxy_flags import FLAGS, warnings
@@ -66,7 +64,7 @@ def _run(values: FlagValues, arguments: list[str]) -> int:
     configure_logging(PROGRAM, values["log_dir"], values["log_format"])
     for warning in warnings(config, values):
         log.warning(warning)
-    _raise_open_file_limit()
+    raise_open_file_limit()
     stop_on_signals(proxy)
     Reloader(
         values,
@@ -88,12 +86,6 @@ def _limit_cleanup() -> None:
     timer = threading.Timer(_CLEANUP_SECONDS, exit_now)
     timer.daemon = True
     timer.start()
-
-
-def _raise_open_file_limit() -> None:
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with suppress(ValueError):  # not permitted; the proxy warns if the limit is too low
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ from etcdmesos.flags import to_config
 from etcdmesos.loggers import get_logger
 
 from . import scheduler_flags
-from .daemon import run_and_exit, stop_on_signals
+from .daemon import raise_open_file_limit, run_and_exit, stop_on_signals
 from .flags import no_effect_warnings
 from .logs import configure_logging, print_line, print_stderr
 from .reload import Reloader, defer_sighup
@@ -48,6 +48,7 @@ def _run(values: FlagValues, arguments: list[str]) -> int:
         return _print_adoption_plan(config, values)
     scheduler = Scheduler(config, from_file=values.from_file)
     _start_logging(config, values)
+    raise_open_file_limit()
     stop_on_signals(scheduler)
     Reloader(
         values,

@@ -29,6 +29,8 @@ events:
   check_front_failed: The health check could not be run.
   member_checked: A member has passed or failed the proxy's check.
   check_member_failed: The member's check could not be run.
+  member_disconnected: A member has closed the connection of its checks.
+  demand_changed: The clients of the tcp front have come, gone, or begun or ceased to wait.
   routes_set: The tcp front has applied new routes.
   stop_asked: The proxy was asked to exit.
 
@@ -39,6 +41,8 @@ transitions:
   - {trigger: [front_exited, start_front_failed], source: stopping, dest: waiting, before: handle_front_stopped, why: the address is free for the next front}
   - {trigger: [front_checked, check_front_failed], source: serving, before: handle_front_checked, why: an unresponsive front must be restarted}
   - {trigger: [member_checked, check_member_failed], source: *alive, before: handle_member_checked, why: a member can lose its leader while no scheduler is running}
+  - {trigger: member_disconnected, source: *alive, before: handle_member_disconnected, why: its process may have exited}
+  - {trigger: demand_changed, source: *alive, before: handle_demand_changed, why: only what clients use is checked often}
   - {trigger: routes_set, source: forwarding, before: handle_routes_set, why: only changes are sent to the front}
   - {trigger: stop_asked, source: *alive, before: handle_stop_asked, why: the proxy stops the front before it exits}
 
@@ -58,7 +62,7 @@ reconcile:
 ignored:
   - {trigger: front_started, source: [serving, stopping], why: a successful start requires no action}
   - {trigger: [front_checked, check_front_failed], source: [waiting, stopping], why: the checked front is no longer in use}
-  - {trigger: [cluster_found, cluster_not_found, find_cluster_failed, front_checked, check_front_failed, member_checked, check_member_failed, routes_set, stop_asked], source: ended, why: the proxy is already exiting}
+  - {trigger: [cluster_found, cluster_not_found, find_cluster_failed, front_checked, check_front_failed, member_checked, check_member_failed, member_disconnected, demand_changed, routes_set, stop_asked], source: ended, why: the proxy is already exiting}
 
 impossible:
   - {trigger: [front_started, front_exited, start_front_failed, front_checked, check_front_failed], source: elsewhere, why: no etcd process is running}

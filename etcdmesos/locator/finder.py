@@ -2,19 +2,19 @@
 
 The cluster's own scheduler decides.  If it is unreachable or does not know its cluster, the finder
 keeps the last cluster until the master's state shows a successor.  Every proxy runs a finder, so
-the master is read only at the start and in that case, and at growing intervals.
+the master is read only at the start and in that case, and at growing intervals.  For the same
+reason, the members are asked only if the caller's own checks and the scheduler leave doubt.
 
 A restarted proxy begins with the cluster that it remembers.  Until the scheduler or the master has
 confirmed that cluster, any sign of a successor makes the finder start again without it.
-
-All requests go through `Sources`, which lets the simulation run the same code.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from operator import attrgetter
-from typing import Any, NoReturn, Protocol
+from typing import Any, NoReturn
 
 from attrs import evolve, frozen
 
@@ -30,20 +30,26 @@ from etcdmesos.locator.choice import (
 )
 from etcdmesos.locator.hints import MasterView, build_master_view, current_cluster_id
 from etcdmesos.locator.holder import leader_admin_address
-from etcdmesos.locator.master_schedule import MasterSchedule
+from etcdmesos.locator.known_members import with_announced_changes
+from etcdmesos.locator.lookup_sources import (
+    Frameworks,
+    SchedulerBusy,
+    Sources,
+    StillReading,
+    read_frameworks,
+)
+from etcdmesos.locator.master_schedule import MasterSchedule, Random
 from etcdmesos.locator.memory import (
     Memory,
     master_shows_successor,
     members_show_successor,
     scheduler_shows_successor,
 )
-from etcdmesos.mesos.master_state import ListedFramework
+from etcdmesos.locator.scheduler_retries import SchedulerRetries
 
 NEEDS_SCHEDULER = "the members require TLS, so a proxy without -cert-file needs a running scheduler"
-
-
-class StillReading(Unavailable):
-    """The master has not answered yet.  The read continues, and a later lookup gets its result."""
+_SLOW_SECONDS = 1.0
+"""A scheduler whose request fails only after this long may be overloaded."""
 
 
 @frozen(kw_only=True)
@@ -56,22 +62,6 @@ class LookupTarget:
     """The schedulers' URLs from the user, in addition to those that the master lists."""
 
 
-class Sources(Protocol):
-    """The requests of a lookup.  Each raises Unavailable if it fails."""
-
-    def scheduler_stats(self, url: str) -> Any:
-        """Return the parsed body of GET /stats."""
-
-    def frameworks(self, name: str) -> Sequence[ListedFramework]:
-        """Return the master's frameworks of this name, with their tasks."""
-
-    def member_list(self, url: str) -> MemberList:
-        """Return the member list, as confirmed by a quorum."""
-
-    def master_address(self) -> str:
-        """Return the leading master's address, for messages."""
-
-
 class Finder:
     """Looks for one cluster.  Use it from one thread."""
 
@@ -81,14 +71,19 @@ class Finder:
         sources: Sources,
         *,
         clock: Callable[[], float],
+        random: Random = lambda: 0.5,
         server_name: str = "",
         tls_passthrough: bool = False,
     ) -> None:
         """Prepare to look up the `target` cluster.  `sources` sends the requests.
 
-        `server_name` is the host name in the members' certificates.  With `tls_passthrough`, only
-        the clients have certificates, so the list of TLS members comes from the scheduler.
+        `random` varies the time of each retry.  `server_name` is the host name in the members'
+        certificates.  With `tls_passthrough`, only the clients have certificates, so the list of
+        TLS members comes from the scheduler.
         """
+        self.members_serve: bool | None = None
+        """The result of the caller's own checks of the last cluster found.  A caller that sets this
+        spares the members most requests.  With None, every lookup gets etcd's member list."""
         self.advice = Advice()
         """The scheduler's advice in the last lookup.  It is empty if there was no announcement."""
         self.scheduler_failure = ""
@@ -96,6 +91,7 @@ class Finder:
         self._target = self._configured_target = target
         self._sources = sources
         self._clock = clock
+        self._random = random
         self._server_name = server_name
         self._tls_passthrough = tls_passthrough
         self.start_from(None)
@@ -107,13 +103,18 @@ class Finder:
         self._current = memory.as_announcement() if memory else Announcement(cluster_id="")
         """The current cluster, as last announced or inferred."""
         self._last_found: Cluster | None = None
+        self._followed: Announcement | None = None
+        """The announcement that `_last_found` is based on, if any."""
         self._last_member_url = ""
         self._scheduler_errors: dict[str, str] = {}
+        self._retries = SchedulerRetries(self._random)
+        self._other_framework_id = ""
+        """The ID that the last rejected scheduler with the right name has announced."""
 
         self._last_admin_urls = memory.admin_urls if memory else ()
         self._master_view = MasterView(admin_urls=self._last_admin_urls)
         self._no_members_reason = ""
-        self._schedule = MasterSchedule()
+        self._schedule = MasterSchedule(self._random)
         self._responding_ids: frozenset[str] = frozenset()
         """The IDs of the clusters that responded to the last lookup."""
         self._responding_since = 0.0
@@ -154,7 +155,7 @@ class Finder:
         master_just_read = self._schedule.is_first_read and self._read_master()
         announcement = self._ask_schedulers(master_just_read)
         if announcement is not None and self._is_trusted(announcement):
-            self._schedule.reset_interval()
+            self._schedule.postpone(self._clock())
         elif self._clock() >= self._schedule.due_at and self._read_master():
             # The master may have named a new scheduler, so ask again.
             master_just_read = True
@@ -207,7 +208,7 @@ class Finder:
         for url in urls:
             asked_at = self._clock()
             try:
-                stats = self._sources.scheduler_stats(url)
+                stats = self._scheduler_stats(url)
                 announcement = parse_announcement(stats, self._target.cluster_name, asked_at)
                 if announcement is not None:
                     self._check_framework(announcement, master_just_read)
@@ -229,6 +230,21 @@ class Finder:
                 self._scheduler_errors[url] = announcement.status_message
                 untrusted = announcement
         return untrusted
+
+    def _scheduler_stats(self, url: str) -> Any:
+        """Return a scheduler's /stats.  Raises Unavailable, also while a retry is not due."""
+        asked_at = self._clock()
+        if error_text := self._retries.pending_error(url, asked_at):
+            raise Unavailable(error_text)
+        try:
+            stats = self._sources.scheduler_stats(url)
+        except Unavailable as error:
+            now = self._clock()
+            overloaded = isinstance(error, SchedulerBusy) or now >= asked_at + _SLOW_SECONDS
+            self._retries.record_failure(url, str(error), now, overloaded=overloaded)
+            raise
+        self._retries.record_answer(url)
+        return stats
 
     def _check_framework(self, announcement: Announcement, master_just_read: bool) -> None:
         """Raise ValueError if the announcement is from another framework, or adopt that framework.
@@ -256,12 +272,14 @@ class Finder:
         elif has_other_name:
             raise ValueError(f"is the scheduler of framework {name!r:.100}")
         elif framework_id and own_ids and framework_id not in own_ids:
+            self._other_framework_id = framework_id
             raise ValueError(f"is the scheduler of the framework with ID {framework_id!r:.100}")
 
     def _master_lists_framework(self, announcement: Announcement) -> bool:
         """Return whether the master lists the announced framework's ID.  Raises Unavailable."""
-        listed = self._sources.frameworks(announcement.framework_name)
-        return any(framework.id == announcement.generation.framework_id for framework in listed)
+        framework_id = announcement.generation.framework_id
+        listed = self._sources.frameworks_with_id(announcement.framework_name, framework_id)
+        return any(framework.id == framework_id for framework in listed)
 
     def _is_trusted(self, announcement: Announcement) -> bool:
         """Return whether the scheduler can be trusted to know which cluster is current.
@@ -292,9 +310,35 @@ class Finder:
         # Without a certificate the members cannot be asked, so use the scheduler's list.
         if self._lacks_certificate(announcement.client_urls) and announcement.voters:
             return Cluster(cluster_id=announcement.cluster_id, voters=announcement.voters)
-        return self._choose_cluster(
-            *self._ask_members(announcement.client_urls, announcement.cluster_id)
-        )
+        if (cluster := self._cluster_without_listing(announcement)) is None:
+            cluster = self._choose_cluster(
+                *self._ask_members(announcement.client_urls, announcement.cluster_id)
+            )
+            self._followed = announcement
+        return cluster
+
+    def _cluster_without_listing(self, announcement: Announcement) -> Cluster | None:
+        """Return the announced cluster, or None if etcd must list its members.  Raises NotFound."""
+        known = self._known_cluster()
+        if known is None or self._followed is None:
+            return None
+        if announcement.confirmed:
+            cluster = with_announced_changes(known, self._followed, announcement)
+            if cluster is None or not self.members_serve:
+                return None
+            self._followed = announcement
+            return cluster
+        if not self.members_serve:
+            raise NotFound(f"no member serves: {announcement.status_message}")
+        return known
+
+    def _known_cluster(self) -> Cluster | None:
+        """Return the last cluster found, if it is the current one and the caller checks it."""
+        found = self._last_found
+        if found is None or self.members_serve is None:
+            return None
+        is_current = found.cluster_id == self._current.cluster_id
+        return found if is_current and found.cluster_id in self._responding_ids else None
 
     # Without a scheduler
 
@@ -307,8 +351,19 @@ class Finder:
         has_cluster = self._current.cluster_id in self._responding_ids
         # Without the framework's ID, the first lookup could trust another framework's scheduler.
         must_wait = self._schedule.is_first_read and not self._current.cluster_id
+        known_ids = {self._current.generation.framework_id, *self._master_view.framework_ids}
+        known_ids = (known_ids | {self._other_framework_id}) - {""}
+        agent_count = self._sources.agent_count()
+        read = partial(
+            read_frameworks,
+            self._sources,
+            name,
+            known_ids,
+            cluster_serves=has_cluster or bool(self.members_serve),
+            claim_search=partial(self._schedule.claim_search, self._clock(), agent_count),
+        )
         try:
-            frameworks = self._sources.frameworks(name) if must_wait else self._poll_master(name)
+            frameworks = read() if must_wait else self._poll_master(read)
         except Unavailable as error:
             self._no_members_reason = str(error)
             if not isinstance(error, StillReading):
@@ -327,9 +382,9 @@ class Finder:
         )
         return True
 
-    def _poll_master(self, name: str) -> Sequence[ListedFramework]:
-        """Return the master's frameworks.  A subclass may raise StillReading instead of waiting."""
-        return self._sources.frameworks(name)
+    def _poll_master(self, read: Callable[[], Frameworks]) -> Frameworks:
+        """Return the result of `read`.  A subclass may raise StillReading instead of waiting."""
+        return read()
 
     def _find_without_scheduler(self, master_just_read: bool) -> Cluster:
         """Find the cluster without a scheduler, from the master and the members.
@@ -343,6 +398,12 @@ class Finder:
             reason = NEEDS_SCHEDULER if urls else self._no_members_reason
             raise NotFound("; ".join((reason, *errors)))
         memory = self._unconfirmed
+        if self.members_serve and (known := self._known_cluster()):
+            # A successor or a new member would have a task.
+            tasks_differ = set(self._master_view.client_urls) != set(known.client_urls)
+            if not (master_just_read and (tasks_differ or memory)):
+                return known
+        self._followed = None
         # Any member may have become the seed of a successor while the proxy was not running.
         asks_all = master_just_read or (memory is not None and self._last_found is None)
         lists, failures = self._ask_members(urls, "" if asks_all else self._current.cluster_id)

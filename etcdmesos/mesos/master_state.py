@@ -167,6 +167,8 @@ class StateParser:
     Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
     """
 
+    _required_lists = _REQUIRED_LISTS
+
     def __init__(self, framework_name: str, role: str = "*") -> None:
         """Keep only the frameworks called `framework_name`.  `role` is the framework's role."""
         self._name = framework_name
@@ -192,7 +194,7 @@ class StateParser:
     def result(self) -> MasterState:
         """Return the master's state.  Call this after the last `feed`."""
         self._json.finish()
-        if missing := _REQUIRED_LISTS - self._lists_seen:
+        if missing := self._required_lists - self._lists_seen:
             raise KeyError(min(missing))
         current = (framework.scalars for framework in self._frameworks.values())
         return MasterState(
@@ -253,6 +255,12 @@ class StateParser:
         # Mesos writes the name before the tasks.  Another order would only cost memory.
         if framework.scalars.get("name", self._name) == self._name:
             framework.add(path, value)
+
+
+class FrameworksParser(StateParser):
+    """Parses the body of `/frameworks`, which lists no agents."""
+
+    _required_lists = frozenset({"frameworks"})
 
 
 class TasksParser:

@@ -14,7 +14,7 @@ from attrs import evolve
 from etcdmesos._compat.released_names import CHART_FUNCTIONS
 from etcdmesos.locator.announcement import Advice
 from etcdmesos.locator.choice import Cluster
-from etcdmesos.proxy import leader_changes, routing
+from etcdmesos.proxy import intervals, leader_changes, routing
 from etcdmesos.proxy import model as proxy
 from etcdmesos.proxy.model import Context, Model, RunningFront, Settings
 from etcdmesos.proxy.routing import Condition
@@ -39,6 +39,7 @@ def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context
         scheduler_failure=event.scheduler_failure,
         found_at=context.now,
         lookup_failure="",
+        failed_lookups=0,
         earlier_lookup_failures=frozenset(),
         running=running,
         # `by_scheme` lets the members' URLs decide whether the next front uses TLS.  Once one
@@ -101,7 +102,8 @@ def handle_cluster_not_found(
     model = context.model
     # Remember the previous failure, so that each is logged only once.
     context = context.update(
-        earlier_lookup_failures=model.earlier_lookup_failures | {model.lookup_failure}
+        earlier_lookup_failures=model.earlier_lookup_failures | {model.lookup_failure},
+        failed_lookups=model.failed_lookups + 1,
     )
     if isinstance(event, CommandFailed):
         return context.update(lookup_failure=event.reason)
@@ -173,6 +175,7 @@ def handle_member_checked(
     else:
         endpoint = event.endpoint
         condition = event.condition
+    context = context.update(disconnected=model.disconnected - {endpoint})
     if endpoint not in routing.endpoints_of(model.cluster):
         return context
     if isinstance(event, proxy.MemberChecked) and model.settings.fast_failover:
@@ -190,6 +193,17 @@ def handle_member_checked(
     if endpoint.member_id not in model.advice.draining:
         health = routing.drain_if_due(health, model.checks)
     return context.update(checks={**model.checks, endpoint: health})
+
+
+def handle_member_disconnected(context: Context, event: proxy.MemberDisconnected) -> Context:
+    """Make the member's next check due."""
+    disconnected = context.model.disconnected | {event.endpoint}
+    return context.update(disconnected=disconnected.intersection(context.model.checks))
+
+
+def handle_demand_changed(context: Context, event: proxy.DemandChanged) -> Context:
+    """Store what the clients need, which sets the pace of the checks."""
+    return context.update(demand=event.demand)
 
 
 def handle_routes_set(context: Context, event: proxy.RoutesSet) -> Context:
@@ -323,13 +337,11 @@ def stop_front(context: Context) -> Context:
 
 
 def find_cluster(context: Context) -> Context:
-    """Look up the cluster periodically, and more often while it cannot be found."""
+    """Look up the cluster periodically."""
     if exit_requested(context):
         return context
-    settings = context.model.settings
-    lookup_failed = bool(context.model.lookup_failure)
-    interval = settings.lookup_retry_interval if lookup_failed else settings.lookup_interval
-    return context.ask(proxy.FindCluster(), every=interval)
+    command = proxy.FindCluster(members_serve=intervals.members_serve(context.model))
+    return context.ask(command, every=intervals.lookup_interval(context.model))
 
 
 def await_restart_delay(context: Context) -> Context:
@@ -352,17 +364,10 @@ def check_front(context: Context) -> Context:
 def check_members(context: Context) -> Context:
     """Check each member periodically, and more often while clients depend on the result."""
     model = context.model
-    catching_up = leader_changes.is_catching_up(model.term, model.checks, context.now)
-    if model.routes.hold_until is not None and model.term.number:
-        interval = model.settings.hold_check_interval
-    elif catching_up or routing.has_unconfirmed_failure(model.checks):
-        interval = model.settings.member_recheck_interval
-    else:
-        interval = model.settings.member_check_interval
-    checks = (
-        proxy.CheckMember(endpoint=endpoint) for endpoint in routing.endpoints_of(model.cluster)
-    )
-    return context.ask(*checks, every=interval)
+    for endpoint in routing.endpoints_of(model.cluster):
+        interval = intervals.check_interval(model, endpoint, context.now)
+        context = context.ask(proxy.CheckMember(endpoint=endpoint), every=interval)
+    return context
 
 
 def set_routes(context: Context) -> Context:

@@ -28,6 +28,8 @@ HOLD_BEFORE_SECONDS = 0.2
 """The writes in progress have this long to reach the leader before a transfer."""
 HOLD_AFTER_SECONDS = 1.5
 """Requests are released this long after a transfer was due.  etcd abandons one after 1 s."""
+RECENT_SECONDS = 4.0
+"""A term that was seen this shortly before a transfer was still current at its announcement."""
 
 
 @frozen(kw_only=True)
@@ -37,6 +39,7 @@ class Term:
     number: int = 0
     seen_at: float = -math.inf
     """When a check first showed that the previous term had ended."""
+    last_read_at: float = -math.inf
     leader: Endpoint | None = None
     leader_exited: bool = False
     joined_at: Mapping[Endpoint, float] = field(factory=dict)
@@ -55,6 +58,7 @@ def after_read(term: Term, endpoint: Endpoint, number: int, now: float, *, leads
     if number > term.number:
         seen_at = now if term.number else -math.inf
         term = Term(number=number, seen_at=seen_at, previous=evolve(term, previous=None))
+    term = evolve(term, last_read_at=now)
     if endpoint == term.leader:
         # A restarted process would need a new term, so something else has refused the connection.
         term = evolve(term, leader_exited=False)
@@ -109,4 +113,7 @@ def lost_writes(term: Term) -> Mapping[Endpoint, Period]:
 def hold_period(term: Term, transfer_at: float, now: float) -> Period | None:
     """Return when to start and stop holding requests for a transfer, or None if it is over."""
     start, end = transfer_at - HOLD_BEFORE_SECONDS, transfer_at + HOLD_AFTER_SECONDS
-    return Period(start=start, end=end) if now < end and term.seen_at < start else None
+    # A proxy that has not checked for a while may only now see an earlier leader change.
+    previous_read_at = term.previous.last_read_at if term.previous else -math.inf
+    is_over = term.seen_at >= start and previous_read_at >= transfer_at - RECENT_SECONDS
+    return Period(start=start, end=end) if now < end and not is_over else None

@@ -7,8 +7,9 @@ from etcdmesos.locator.finder import Finder
 from etcdmesos.proxy.model import ClusterFound, ClusterNotFound
 
 
-def look_up(finder: Finder) -> ClusterFound | ClusterNotFound:
+def look_up(finder: Finder, members_serve: bool | None = None) -> ClusterFound | ClusterNotFound:
     """Look up the cluster, and return the result as an event for the proxy's controller."""
+    finder.members_serve = members_serve
     try:
         cluster = finder.find()
     except NotFound as error:

@@ -147,15 +147,22 @@ class Settings:
     front: Front
     fast_failover: bool = True
     """Whether the tcp front holds and fails requests when the leader changes."""
+    jitter: float = 0.5
+    """A random number between 0 and 1, which keeps this proxy out of step with the others."""
     lookup_interval: float = 2.0
-    """The interval between cluster lookups.  Each costs the scheduler and one member a request."""
+    """The interval between cluster lookups.  Each costs the scheduler a request."""
     lookup_retry_interval: float = 0.5
-    """The interval after a failed lookup.  It is shorter, as a new cluster may appear soon."""
+    """The first interval after a failed lookup.  It is short, as a new cluster may appear soon."""
     front_check_interval: float = 2.0
     """The interval between health checks through the front."""
+    idle_interval: float = 10.0
+    """The delay between two checks of a member that has no clients."""
+    used_check_interval: float = 2.0
+    """The delay if it has clients, but no request waits."""
     member_check_interval: float = 1.0
+    """The delay while a request waits, or clients may need another member."""
     member_recheck_interval: float = 0.2
-    """The delay between two checks of a member, and the delay while any member is in doubt."""
+    """The delay while a request waits, and any member is in doubt."""
     hold_check_interval: float = 0.05
     """The delay while requests are held until a check shows the new leader."""
     max_failed_checks: int = 3
@@ -190,6 +197,18 @@ class RunningFront:
     """The IDs of the members that it does not use."""
 
 
+@frozen(kw_only=True)
+class Demand:
+    """What the clients of the tcp front need."""
+
+    used: frozenset[Endpoint] = frozenset()
+    """These members have clients."""
+    waiting: frozenset[Endpoint] = frozenset()
+    """A request to these members is held, or may be late."""
+    needs_member: bool = False
+    """Whether a client waits for any member that serves."""
+
+
 @frozen(kw_only=True, slots=False)
 class Model(Stateful):
     """The proxy's state at one moment."""
@@ -201,6 +220,8 @@ class Model(Stateful):
     found_at: float = float("-inf")
     lookup_failure: str = "looking for the cluster"
     """One sentence on why the cluster is not found, or "" if the last lookup succeeded."""
+    failed_lookups: int = 0
+    """The number of lookups that have failed since the cluster was last found."""
     earlier_lookup_failures: frozenset[str] = frozenset()
     """The other failures since the cluster was last found, so that each is logged only once."""
     advice: Advice = field(factory=Advice)
@@ -208,6 +229,10 @@ class Model(Stateful):
     """Why the lookup did not reach the active scheduler: "" if it did, None before any result."""
     checks: Checks = field(factory=dict)
     """The results of the member checks, for the current endpoints."""
+    disconnected: frozenset[Endpoint] = frozenset()
+    """These members have closed the checks' connection since their last check."""
+    demand: Demand | None = None
+    """This is None for an etcd front, whose clients the proxy cannot see."""
     term: Term = field(factory=Term)
     transfer_at: float = float("-inf")
     """When the last leader transfer that the scheduler has announced is due."""
@@ -240,6 +265,9 @@ Context = StepContext[Model]
 @frozen(kw_only=True)
 class FindCluster(Command):
     """Look up the cluster.  Ends in ClusterFound or ClusterNotFound."""
+
+    members_serve: bool | None = field(default=None, eq=False)
+    """What the proxy's checks show, or None if the lookup must ask the members in any case."""
 
 
 @frozen(kw_only=True)
@@ -352,6 +380,20 @@ class MemberChecked(Event):
     is_leader: bool = False
     has_exited: bool = False
     """Whether the member closed the checks' connection, and its port then refused a new one."""
+
+
+@frozen(kw_only=True)
+class MemberDisconnected(Event):
+    """A member has closed the idle connection of its checks."""
+
+    endpoint: Endpoint
+
+
+@frozen(kw_only=True)
+class DemandChanged(Event):
+    """The clients of the tcp front have come, gone, or begun or ceased to wait."""
+
+    demand: Demand
 
 
 @frozen(kw_only=True)

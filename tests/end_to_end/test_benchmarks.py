@@ -20,6 +20,7 @@ SHORTEST = {
     "change_log": ["-mebibytes=1", "-revisions=1000", "-seconds=1", "-runs=1", "ETCD"],
     "corruption": ["-mebibytes=8", "-seconds=4", "ETCD"],
     "disruption": ["-only=replace", "-only=follower-cut-off", "ETCD"],
+    "fleet": ["-proxies=2", "-clients=20", "-seconds=1", "-repeat=1", "-only=clients", "ETCD"],
     "heal": ["-runs=1", "ETCD"],
     "outage": ["-only=declare-dead", "-ping=1", "ETCD"],
     "proxy": ["-only=throughput", "-runs=1", "ETCD"],
@@ -36,12 +37,14 @@ SHORTEST = {
 SHARED = {"memory_s3", "stand", "state_reading"}
 SHARED |= {f"proxy_{part}" for part in ("kubernetes", "throughput")}
 SHARED |= {path.stem for path in BENCH.glob("disruption_*.py")}
+SHARED |= {f"fleet_{part}" for part in ("clients", "cluster", "meter")}
 LONG = {
     "backup",
     "backup_cost",
     "change_log",
     "corruption",
     "disruption",
+    "fleet",
     "heal",
     "outage",
     "proxy",
@@ -75,7 +78,8 @@ def test_the_disruption_benchmark_runs_with_the_production_workload():
 
 
 def assert_prints_figures(name, *flags):
-    if name == "disruption" and (blocker := apart.namespaces_blocker() or slow_disk_blocker()):
+    needs_hosts = name in ("disruption", "fleet")
+    if needs_hosts and (blocker := apart.namespaces_blocker() or slow_disk_blocker()):
         pytest.skip(blocker)
     etcd = str(binary(VERSIONS[-1]))
     given = [etcd if argument == "ETCD" else argument for argument in SHORTEST[name]]

@@ -87,6 +87,12 @@ class Site:
         own = framework(*self.tasks.values(), **self.listed)
         return [own] if own.name == name else []
 
+    def frameworks_with_id(self, name, framework_id):
+        return [each for each in self.frameworks(name) if each.id == framework_id]
+
+    def agent_count(self):
+        return 5
+
     def master_address(self):
         return "master:5050"
 
@@ -157,7 +163,7 @@ def test_the_finder_switches_to_the_new_cluster_after_the_framework_is_reinstall
     site.launch(1, 2, 3)
     site.serve(OTHER_ID, 1, 2, 3)
     site.announce(OTHER_ID, 1, 2, 3, framework_id="fw-2")
-    assert site.clusters_found() == [OTHER_ID]
+    assert site.clusters_found() == [None, OTHER_ID]
 
 
 def test_the_cluster_is_found_even_if_the_scheduler_does_not_know_the_cluster_id():
@@ -190,7 +196,7 @@ def test_the_finder_ignores_a_cluster_id_that_the_scheduler_has_retracted():
     site.announce(OTHER_ID, 7)
     assert site.clusters_found() == [None]
     site.announce(OTHER_ID, 7, knows_cluster=False)
-    assert site.clusters_found() == [ID]
+    assert site.clusters_found() == [None, ID]
 
 
 def test_without_a_scheduler_a_reseeded_cluster_is_used_once_it_has_a_second_member():

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from etcdmesos.locator.announcement import Advice
 from etcdmesos.proxy import model as w
 from etcdmesos.proxy.controller import Controller
-from etcdmesos.proxy.routing import Condition
+from etcdmesos.proxy.routing import Condition, endpoints_of
 from etcdmesos.statemachine.step import CommandDone, Exit, TimerFired
 from tests.locator.make import OTHER_ID, cluster, listed
 
@@ -28,12 +28,16 @@ def numbers(endpoints):
     return {int(endpoint.member_id, 16) for endpoint in endpoints}
 
 
+def endpoints(*members):
+    return frozenset(endpoints_of(cluster(*members)))
+
+
 def ids(*members):
     return frozenset(listed(number).id for number in members)
 
 
 class World:
-    """A proxy for members 1, 2 and 3, in virtual time."""
+    """A proxy for members 1, 2 and 3, in virtual time.  At first, requests wait at all members."""
 
     def __init__(self, kind=w.FrontKind.TCP, healthy=Condition.SERVING, **settings):
         front = w.Front(
@@ -47,7 +51,19 @@ class World:
         self.fronts, self.drained, self.front_is_well = [], [], True
         self.now = self._wake_at = 0.0
         self._events, self._order = [], itertools.count()
+        self.requests, self.members_serve = [], None
+        if kind is w.FrontKind.TCP:
+            self.demand(used=range(1, 6), waiting=range(1, 6))
         self.run(5)
+
+    def demand(self, used=(), waiting=(), needs_member=False):
+        demand = w.Demand(
+            used=endpoints(*used), waiting=endpoints(*waiting), needs_member=needs_member
+        )
+        self._post(w.DemandChanged(demand=demand), 0.0)
+
+    def _post(self, event, delay):
+        heapq.heappush(self._events, (self.now + delay, next(self._order), event))
 
     def set(self, condition, *members):
         self.conditions.update(dict.fromkeys(members, condition))
@@ -55,6 +71,7 @@ class World:
     def kill(self, member):
         self.set(Condition.DOWN, member)
         self.exited.add(member)
+        self._post(w.MemberDisconnected(endpoint=min(endpoints(member))), 0.2)
 
     def elect(self, leader):
         self.term, self.leader = self.term + 1, leader
@@ -72,15 +89,18 @@ class World:
             for command in step.commands:
                 for reply in self._replies(command):
                     delay = 1.0 if getattr(reply, "condition", None) in TIMEOUTS else 0.003
-                    heapq.heappush(self._events, (at + delay, next(self._order), reply))
+                    self._post(reply, delay)
         self.now = end
 
     def _replies(self, command):
         match command:
-            case w.FindCluster():
+            case w.FindCluster(members_serve=members_serve):
+                self.requests.append("lookup")
+                self.members_serve = members_serve
                 yield self.lookup
             case w.CheckMember(endpoint=endpoint):
                 number = int(endpoint.member_id, 16)
+                self.requests.append(number)
                 condition = self.conditions[number]
                 yield w.MemberChecked(
                     endpoint=endpoint,

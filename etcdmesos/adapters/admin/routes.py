@@ -16,6 +16,7 @@ from html import escape
 from typing import Any
 
 from starlette.applications import Starlette
+from starlette.middleware import Middleware
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Mount, Route
@@ -27,8 +28,10 @@ from etcdmesos.adapters.admin.metrics import Metrics
 from etcdmesos.adapters.admin.operations import Operator, parse_moment
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, post_routes, refusal_response
 from etcdmesos.adapters.admin.recent_proxies import RecentProxies
-from etcdmesos.adapters.admin.v1 import v1_app
+from etcdmesos.adapters.admin.stats_route import StatsRoute
+from etcdmesos.adapters.admin.v1 import Problem, v1_app
 from etcdmesos.adapters.certificates.identity import IdentityProvider
+from etcdmesos.adapters.http.admission import Admission
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
 from etcdmesos.adapters.http.server import Json, Page, Text
 from etcdmesos.backups.source import LATEST
@@ -42,7 +45,6 @@ from etcdmesos.cluster.status.entry import text_with_count
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.errors import BadUsage
 from etcdmesos.locator.holder import leader_admin_address
-from etcdmesos.protocol import proxy_report
 from etcdmesos.statemachine.definition import AUTOMATIC, read
 
 # The dashboard at `/`.  The browser draws it from /v1, with the files in `page/`.
@@ -224,13 +226,6 @@ def admin_app(
     metrics = Metrics(snapshot, events, phases, proxies.current)
     v1 = v1_app(snapshot, operator, tokens, events, phases, logs, measured, leased, proxies.current)
 
-    def stats(request: Request) -> Response:
-        """Serve GET /stats, and keep the status report that a proxy sends in a header."""
-        if request.client and (header := request.headers.get(proxy_report.HEADER)):
-            proxies.add(header, request.client.host)
-        # Every proxy polls this route, so its cost must not grow with the number of proxies.
-        return Json(report.stats(*snapshot()))
-
     def members(_: Request) -> Response:
         return Json(report.members(*snapshot()))
 
@@ -276,7 +271,7 @@ def admin_app(
             Route("/", dashboard),
             Route("/dashboard/{name}", dashboard_file),
             Route("/dashboard/leader/{path}", LeaderRelay(snapshot, tls_identity).handle_request),
-            Route("/stats", stats),
+            Route("/stats", StatsRoute(snapshot, proxies).handle_request),
             Route("/members", members),
             Route("/healthz", healthz),
             Route("/livez", livez),
@@ -288,8 +283,15 @@ def admin_app(
             *_dry_run_routes(snapshot),
             *post_routes(snapshot, operator, tokens),
         ],
+        middleware=[Middleware(Admission, ("/stats", "/livez"), _too_many_requests)],
         exception_handlers={Refused: refusal_response},
     )
+
+
+def _too_many_requests(path: str) -> Response:
+    line, headers = "too many requests for this path: try again", {"Retry-After": "1"}
+    is_api = path.startswith("/v1/")
+    return Problem(503, line, headers) if is_api else Text(f"{line}\n", 503, headers)
 
 
 def _dry_run_routes(snapshot: Snapshot) -> list[Route]:

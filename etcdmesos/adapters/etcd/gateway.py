@@ -191,7 +191,7 @@ class Gateway:
     def _list_without_key_read(self, deadline: Deadline) -> MemberList | None:
         """List the members without the key read by which `list_members` confirms the quorum.
 
-        With TLS, etcd logs a stack trace for each read that it denies, and every proxy lists the
+        With TLS, etcd logs a stack trace for each read that it denies, and some proxies list the
         members every two seconds.  Returns None if the caller must do that read anyway.  The list's
         `refusal` says why this client's other requests are denied.  Raises GatewayError.
         """

@@ -15,6 +15,7 @@ from attrs import frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.client import BadResponse, Limits, NotConnected, RequestFailed, request
+from etcdmesos.adapters.http.pool import Pool
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.untrusted_text import truncate_text
@@ -108,6 +109,7 @@ def send_request(
     headers: Mapping[str, str] | None = None,
     tls_identity: IdentityProvider | None = None,
     max_response_bytes: int = DEFAULT_MAX_RESPONSE_BYTES,
+    pool: Pool | None = None,
 ) -> HttpResponse:
     """GET `path`, or POST `body` to it.  An https:// URL uses `tls_identity`.
 
@@ -124,6 +126,7 @@ def send_request(
             headers=headers,
             body=body or b"",
             tls_identity=tls_identity,
+            pool=pool,
         ) as response:
             response_body = response.body(max_response_bytes)
             return HttpResponse(

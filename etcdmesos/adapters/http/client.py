@@ -168,7 +168,7 @@ def request(
     With `tls_identity`, https:// uses that identity's certificates instead of the system's CAs.
 
     With `pool`, connections are reused.  The server may close one at any time, so the caller must
-    be able to retry.  It cannot be combined with `tls_identity` or `cancellation`.
+    be able to retry.  It cannot be combined with `cancellation`.
 
     An iterable `body` must yield `length` bytes in total.  Its exceptions propagate, and close the
     connection.  Raises RequestFailed, or its subclass NotConnected if the request was never sent.
@@ -181,8 +181,10 @@ def request(
     client = _prepare_request(method, target, {**length_header, **(headers or {})})
     deadline = _Deadline(limits, cancellation or Cancellation())
     proxy = _https_proxy_for(target.netloc) if proxied and target.scheme == "https" else None
-    server = target.scheme, target.netloc, proxy
-    assert pool is None or (tls_identity is None and cancellation is None)
+    # A renewed certificate needs a new connection.
+    identity = _load_identity(tls_identity) if pool and tls_identity else None
+    server = target.scheme, target.netloc, proxy, identity
+    assert pool is None or cancellation is None
     connection = pool.take(server) if pool else None
     if connection is None:
         opened = contextlib.ExitStack()

@@ -9,14 +9,18 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import resource
+import select
 import socket
 import time
 from asyncio.sslproto import SSLProtocol
 from contextlib import suppress
+from functools import partial
 from typing import Any, ClassVar, cast
 
 import h11
 from attrs import frozen
+from starlette.types import Scope
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from etcdmesos.loggers import get_logger
@@ -28,6 +32,13 @@ MAX_CONNECTIONS = 256
 
 Two full ports leave half of the 1024 file descriptors that a process has by default.
 """
+MAX_KEPT_CONNECTIONS = 3000
+"""So many more may stay open for clients that poll, if the limit on open files allows it."""
+_RESERVED_DESCRIPTORS = 768
+_ACCEPTS_PER_TURN = 16
+"""The other clients wait in the kernel, in order.  If all were accepted at once, each would be
+aborted to make room before its TLS handshake had ended."""
+_KEEP_OPEN = "etcdmesos.keep_open"
 OUT_OF_RESOURCES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 """The errors of accept() when there is no descriptor or memory for a new connection."""
 SSLProtocol.max_size = 32 * 1024
@@ -56,18 +67,35 @@ class ClientTimeouts:
     """
 
 
+def keep_open(scope: Scope) -> bool:
+    """Exempt this request's connection from MAX_CONNECTIONS.  Return False if there is no room."""
+    keep = scope.get("state", {}).get(_KEEP_OPEN)
+    return keep is None or bool(keep())
+
+
+def _max_kept_connections() -> int:
+    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return min(max(limit - _RESERVED_DESCRIPTORS, MAX_CONNECTIONS // 2), MAX_KEPT_CONNECTIONS)
+
+
 class LimitedListener(socket.socket):
     """A listening socket that limits the number of its clients.  It runs in the server's loop."""
 
     _said_at: ClassVar[float] = -WARNING_INTERVAL_SECONDS
     """When any listener last logged a warning, by time.monotonic()."""
 
-    def __init__(self, listening: socket.socket, timeouts: ClientTimeouts) -> None:
+    def __init__(
+        self, listening: socket.socket, timeouts: ClientTimeouts, *, requires_tls: bool = False
+    ) -> None:
         """Take over the file descriptor of `listening`."""
         super().__init__(fileno=listening.detach())
         self._timeouts = timeouts
         self._clients: dict[int, PendingConnection | TimedConnection] = {}
-        """The accepted connections, by file descriptor."""
+        """The accepted connections that are not kept open, by file descriptor."""
+        self._kept: set[TimedConnection] = set()
+        self._max_kept = _max_kept_connections()
+        self._requires_tls = requires_tls
+        self._accepted_in_turn = 0
         self._skip_next_accept = False
         """Whether the next `accept` must let the event loop run first."""
 
@@ -77,24 +105,51 @@ class LimitedListener(socket.socket):
         New clients have priority, because a supervisor treats an unanswered health check as a
         crash.
         """
-        if self._skip_next_accept:
-            self._skip_next_accept = False
+        if self._skip_next_accept or self._accepted_in_turn >= _ACCEPTS_PER_TURN:
+            self._skip_next_accept, self._accepted_in_turn = False, 0
             raise BlockingIOError  # asyncio runs its other callbacks first
         try:
-            client, address = super().accept()
+            client, address = self._accept_waiting_client()
         except OSError as error:
+            self._accepted_in_turn = 0
             # asyncio backs off for a second, but would first retry once per backlog entry.
             self._skip_next_accept = error.errno in OUT_OF_RESOURCES
             raise
         if not self._make_room(address):
             client.close()
             raise ConnectionAbortedError
+        self._accepted_in_turn += 1
         pending = PendingConnection(client)
         self._clients[client.fileno()] = pending
         asyncio.get_running_loop().call_later(
             self._timeouts.request, self._abort_if_still_pending, pending
         )
         return client, address
+
+    def _accept_waiting_client(self) -> tuple[socket.socket, Any]:
+        """Accept the next client, but spend no TLS handshake on those that have given up."""
+        while True:
+            client, address = super().accept()
+            closed = select.poll()
+            closed.register(client, select.POLLRDHUP)
+            if not (self._requires_tls and closed.poll(0)):
+                return client, address
+            client.close()
+
+    def keep(self, connection: TimedConnection, descriptor: int) -> bool:
+        """Never abort `connection` to make room.  Return False if too many are kept already."""
+        if connection not in self._kept:
+            if len(self._kept) >= self._max_kept:
+                self.warn("refusing proxies because too many are connected", limit=self._max_kept)
+                return False
+            if connection.is_open:
+                self._clients.pop(descriptor, None)
+                self._kept.add(connection)
+        return True
+
+    def forget(self, connection: TimedConnection) -> None:
+        """Free the place of a connection that has ended."""
+        self._kept.discard(connection)
 
     def register(self, connection: TimedConnection, descriptor: int) -> None:
         """Replace the PendingConnection at `descriptor`, now that it is ready for requests."""
@@ -191,10 +246,16 @@ class TimedConnection(H11Protocol):
         self._restart_request_timer()
         if self._listener is not None:
             self._listener.register(self, client.fileno())
+            # uvicorn copies this into each request's scope.
+            keep = partial(self._listener.keep, self, client.fileno())
+            self.app_state = {**self.app_state, _KEEP_OPEN: keep}
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
         self._closed = True
+        if self._listener is not None:
+            self._listener.forget(self)
+            self.app_state = {}  # a reference cycle would keep the TLS buffers in memory
         for timer in (self._request_timer, self._stall_check):
             if timer is not None:
                 timer.cancel()

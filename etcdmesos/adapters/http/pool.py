@@ -25,23 +25,26 @@ class Connection:
     opened_at: float = field(factory=time.monotonic)
 
     def is_stale(self) -> bool:
-        """Return whether this idle connection is too old, or the server has closed it."""
+        """Return whether the server has closed this idle connection."""
         # An idle connection becomes readable when the server closes it.
         readable = select.poll()
         readable.register(self.socket, select.POLLIN)
-        return time.monotonic() > self.opened_at + LIFETIME_SECONDS or bool(readable.poll(0))
+        return bool(readable.poll(0))
 
 
 class Pool:
     """A thread-safe pool of idle connections."""
 
-    def __init__(self) -> None:
+    def __init__(self, lifetime_seconds: float = LIFETIME_SECONDS) -> None:
+        self._lifetime_seconds = lifetime_seconds
+        self._is_shut_down = False
         self._lock = threading.Lock()
         self._idle: list[Connection] = []
 
     def take(self, server: Hashable) -> Connection | None:
         """Remove and return the connection to `server` that was used last, if there is one."""
-        self.close(Connection.is_stale)
+        oldest = time.monotonic() - self._lifetime_seconds
+        self.close(lambda connection: connection.opened_at < oldest or connection.is_stale())
         with self._lock:
             for connection in reversed(self._idle):
                 if connection.server == server:
@@ -53,8 +56,13 @@ class Pool:
         """Keep a connection whose last response was read completely."""
         with self._lock:
             self._idle.append(connection)
-            if len(self._idle) > MAX_IDLE_CONNECTIONS:
+            if self._is_shut_down or len(self._idle) > MAX_IDLE_CONNECTIONS:
                 self._idle.pop(0).close()
+
+    def shut_down(self) -> None:
+        """Close the idle connections, and the others when their requests end."""
+        self._is_shut_down = True
+        self.close()
 
     def close(self, should_close: Callable[[Connection], bool] = lambda _: True) -> None:
         """Close idle connections, by default all of them."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 import os
 import socket
 import ssl
@@ -20,7 +21,7 @@ from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse
 from starlette.types import ASGIApp
 
 from etcdmesos.adapters.http.connection import (
-    MAX_CONNECTIONS,
+    MAX_KEPT_CONNECTIONS,
     OUT_OF_RESOURCES,
     ClientTimeouts,
     LimitedListener,
@@ -82,7 +83,9 @@ class HttpServer:
 
         Raises what `listen` raises, and RuntimeError if the application fails to start.
         """
-        self._listener = LimitedListener(listen(self._host, self._port), self._timeouts)
+        self._listener = LimitedListener(
+            listen(self._host, self._port), self._timeouts, requires_tls=self._tls is not None
+        )
         self._port = self._listener.getsockname()[1]
         http = protocol_factory(self._timeouts, self._listener)
         if self._optional_tls is not None:
@@ -92,7 +95,8 @@ class HttpServer:
             http=http,
             loop="asyncio",
             ws="none",
-            backlog=MAX_CONNECTIONS,
+            backlog=MAX_KEPT_CONNECTIONS,
+            timeout_keep_alive=math.ceil(self._timeouts.request),
             access_log=False,
             log_config=None,
             log_level="warning",

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, wait
 from contextlib import contextmanager
 
 from etcdmesos.adapters.background import run_in_thread
-from etcdmesos.locator.finder import StillReading
-from etcdmesos.mesos.master_state import ListedFramework
+from etcdmesos.locator.lookup_sources import Frameworks, StillReading
 
 WAIT_SECONDS = 1.5
 """A restart with this wait and a scheduler's timeout is still short enough for a lease of 10 s."""
-
-Frameworks = Sequence[ListedFramework]
 
 
 class BackgroundRead:

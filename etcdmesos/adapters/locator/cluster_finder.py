@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import json
+import math
+import random
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
+from functools import partial
+from http import HTTPStatus
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
-from attrs import evolve, field, frozen
+from attrs import define, evolve, field
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import CommonNameRejected, Gateway, GatewayError
+from etcdmesos.adapters.etcd.http import send_request
 from etcdmesos.adapters.http.client import Limits, request
+from etcdmesos.adapters.http.pool import Pool
 from etcdmesos.adapters.locator.background_read import BackgroundRead
 from etcdmesos.adapters.locator.memory_file import MemoryFile
 from etcdmesos.adapters.mesos.http import (
@@ -29,7 +35,9 @@ from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.etcd.members import MemberList, bracket_ipv6
 from etcdmesos.locator.choice import Cluster
 from etcdmesos.locator.finder import Finder, LookupTarget
-from etcdmesos.mesos.master_state import ListedFramework, StateParser, TasksParser
+from etcdmesos.locator.lookup_sources import Frameworks, SchedulerBusy
+from etcdmesos.locator.master_schedule import Random
+from etcdmesos.mesos.master_state import FrameworksParser, StateParser, TasksParser
 from etcdmesos.proxy.lookup import look_up
 from etcdmesos.proxy.model import FindCluster
 from etcdmesos.statemachine.ports import Post
@@ -45,6 +53,7 @@ ZOOKEEPER_SECONDS = 3.0
 _STATS_LIMITS = Limits(total=2.0)
 _MAX_STATS_BYTES = 4 * 1024 * 1024
 SUMMARY_PATHS = ("/state-summary", "/master/state-summary")
+_FRAMEWORK = "/frameworks?framework_id={}"
 _TASKS = "/tasks?framework_id={}&limit=10000"
 """The limit includes completed tasks, of which a master remembers 1000 by default."""
 
@@ -67,6 +76,7 @@ class ClusterFinder(Finder):
         mesos_tls_identity: IdentityProvider | None = None,
         list_for_user: ListForUser | None = None,
         clock: Callable[[], float] = time.monotonic,
+        random: Random = random.random,
         tls_passthrough: bool = False,
         report_headers: Callable[[], Mapping[str, str]] = dict,
     ) -> None:
@@ -79,17 +89,23 @@ class ClusterFinder(Finder):
         self._reader = MasterReader(
             detector, credentials=credentials, tls_identity=mesos_tls_identity
         )
+        self._network = _NetworkSources(
+            detector, self._reader, tls_identity, list_for_user, report_headers
+        )
         super().__init__(
             wanted,
-            _NetworkSources(detector, self._reader, tls_identity, list_for_user, report_headers),
+            self._network,
             clock=clock,
+            random=random,
             server_name=members_name(wanted.framework_name) if tls_identity else "",
             tls_passthrough=tls_passthrough,
         )
 
     def close(self) -> None:
-        """Cancel any request to the master.  It does not block, and any thread may call it."""
+        """Cancel any request to the master, and close the connections.  Any thread may call it."""
         self._reader.close()
+        self._network.scheduler_pool.shut_down()
+        self._network.member_pool.shut_down()
 
 
 class ProxyFinder(ClusterFinder):
@@ -105,16 +121,18 @@ class ProxyFinder(ClusterFinder):
 
     def find(self) -> Cluster:
         """Return the current cluster.  Raises NotFound."""
+        if self.members_serve:
+            self._network.member_pool.close()  # the members are now rarely listed
         with self._read.lookup():
             return super().find()
 
-    def _poll_master(self, name: str) -> Sequence[ListedFramework]:
-        return self._read.poll(lambda: self._sources.frameworks(name))
+    def _poll_master(self, read: Callable[[], Frameworks]) -> Frameworks:
+        return self._read.poll(read)
 
 
-@frozen
+@define
 class _NetworkSources:
-    """Implements `locator.finder.Sources`."""
+    """Implements `Sources`.  It keeps its connections open between lookups."""
 
     detector: MasterDetector
     reader: MasterReader
@@ -122,6 +140,9 @@ class _NetworkSources:
     list_for_user: ListForUser | None
     report_headers: Callable[[], Mapping[str, str]]
     started_at: float = field(factory=time.monotonic)
+    scheduler_pool: Pool = field(factory=lambda: Pool(lifetime_seconds=math.inf))
+    member_pool: Pool = field(factory=lambda: Pool(lifetime_seconds=math.inf))
+    _agent_count: int = 0
 
     def scheduler_stats(self, url: str) -> Any:
         """Return the JSON of GET /stats from the scheduler at `url`.  Raises Unavailable."""
@@ -135,11 +156,14 @@ class _NetworkSources:
                     f"{scheme}://{address}/stats",
                     limits=_STATS_LIMITS,
                     headers=self.report_headers(),
-                    tls_identity=self._admin_tls_identity(),
+                    tls_identity=self._admin_tls_identity() if scheme == "https" else None,
+                    pool=self.scheduler_pool,
                 ) as response,
             ):
-                if response.status != 200:
-                    raise Unavailable(f"{address} answered {response.summary()}")
+                if response.status != HTTPStatus.OK:
+                    is_busy = response.status == HTTPStatus.SERVICE_UNAVAILABLE
+                    error_class = SchedulerBusy if is_busy else Unavailable
+                    raise error_class(f"{address} answered {response.summary()}")
                 return json.loads(response.body(_MAX_STATS_BYTES))
         except (BadUsage, NotSent, AnswerLost) as error:
             raise Unavailable(str(error)) from error
@@ -164,7 +188,10 @@ class _NetworkSources:
     def _list_members(self, url: str) -> MemberList:
         """List the members through etcd's JSON gateway, or gRPC if it rejects the certificate."""
         try:
-            gateway = Gateway(url, MEMBER_TIMEOUT_SECONDS, tls_identity=self.tls_identity)
+            send = partial(send_request, pool=self.member_pool)
+            gateway = Gateway(
+                url, MEMBER_TIMEOUT_SECONDS, tls_identity=self.tls_identity, send=send
+            )
             return gateway.list_members(allow_partial=True)
         except CommonNameRejected:
             if self.list_for_user is None or self.tls_identity is None:
@@ -174,10 +201,27 @@ class _NetworkSources:
     def master_address(self) -> str:
         return str(self.detector.leader_address())
 
-    def frameworks(self, name: str) -> Sequence[ListedFramework]:
-        """Return the frameworks called `name` with their tasks.  Raises Unavailable."""
+    def agent_count(self) -> int:
+        return self._agent_count
+
+    def _wait_for_detector(self) -> None:
         if isinstance(self.detector, ZooKeeperMaster):
             self.detector.wait(self.started_at + ZOOKEEPER_SECONDS - time.monotonic())
+
+    def frameworks_with_id(self, name: str, framework_id: str) -> Frameworks:
+        """Return this framework with its tasks, if it is listed.  Raises Unavailable."""
+        self._wait_for_detector()
+        path = _FRAMEWORK.format(quote(framework_id, errors="replace"))
+        try:
+            return self.reader.read((path, f"/master{path}"), FrameworksParser(name)).frameworks
+        except NotThere:
+            return ()  # a search by name follows
+        except Unreadable as error:
+            raise Unavailable(str(error)) from error
+
+    def frameworks(self, name: str) -> Frameworks:
+        """Return the frameworks called `name` with their tasks.  Raises Unavailable."""
+        self._wait_for_detector()
         try:
             try:
                 return self._frameworks_from_summary(name)
@@ -187,13 +231,15 @@ class _NetworkSources:
         except Unreadable as error:
             raise Unavailable(str(error)) from error
 
-    def _frameworks_from_summary(self, name: str) -> Sequence[ListedFramework]:
+    def _frameworks_from_summary(self, name: str) -> Frameworks:
         """Read the frameworks called `name` from the master's /state-summary and /tasks.
 
         That is far less data than /state.  Raises NotThere if the master is too old for it.
         """
+        summary = self.reader.read(SUMMARY_PATHS, StateParser(name))
+        self._agent_count = len(summary.registered_agents)
         frameworks = []
-        for framework in self.reader.read(SUMMARY_PATHS, StateParser(name)).frameworks:
+        for framework in summary.frameworks:
             path = _TASKS.format(framework.id)
             tasks_by_framework = self.reader.read((path, f"/master{path}"), TasksParser())
             # Tasks of other frameworks show that the master has ignored the filter.
@@ -235,7 +281,7 @@ class FinderPort(Port):
     def _carry_out(self, command: Command) -> Event:
         """Look up the cluster's current members, and return the result as an event."""
         assert isinstance(command, FindCluster)
-        result = look_up(self._finder)
+        result = look_up(self._finder, command.members_serve)
         # A failed lookup may have learned of a successor, too.
         self._finder.file.save(self._finder.memory)
         return result

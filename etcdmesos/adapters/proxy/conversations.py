@@ -27,6 +27,8 @@ from etcdmesos.proxy.routing import Period
 INSPECTED_BYTES = 4096
 """At most this much of a request's headers, and of its body, is kept to find out what it does."""
 
+_ETCD_TIMEOUT_SECONDS = 8.0
+"""A request that the proxy cannot read may wait for this long."""
 _UNAVAILABLE = 14
 _MESSAGE = "etcdserver: request timed out, possibly due to previous leader failure"
 _ERROR = json.dumps({"error": _MESSAGE, "message": _MESSAGE, "code": _UNAVAILABLE}).encode()
@@ -57,9 +59,12 @@ class Conversation:
         self.requests_begun = 0
         self.abandoned = False
         """Whether the connection to the member must be closed, to cancel a request."""
+        self._last_bytes_at = -math.inf
 
-    def from_client(self, data: bytes, _now: float, /) -> bytes:
-        self.requests_begun += bool(data)  # any bytes may begin a request
+    def from_client(self, data: bytes, now: float, /) -> bytes:
+        if data:
+            self.requests_begun += 1  # any bytes may begin a request
+            self._last_bytes_at = now
         return data
 
     def from_member(self, data: bytes) -> bytes:
@@ -79,6 +84,10 @@ class Conversation:
     def may_be_writing(self) -> bool | None:
         """Return whether a request in progress may change keys, or None if the proxy cannot see."""
         return None
+
+    def may_be_late(self, sent_before: float) -> bool:
+        """Return whether a request from before this time may still wait for its response."""
+        return sent_before < self._last_bytes_at + _ETCD_TIMEOUT_SECONDS
 
     def drain(self) -> None:
         """Ask the client to reconnect, if that is how it gets to another member."""
@@ -156,6 +165,9 @@ class Http1Conversation(Conversation):
         only_reads = json_kind(self._request_start) in READ_ONLY and not self._is_pipelining
         return not (self.movable or only_reads)
 
+    def may_be_late(self, sent_before: float) -> bool:
+        return self._sent_at < sent_before and self.awaits_response
+
     def close(self) -> bool:
         self._closing = True
         return True
@@ -218,6 +230,12 @@ class Http2Conversation(Conversation):
     @property
     def may_be_writing(self) -> bool:
         return any(stream.kind not in READ_ONLY for stream in self._streams.values())
+
+    def may_be_late(self, sent_before: float) -> bool:
+        return any(
+            stream.waiting_since < sent_before and stream.kind not in OPEN_ENDED
+            for stream in self._streams.values()
+        )
 
     def drain(self) -> None:
         if not self._goaway_sent:

@@ -54,6 +54,11 @@ class Direction:
         self._block()
         self._held = data
 
+    @property
+    def is_holding(self) -> bool:
+        """Return whether data waits for `release`."""
+        return bool(self._held)
+
     def release(self) -> None:
         """Send the data that was held, if any, and resume reading."""
         data, self._held = self._held, b""

@@ -1,14 +1,17 @@
 """Checks whether a member can serve clients, without credentials for etcd.
 
-Every proxy checks every member once a second, so connections are reused.  A late request is not
+Every proxy keeps checking every member, so connections are reused.  A late request is not
 abandoned: its response shows that the member is only busy, and a member that is out of file
 descriptors would accept no other connection.
 """
 
 from __future__ import annotations
 
+import errno
 import http.client
 import json
+import select
+import socket
 import threading
 import time
 from collections.abc import Callable, Mapping
@@ -31,7 +34,7 @@ from etcdmesos.adapters.http.client import (
 )
 from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.etcd.versions import has_linearizable_member_list
-from etcdmesos.proxy.model import CheckMember, MemberChecked
+from etcdmesos.proxy.model import CheckMember, MemberChecked, MemberDisconnected
 from etcdmesos.proxy.routing import Condition, Endpoint
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Event
@@ -48,6 +51,8 @@ _ABANDON_SECONDS = 8.0
 _LATE = f"reads take over {TIMEOUT:g} s"
 _UNUSED_SECONDS = 30.0
 """Seconds after which the connection to a former member is closed."""
+_WATCH_SECONDS = 0.2
+"""The idle connections are looked at this often, which sends nothing."""
 _HEADERS = {"Content-Type": "application/json", "Grpc-Metadata-Hasleader": "true"}
 """With the second header, a member that has no leader reports that at once."""
 
@@ -83,9 +88,12 @@ class MemberChecks(Functions):
         self._lock = threading.Lock()
         # Each member's reusable probe, and when it was last used.
         self._idle_probes: dict[Endpoint, tuple[_MemberProbes, float]] = {}
+        self._stop_watching = threading.Event()
+        self._watcher: Future[None] | None = None
 
     def close(self) -> None:
         """Wait for the checks in progress, and close all connections."""
+        self._stop_watching.set()
         super().close()
         self._close_unused(0.0)
 
@@ -95,6 +103,7 @@ class MemberChecks(Functions):
         self._close_unused(_UNUSED_SECONDS)
         with self._lock:
             idle = self._idle_probes.pop(endpoint, None)
+            self._watcher = self._watcher or run_in_thread(self._watch, "member-connections")
         probe = idle[0] if idle else _MemberProbes(endpoint, self._identity)
         condition, reason = probe.check()
         has_read = condition in (Condition.SERVING, Condition.BUSY)
@@ -112,6 +121,15 @@ class MemberChecks(Functions):
             is_leader=is_leader,
             has_exited=has_exited,
         )
+
+    def _watch(self) -> None:
+        """Report each idle connection that a member closes, until this port is closed."""
+        while not self._stop_watching.wait(_WATCH_SECONDS):
+            with self._lock:
+                probes = self._idle_probes.items()
+                closed = [key for key, (probe, _) in probes if probe.release_if_disconnected()]
+            for endpoint in closed:
+                self._post(MemberDisconnected(endpoint=endpoint))
 
     def _answers_clients(self, endpoint: Endpoint) -> bool:
         since = time.monotonic() - _RECENT_SECONDS
@@ -142,6 +160,9 @@ class _MemberProbes:
         if condition is Condition.SERVING and late:
             return Condition.BUSY, _LATE
         return condition, reason
+
+    def release_if_disconnected(self) -> bool:
+        return not self._read.in_progress and self.reader.release_if_disconnected()
 
     def close(self) -> None:
         self._read.close()
@@ -213,6 +234,19 @@ class Probe:
         self._exit_stack.close()
         self._avoids_reads = None
         self._member_id_verified = False
+
+    def release_if_disconnected(self) -> bool:
+        """Close the idle connection if it has ended, and return whether the member has ended it."""
+        if (connection := self._http.sock) is None:
+            return False
+        poll = select.poll()
+        poll.register(connection, select.POLLRDHUP)
+        if not poll.poll(0):
+            return False
+        error = connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+        self._was_closed = error in (0, errno.ECONNRESET, errno.EPIPE)
+        self.close()
+        return self._was_closed
 
     def check(self) -> _Result:
         """Return the member's condition, judged by a linearizable read."""

@@ -117,6 +117,10 @@ class Relay:
         self.hold(None if self._conversation.close() else math.inf)
         self._to_client.flush()
 
+    def is_waiting(self, sent_before: float) -> bool:
+        """Return whether a request is held, or may have been waiting since before this time."""
+        return self._to_member.is_holding or self._conversation.may_be_late(sent_before)
+
     @property
     def may_close(self) -> bool:
         """Return whether only watches and similar requests remain after `close_soon`."""

@@ -21,7 +21,7 @@ from etcdmesos.adapters.proxy.direction import handshake
 from etcdmesos.adapters.proxy.framing import HTTP2_PREFACE, TLS_HANDSHAKE
 from etcdmesos.adapters.proxy.relay import HALF_CLOSE_SECONDS, Relay
 from etcdmesos.loggers import get_logger
-from etcdmesos.proxy.model import RoutesSet, SetRoutes
+from etcdmesos.proxy.model import Demand, DemandChanged, RoutesSet, SetRoutes
 from etcdmesos.proxy.routing import Endpoint, Routes
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, Event
@@ -32,6 +32,9 @@ _CONNECT_TIMEOUT = 2.0
 _MAX_PARALLEL_CONNECTS = 64
 """Thousands of TLS handshakes in parallel would all time out."""
 _RETRY_DELAY = 0.2
+_LATE_SECONDS = 0.2
+"""The demand is reviewed this often, and a request counts as waiting after this long."""
+_HOLD_REVIEW_SECONDS = 0.05
 _STOP_SECONDS = 3.0
 """The requests in progress get this long at a stop, so that a restart loses no lease of 10 s."""
 _STOP_POLL_SECONDS = 0.05
@@ -79,6 +82,8 @@ class TcpFront:
         self._load = Counter[Endpoint]()
         """The number of clients that are connected or connecting to each endpoint."""
         self._warned_at: dict[str, float] = {}
+        self._demand: Demand | None = None
+        self._clients_without_member = 0
         self._stopping = False
         self._listener = listener
         listener.setblocking(False)
@@ -90,6 +95,7 @@ class TcpFront:
                 break
             self._accept()
         self._loop.add_reader(self._listener, self._accept)
+        self._loop.call_soon(self._review_demand)
         self._thread = threading.Thread(target=self._loop.run_forever, name="front", daemon=True)
         self._thread.start()
 
@@ -149,6 +155,22 @@ class TcpFront:
         if failed:
             log.warning("failed writes that were lost with the leader", extra={"count": failed})
         self._post(RoutesSet(routes=routes))
+
+    def _review_demand(self) -> None:
+        """Tell the proxy if its clients' needs have changed, and schedule the next review."""
+        sent_before = time.monotonic() - _LATE_SECONDS
+        relays = self._relays.values()
+        demand = Demand(
+            used=frozenset(self._load),
+            waiting=frozenset(member for member, relay in relays if relay.is_waiting(sent_before)),
+            needs_member=self._clients_without_member > 0,
+        )
+        if demand != self._demand:
+            self._demand = demand
+            self._post(DemandChanged(demand=demand))
+        is_holding = self._routes.hold_until is not None
+        delay = _HOLD_REVIEW_SECONDS if is_holding else _LATE_SECONDS
+        self._loop.call_later(delay, self._review_demand)
 
     def _accept(self) -> None:
         try:
@@ -211,8 +233,7 @@ class TcpFront:
             untried = [endpoint for endpoint in self._routes.accept if endpoint not in tried]
             if not untried:
                 tried.clear()
-                await self._has_members.wait()
-                await asyncio.sleep(_RETRY_DELAY)  # the other members usually follow the first
+                await self._wait_for_member()
                 continue
             random.shuffle(untried)  # or all proxies would start with the same member
             endpoint = min(untried, key=self._load.__getitem__)
@@ -228,6 +249,14 @@ class TcpFront:
             # The member may have become unusable while the connection was being made.
             if endpoint in self._routes.accept:
                 return endpoint, member
+
+    async def _wait_for_member(self) -> None:
+        self._clients_without_member += 1
+        try:
+            await self._has_members.wait()
+            await asyncio.sleep(_RETRY_DELAY)  # the other members usually follow the first
+        finally:
+            self._clients_without_member -= 1
 
     def _adjust_load(self, endpoint: Endpoint, change: int) -> None:
         """Change the count of a member's clients.  Adding Counters drops a count of zero."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import socket
 import time
 from collections.abc import Callable, Sequence
@@ -67,7 +68,9 @@ class Proxy(Daemon):
             fronts.check_address(config)
         for warning in warnings(config):
             log.warning(warning)
-        model = Model(settings=Settings(front=front, fast_failover=config.fast_failover))
+        jitter = random.random()  # noqa: S311 - no secret
+        settings = Settings(front=front, fast_failover=config.fast_failover, jitter=jitter)
+        model = Model(settings=settings)
         self._monitor = monitor = Monitor(model, self._files)
         runtime: Runtime[Model, None] = Runtime(
             step=Controller().step,

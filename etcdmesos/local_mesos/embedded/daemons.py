@@ -161,7 +161,10 @@ class Master(master.Master):
             "/state-summary", lambda _: state_endpoint.summary(records, HOST, CLUSTER)
         )
         self._add_json_endpoint("/slaves", lambda _: state_endpoint.slaves(records))
-        self._add_json_endpoint("/frameworks", lambda _: state_endpoint.frameworks(records))
+        self._add_json_endpoint(
+            "/frameworks",
+            lambda query: state_endpoint.frameworks(records, query.get("framework_id")),
+        )
         self._add_json_endpoint("/tasks", lambda query: state_endpoint.tasks(records, query))
         self._add_json_endpoint("/roles", lambda _: {"roles": state_endpoint.roles(records)})
         self._add_json_endpoint("/flags", lambda _: {"flags": self.flags()})

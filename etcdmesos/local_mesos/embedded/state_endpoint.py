@@ -208,15 +208,18 @@ def executor_json(info: JsonView, role: str) -> Json:
     return result
 
 
-def frameworks(records: MasterRecords) -> Json:
-    """Return the body of /frameworks."""
+def frameworks(records: MasterRecords, framework_id: str | None = None) -> Json:
+    """Return the body of /frameworks, for all frameworks or the one with this ID."""
     return {
         "frameworks": [
-            framework_json(records, framework) for framework in records.frameworks.values()
+            framework_json(records, framework)
+            for framework in records.frameworks.values()
+            if framework_id in (None, framework.id)
         ],
         "completed_frameworks": [
             framework_json(records, framework)
             for framework in records.completed_frameworks.values()
+            if framework_id in (None, framework.id)
         ],
         "unregistered_frameworks": [],
     }

@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
+from attrs import evolve
 from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
@@ -17,12 +18,14 @@ from starlette.routing import Route
 
 from etcdmesos.adapters.certificates.authority import Authority, new_authority
 from etcdmesos.adapters.certificates.identity import Identity
+from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.connection import (
     MAX_CONNECTIONS,
     WARNING_INTERVAL_SECONDS,
     ClientTimeouts,
     LimitedListener,
 )
+from etcdmesos.adapters.http.pool import Pool
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.certificates.contents import DAY, scheduler_contents
 
@@ -33,6 +36,10 @@ REQUEST = b"GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n"
 
 async def hello(request: Request) -> Response:
     return PlainTextResponse("hello\n")
+
+
+async def port_of_client(request: Request) -> Response:
+    return PlainTextResponse(str(request.client.port))
 
 
 @pytest.fixture(scope="module")
@@ -51,7 +58,7 @@ def identity(tmp_path_factory) -> Identity:
 def serving(
     tls: ssl.SSLContext | None, patience: ClientTimeouts = PATIENCE
 ) -> Iterator[HttpServer]:
-    app = Starlette(routes=[Route("/", hello)])
+    app = Starlette(routes=[Route("/", hello), Route("/port", port_of_client)])
     server = HttpServer(app, HOST, 0, timeouts=patience, tls=tls)
     server.start()
     try:
@@ -86,6 +93,19 @@ def test_idle_connections_do_not_lock_out_a_tls_client(identity, caplog, monkeyp
             assert b"200 OK" in answer(client)
         assert [client.recv(1) for client in crowd[:40]] == [b""] * 40
     assert said(caplog) == ["closing connections because too many are open"]
+
+
+def test_a_pool_needs_a_new_handshake_only_for_a_new_identity(identity) -> None:
+    with serving(identity.server_context()) as server, contextlib.closing(Pool()) as pool:
+
+        def client_port(current: Identity) -> bytes:
+            url, limits = f"https://{HOST}:{server.port}/port", Limits(total=60)
+            with request("GET", url, limits=limits, tls_identity=lambda: current, pool=pool) as got:
+                return got.body(100)
+
+        renewed = evolve(identity, certificate=identity.certificate + b"\n")
+        ports = [client_port(current) for current in (identity, evolve(identity), renewed, renewed)]
+    assert ports[0] == ports[1] != ports[2] == ports[3]
 
 
 def test_an_unfinished_handshake_is_closed_after_the_request_timeout(identity) -> None:

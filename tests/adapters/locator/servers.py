@@ -14,6 +14,7 @@ from tests.support.real_etcd import EtcdCluster
 
 SUMMARY, STATE, OLD_STATE = "/state-summary", "/state", "/state.json"
 TASKS = "/tasks?framework_id=fw-1&limit=10000"
+FRAMEWORK = "/frameworks?framework_id=fw-1"
 
 
 class Server(ScriptedMaster):
@@ -74,6 +75,7 @@ def master(
     bodies = {
         SUMMARY: {"slaves": [], "frameworks": [framework]},
         TASKS: {"tasks": tasks},
+        FRAMEWORK: {"frameworks": [{**framework, "tasks": tasks}]},
         **(others or {}),
     }
     servers.append(Server({path: body for path, body in bodies.items() if body is not None}))

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterator
+from contextlib import closing
 from typing import Any
 
 import pytest
+from starlette.applications import Starlette
+from starlette.routing import Route
 
 from etcdmesos.adapters.certificates.identity import Identity
+from etcdmesos.adapters.http.server import HttpServer, Json
 from etcdmesos.adapters.locator.cluster_finder import (
     ClusterFinder,
     ProxyFinder,
@@ -21,6 +25,7 @@ from etcdmesos.locator.announcement import Advice
 from etcdmesos.locator.choice import NotFound
 from etcdmesos.locator.finder import LookupTarget
 from tests.adapters.locator.servers import (
+    FRAMEWORK,
     OLD_STATE,
     STATE,
     SUMMARY,
@@ -66,7 +71,9 @@ class Clock:
 def finder(at: Server, *schedulers: Server, clock: Clock | None = None) -> ClusterFinder:
     urls = tuple(f"http://{one.address}" for one in schedulers)
     wanted = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=urls)
-    return ClusterFinder(wanted, FixedMaster(at.address), clock=clock or Clock())
+    return ClusterFinder(
+        wanted, FixedMaster(at.address), clock=clock or Clock(), random=lambda: 0.5
+    )
 
 
 def test_the_masters_summary_and_task_list_suffice_to_find_the_cluster(
@@ -89,6 +96,23 @@ def test_the_master_is_read_only_once_while_the_scheduler_responds(
         assert looking.find().client_urls == (url_of(etcd),)
     assert there.asked == [SUMMARY, TASKS]
     assert word.asked == 3 * ["/stats"]
+
+
+def test_all_lookups_share_one_connection_to_the_scheduler(servers, etcd) -> None:
+    body, client_ports = scheduler(servers, etcd).bodies["/stats"], []
+
+    async def get_stats(request):
+        client_ports.append(request.client.port)
+        return Json(body)
+
+    app = Starlette(routes=[Route("/stats", get_stats)])
+    with closing(HttpServer(app, "127.0.0.1", 0)) as admin:
+        admin.start()
+        there = master(servers, webui=f"http://127.0.0.1:{admin.port}")
+        with closing(finder(there)) as search:
+            for _ in range(5):
+                search.find()
+    assert client_ports == 5 * client_ports[:1]
 
 
 def test_a_members_loopback_url_is_replaced_by_the_url_that_the_scheduler_reports(
@@ -149,6 +173,7 @@ def test_the_finder_follows_a_standbys_pointer_to_the_active_scheduler(
     for clock.now in range(20):
         looking.find()
     asked = len(there.asked)
+    clock.now += 2
     leader = scheduler(servers, another)
     word.bodies["/stats"] = stats(role="standby", holder=f"h, process 1, admin {leader.address}")
     assert looking.find().cluster_id == id_of(another)
@@ -381,7 +406,7 @@ def test_a_proxys_lookups_go_on_while_the_master_is_slow_and_use_its_answer_only
     servers, another, tmp_path, scheduler_returns
 ) -> None:
     former, successor = scheduler(servers, another), scheduler(servers, another)
-    there, clock = master(servers, webui=f"http://{former.address}"), Clock()
+    there, clock = master(servers, another, webui=f"http://{former.address}"), Clock()
     wanted = LookupTarget(cluster_name="c", framework_name="etcd-c")
     file = MemoryFile(tmp_path, there.address, wanted)
     search = ProxyFinder(wanted, FixedMaster(there.address), file, clock=clock)
@@ -389,18 +414,20 @@ def test_a_proxys_lookups_go_on_while_the_master_is_slow_and_use_its_answer_only
 
     answer, released = there.on_get, threading.Event()
     there.on_get = lambda peer: released.wait(LIMIT) and answer(peer)
-    [framework] = there.bodies[SUMMARY]["frameworks"]
+    [framework] = there.bodies[FRAMEWORK]["frameworks"]
     framework["webui_url"] = f"http://{successor.address}"
     announcement = former.bodies.pop("/stats")
     for clock.now in (100, 200):
         assert search.find() == found
     released.set()
     until(lambda: "master" not in {thread.name for thread in threading.enumerate()})
-    assert there.asked == 2 * [SUMMARY, TASKS]
+    assert there.asked == [SUMMARY, TASKS, FRAMEWORK]
 
     if scheduler_returns:
         former.bodies["/stats"] = announcement
+        clock.now += 10
         search.find()
         former.bodies.clear()
+        clock.now += 10
     until(lambda: search.find() and successor.asked, "the new scheduler is asked")
-    assert there.asked.count(SUMMARY) == (3 if scheduler_returns else 2)
+    assert there.asked.count(FRAMEWORK) == (2 if scheduler_returns else 1)

@@ -22,7 +22,14 @@ from etcdmesos.adapters.proxy.listener import listen
 from etcdmesos.adapters.proxy.member_checks import MemberChecks
 from etcdmesos.adapters.proxy.tcp_front import TcpFront
 from etcdmesos.certificates.contents import DAY, client_contents, with_server_hosts
-from etcdmesos.proxy.model import CheckMember, RoutesSet, SetRoutes
+from etcdmesos.proxy.model import (
+    CheckMember,
+    Demand,
+    DemandChanged,
+    MemberDisconnected,
+    RoutesSet,
+    SetRoutes,
+)
 from etcdmesos.proxy.routing import Condition, Endpoint, Period, Routes
 from tests.adapters.etcd.peers import peer
 from tests.adapters.proxy.messages import (
@@ -69,14 +76,25 @@ class Network(ExitStack):
         (self.folder / "own.crt").write_bytes(own.certificate)
         (self.folder / "own.key").write_bytes(own.key)
         files = (str(self.folder / name) for name in ("ca.crt", "own.crt", "own.key"))
+        self.demand = None
         self.front = TcpFront(
-            self._events.put,
+            self._on_event,
             listener=self._listener,
             identity=ClientFiles(*files, "member").identity if tls else None,
             max_connections=max_connections,
             wait_seconds=wait_seconds,
         )
         self.callback(self.front.close)
+
+    def _on_event(self, event):
+        if isinstance(event, DemandChanged):
+            self.demand = event.demand
+        else:
+            self._events.put(event)
+
+    def await_demand(self, *used, waiting=(), needs_member=False):
+        demand = Demand(used=frozenset(used), waiting=frozenset(waiting), needs_member=needs_member)
+        until(lambda: self.demand == demand, str(demand))
 
     def member(self, *, tls=False, name="member"):
         context = self.identity(name).server_context()
@@ -464,6 +482,47 @@ def test_a_client_that_closes_its_sending_side_gets_even_a_late_response(network
     assert works(client, server, OK)
     server.close()
     assert is_closed(client)
+
+
+@pytest.mark.parametrize(
+    ("request_", "response_"),
+    [(PUT, OK), (PREFACE + call(1, WATCH, ends=False) + call(3), SETTINGS + response(3))],
+    ids=["JSON", "gRPC with a watch"],
+)
+def test_the_front_reports_what_its_clients_use_and_wait_for(network, request_, response_):
+    network.start()
+    network.await_demand()
+    client = network.client(request_)
+    network.await_demand(needs_member=True)
+    network.route(member := network.member())
+    server = network.server(request_)
+    network.await_demand(member, waiting=[member])
+    server.sendall(response_)
+    network.await_demand(member)
+    network.route(member, hold_until=time.monotonic() + 10 * LIMIT)
+    client.sendall(PUT if request_ == PUT else call(5))
+    network.await_demand(member, waiting=[member])
+    server.close()
+    network.await_demand()
+
+
+def test_the_checks_notice_an_exit_without_sending_a_request(network):
+    listener = network.enter_context(socket.create_server(("127.0.0.1", 0)))
+    listener.settimeout(LIMIT)
+    member = Endpoint(member_id="1", url=f"http://127.0.0.1:{listener.getsockname()[1]}")
+    results = queue.Queue()
+    with closing(MemberChecks(results.put, None)) as checks:
+        checks.submit(CheckMember(endpoint=member))
+        with listener, listener.accept()[0] as reads:
+            request = b""
+            while not request.endswith(b"}"):
+                request += reads.recv(4096)
+            reads.sendall(b"HTTP/1.1 503 No\r\nContent-Length: 21\r\n\r\netcdserver: no leader")
+            while results.get(timeout=LIMIT).condition is not Condition.NO_LEADER:
+                checks.submit(CheckMember(endpoint=member))  # the response was late
+        assert results.get(timeout=LIMIT) == MemberDisconnected(endpoint=member)
+        checks.submit(CheckMember(endpoint=member))
+        assert results.get(timeout=LIMIT).has_exited
 
 
 def test_a_member_that_answers_only_on_old_connections_is_busy(network):

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from random import Random
 
-from etcdmesos.proxy.model import RoutesSet, SetRoutes
+from etcdmesos.proxy.model import Demand, DemandChanged, RoutesSet, SetRoutes
 from etcdmesos.proxy.routing import Endpoint, Routes
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.statemachine.ports import Post
@@ -34,6 +34,7 @@ class SimulatedFront:
         self._routes = Routes()
         self._endpoint: Endpoint | None = None
         self._member: EtcdProcess | None = None
+        self._demand: Demand | None = None
 
     def submit(self, command: Command, /) -> None:
         """Apply new routes, and drop the connection if its member is removed or being drained."""
@@ -50,12 +51,20 @@ class SimulatedFront:
 
     def connected_member(self) -> EtcdProcess | None:
         """Return the process that gets the application's next request.  Reconnect if necessary."""
-        if self._member is not None and self._member.running:
-            return self._member
-        # Try the endpoints that take new connections, in random order.
+        if self._member is None or not self._member.running:
+            self._reconnect()
+        used = {self._endpoint} if self._member is not None and self._endpoint else set()
+        demand = Demand(used=frozenset(used), needs_member=not used)
+        if demand != self._demand:
+            self._demand = demand
+            self._post(DemandChanged(demand=demand))
+        return self._member
+
+    def _reconnect(self) -> None:
+        """Try the endpoints that take new connections, in random order."""
+        self._member = None
         for endpoint in self._random.sample(self._routes.accept, len(self._routes.accept)):
             self._endpoint = endpoint
             self._member = self._connect(endpoint.url)
             if self._member is not None:
-                return self._member
-        return None
+                return

@@ -76,7 +76,10 @@ class ProxyHost(Supervised[Model, None]):
         )
         sources = SimulatedSources(world, self)
         finder = world.cores.finder(
-            self._wanted, sources, clock=lambda: clock.now + sources.elapsed
+            self._wanted,
+            sources,
+            clock=lambda: clock.now + sources.elapsed,
+            random=self._random.random,
         )
         self._front = SimulatedFront(core.post, sources.connect, self._random)
         core.attach(self._front)
@@ -125,7 +128,8 @@ class _RequestPort:
             condition = self._sources.condition(command.endpoint)
             result = MemberChecked(endpoint=command.endpoint, condition=condition)
         else:
-            result = look_up(self._finder)
+            assert isinstance(command, FindCluster)
+            result = look_up(self._finder, command.members_serve)
         self._clock.call_after(self._sources.elapsed, self._post, result)
 
     def close(self) -> None:

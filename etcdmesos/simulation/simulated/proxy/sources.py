@@ -78,6 +78,14 @@ class SimulatedSources:
             self._time_out(MASTER_TIMEOUT)
         return master.state(name).frameworks
 
+    def frameworks_with_id(self, name: str, framework_id: str) -> Sequence[ListedFramework]:
+        """Return the master's framework with this name and ID, if any.  Raises Unavailable."""
+        return [framework for framework in self.frameworks(name) if framework.id == framework_id]
+
+    def agent_count(self) -> int:
+        """Return 0, because the simulated Mesos is too small for searches to be delayed."""
+        return 0
+
     def master_address(self) -> str:
         """Return the master's host:port."""
         return f"{MASTER[0]}:{MASTER[1]}"

@@ -1,0 +1,168 @@
+"""The load of fleet.py.  Each kind of client runs in a child process, on one event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import multiprocessing
+import random
+import re
+import ssl
+from asyncio.sslproto import SSLProtocol
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from multiprocessing.sharedctypes import RawArray, RawValue
+from typing import Any
+
+from attrs import define, fields
+from disruption_clusters import SIZE
+from disruption_deployment import ADMIN, DeployedCluster
+
+from etcdmesos.locator.master_schedule import with_jitter
+from etcdmesos.protocol import proxy_report
+from etcdmesos.proxy.model import Settings
+
+STARTS_PER_SECOND = 50
+"""So many light clients start each second."""
+BUSY_PAUSE_SECONDS = 1.0
+_TIMEOUT_SECONDS = 2.0
+_READ = b'{"key": "AA==", "countOnly": true, "serializable": false}'
+_CHECK = (
+    b"POST /v3/kv/range HTTP/1.1\r\nHost: etcd\r\nGrpc-Metadata-Hasleader: true\r\n"
+    b"Content-Length: %d\r\n\r\n%s" % (len(_READ), _READ)
+)
+_LENGTH = re.compile(rb"content-length: (\d+)", re.IGNORECASE)
+
+SSLProtocol.max_size = 16 * 1024  # with the default, the buffers would take 2 GB
+_random = random.SystemRandom().random
+
+Job = Coroutine[Any, Any, None]
+
+
+@define
+class _Connection:
+    """An HTTP/1.1 connection that is opened again after a failure."""
+
+    host: str
+    port: int
+    tls: ssl.SSLContext | None = None
+    server_name: str | None = None
+    _streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
+
+    async def request(self, message: bytes) -> int:
+        """Send `message`, and return the response's status, or 0 if there is none in time."""
+        with suppress(OSError, EOFError):
+            async with asyncio.timeout(_TIMEOUT_SECONDS):
+                self._streams = self._streams or await asyncio.open_connection(
+                    self.host, self.port, ssl=self.tls, server_hostname=self.server_name
+                )
+                reader, writer = self._streams
+                writer.write(message)
+                head = await reader.readuntil(b"\r\n\r\n")
+                if length := _LENGTH.search(head):
+                    await reader.readexactly(int(length[1]))
+                else:
+                    await reader.readuntil(b"\r\n0\r\n")
+                    while await reader.readline() not in (b"\r\n", b""):
+                        pass  # trailers
+                return int(head.split()[1])
+        self.close()
+        return 0
+
+    def close(self) -> None:
+        if self._streams:
+            self._streams[1].transport.abort()
+        self._streams = None
+
+
+@contextmanager
+def _running(jobs: Callable[[], Iterator[Job]]) -> Iterator[None]:
+    async def run_all() -> None:
+        await asyncio.gather(*jobs())
+
+    process = multiprocessing.get_context("fork").Process(target=lambda: asyncio.run(run_all()))
+    process.start()
+    try:
+        yield
+    finally:
+        process.kill()
+        process.join()
+
+
+def _admin_connection(cluster: DeployedCluster) -> Callable[[], _Connection]:
+    context = ssl.create_default_context(cafile=cluster.tls.files["ca_file"])
+    host, port = ADMIN.split(":")
+    return lambda: _Connection(host, int(port), context)
+
+
+def _poll(path: str, number: int) -> bytes:
+    """Return a GET request with the report of proxy `number`."""
+    report = proxy_report.ProxyReport(
+        framework="etcd-bench",
+        host=f"host-{number}",
+        listen="127.0.0.1:2379",
+        version="0",
+        certificate_expiry=None,
+    )
+    header = f"{proxy_report.HEADER}: {proxy_report.encode(report)}"
+    return f"GET {path} HTTP/1.1\r\nHost: scheduler\r\n{header}\r\n\r\n".encode()
+
+
+@contextmanager
+def busy_clients(proxy_ports: Sequence[int]) -> Iterator[None]:
+    """Keep a connection through each proxy to every member, and send requests on all of them."""
+
+    async def client(port: int) -> None:
+        connection = _Connection("127.0.0.1", port)
+        while True:
+            await connection.request(b"GET /version HTTP/1.1\r\nHost: etcd\r\n\r\n")
+            await asyncio.sleep(with_jitter(BUSY_PAUSE_SECONDS, _random()))
+
+    with _running(lambda: (client(port) for port in proxy_ports for _ in range(SIZE))):
+        yield
+
+
+@contextmanager
+def light_proxies(cluster: DeployedCluster, count: int) -> Iterator[Any]:
+    """Send the requests of so many idle proxies.  The result's `value` counts the failures."""
+    failures = RawValue("i")
+    settings = fields(Settings)
+    identity = cluster.tls.identity("bench")()
+    members, admin = cluster.members(), _admin_connection(cluster)
+
+    async def repeat(connection: _Connection, message: bytes, interval: float) -> None:
+        await asyncio.sleep(count / STARTS_PER_SECOND * _random())
+        while True:
+            has_failed = await connection.request(message) != 200
+            failures.value += has_failed
+            await asyncio.sleep(interval)
+
+    def jobs() -> Iterator[Job]:
+        for number in range(count):
+            yield repeat(admin(), _poll("/stats", number), settings.lookup_interval.default)
+            interval = with_jitter(settings.idle_interval.default, _random())
+            for member in members:
+                tls = identity.context, identity.server_name
+                yield repeat(_Connection(member.host, member.port, *tls), _CHECK, interval)
+
+    with _running(jobs):
+        yield failures
+
+
+@contextmanager
+def flood(cluster: DeployedCluster, path: str, count: int) -> Iterator[Sequence[int]]:
+    """Request `path` without a pause, each time over a new connection.
+
+    The result has the numbers of requests that were answered, refused and without a response.
+    """
+    outcomes = RawArray("i", 3)
+    admin = _admin_connection(cluster)
+
+    async def poller(number: int) -> None:
+        connection = admin()
+        while True:
+            status = await connection.request(_poll(path, number))
+            outcomes[{200: 0, 503: 1}.get(status, 2)] += 1
+            connection.close()
+
+    with _running(lambda: map(poller, range(count))):
+        yield outcomes
