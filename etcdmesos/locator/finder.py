@@ -112,7 +112,8 @@ class Finder:
         """The ID that the last rejected scheduler with the right name has announced."""
 
         self._last_admin_urls = memory.admin_urls if memory else ()
-        self._master_view = MasterView(admin_urls=self._last_admin_urls)
+        """The master has last listed these.  A reinstalled cluster's scheduler may have one too."""
+        self._master_view = MasterView()
         self._no_members_reason = ""
         self._schedule = MasterSchedule(self._random)
         self._responding_ids: frozenset[str] = frozenset()
@@ -204,7 +205,7 @@ class Finder:
         `master_just_read` says whether the Mesos master was read during this lookup.
         """
         untrusted = None
-        urls = list(dict.fromkeys((*self._target.admin_urls, *self._master_view.admin_urls)))
+        urls = list(dict.fromkeys((*self._target.admin_urls, *self._last_admin_urls)))
         for url in urls:
             asked_at = self._clock()
             try:

@@ -51,7 +51,9 @@ def shop(tmp_path_factory):
         with secured("3.5.30", folder, folder) as etcd:
             status = Gateway(etcd.url, PATIENCE, tls_identity=etcd.tls_identity).status()
             members = [{"clientURL": etcd.url}]
-            scheduler.bodies["/stats"] = stats(cluster_id=status.cluster_id, members=members)
+            scheduler.bodies["/stats"] = stats(
+                cluster_id=status.cluster_id, members=members, healthy=1
+            )
             mesos.bodies[TASKS] = {"tasks": [task(1, etcd.url)]}
             yield folder, scheduler
 

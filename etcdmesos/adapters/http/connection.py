@@ -243,6 +243,8 @@ class TimedConnection(H11Protocol):
         client.setsockopt(
             socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(self._timeouts.stall * 1000)
         )
+        # Otherwise a response's body would wait 40 ms for the acknowledgement of its head.
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._restart_request_timer()
         if self._listener is not None:
             self._listener.register(self, client.fileno())
