@@ -477,6 +477,9 @@ components:
           description: The cluster's phase
           enum: []
         phase_since: {$ref: "#/components/schemas/Moment"}
+        rollout:
+          description: pending if members differ from the settings, and no rollout has started
+          enum: [none, pending, running, paused, stopped]
         pause:
           description: The requested pause, even if it is still waiting for an operation to finish
           anyOf:

@@ -10,6 +10,16 @@ from etcdmesos.cluster.rollout.running import outdated_voters, rollout_backup_bl
 from etcdmesos.cluster.state.model import Model
 
 
+def rollout_state(model: Model) -> str:
+    """Return the field `rollout` of /v1/status."""
+    rollout = model.record.rollout
+    if rollout is not None and not rollout.stop_reason:
+        return "paused" if rollout.paused else "running"
+    if rollout is not None and rollout.stop_reason != UNDONE:
+        return "stopped"
+    return "pending" if outdated_voters(model) else "none"
+
+
 def rollout_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield what the rollout is waiting for, or why it has stopped."""
     rollout = model.record.rollout

@@ -23,6 +23,7 @@ from etcdmesos.cluster.status.backups import backup_list, s3_settings
 from etcdmesos.cluster.status.forecast import forecast_stats
 from etcdmesos.cluster.status.lost_agents import mark_gone_advice
 from etcdmesos.cluster.status.proxies import SeenProxy, proxy_list
+from etcdmesos.cluster.status.rollout import rollout_state
 from etcdmesos.cluster.status.schedulers import scheduler_list
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.units import iso
@@ -59,6 +60,7 @@ def status(model: Model, now: float, proxies: Sequence[SeenProxy] = ()) -> dict[
         "phase": stats.pop("phase"),
         "phase_since": _iso_time(model, model.phase_since),
         "pause": _pause_json(model, now),
+        "rollout": rollout_state(model),
         "serving": assess(model, now).serving,
         **stats,
         "framework_name": model.settings.framework_name,
