@@ -90,6 +90,7 @@ ALL_FLAG_NAMES = (
     "listen-metrics-urls",
     "log-format",
     "log_dir",
+    "machine",
     "master",
     "master-port",
     "masters",

@@ -64,7 +64,8 @@ def parse(
     """Return the values of all flags and positional arguments, by key (dashes as underscores).
 
     In `positionals`, `name?` is optional and defaults to "".  `name...` takes one or more
-    arguments, and its value is a tuple.  Flags may appear before, between and after them.
+    arguments, `name...?` any number, and their value is a tuple.  Flags may appear before, between
+    and after them.
 
     -help and -version print their text and exit with status 0.  Raises BadUsage, which names the
     flag, the variable or the argument.
@@ -93,10 +94,11 @@ def parse(
 
 
 def _add_positional(parser: _Parser, positional: str) -> None:
-    """Register a positional argument: `name`, the optional `name?`, or the repeated `name...`."""
+    """Register a positional argument, which `?` makes optional, and `...` repeatable."""
     name = positional_name(positional)
     suffix = positional.removeprefix(name)
-    parser.add_argument(name, metavar=name.upper(), nargs={"?": "?", "...": "+"}.get(suffix))
+    nargs = {"?": "?", "...": "+", "...?": "*"}.get(suffix)
+    parser.add_argument(name, metavar=name.upper(), nargs=nargs)
 
 
 def _rewrite_for_argparse(flags: Sequence[Flag], arguments: Sequence[str]) -> list[str]:
@@ -181,9 +183,7 @@ def _make_booleans_explicit(flags: Iterable[Flag], arguments: Sequence[str]) -> 
 
 def positional_usage(spec: str) -> str:
     """Format a positional argument for the usage line: NAME, [NAME] or NAME... if it repeats."""
-    name = positional_name(spec).upper()
-    if spec.endswith("..."):
-        return f"{name}..."
+    name = spec.removesuffix("?").upper()
     return f"[{name}]" if spec.endswith("?") else name
 
 

@@ -119,11 +119,12 @@ _INSPECT = (
             example="-admin=node1:23400"),
     Command("volumes", _STATUS, "list the persistent volumes",
             details="The list includes the volumes of former members.", example="-o json"),
-    Command("clusters", _CLUSTERS, "list all clusters and their dashboards",
+    Command("clusters", _CLUSTERS, "list clusters, or check that a machine is free", ("dir...?",),
             get_extra_flags=lambda module: module.FLAGS,
-            details="By default, it asks the Mesos master of the scheduler at -admin.  If -admin "
-            "is a zk:// URL, it lists the clusters under that path.",
-            example="-master=mesos1:5050"),
+            details="DIR is a cluster's folder from init, or its scheduler.yaml.  Without DIR, it "
+            "lists the clusters on the Mesos of the scheduler at -admin, or under that path if "
+            "-admin is a zk:// URL.",
+            example="/etc/etcd-mesos/shop /etc/etcd-mesos/billing"),
     Command("wait", _OPERATIONS, "wait until the cluster is healthy", ("state",),
             (f.Flag("timeout", f.duration, 0.0, "fail after this time; 0 means no timeout"),),
             get_choices=lambda module: (module.HEALTHY,),
@@ -384,7 +385,8 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     from .connection import admin_client
     from .output import Output
 
-    if not command.offline and not values["config"] and "admin" not in values.settings:
+    names_a_cluster = values["config"] or "admin" in values.settings or values.get("dir")
+    if not (command.offline or names_a_cluster):
         _use_local_scheduler(values)
     if command.offline and values["config"] and values.on_command_line("admin"):
         print_stderr(f"warning: -admin has no effect: {command.name} uses only local files")

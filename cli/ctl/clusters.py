@@ -1,51 +1,170 @@
-"""etcd-mesos-ctl clusters: lists the clusters on one Mesos, or below one path in ZooKeeper."""
+"""etcd-mesos-ctl clusters: lists several clusters, or checks that all have left a machine."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import os
+from collections.abc import Mapping, Sequence
+from typing import Any
 
-from attrs import asdict, evolve
+from attrs import asdict, evolve, frozen
 
 from etcdmesos import flags as f
+from etcdmesos.cli.flags import parse_settings
 from etcdmesos.cli.logs import BOLD, GREEN, YELLOW
+from etcdmesos.cli.settings import Setting
 from etcdmesos.cli.table import table
-from etcdmesos.client.admin import Client
-from etcdmesos.client.clusters import ClusterSummary, in_zookeeper, master_of, on_mesos
+from etcdmesos.client.admin import Client, ClientConfig
+from etcdmesos.client.cluster_summary import ClusterSummary, summarize
+from etcdmesos.client.clusters import (
+    Cluster,
+    ask_schedulers,
+    in_zookeeper,
+    master_of,
+    on_mesos,
+    read_master,
+)
+from etcdmesos.client.machine import UNKNOWN, Blocker, check_machine
 from etcdmesos.config.master import MasterConfig
+from etcdmesos.errors import BadUsage, EtcdMesosError
 
-from .output import Line, Output, Values
+from . import FLAGS as COMMON_FLAGS
+from . import file_settings
+from .output import Line, Output, Values, age
 
-FLAGS: tuple[f.Flag, ...] = (
+_MASTER_FLAGS = (
     evolve(f.flags_of(MasterConfig)["master"], required=False),
     *f.with_prefix(MasterConfig, "mesos-"),
 )
+_FOLDER_FLAGS = (*COMMON_FLAGS, *_MASTER_FLAGS)
+FLAGS: tuple[f.Flag, ...] = (
+    f.Flag("machine", f.text, "", "instead of the list, check that no cluster on the Mesos has a "
+           "member or data on the machine with this host name or IP address; the exit status is 0 "
+           "only if that is certain", takes="HOST"),
+    *_MASTER_FLAGS,
+)  # fmt: skip
 COLUMNS = {
     "NAME": "cluster_name",
     "STATUS": "verdict",
     "PHASE": "phase",
     "SERVING": "serving",
+    "VERSION": "version",
+    "ETCD": "etcd",
+    "ROLLOUT": "rollout",
+    "BACKUP": "backup",
     "FRAMEWORK": "name",
     "DASHBOARD": "dashboard",
     "WHY": "why",
 }
+FOLDER_COLUMNS = {name: key for name, key in COLUMNS.items() if key not in ("phase", "name")}
+BLOCKER_COLUMNS = {"NAME": "cluster_name", "MEMBER": "member", "KIND": "kind", "REASON": "text"}
+
+
+@frozen
+class _Folder:
+    """A folder from `init`.  If it is unusable, it has no `settings`, and its cluster says why."""
+
+    cluster: Cluster
+    settings: Mapping[str, Setting] | None = None
 
 
 def clusters(client: Client, values: Values, output: Output) -> None:
-    """Print one line for each cluster, whether its schedulers answer or not."""
+    """Print one line for each cluster, whether its schedulers answer or not, or check -machine."""
     if values.on_command_line("admin") and not values.on_command_line("master"):
         values["master"] = ""  # that of a variable or the file may be another Mesos
-    from_zookeeper = values["admin"].startswith("zk://") and not values["master"]
-    summaries = in_zookeeper(client) if from_zookeeper else _clusters_on_mesos(client, values)
-    entries = [asdict(summary) for summary in summaries]
-    lines = [Line(f"no cluster {'has a record there' if from_zookeeper else 'runs there'}")]
-    if entries:
-        header, *rows = table(entries, COLUMNS, output.width).split("\n")
-        colours = [GREEN if entry["phase"] == "healthy" else YELLOW for entry in entries]
+    folders = [_read_folder(path) for path in dict.fromkeys(values["dir"])]
+    # In a script, an unset variable leaves -machine empty.  A list would then mean "free".
+    if "machine" in values.settings:
+        _check_machine(client, values, folders, output)
+    elif folders:
+        _print_list(ask_schedulers([folder.cluster for folder in folders]), FOLDER_COLUMNS, output)
+        _require_usable(folders)
+    elif values["admin"].startswith("zk://") and not values["master"]:
+        _print_list(in_zookeeper(client.config), COLUMNS, output, "has a record there")
+    else:
+        config = _master_config(client, values)
+        with read_master(config, try_https=not values["master"]) as (_, summary):
+            _print_list(on_mesos(summary.frameworks, values["admin_ca_file"]), COLUMNS, output)
+
+
+def _read_folder(path: str) -> _Folder:
+    """Read the scheduler's configuration in a folder, or in the file at `path`."""
+    file = path if os.path.isfile(path) else os.path.join(path, "scheduler.yaml")
+    try:
+        if not (path and os.path.lexists(file)):
+            raise BadUsage(f"cannot find or read {file}: name a folder from init")
+        cluster_name, framework, settings = file_settings.read_cluster(file)
+        values = parse_settings(_FOLDER_FLAGS, settings)
+    except EtcdMesosError as error:
+        return _Folder(Cluster(folder=path, problem=str(error)))
+    access = f.to_config(ClientConfig, values)
+    cluster = Cluster(name=framework, cluster_name=cluster_name, folder=path, access=access)
+    return _Folder(cluster, settings)
+
+
+def _require_usable(folders: Sequence[_Folder]) -> None:
+    """Raise BadUsage with the problem of the first unusable folder."""
+    for folder in folders:
+        if folder.settings is None:
+            raise BadUsage(folder.cluster.problem)
+
+
+def _master_config(client: Client, values: Values) -> MasterConfig:
+    """Return the settings for -master, or by default for the scheduler's own master."""
+    return f.to_config(MasterConfig, {**values, "master": values["master"] or master_of(client)})
+
+
+def _print_list(
+    found: Sequence[Cluster], columns: dict[str, str], output: Output, absence: str = "runs there"
+) -> None:
+    summaries = [summarize(cluster) for cluster in found]
+    lines = [Line(f"no cluster {absence}")]
+    if summaries:
+        header, *rows = table([_row(s) for s in summaries], columns, output.width).split("\n")
+        colours = [GREEN if (s.verdict or s.phase) == "healthy" else YELLOW for s in summaries]
         lines = [Line(header, BOLD), *map(Line, rows, colours)]
-    output.show({"clusters": entries}, lines)
+    output.show({"clusters": [asdict(summary) for summary in summaries]}, lines)
 
 
-def _clusters_on_mesos(client: Client, values: Values) -> Iterator[ClusterSummary]:
-    """Return the clusters on -master, or by default on the scheduler's own master."""
-    config = f.to_config(MasterConfig, {**values, "master": values["master"] or master_of(client)})
-    return on_mesos(client, config, try_https=not values["master"])
+def _row(summary: ClusterSummary) -> dict[str, Any]:
+    backup = "none" if summary.backups == "on" else summary.backups
+    return {
+        **asdict(summary),
+        "etcd": ",".join(summary.etcd_versions),
+        "backup": age(summary.newest_backup_at) if summary.newest_backup else backup,
+    }
+
+
+def _check_machine(
+    client: Client, values: Values, folders: Sequence[_Folder], output: Output
+) -> None:
+    """Print what keeps -machine from being free.  Raises EtcdMesosError unless it is free."""
+    if not (machine := values["machine"].strip()):
+        raise BadUsage("-machine is empty: set it to an agent's host name or IP address")
+    _require_usable(folders)
+    for_master = values if values["master"] or not folders else _with_defaults(values, folders[0])
+    blockers = check_machine(
+        machine,
+        _master_config(client, for_master),
+        [folder.cluster for folder in folders],
+        values["admin_ca_file"],
+        try_https=not for_master["master"],
+    )
+    body = {"machine": machine, "free": not blockers, "blockers": [asdict(b) for b in blockers]}
+    output.show(body, _machine_lines(machine, blockers))
+    if any(blocker.kind != UNKNOWN for blocker in blockers):
+        raise EtcdMesosError(f"{machine} is not free: keep it running")
+    if blockers:
+        raise EtcdMesosError(f"cannot tell whether {machine} is free: keep it running")
+
+
+def _with_defaults(values: Values, folder: _Folder) -> Values:
+    """Return the folder's master and credentials, with the flags that the operator has set."""
+    own = {name: setting for name, setting in values.settings.items() if name != "master"}
+    return parse_settings(_FOLDER_FLAGS, {**(folder.settings or {}), **own})
+
+
+def _machine_lines(machine: str, blockers: Sequence[Blocker]) -> list[Line]:
+    if not blockers:
+        return [Line(f"{machine} is free: no cluster has a member or data there", GREEN)]
+    header, *rows = table([asdict(blocker) for blocker in blockers], BLOCKER_COLUMNS).split("\n")
+    return [Line(header, BOLD), *map(Line, rows)]

@@ -53,6 +53,19 @@ def read(
     return settings
 
 
+def read_cluster(path: str) -> tuple[str, str, dict[str, Setting]]:
+    """Return the cluster's name, its framework's name and the settings in a scheduler's file.
+
+    Variables are ignored, because they cannot apply to several clusters.  Raises EtcdMesosError.
+    """
+    settings = config_file.read(KEYS, path)
+    scheduler = _scheduler_values(settings, {})
+    name = scheduler["cluster_name"]
+    with scheduler.errors_with_location():
+        derived = dict(_credentials(scheduler)) | _admin_setting(scheduler)
+        return name, framework_name(name, scheduler["framework_name"]), derived | settings
+
+
 def local_connection(path: str, environment: Mapping[str, str]) -> dict[str, str]:
     """Return -admin and -admin-ca-file for a scheduler on this machine.
 

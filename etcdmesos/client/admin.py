@@ -57,7 +57,7 @@ class Client:
         self.config = config
         self._resources = ExitStack()
         self.connection = Connection(
-            self._schedulers(), _token(config), _tls_identity(config.admin_ca_file), reporter
+            self._schedulers(), _token(config), admin_identity(config.admin_ca_file), reporter
         )
         self.dry_run = DryRuns(self.connection)
 
@@ -302,7 +302,8 @@ def _token(config: ClientConfig) -> Token:
     return token_from_file(config.token_file) if config.token_file else NO_TOKEN
 
 
-def _tls_identity(ca_file: str) -> IdentityProvider | None:
+def admin_identity(ca_file: str) -> IdentityProvider | None:
+    """Read -admin-ca-file, if it is set.  Raises BadUsage."""
     try:
         return identity_from_files(ca_file, "", "") if ca_file else None
     except BadUsage as error:

@@ -1,54 +1,70 @@
-"""Lists the clusters on one Mesos, or below one path in ZooKeeper."""
+"""Finds the clusters on one Mesos or below one path in ZooKeeper, and asks their schedulers.
+
+All schedulers are asked at the same time, and none gets a token.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import threading
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from functools import partial
+from urllib.parse import urlencode
 
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.mesos.http import MasterAddress, https_hint
 from etcdmesos.adapters.mesos.master_detection import MasterDetector, ZooKeeperMaster
-from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, Unreadable
-from etcdmesos.client.admin import Client
-from etcdmesos.client.connection import OTHER_CA_ADVICE, Connection, normalize_addresses
+from etcdmesos.adapters.mesos.master_reading import AGENTS_PATHS, MasterReader, Unreadable
+from etcdmesos.adapters.zookeeper.client import ZooKeeperTls, ZooKeeperUrl
+from etcdmesos.adapters.zookeeper.sessions import ZooKeeperSessions
+from etcdmesos.client.admin import Client, ClientConfig, admin_identity
+from etcdmesos.client.connection import (
+    OTHER_CA_ADVICE,
+    Connection,
+    Schedulers,
+    normalize_addresses,
+)
+from etcdmesos.client.status import Document
 from etcdmesos.client.zookeeper import ZooKeeperSchedulers
-from etcdmesos.cluster.status.entry import phase_and_why
-from etcdmesos.cluster.tasks.labels import CLUSTER, LEFTOVER, PREFIX
+from etcdmesos.cluster.tasks.labels import CLUSTER
 from etcdmesos.config.master import MasterAccess, MasterConfig
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.mesos.master_state import FrameworkSearch, MatchedFramework
-from etcdmesos.mesos.tasks import TaskState
-from etcdmesos.units import counted
+from etcdmesos.mesos.machines import ListedAgent, MasterSummary, SummaryParser
+from etcdmesos.mesos.master_state import ListedFramework, ListedTask, TasksParser
 
 DEFAULT_PREFIX = "etcd-"
 """The prefix of a framework's default name."""
 ZOOKEEPER_SECONDS = 10.0
-"""The timeout for finding the leading master."""
-_OTHER_CA = "it has its own CA: for its status, use its -config"
+"""The timeout for finding the leading master, and for sessions."""
+SCHEDULER_SECONDS = 5.0
+"""The timeout for each response of a scheduler."""
+MAX_SCHEDULER_REQUESTS = 64
+MAX_MASTER_REQUESTS = 4
+"""How many requests may be in progress at the same time."""
+MAX_TASKS = 10_000
+"""This includes a cluster's completed tasks, of which a master remembers 1000 by default."""
+_SUMMARY_PATHS = ("/state-summary", "/master/state-summary")
+_TASKS_PATHS = ("/tasks", "/master/tasks")
+_OTHER_CA = "it has its own CA: name its folder, or add the CA to -admin-ca-file"
 
 
 @frozen(kw_only=True)
-class ClusterSummary:
-    """One cluster.  If none of its schedulers responds, `phase` is empty."""
+class Cluster:
+    """What is known about a cluster.  After `ask_schedulers`, it has a `status` or a `problem`."""
 
-    name: str
+    name: str = ""
     """The framework's name."""
-    cluster_name: str
-    verdict: str = ""
-    phase: str = ""
-    serving: str = ""
+    cluster_name: str = ""
+    folder: str = ""
+    access: ClientConfig | None = None
+    """How to reach its schedulers.  If this is None, `problem` says why."""
+    framework: ListedFramework | None = None
+    """The master's entry with its tasks, if the cluster was found at the master."""
+    status: Document | None = None
     dashboard: str = ""
-    why: str
-
-
-def in_zookeeper(client: Client) -> Iterator[ClusterSummary]:
-    """Yield a summary of each cluster that is registered below the client's zk:// URL."""
-    files = client.config.zookeeper_tls_files()
-    with closing(ZooKeeperSchedulers(client.config.admin, files)) as parent:
-        for framework, url in parent.clusters().items():
-            with closing(ZooKeeperSchedulers(url, files)) as schedulers:
-                yield _summary(client.connection.for_other_cluster(schedulers), framework)
+    problem: str = ""
 
 
 def master_of(client: Client) -> str:
@@ -59,57 +75,107 @@ def master_of(client: Client) -> str:
     return master
 
 
-def on_mesos(client: Client, config: MasterConfig, *, try_https: bool) -> Iterator[ClusterSummary]:
-    """Yield the clusters at a Mesos master.  Raises BadUsage and Unreadable."""
-    for framework in _frameworks(config, try_https=try_https):
-        try:
-            schedulers = normalize_addresses(framework.webui_url)
-        except ValueError:
-            why = "-framework-weburi is not a scheduler's address: set -admin to query it"
-            summary = ClusterSummary(name=framework.name, cluster_name="", why=why)
-        else:
-            summary = _summary(client.connection.for_other_cluster(schedulers), framework.name)
-        if summary.phase:
-            yield summary
-        # Without a task that has the cluster label, this may be another kind of framework.
-        elif framework.value or summary.why == _OTHER_CA:
-            yield _summary_from_master(framework, summary.why)
+def in_zookeeper(config: ClientConfig) -> list[Cluster]:
+    """Return the clusters that are registered below the zk:// URL in `config`."""
+    with closing(ZooKeeperSchedulers(config.admin, config.zookeeper_tls_files())) as parent:
+        urls = parent.clusters()
+    return ask_schedulers([Cluster(name=n, access=evolve(config, admin=urls[n])) for n in urls])
 
 
-def _summary_from_master(framework: MatchedFramework, problem: str) -> ClusterSummary:
-    """Describe a cluster whose scheduler cannot be queried, because of `problem`."""
-    running = sum(
-        task.state is TaskState.RUNNING and PREFIX + LEFTOVER not in task.labels
-        for task in framework.tasks
-    )
-    scheduler = "connected" if framework.connected else "disconnected"
-    return ClusterSummary(
-        name=framework.name,
-        cluster_name=framework.value,
-        dashboard=framework.webui_url,
-        why=f"{counted(running, 'member')} running, scheduler {scheduler}; {problem}",
-    )
+def on_mesos(frameworks: Sequence[ListedFramework], admin_ca_file: str) -> list[Cluster]:
+    """Return the clusters among `frameworks`, whose schedulers are at their web UI addresses."""
+    candidates = [
+        _cluster_of(framework, admin_ca_file)
+        for framework in sorted(frameworks, key=lambda framework: framework.name)
+        if _cluster_label(framework.tasks) or framework.name.startswith(DEFAULT_PREFIX)
+    ]
+    # Without a task that has the cluster label, this may be another kind of framework.
+    return [
+        cluster
+        for cluster in ask_schedulers(candidates)
+        if cluster.cluster_name or cluster.problem == _OTHER_CA
+    ]
 
 
-def _frameworks(config: MasterConfig, *, try_https: bool) -> tuple[MatchedFramework, ...]:
-    """List the master's etcd frameworks.  With `try_https`, retry if it seems to need HTTPS."""
+def _cluster_of(framework: ListedFramework, admin_ca_file: str) -> Cluster:
+    """Describe a cluster by its entry at the master."""
+    url = framework.webui_url
+    name = _cluster_label(framework.tasks)
+    cluster = Cluster(name=framework.name, cluster_name=name, framework=framework, dashboard=url)
     try:
-        return _read_frameworks(config)
-    except Unreadable as error:
-        may_retry = try_https and not config.mesos_ca_file
-        if not (may_retry and https_hint(MasterAddress.parse(config.master), str(error))):
-            raise
-    return _read_frameworks(evolve(config, master=f"https://{config.master}"))
+        admin = normalize_addresses(url)
+    except ValueError:
+        problem = "-framework-weburi is not a scheduler's address: name the cluster's folder"
+        return evolve(cluster, problem=problem)
+    ca_file = "" if url.startswith("http://") else admin_ca_file
+    return evolve(cluster, access=ClientConfig(admin=admin, admin_ca_file=ca_file))
 
 
-def _read_frameworks(config: MasterConfig) -> tuple[MatchedFramework, ...]:
-    """Ask the leading master for frameworks with a cluster label or the default name prefix."""
+def _cluster_label(tasks: Sequence[ListedTask]) -> str:
+    """Return the cluster's name from the labels of `tasks`, or "" if they are not ours."""
+    return next((task.labels[CLUSTER] for task in tasks if CLUSTER in task.labels), "")
+
+
+# The master
+
+
+@frozen
+class Master:
+    """The leading Mesos master.  Its methods raise Unreadable."""
+
+    _reader: MasterReader
+
+    def summary(self, machine: str) -> MasterSummary:
+        """Return the agents on `machine`, and all frameworks.
+
+        A cluster has all its tasks, including completed ones.  Other frameworks have at most one.
+        """
+        summary = self._reader.read(_SUMMARY_PATHS, SummaryParser(machine))
+        with ThreadPoolExecutor(MAX_MASTER_REQUESTS) as pool:
+            return evolve(summary, frameworks=tuple(pool.map(self._with_tasks, summary.frameworks)))
+
+    def agents(self, machine: str) -> tuple[ListedAgent, ...]:
+        """Return the agents on `machine` with their volumes, also those that are still awaited."""
+        return self._reader.read(AGENTS_PATHS, SummaryParser(machine)).agents
+
+    def _with_tasks(self, framework: ListedFramework) -> ListedFramework:
+        # A cluster may have any framework name.  All its tasks have the label, so one is enough to
+        # tell it from a framework that may have 50,000.
+        tasks = self._tasks(framework, limit=1)
+        if _cluster_label(tasks):
+            tasks = self._tasks(framework, limit=MAX_TASKS)
+        return framework.with_tasks(tasks)
+
+    def _tasks(self, framework: ListedFramework, limit: int) -> tuple[ListedTask, ...]:
+        query = urlencode({"framework_id": framework.id, "limit": limit})
+        paths = [f"{path}?{query}" for path in _TASKS_PATHS]
+        return self._reader.read(paths, TasksParser()).get(framework.id, ())
+
+
+@contextmanager
+def read_master(
+    config: MasterConfig, machine: str = "", *, try_https: bool = False
+) -> Iterator[tuple[Master, MasterSummary]]:
+    """Yield the leading master and its summary.  Raises BadUsage and Unreadable.
+
+    With `try_https`, retry if the master seems to need HTTPS.
+    """
     access = MasterAccess.read(config)
     with master_detector(access) as detector:
-        reader = MasterReader(
-            detector, credentials=access.credentials, tls_identity=access.tls_identity
+        master = Master(
+            MasterReader(detector, credentials=access.credentials, tls_identity=access.tls_identity)
         )
-        return reader.read(STATE_PATHS, FrameworkSearch(CLUSTER, DEFAULT_PREFIX))
+        try:
+            summary = master.summary(machine)
+        except Unreadable as error:
+            may_retry = try_https and not config.mesos_ca_file
+            if not (may_retry and https_hint(MasterAddress.parse(config.master), str(error))):
+                raise
+        else:
+            yield master, summary
+            return
+    with read_master(evolve(config, master=f"https://{config.master}"), machine) as over_https:
+        yield over_https
 
 
 @contextmanager
@@ -122,20 +188,67 @@ def master_detector(access: MasterAccess) -> Iterator[MasterDetector]:
         yield detector
 
 
-def _summary(connection: Connection, framework: str) -> ClusterSummary:
-    """Query a cluster's scheduler."""
+# The schedulers
+
+
+def ask_schedulers(clusters: Sequence[Cluster]) -> list[Cluster]:
+    """Return each cluster with its scheduler's status, or with the reason why it has none."""
+    with closing(_Connections()) as connections, ThreadPoolExecutor(MAX_SCHEDULER_REQUESTS) as pool:
+        return list(pool.map(partial(_with_status, connections), clusters))
+
+
+class _Connections:
+    """Connects to many clusters' schedulers.  Thread-safe.
+
+    The clusters share their ZooKeeper sessions, as a server accepts only 60 from one machine.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._pools: dict[tuple[str, str, str] | None, ZooKeeperSessions] = {}
+        """The sessions, by their TLS files."""
+
+    def to(self, access: ClientConfig) -> Connection:
+        """Return a connection that has no token.  Raises BadUsage."""
+        identity = admin_identity(access.admin_ca_file)
+        schedulers = self._schedulers(access)
+        return Connection(schedulers, tls_identity=identity, seconds=SCHEDULER_SECONDS)
+
+    def close(self) -> None:
+        for sessions in self._pools.values():
+            sessions.close()
+
+    def _schedulers(self, access: ClientConfig) -> Schedulers:
+        if not access.admin.startswith("zk://"):
+            return access.admin
+        files = access.zookeeper_tls_files()
+        with self._lock:
+            if files not in self._pools:
+                tls = ZooKeeperTls(*files) if files else None
+                self._pools[files] = ZooKeeperSessions(ZOOKEEPER_SECONDS, tls)
+            session = self._pools[files].session_for(ZooKeeperUrl.parse(access.admin))
+        return ZooKeeperSchedulers(access.admin, files, session)
+
+
+def _with_status(connections: _Connections, cluster: Cluster) -> Cluster:
+    """Ask a cluster's scheduler for its status."""
+    if cluster.access is None:
+        return cluster
     try:
-        status, dashboard = connection.get("status"), connection.dashboard_url()
+        status, dashboard = connections.to(cluster.access).status_and_dashboard()
     except EtcdMesosError as error:
-        why = _OTHER_CA if OTHER_CA_ADVICE in str(error) and "expired" not in str(error) else error
-        return ClusterSummary(name=framework, cluster_name="", why=str(why))
-    voters = [member for member in status["members"] if member["role"] == "voter"]
-    return ClusterSummary(
-        name=framework,
-        cluster_name=status["cluster_name"],
-        verdict=status.get("verdict", {}).get("label", ""),
-        phase=status["phase"],
-        serving=f"{sum(voter['serving'] for voter in voters)} of {len(voters)}",
-        dashboard=dashboard,
-        why=phase_and_why(status)[1],
-    )
+        has_other_ca = OTHER_CA_ADVICE in str(error) and "expired" not in str(error)
+        problem = _OTHER_CA if has_other_ca and not cluster.folder else str(error)
+        return evolve(cluster, problem=problem)
+    if not _describes(status, cluster):
+        # A scheduler has stopped, and another cluster's scheduler has taken its port.
+        problem = f"the scheduler at {dashboard} manages another cluster: {status['cluster_name']}"
+        return evolve(cluster, problem=problem)
+    return evolve(cluster, cluster_name=status["cluster_name"], status=status, dashboard=dashboard)
+
+
+def _describes(status: Document, cluster: Cluster) -> bool:
+    """Return whether `status` has the name and the framework ID of `cluster`, as far as known."""
+    if cluster.framework is not None and status["framework_id"] not in ("", cluster.framework.id):
+        return False
+    return bool(status.get("framework_name", cluster.name) == cluster.name)

@@ -120,8 +120,13 @@ class Connection:
         token: Token = NO_TOKEN,
         tls_identity: IdentityProvider | None = None,
         reporter: Reporter | None = None,
+        seconds: float = 0.0,
     ) -> None:
-        """`schedulers` is "host:port,..." or a lookup function.  `tls_identity` enables HTTPS."""
+        """`schedulers` is "host:port,..." or a lookup function.  `tls_identity` enables HTTPS.
+
+        `seconds` replaces SECONDS as the default timeout for one response.
+        """
+        self._seconds = seconds
         self.reporter = Reporter() if reporter is None else reporter
         self.on_scheduler: Callable[[Document], None] = lambda _stats: None
         """Gets the scheduler's /stats before each request, which it can prevent by raising."""
@@ -130,14 +135,11 @@ class Connection:
         self._addresses = schedulers if callable(schedulers) else partial(schedulers.split, ",")
         self._token = token
 
-    def for_other_cluster(self, schedulers: Schedulers) -> Connection:
-        """Return a connection to another cluster, which never receives the token."""
-        return Connection(schedulers, NO_TOKEN, self._tls_identity, self.reporter)
-
-    def dashboard_url(self) -> str:
-        """Return the URL of the leader's dashboard, or of a standby's."""
+    def status_and_dashboard(self) -> tuple[Document, str]:
+        """Return the leader's status and the URL of its dashboard, or else a standby's."""
         address, _ = self._find_scheduler()
-        return f"{self._url(address)}/"
+        status = self._decode(address, "/v1/status", *self._request(address, "/v1/status"))
+        return status, f"{self._url(address)}/"
 
     def get(self, path: str, *, with_token: bool = False, seconds: float = 0.0) -> Any:
         """Return the decoded response to a GET below /v1, from a standby if there is no leader.
@@ -367,7 +369,7 @@ class Connection:
             with request(
                 method,
                 url,
-                limits=Limits(total=seconds or SECONDS),
+                limits=Limits(total=seconds or self._seconds or SECONDS),
                 headers=headers,
                 body=sent,
                 tls_identity=self._tls_identity,

@@ -34,11 +34,19 @@ LOGIN_ADVICE = "use zk://USER:PASSWORD@…, preferably in ETCD_MESOS_ADMIN"
 class ZooKeeperSchedulers:
     """The schedulers at a URL: the value of -zk-framework-persist, or one cluster below it."""
 
-    def __init__(self, url: str, files: tuple[str, str, str] | None = None) -> None:
-        """`files` are the CA, the certificate and the key for TLS.  Raises BadUsage."""
+    def __init__(
+        self,
+        url: str,
+        files: tuple[str, str, str] | None = None,
+        session: ZooKeeperSession | None = None,
+    ) -> None:
+        """`files` are the CA, the certificate and the key for TLS.  Raises BadUsage.
+
+        Without a `session`, one is opened on first use.
+        """
         self._url, self._url_text = ZooKeeperUrl.parse(url), url
         self._tls_files = files
-        self._session: ZooKeeperSession | None = None
+        self._session = session
 
     def __call__(self) -> list[str]:
         """Return the admin addresses, the leader's first.  Raises NoAnswer and BadUsage."""

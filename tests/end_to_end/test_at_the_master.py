@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos import discovery
+from tests.end_to_end.commands import ctl
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.schedulers import healthy, stand_on_master
 from tests.end_to_end.stand import get, until
@@ -133,7 +134,15 @@ def test_the_documented_acls_suffice_to_start_discover_and_uninstall(tmp_path: P
         found = discovery.discover(here.master, "mycluster", credentials=shop, wait_seconds=LIMIT)
         assert found.cluster_id == stats["cluster_id"]
 
+        login = (
+            "-mesos-authentication-principal=shop",
+            f"-mesos-authentication-secret-file={secret}",
+        )
+        check = ("clusters", f"-master={here.master}", f"-machine={stats['members'][0]['host']}")
+        assert "is not free" in ctl(*check, *login, status=1)
+
         volumes = real.agents[0].folder / "agents" / "0" / "work" / "volumes"
         assert list(volumes.glob("roles/*/etcd-1*"))
         scheduler.ctl("uninstall", "mycluster", "-wait")
         until(lambda: not list(volumes.glob("roles/*/etcd-1*")), "the volume is destroyed")
+        assert "is free" in ctl(*check, *login)

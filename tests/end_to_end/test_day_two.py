@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from tests.end_to_end.clusters import Cluster, local_cluster
+from tests.end_to_end.commands import CTL, ctl, execute
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.killing import kill_scheduler_at_each_step
 from tests.end_to_end.operators import (
@@ -161,6 +162,8 @@ def test_a_member_leaves_a_machine_before_its_maintenance(tmp_path: Path) -> Non
             proxy(here.master, VERSION, "-cluster-name=mycluster") as through,
             writing(through),
         ):
+            check = ("clusters", f"-master={here.master}", f"-machine={moved['hostname']}")
+            assert "is not free" in ctl(*check, status=1)
             schedule_maintenance(here.master, machine)
             until(
                 lambda: answers_to_maintenance(here.master) == ["ACCEPT"], "the machine may go down"
@@ -168,6 +171,7 @@ def test_a_member_leaves_a_machine_before_its_maintenance(tmp_path: Path) -> Non
             members = healthy(scheduler)["members"]
             assert len(members) == 3
             assert moved["host"] not in [member["host"] for member in members]
+            until(lambda: execute(CTL, *check).returncode == 0, "the machine is free", pause=1.0)
 
 
 @real_mesos.needed

@@ -126,8 +126,8 @@ HANDLED_BY_CTL = {
     "backup": "NAME -at -backup -to -restore -etcd-bin -etcdctl-bin -etcdutl-bin",
     "changes": "-prefix -since -until -values -limit",
     "close": "-retry-for",
-    "clusters": "-master -mesos-authentication-principal -mesos-authentication-secret-file "
-    "-mesos-ca-file -mesos-cert-file -mesos-key-file",
+    "clusters": "DIR -machine -master -mesos-authentication-principal "
+    "-mesos-authentication-secret-file -mesos-ca-file -mesos-cert-file -mesos-key-file",
     "config": "FILE",
     "events": "-follow -since -type -member",
     "explain": "WORD",

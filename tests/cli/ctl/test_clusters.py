@@ -1,28 +1,33 @@
-"""`etcd-mesos-ctl clusters`: the names that it prints, and masters that use HTTPS."""
+"""`etcd-mesos-ctl clusters`: what it lists for folders and masters, also over HTTPS."""
 
 from __future__ import annotations
 
 import json
+import threading
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
 from etcdmesos.adapters.mesos.master_reading import Unreadable
 from etcdmesos.cli import ctl
+from etcdmesos.client.admin import Client, ClientConfig
 from etcdmesos.cluster.state.events import Subscribed
-from tests.adapters.locator.servers import STATE, Server, task
+from etcdmesos.errors import BadUsage
+from tests.adapters.locator.servers import Server, task
+from tests.cli.ctl.masters import bodies, folder, framework
+from tests.cli.ctl.operating import BACKED_UP, cluster
 from tests.support.admin_stand import TOKEN, scheduler
 from tests.support.tls_front import TlsFront, tls_front
-from tests.support.waiting import until
+from tests.support.waiting import LIMIT, until
 
 
 @pytest.fixture
 def master(tmp_path: Path) -> Iterator[TlsFront]:
     """Yield an HTTPS master whose certificate is valid only for 127.0.0.1."""
     with (
-        closing(Server({STATE: {"frameworks": []}})) as plain,
+        closing(Server(bodies())) as plain,
         tls_front(plain.address, tmp_path, anybody=True, places=["127.0.0.1"]) as front,
     ):
         yield front
@@ -49,8 +54,7 @@ def test_uninstall_accepts_the_name_that_the_clusters_command_prints(
 
         with scheduler() as running:
             url = f"http://{running.address}"
-            framework = {"name": "etcd-c", "webui_url": url, "tasks": [task(1, url)]}
-            mesos.bodies[STATE] = {"frameworks": [framework]}
+            mesos.bodies = bodies(framework(url, task(1, url)))
             name = listed().splitlines()[1].split()[0]
             ctl.run([f"-admin={running.address}", "uninstall", name], {"ETCD_MESOS_TOKEN": TOKEN})
             assert running.runtime.model.record.uninstalling
@@ -89,8 +93,7 @@ def test_a_cluster_with_its_own_ca_is_listed_with_what_the_master_knows(
     with scheduler() as running, tls_front(running.address, tmp_path, anybody=True) as front:
         url = f"https://{front.address}"
         tasks = [task(1, url), task(2, url), task(3, url, state="TASK_STAGING")]
-        framework = {"name": "etcd-c", "webui_url": url, "connected": True, "tasks": tasks}
-        with closing(Server({STATE: {"frameworks": [framework]}})) as mesos:
+        with closing(Server(bodies(framework(url, *tasks)))) as mesos:
             ctl.run(["clusters", f"-master={mesos.address}"], {})
     row = " ".join(capsys.readouterr().out.splitlines()[1].split())
     assert row.startswith("c ")
@@ -103,3 +106,106 @@ def test_the_admin_flag_outranks_the_master_in_a_variable(master: TlsFront, admi
         environment = {"ETCD_MESOS_MASTER": other.address}
         ctl.run([admin, "clusters", f"-mesos-ca-file={master.ca_file}"], environment)
         assert other.asked == []
+
+
+def rows(capsys: pytest.CaptureFixture[str], *arguments: str) -> list[dict]:
+    ctl.run(["clusters", "-o=json", *arguments], {})
+    return json.loads(capsys.readouterr().out)["clusters"]
+
+
+def test_each_folder_is_asked_with_its_own_ca(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Variables name one cluster, so they must not apply to the folders."""
+    folders = []
+    with cluster(BACKED_UP) as stage, ExitStack() as fronts:
+        for name in ("first", "second"):
+            (ca_folder := tmp_path / f"{name}-ca").mkdir()
+            admin = stage.environment["ETCD_MESOS_ADMIN"]
+            front = fronts.enter_context(tls_front(admin, ca_folder, anybody=True))
+            tls = ("admin-tls: true", f"ca-cert-file: {front.ca_file}")
+            folders.append(folder(tmp_path / name, front.address, "c", *tls))
+        ctl.run(["clusters", *folders], {"ETCD_MESOS_CLUSTER_NAME": "other"})
+        header, *lines = (line.split() for line in capsys.readouterr().out.splitlines())
+        first, second = rows(capsys, folders[0], f"{folders[1]}/scheduler.yaml")
+        with Client(ClientConfig(admin=admin)) as client:
+            newest = client.status().newest_backup
+    assert header[:7] == ["NAME", "STATUS", "SERVING", "VERSION", "ETCD", "ROLLOUT", "BACKUP"]
+    assert [line[:5] for line in lines] == [["c", "healthy", "3", "of", "3"]] * 2
+    assert (first["folder"], first["verdict"], second["verdict"]) == (folders[0], *["healthy"] * 2)
+    assert first["newest_backup"] == newest
+    assert (first["backups"], first["newest_backup_at"][:2]) == ("on", "20")
+
+
+OUTDATED = "given healthy\nstart cpus=2\nfailover\ntick 6"
+
+
+@pytest.mark.parametrize(
+    ("story", "state"),
+    [
+        ("given healthy", "none"),
+        (OUTDATED, "pending"),
+        (f"{OUTDATED}\nrollout start", "running"),
+        (f"{OUTDATED}\nrollout start\nrollout pause", "paused"),
+        (f"{OUTDATED}\nrollout start\nstart cpus=3\nfailover\ntick 6", "stopped"),
+    ],
+)
+def test_the_list_shows_the_state_of_the_rollout(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], story: str, state: str
+) -> None:
+    with cluster(story) as stage:
+        (row,) = rows(capsys, folder(tmp_path / "c", stage.environment["ETCD_MESOS_ADMIN"]))
+    assert (row["rollout"], row["backups"]) == (state, "off")
+
+
+def test_a_bad_folder_gets_a_row_and_an_error_but_hides_no_other_cluster(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with cluster("given healthy") as stage:
+        admin = stage.environment["ETCD_MESOS_ADMIN"]
+        folders = (
+            str(tmp_path / "missing"),
+            folder(tmp_path / "typo", admin, "c", "admin-tsl: true"),
+            folder(tmp_path / "no-ca", admin, "c", "admin-tls: true", "ca-cert-file: ca.crt"),
+            folder(tmp_path / "same-port", admin, "d"),
+            folder(tmp_path / "good", admin),
+        )
+        with pytest.raises(BadUsage, match=r"missing/scheduler\.yaml: name a folder from init"):
+            ctl.run(["clusters", "-o=json", *folders], {})
+    *failed, good = json.loads(capsys.readouterr().out)["clusters"]
+    problems = ("cannot find", "did you mean admin-tls", "ca.crt", "manages another cluster: c")
+    for row, problem in zip(failed, problems, strict=True):
+        assert (row["phase"], problem in row["why"]) == ("", True), row
+    assert good["verdict"] == "healthy"
+
+
+def test_fifty_schedulers_are_asked_at_the_same_time_and_without_a_token(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    all_asked = threading.Barrier(50, timeout=LIMIT)
+
+    def answer_when_all_have_asked(peer) -> None:
+        all_asked.wait()
+        peer.answer("503 Service Unavailable", b"")
+
+    with ExitStack() as stack:
+        servers = [stack.enter_context(closing(Server({}))) for _ in range(50)]
+        for server in servers:
+            server.on_get = answer_when_all_have_asked
+        folders = [folder(tmp_path / f"c{n}", s.address, f"c{n}") for n, s in enumerate(servers)]
+        ctl.run(["clusters", "-o=json", *folders], {"ETCD_MESOS_TOKEN": TOKEN})
+    listed = json.loads(capsys.readouterr().out)["clusters"]
+    assert [row["cluster_name"] for row in listed] == [f"c{n}" for n in range(50)]
+    assert all("answered 503" in row["why"] for row in listed)
+    assert not any(TOKEN in repr(server.requests) for server in servers)
+
+
+def test_a_cluster_is_not_listed_with_the_status_of_another_that_took_its_port(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    with cluster("given healthy") as stage:
+        url = f"http://{stage.environment['ETCD_MESOS_ADMIN']}"
+        frameworks = (framework(url, task(1, url)), framework(url, task(1, url), id="fw-2"))
+        with closing(Server(bodies(*frameworks))) as mesos:
+            listed = rows(capsys, f"-master={mesos.address}")
+    assert [row["phase"] for row in listed] == ["healthy", ""]

@@ -11,6 +11,8 @@ from etcdmesos.adapters.zookeeper.election import Contender, Election
 from etcdmesos.cli import ctl
 from etcdmesos.client.errors import NoAnswer
 from etcdmesos.errors import BadUsage, EtcdMesosError
+from tests.adapters.locator.servers import Server
+from tests.cli.ctl.masters import folder
 from tests.support.admin_stand import scheduler
 from tests.support.real_zookeeper import shared
 from tests.support.tls_front import tls_front
@@ -87,6 +89,29 @@ def test_the_clusters_command_lists_every_cluster_registered_under_a_zookeeper_p
     assert "etcd-c" in first[2]
     assert "etcd-d" in second[2]
     assert "127.0.0.1:1 does not answer" in second[2]
+
+
+def test_the_folders_of_many_clusters_share_one_zookeeper_session(tmp_path):
+    """A server accepts only 60 connections from one machine, which the schedulers also need."""
+    url = shared(1).url(f"/ctl-{uuid.uuid4().hex}")
+    counts = []
+
+    def sessions():
+        return shared(1).servers[0].say("cons").count("sid=")
+
+    def count_sessions(peer):
+        counts.append(sessions())
+        peer.answer("503 Service Unavailable", b"")
+
+    record = f"zk-framework-persist: {url}"
+    folders = [folder(tmp_path / str(n), "127.0.0.1:1", "c", record) for n in range(10)]
+    with closing(Server({})) as admin, registered(url, "etcd-c", admin.address):
+        until(lambda: not answers(*asked(url)) and admin.requests, "its scheduler is found")
+        admin.on_get = count_sessions
+        before = sessions()
+        ctl.run(["clusters", *folders], {})
+    assert len(counts) == len(folders)
+    assert max(counts) <= before + 1
 
 
 def test_schedulers_are_found_through_a_zookeeper_with_mutual_tls(tmp_path, capsys):

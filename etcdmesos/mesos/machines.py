@@ -1,0 +1,106 @@
+"""Parses a master's `/state-summary` or `/slaves` for its frameworks and one machine's agents.
+
+Neither lists tasks, so both are far smaller than `/state`.  Other agents are dropped one by one.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from attrs import frozen
+
+from etcdmesos.mesos.json_text import JsonStreamParser, Path
+from etcdmesos.mesos.master_state import ListedFramework, is_connected
+from etcdmesos.mesos.resources import Json, Resource, volume_id
+
+
+@frozen(kw_only=True)
+class ListedAgent:
+    """An agent that the master lists."""
+
+    id: str
+    hostname: str
+    ip: str
+    """Empty for an agent that has not registered since a master failover."""
+    connected: bool
+    framework_ids: tuple[str, ...] = ()
+    """The frameworks that have or had tasks here, even if ACLs hide them.  Only in the summary."""
+    volumes: tuple[Resource, ...] = ()
+    """The persistent volumes.  Only in `/slaves`."""
+
+
+@frozen(kw_only=True)
+class MasterSummary:
+    """A master lists these frameworks, and these agents on the requested machine."""
+
+    frameworks: tuple[ListedFramework, ...]
+    """Without their tasks.  `/slaves` has none."""
+    agents: tuple[ListedAgent, ...]
+
+
+class SummaryParser:
+    """Parses the body of `/state-summary` or `/slaves`.  Call `feed`, and then `result`.
+
+    Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
+    """
+
+    def __init__(self, machine: str = "") -> None:
+        """Keep only the agents whose host name or IP address is `machine`."""
+        self._machine = machine.lower()
+        self._json = JsonStreamParser(opened=self._on_opened, piece=self._on_piece, depths={})
+        self._saw_agents = False
+        self._frameworks: list[ListedFramework] = []
+        self._agents: list[ListedAgent] = []
+
+    def feed(self, data: bytes) -> None:
+        """Parse the next bytes of the body."""
+        self._json.feed(data)
+
+    def result(self) -> MasterSummary:
+        """Return the frameworks and the machine's agents.  Call this after the last `feed`."""
+        self._json.finish()
+        if not self._saw_agents:
+            raise KeyError("slaves")
+        return MasterSummary(frameworks=tuple(self._frameworks), agents=tuple(self._agents))
+
+    def _on_opened(self, path: Path, is_object: bool) -> None:
+        """Note whether the JSON container that the parser enters is the "slaves" array."""
+        self._saw_agents = self._saw_agents or (path == ("slaves",) and not is_object)
+
+    def _on_piece(self, path: Path, value: Any) -> None:
+        """Store `value` if it is a framework, or an agent on the machine."""
+        match path:
+            case ("frameworks", _):
+                self._frameworks.append(_parse_framework(value))
+            case ("slaves" | "recovered_slaves" as key, _) if self._machine:
+                if self._machine in (value["hostname"].lower(), _ip_address(value)):
+                    self._agents.append(_parse_agent(value, is_registered=key == "slaves"))
+
+
+def _parse_framework(framework: Json) -> ListedFramework:
+    return ListedFramework(
+        id=framework["id"],
+        name=str(framework["name"]),
+        active=bool(framework.get("active")),
+        connected=bool(framework.get("connected", framework.get("active"))),
+        webui_url=str(framework.get("webui_url", "")),
+        tasks=(),
+    )
+
+
+def _parse_agent(agent: Json, *, is_registered: bool) -> ListedAgent:
+    by_role = agent.get("reserved_resources_full", {}).values()
+    reserved = (Resource.from_json(data) for resources in by_role for data in resources)
+    return ListedAgent(
+        id=agent["id"],
+        hostname=agent["hostname"],
+        ip=_ip_address(agent),
+        connected=is_registered and is_connected(agent),
+        framework_ids=tuple(agent.get("framework_ids", ())),
+        volumes=tuple(resource for resource in reserved if volume_id(resource)),
+    )
+
+
+def _ip_address(agent: Json) -> str:
+    """Return the address in the agent's `pid`, which looks like slave(1)@10.0.0.1:5051."""
+    return str(agent.get("pid", "")).rpartition("@")[2].rpartition(":")[0]
