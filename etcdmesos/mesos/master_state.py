@@ -107,7 +107,6 @@ _REQUIRED_LISTS = frozenset({"slaves", "frameworks"})
 _FRAMEWORK_FIELDS = frozenset({"id", "name", "active", "connected", "webui_url", "user"})
 _CURRENT_TASK_KEYS = ("tasks", "unreachable_tasks")
 _COMPLETED_TASKS_KEY = "completed_tasks"
-_ALL_TASK_KEYS = (*_CURRENT_TASK_KEYS, _COMPLETED_TASKS_KEY)
 _USED_RESOURCES_KEY = "used_resources"
 _SCALAR_RESOURCES = ("cpus", "mem", "disk")
 _UNIT_SECONDS = {
@@ -325,81 +324,6 @@ class QuotaParser:
             limit = quota.get("limit", {})
             used = quota.get("consumed", {})
             self._quota_left = {name: limit[name] - used.get(name, 0.0) for name in limit}
-
-
-@frozen(kw_only=True)
-class MatchedFramework:
-    """A framework that `FrameworkSearch` found by a task's label, or by its name."""
-
-    name: str
-    value: str
-    """The label's value, or "" if only the framework's name matched."""
-    webui_url: str
-    connected: bool = False
-    tasks: tuple[ListedTask, ...] = ()
-    """The tasks with the label that have not completed."""
-
-
-class FrameworkSearch:
-    """Searches the body of `/state` for frameworks.  Call `feed`, and then `result`.
-
-    Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
-    """
-
-    def __init__(self, label: str, name_prefix: str) -> None:
-        """Match frameworks by `name_prefix`, or by a current or completed task with `label`."""
-        self._label = label
-        self._name_prefix = name_prefix
-        # Parse one task at a time.  The path of a task is: frameworks, index, tasks, index.
-        depths = {"frameworks": 4, "completed_frameworks": 4}
-        self._pieces = JsonStreamParser(opened=self._on_opened, piece=self._on_piece, depths=depths)
-        self._saw_frameworks = False
-        self._names: dict[int, str] = {}
-        self._urls: dict[int, str] = {}
-        self._label_values: dict[int, str] = {}
-        self._connected: dict[int, bool] = {}
-        self._tasks: dict[int, list[ListedTask]] = {}
-
-    def feed(self, data: bytes) -> None:
-        """Parse the next bytes of the body."""
-        self._pieces.feed(data)
-
-    def result(self) -> tuple[MatchedFramework, ...]:
-        """Return the matching frameworks, sorted by name.  Call this after the last `feed`."""
-        self._pieces.finish()
-        if not self._saw_frameworks:
-            raise KeyError("frameworks")
-        matches = [
-            MatchedFramework(
-                name=name,
-                value=self._label_values.get(index, ""),
-                webui_url=self._urls.get(index, ""),
-                connected=self._connected.get(index, False),
-                tasks=tuple(self._tasks.get(index, ())),
-            )
-            for index, name in self._names.items()
-            if index in self._label_values or name.startswith(self._name_prefix)
-        ]
-        return tuple(sorted(matches, key=lambda framework: framework.name))
-
-    def _on_opened(self, path: Path, is_object: bool) -> None:
-        """Note whether the JSON container that the parser enters is the "frameworks" array."""
-        self._saw_frameworks = self._saw_frameworks or (path == ("frameworks",) and not is_object)
-
-    def _on_piece(self, path: Path, value: Any) -> None:
-        """Store a field of a framework, or one of its tasks if that has the label."""
-        match path:
-            case ("frameworks", int(index), "name"):
-                self._names[index] = str(value)
-            case ("frameworks", int(index), "webui_url"):
-                self._urls[index] = str(value)
-            case ("frameworks", int(index), "connected"):
-                self._connected[index] = bool(value)
-            case ("frameworks", int(index), str(key), _) if key in _ALL_TASK_KEYS:
-                if self._label in (task := _parse_task(value)).labels:
-                    self._label_values[index] = task.labels[self._label]
-                    if key in _CURRENT_TASK_KEYS:
-                        self._tasks.setdefault(index, []).append(task)
 
 
 def is_connected(agent: Mapping[str, Any]) -> bool:
