@@ -66,7 +66,7 @@ def measure_clients(fleet: Fleet, options: argparse.Namespace) -> None:
     _print_usage_header()
     without, memory = fleet.usage(options.seconds), fleet.scheduler_mebibytes()
     with fleet_clients.light_proxies(fleet.cluster, options.clients) as failures:
-        time.sleep(options.clients / fleet_clients.STARTS_PER_SECOND + SETTLE_SECONDS)
+        time.sleep(SETTLE_SECONDS)
         failures.value = 0
         usage = fleet.usage(options.seconds)
         _print_usage(f"{options.clients:,} light clients", usage - without, options.clients)
@@ -83,9 +83,9 @@ def measure_clients(fleet: Fleet, options: argparse.Namespace) -> None:
 
 def measure_overload(fleet: Fleet, options: argparse.Namespace) -> None:
     """Print who gets an answer while the admin port has more requests than it can serve."""
-    stand.print_header("flooded path", "request", "answered", "refused", "failed", "median time")
-    for path in ("/stats", "/members"):
-        with fleet_clients.flood(fleet.cluster, path, POLLERS) as outcomes:
+    stand.print_header("proxies", "request", "answered", "refused", "failed", "median time")
+    for release in ("current", "older"):
+        with fleet_clients.flood(fleet.cluster, POLLERS, older=release == "older") as outcomes:
             time.sleep(SETTLE_SECONDS)
             probes = {"/livez": fleet.request_livez, "`status`": fleet.cluster.show_status}
             for name, probe in probes.items():
@@ -93,8 +93,8 @@ def measure_overload(fleet: Fleet, options: argparse.Namespace) -> None:
                 answered = [seconds for seconds in times if seconds is not None]
                 median = f"{statistics.median(answered):.2f} s" if answered else ""
                 failed = len(times) - len(answered)
-                stand.print_row(path, name, str(len(answered)), "", str(failed), median)
-        stand.print_row(path, f"{POLLERS} pollers", *(f"{count:,}" for count in outcomes), "")
+                stand.print_row(release, name, str(len(answered)), "", str(failed), median)
+        stand.print_row(release, f"{POLLERS} pollers", *(f"{count:,}" for count in outcomes), "")
 
 
 def _time(request: Callable[[], bool]) -> float | None:

@@ -9,22 +9,24 @@ import re
 import ssl
 from asyncio.sslproto import SSLProtocol
 from collections.abc import Callable, Coroutine, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext
 from multiprocessing.sharedctypes import RawArray, RawValue
 from typing import Any
 
+import stand
 from attrs import define, fields
-from disruption_clusters import SIZE
+from disruption_clusters import LIMIT_SECONDS, SIZE
 from disruption_deployment import ADMIN, DeployedCluster
 
 from etcdmesos.locator.master_schedule import with_jitter
 from etcdmesos.protocol import proxy_report
 from etcdmesos.proxy.model import Settings
 
-STARTS_PER_SECOND = 50
-"""So many light clients start each second."""
 BUSY_PAUSE_SECONDS = 1.0
 _TIMEOUT_SECONDS = 2.0
+_CUT, _TIMED_OUT = -1, -2
+_PARALLEL_CONNECTS = 4
+"""One process does the TLS handshakes of all light clients, so they take turns."""
 _READ = b'{"key": "AA==", "countOnly": true, "serializable": false}'
 _CHECK = (
     b"POST /v3/kv/range HTTP/1.1\r\nHost: etcd\r\nGrpc-Metadata-Hasleader: true\r\n"
@@ -49,8 +51,8 @@ class _Connection:
     _streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
 
     async def request(self, message: bytes) -> int:
-        """Send `message`, and return the response's status, or 0 if there is none in time."""
-        with suppress(OSError, EOFError):
+        """Send `message`, and return the response's status, _CUT or _TIMED_OUT."""
+        try:
             async with asyncio.timeout(_TIMEOUT_SECONDS):
                 self._streams = self._streams or await asyncio.open_connection(
                     self.host, self.port, ssl=self.tls, server_hostname=self.server_name
@@ -65,8 +67,13 @@ class _Connection:
                     while await reader.readline() not in (b"\r\n", b""):
                         pass  # trailers
                 return int(head.split()[1])
-        self.close()
-        return 0
+        except (OSError, EOFError) as error:
+            self.close()
+            return _TIMED_OUT if isinstance(error, TimeoutError) else _CUT
+
+    @property
+    def is_open(self) -> bool:
+        return self._streams is not None and not self._streams[0].at_eof()
 
     def close(self) -> None:
         if self._streams:
@@ -88,13 +95,17 @@ def _running(jobs: Callable[[], Iterator[Job]]) -> Iterator[None]:
         process.join()
 
 
-def _admin_connection(cluster: DeployedCluster) -> Callable[[], _Connection]:
+def _admin_connection(
+    cluster: DeployedCluster, *, older: bool = False
+) -> Callable[[], _Connection]:
     context = ssl.create_default_context(cafile=cluster.tls.files["ca_file"])
+    if not older:
+        context.set_alpn_protocols(["http/1.1", proxy_report.TLS_PROTOCOL])
     host, port = ADMIN.split(":")
     return lambda: _Connection(host, int(port), context)
 
 
-def _poll(path: str, number: int) -> bytes:
+def _poll(number: int) -> bytes:
     """Return a GET request with the report of proxy `number`."""
     report = proxy_report.ProxyReport(
         framework="etcd-bench",
@@ -104,7 +115,7 @@ def _poll(path: str, number: int) -> bytes:
         certificate_expiry=None,
     )
     header = f"{proxy_report.HEADER}: {proxy_report.encode(report)}"
-    return f"GET {path} HTTP/1.1\r\nHost: scheduler\r\n{header}\r\n\r\n".encode()
+    return f"GET /stats HTTP/1.1\r\nHost: scheduler\r\n{header}\r\n\r\n".encode()
 
 
 @contextmanager
@@ -123,46 +134,58 @@ def busy_clients(proxy_ports: Sequence[int]) -> Iterator[None]:
 
 @contextmanager
 def light_proxies(cluster: DeployedCluster, count: int) -> Iterator[Any]:
-    """Send the requests of so many idle proxies.  The result's `value` counts the failures."""
-    failures = RawValue("i")
+    """Send the requests of so many idle proxies, and enter the block once all have connected.
+
+    The result's `value` counts the requests that have failed.
+    """
+    failures, started = RawValue("i"), RawValue("i")
+    connects = asyncio.Semaphore(_PARALLEL_CONNECTS)
     settings = fields(Settings)
     identity = cluster.tls.identity("bench")()
     members, admin = cluster.members(), _admin_connection(cluster)
 
     async def repeat(connection: _Connection, message: bytes, interval: float) -> None:
-        await asyncio.sleep(count / STARTS_PER_SECOND * _random())
+        async with connects:
+            await connection.request(message)
+        started.value += 1
+        await asyncio.sleep(interval * _random())
         while True:
-            has_failed = await connection.request(message) != 200
+            async with nullcontext() if connection.is_open else connects:
+                has_failed = await connection.request(message) != 200
             failures.value += has_failed
             await asyncio.sleep(interval)
 
     def jobs() -> Iterator[Job]:
         for number in range(count):
-            yield repeat(admin(), _poll("/stats", number), settings.lookup_interval.default)
+            yield repeat(admin(), _poll(number), settings.lookup_interval.default)
             interval = with_jitter(settings.idle_interval.default, _random())
             for member in members:
                 tls = identity.context, identity.server_name
                 yield repeat(_Connection(member.host, member.port, *tls), _CHECK, interval)
 
     with _running(jobs):
+        total = count * (1 + len(members))
+        stand.wait_until(lambda: started.value == total, "the clients", 1.0, LIMIT_SECONDS)
         yield failures
 
 
 @contextmanager
-def flood(cluster: DeployedCluster, path: str, count: int) -> Iterator[Sequence[int]]:
-    """Request `path` without a pause, each time over a new connection.
+def flood(cluster: DeployedCluster, count: int, *, older: bool) -> Iterator[Sequence[int]]:
+    """Poll the scheduler every 2 s over a new connection.  `older` proxies do not identify themselves.
 
     The result has the numbers of requests that were answered, refused and without a response.
     """
     outcomes = RawArray("i", 3)
-    admin = _admin_connection(cluster)
+    admin = _admin_connection(cluster, older=older)
 
     async def poller(number: int) -> None:
         connection = admin()
+        await asyncio.sleep(_TIMEOUT_SECONDS * _random())
         while True:
-            status = await connection.request(_poll(path, number))
-            outcomes[{200: 0, 503: 1}.get(status, 2)] += 1
+            status = await connection.request(_poll(number))
+            outcomes[{200: 0, _TIMED_OUT: 2}.get(status, 1)] += 1
             connection.close()
+            await asyncio.sleep(_TIMEOUT_SECONDS)
 
     with _running(lambda: map(poller, range(count))):
         yield outcomes

@@ -13,6 +13,8 @@ from attrs import asdict, fields_dict, frozen
 from etcdmesos.units import YEAR_10000
 
 HEADER = "Etcd-Mesos-Proxy"
+TLS_PROTOCOL = "etcd-mesos-proxy"
+"""A proxy offers this beside HTTP, so that a busy scheduler can refuse it before the handshake."""
 MAX_HEADER_LENGTH = 4096
 MAX_WORD_LENGTH = 100
 _NOT_VISIBLE_ASCII = re.compile(r"[^!-~]")

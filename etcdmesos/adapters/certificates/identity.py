@@ -47,6 +47,8 @@ class Identity:
 
     Without `authorities`, the server's certificate is then not verified at all.
     """
+    protocols: tuple[str, ...] = ()
+    """The protocols that a client offers in its first message (ALPN)."""
 
     @cached_property
     def context(self) -> ssl.SSLContext:
@@ -70,6 +72,8 @@ class Identity:
     def _new_client_context(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         _add_mesos_ciphers(context)
+        if self.protocols:
+            context.set_alpn_protocols(self.protocols)
         # The operator's CA may be an intermediate one, so trust it without its root.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         # A server on this machine (`local`) may have any name, and is verified only if a CA is set.

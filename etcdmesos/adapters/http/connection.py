@@ -24,6 +24,7 @@ from starlette.types import Scope
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from etcdmesos.loggers import get_logger
+from etcdmesos.protocol.proxy_report import TLS_PROTOCOL
 
 log = get_logger(__name__)
 
@@ -35,9 +36,14 @@ Two full ports leave half of the 1024 file descriptors that a process has by def
 MAX_KEPT_CONNECTIONS = 3000
 """So many more may stay open for clients that poll, if the limit on open files allows it."""
 _RESERVED_DESCRIPTORS = 768
-_ACCEPTS_PER_TURN = 16
+_ACCEPTS_PER_TURN = 8
 """The other clients wait in the kernel, in order.  If all were accepted at once, each would be
 aborted to make room before its TLS handshake had ended."""
+MAX_HANDSHAKES = 16
+"""While so many TLS handshakes are in progress, further proxies are refused."""
+_HANDSHAKE_SECONDS = 2.0
+"""A handshake that takes longer has stalled, and does not count."""
+_MAX_CLIENT_HELLO_BYTES = 4096
 _KEEP_OPEN = "etcdmesos.keep_open"
 OUT_OF_RESOURCES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 """The errors of accept() when there is no descriptor or memory for a new connection."""
@@ -76,6 +82,21 @@ def keep_open(scope: Scope) -> bool:
 def _max_kept_connections() -> int:
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return min(max(limit - _RESERVED_DESCRIPTORS, MAX_CONNECTIONS // 2), MAX_KEPT_CONNECTIONS)
+
+
+def _has_given_up(client: socket.socket) -> bool:
+    closed = select.poll()
+    closed.register(client, select.POLLRDHUP)
+    return bool(closed.poll(0))
+
+
+def _is_proxy(client: socket.socket) -> bool:
+    """Return whether the client's first TLS message has arrived, and is that of a proxy."""
+    try:
+        hello = client.recv(_MAX_CLIENT_HELLO_BYTES, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+    except OSError:
+        return False
+    return TLS_PROTOCOL.encode() in hello
 
 
 class LimitedListener(socket.socket):
@@ -127,14 +148,25 @@ class LimitedListener(socket.socket):
         return client, address
 
     def _accept_waiting_client(self) -> tuple[socket.socket, Any]:
-        """Accept the next client, but spend no TLS handshake on those that have given up."""
+        """Accept the next client that is worth a TLS handshake."""
         while True:
             client, address = super().accept()
-            closed = select.poll()
-            closed.register(client, select.POLLRDHUP)
-            if not (self._requires_tls and closed.poll(0)):
+            if not (self._requires_tls and (_has_given_up(client) or self._must_wait(client))):
                 return client, address
             client.close()
+
+    def _must_wait(self, client: socket.socket) -> bool:
+        """Return whether `client` is a proxy, and the server is busy with other handshakes.
+
+        All proxies connect at once after a failover.  In one queue, each would time out before its
+        turn, and so would a supervisor's health check.
+        """
+        if not _is_proxy(client):
+            return False
+        recently = time.monotonic() - _HANDSHAKE_SECONDS
+        pending = (each for each in self._clients.values() if isinstance(each, PendingConnection))
+        handshakes = sum(each.is_open and each.waiting_since > recently for each in pending)
+        return handshakes >= MAX_HANDSHAKES
 
     def keep(self, connection: TimedConnection, descriptor: int) -> bool:
         """Never abort `connection` to make room.  Return False if too many are kept already."""

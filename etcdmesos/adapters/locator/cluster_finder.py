@@ -38,6 +38,7 @@ from etcdmesos.locator.finder import Finder, LookupTarget
 from etcdmesos.locator.lookup_sources import Frameworks, SchedulerBusy
 from etcdmesos.locator.master_schedule import Random
 from etcdmesos.mesos.master_state import FrameworksParser, StateParser, TasksParser
+from etcdmesos.protocol.proxy_report import TLS_PROTOCOL
 from etcdmesos.proxy.lookup import look_up
 from etcdmesos.proxy.model import FindCluster
 from etcdmesos.statemachine.ports import Post
@@ -176,7 +177,9 @@ class _NetworkSources:
         It verifies the host in the URL, instead of the server name that all members share.
         """
         tls_identity = self.tls_identity
-        return None if tls_identity is None else lambda: evolve(tls_identity(), server_name="")
+        if tls_identity is None:
+            return None
+        return lambda: evolve(tls_identity(), server_name="", protocols=("http/1.1", TLS_PROTOCOL))
 
     def member_list(self, url: str) -> MemberList:
         try:

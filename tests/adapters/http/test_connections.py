@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import resource
 import socket
@@ -21,6 +22,7 @@ from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.connection import (
     MAX_CONNECTIONS,
+    MAX_HANDSHAKES,
     WARNING_INTERVAL_SECONDS,
     ClientTimeouts,
     LimitedListener,
@@ -28,6 +30,7 @@ from etcdmesos.adapters.http.connection import (
 from etcdmesos.adapters.http.pool import Pool
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.certificates.contents import DAY, scheduler_contents
+from etcdmesos.protocol.proxy_report import TLS_PROTOCOL
 
 HOST = "127.0.0.1"
 PATIENCE = ClientTimeouts(request=60.0, stall=60.0)
@@ -93,6 +96,39 @@ def test_idle_connections_do_not_lock_out_a_tls_client(identity, caplog, monkeyp
             assert b"200 OK" in answer(client)
         assert [client.recv(1) for client in crowd[:40]] == [b""] * 40
     assert said(caplog) == ["closing connections because too many are open"]
+
+
+def test_a_crowd_of_handshakes_turns_away_only_proxies_and_those_that_have_given_up(identity):
+    """The clients are all in the kernel's queue before the server accepts the first."""
+    as_proxy = evolve(identity, protocols=("http/1.1", TLS_PROTOCOL))
+    with contextlib.ExitStack() as stack:
+        listening = socket.create_server((HOST, 0))
+        listener = stack.enter_context(LimitedListener(listening, PATIENCE, requires_tls=True))
+        listener.setblocking(False)
+
+        def say_hello(client_identity: Identity) -> socket.socket:
+            hello = ssl.MemoryBIO()
+            tls = client_identity.context.wrap_bio(ssl.MemoryBIO(), hello, server_hostname=HOST)
+            with pytest.raises(ssl.SSLWantReadError):
+                tls.do_handshake()
+            client = stack.enter_context(socket.create_connection(listener.getsockname()))
+            client.sendall(hello.read())
+            return client
+
+        async def accept_all() -> list[tuple[str, int]]:
+            addresses = []
+            for _ in range(10 * MAX_HANDSHAKES):
+                with contextlib.suppress(BlockingIOError):
+                    client, address = listener.accept()
+                    stack.enter_context(client)
+                    addresses.append(address)
+            return addresses
+
+        say_hello(identity).close()
+        proxies = [say_hello(as_proxy) for _ in range(MAX_HANDSHAKES + 10)]
+        operator = say_hello(identity)
+        expected = [client.getsockname() for client in (*proxies[:MAX_HANDSHAKES], operator)]
+        assert asyncio.run(accept_all()) == expected
 
 
 def test_a_pool_needs_a_new_handshake_only_for_a_new_identity(identity) -> None:
