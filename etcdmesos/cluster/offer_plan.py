@@ -87,7 +87,7 @@ def _new_member_needs_offers(model: Model, now: float) -> bool:
     if model.phase == "recovering":
         # Briefly keep the offers that came with the subscription: a new cluster may need them, or
         # volumes may have to be destroyed on those agents.
-        none_overdue = all(now < _hold_deadline(model, offer_id) for offer_id in model.offers)
+        none_overdue = all(now < deadline for deadline in _hold_deadlines(model).values())
         may_need_offers = not model.store.loaded or wants_offers_for_new_cluster(model, now)
         return may_need_offers and none_overdue and not model.mesos.suppressed
     if model.record.uninstalling:
@@ -97,20 +97,18 @@ def _new_member_needs_offers(model: Model, now: float) -> bool:
     return wants_offers_for_new_member(model, now)
 
 
-def _hold_deadline(model: Model, offer_id: str) -> float:
-    """Return the time at which a held offer is declined if it is still unused."""
+def _hold_deadlines(model: Model) -> dict[str, float]:
+    """Return, by ID, the time at which each held offer is declined if it is still unused."""
     settings = model.settings
-    received_at = model.offers[offer_id].since
-    if offer_id in model.reserved_offers():
-        # Allow time to add the offer's member to etcd's member list.
-        hold_seconds = settings.place_limit
-    elif model.phase == "recovering":
-        # The scheduler is starting, and may bootstrap next.  Hold it as briefly as that would.
-        hold_seconds = settings.gang_limit
-    else:
-        # Allow time for a better offer from elsewhere, with this one as the fallback.
-        hold_seconds = settings.elsewhere
-    return received_at + hold_seconds
+    # A starting scheduler may bootstrap next, so it holds offers as briefly as that would.  At
+    # other times, allow for a better offer from elsewhere, with these as the fallback.
+    usual_seconds = settings.gang_limit if model.phase == "recovering" else settings.elsewhere
+    # Allow time to add a member to etcd's member list.
+    reserved = model.reserved_offers()
+    return {
+        offer_id: held.since + (settings.place_limit if offer_id in reserved else usual_seconds)
+        for offer_id, held in model.offers.items()
+    }
 
 
 def _record_unusable_agents(context: Context, placing: bool, staying: list[Member]) -> Context:
@@ -119,14 +117,21 @@ def _record_unusable_agents(context: Context, placing: bool, staying: list[Membe
     `placing` says whether a new member needs an offer.  `staying` are the members not being
     replaced.
     """
-    crowded = _agents_filled_by_former_members(context.model) if placing else {}
-    ruled_out = _ruled_out_agents(context, staying, crowded) if placing else {}
-    search = context.model.offer_search
-    if (ruled_out, crowded) != (search.ruled_out, search.blocked_by_former_members):
-        context = context.update_offer_search(
-            ruled_out=ruled_out, blocked_by_former_members=crowded
-        )
-    return context
+    model = context.model
+    if not placing:
+        search = model.offer_search
+        if search.ruled_out or search.blocked_by_former_members:
+            return context.update_offer_search(ruled_out={}, blocked_by_former_members={})
+        return context
+    if not model.offers:
+        return context
+    offers = [held.offer for held in model.offers.values()]
+    shortages = placement.shortages_by_agent(offers, model.settings)
+    crowded = _agents_filled_by_former_members(model, offers, shortages)
+    return context.update_offer_search(
+        ruled_out=_ruled_out_agents(context, staying, shortages, crowded),
+        blocked_by_former_members=crowded,
+    )
 
 
 def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[str]) -> Context:
@@ -144,18 +149,16 @@ def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[s
         offer_id for offer_id, at in model.offers_to_decline.items() if at <= context.now
     ]
     later_retries = without(model.offers_to_decline, *due_retries)
-    unassigned = without(model.offers, *model.reserved_offers())
-    unusable = []
-    for offer_id, held in unassigned.items():
-        suits_restart = held.offer.address in restart_hosts
-        usable = suits_restart or (placing and _may_host_new_member(model, offer_id, staying))
-        if not usable:
-            unusable.append(offer_id)
-    overdue = [
-        offer_id for offer_id in model.offers if context.now >= _hold_deadline(model, offer_id)
+    wanted = model.reserved_offers().union(_suitable_offers(model, staying) if placing else ())
+    unusable = [
+        offer_id
+        for offer_id, held in model.offers.items()
+        if offer_id not in wanted and held.offer.address not in restart_hosts
     ]
+    hold_deadlines = _hold_deadlines(model)
+    overdue = [offer_id for offer_id, at in hold_deadlines.items() if context.now >= at]
     kept = without(model.offers, *unusable, *overdue)
-    deadlines = [*later_retries.values(), *(_hold_deadline(model, offer_id) for offer_id in kept)]
+    deadlines = [*later_retries.values(), *(hold_deadlines[offer_id] for offer_id in kept)]
     if deadlines:
         context = context.wake_by(min(deadlines))
     to_decline = tuple(dict.fromkeys([*due_retries, *unusable, *overdue]))
@@ -224,45 +227,46 @@ def _staying_members(context: Context) -> list[Member]:
     ]
 
 
-def _agents_filled_by_former_members(model: Model) -> Mapping[str, tuple[str, ...]]:
+def _agents_filled_by_former_members(
+    model: Model, offers: Sequence[Offer], full_agents: Collection[str]
+) -> Mapping[str, tuple[str, ...]]:
     """Map each agent's ID to the former members whose data leaves no room for a new member."""
-    offers = [held.offer for held in model.offers.values()]
     # Keep the earlier results of agents that make no offer now.
-    crowded = without(
+    earlier = without(
         model.offer_search.blocked_by_former_members, *(offer.agent_id for offer in offers)
     )
-    for agent_id in placement.shortages_by_agent(offers, model.settings):
-        agent_offers = [offer for offer in offers if offer.agent_id == agent_id]
-        names = former_members_using_capacity(model, agent_offers)
-        if names:
-            crowded[agent_id] = names
-    return crowded
+    too_small = (offer for offer in offers if offer.agent_id in full_agents)
+    return earlier | former_members_using_capacity(model, too_small)
 
 
 def _ruled_out_agents(
-    context: Context, staying: Sequence[Member], crowded: Collection[str]
+    context: Context,
+    staying: Sequence[Member],
+    shortages: Mapping[str, str],
+    crowded: Collection[str],
 ) -> Mapping[str, str]:
     """Map each agent's ID to what keeps a new member off it, such as a violated constraint.
 
-    `staying` are the members that count for the placement constraints.  `crowded` are the agents on
-    which the data of former members leaves too little room.
+    `staying` are the members that count for the placement constraints.  `shortages` has what each
+    agent lacks.  `crowded` are the agents on which the data of former members leaves too little
+    room.
     """
     model = context.model
-    settings = context.model.settings
-    offers = [held.offer for held in model.offers.values()]
+    constraints = model.settings.constraints
     # If further members follow this one, they can still even out the spread.
     more_to_come = model.record.target_size - len(staying) > 1
     unix_now = model.unix_time(context.now)
-    shortages = placement.shortages_by_agent(offers, settings)
     ruled_out = dict(model.offer_search.ruled_out)
-    for offer in offers:
-        violated = first_violated(settings.constraints, offer, staying, more_to_come=more_to_come)
+    for held in model.offers.values():
+        offer = held.offer
         if maintenance_is_near(model, offer.unavailability, unix_now):
             reason = MAINTENANCE
         elif offer.agent_id in crowded:
             reason = "the data of former members"
         else:
-            reason = _shortage_reason(offer, shortages, model.record) or str(violated or "")
+            reason = _shortage_reason(offer, shortages, model.record) or str(
+                first_violated(constraints, offer, staying, more_to_come=more_to_come) or ""
+            )
         if reason:
             ruled_out[offer.agent_id] = reason
         else:
@@ -287,22 +291,19 @@ def _other_reserving_framework(offer: Offer, record: Record) -> str:
 
     Such a reservation remains even after Mesos has removed that framework.
     """
-    claims = (claim for resource in offer.resources if (claim := claim_of(resource)) is not None)
-    return next(
-        (claim.framework_id for claim in claims if claim.framework_id != record.installation_id), ""
-    )
+    for claim in map(claim_of, offer.resources):
+        if claim is not None and claim.framework_id != record.installation_id:
+            return claim.framework_id
+    return ""
 
 
-def _may_host_new_member(model: Model, offer_id: str, staying: Sequence[Member]) -> bool:
-    """Return whether a new member is allowed on the offer's agent, and would fit there."""
+def _suitable_offers(model: Model, staying: Sequence[Member]) -> list[str]:
+    """Return the IDs of the offers from agents on which a new member is allowed, and would fit."""
     if not model.store.loaded:
-        return True  # It is not known yet where the members run.
-    agent_id = model.offers[offer_id].offer.agent_id
-    placed_members = (*staying, *leaving_voters(model.record))
-    occupied = any(member.agent_id == agent_id for member in placed_members)
-    if occupied and model.settings.single_instance_per_agent:
-        return False
-    return (
-        agent_id not in model.offer_search.ruled_out
-        and agent_id not in model.agents_with_former_members()
-    )
+        return list(model.offers)  # It is not known yet where the members run.
+    excluded = {*model.offer_search.ruled_out, *model.agents_with_former_members()}
+    if model.settings.single_instance_per_agent:
+        excluded.update(member.agent_id for member in (*staying, *leaving_voters(model.record)))
+    return [
+        offer_id for offer_id, held in model.offers.items() if held.offer.agent_id not in excluded
+    ]

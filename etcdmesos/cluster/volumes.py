@@ -213,11 +213,18 @@ def plan_volumes(context: Context) -> Context:
     """
     if not context.model.record.former_volumes:
         return context
-    offers_for_new_members = context.model.reserved_offers()
-    for held in list(context.model.offers.values()):
-        if held.offer.id not in offers_for_new_members:
-            context = _destroy_offered(context, held.offer)
+    for offer in _offers_with_former_reservations(context.model):
+        context = _destroy_offered(context, offer)
     return _forget_gone_volumes(_check_for_gone_agents(context))
+
+
+def _offers_with_former_reservations(model: Model) -> Iterator[Offer]:
+    """Yield the offers with resources of former members, except those held for new members."""
+    owners = {(volume.framework_id, volume.member) for volume in model.record.former_volumes}
+    for held in without(model.offers, *model.reserved_offers()).values():
+        claims = filter(None, map(claim_of, held.offer.resources))
+        if any((claim.framework_id, claim.member) in owners for claim in claims):
+            yield held.offer
 
 
 def _check_for_gone_agents(context: Context) -> Context:
@@ -257,8 +264,11 @@ def _forget_gone_volumes(context: Context) -> Context:
     model = context.model
     record = context.model.record
     unix_now = context.model.unix_time(context.now)
+    offering_agents = {held.offer.agent_id for held in model.offers.values()}
     remaining = tuple(
-        volume for volume in record.former_volumes if not _is_gone(model, volume, unix_now)
+        volume
+        for volume in record.former_volumes
+        if not _is_gone(model, volume, offering_agents, unix_now)
     )
     if remaining != record.former_volumes:
         context = context.update_record(former_volumes=remaining)
@@ -270,7 +280,9 @@ def _forget_gone_volumes(context: Context) -> Context:
     return context.wake_by(context.now + min(deadlines) - unix_now) if deadlines else context
 
 
-def _is_gone(model: Model, volume: FormerMemberVolume, unix_now: float) -> bool:
+def _is_gone(
+    model: Model, volume: FormerMemberVolume, offering_agents: Collection[str], unix_now: float
+) -> bool:
     """Return whether the volume no longer exists, as far as the scheduler can know.
 
     Mesos shows a volume only in offers, so its absence has to be inferred.  The caller has already
@@ -282,9 +294,11 @@ def _is_gone(model: Model, volume: FormerMemberVolume, unix_now: float) -> bool:
         return unix_now >= gone_at
     # An uninstall destroys each offered volume, so one that gets here was not offered.  It is
     # missing if its agent makes offers, unless a task that is being killed may still use it.
-    offering_agents = {held.offer.agent_id for held in model.offers.values()}
-    offering_agents -= {kill.agent_id for kill in model.pending_kills.values()}
-    missing_at_uninstall = model.record.uninstalling and volume.agent_id in offering_agents
+    missing_at_uninstall = (
+        model.record.uninstalling
+        and volume.agent_id in offering_agents
+        and all(kill.agent_id != volume.agent_id for kill in model.pending_kills.values())
+    )
     if volume.started:
         # The member ran, so the volume did exist: give Mesos time to offer it.
         waiting_since = model.unix_time(max(model.mesos.subscribed_at, model.phase_since))

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
+from functools import cached_property
 from typing import Any
 
 from attrs import frozen
 
 from etcdmesos.mesos import json_text
-from etcdmesos.mesos.resources import Json, Resource
+from etcdmesos.mesos.resources import Json, Resource, ResourceTotals, resource_totals
 
 
 @frozen(kw_only=True)
@@ -70,6 +71,11 @@ class Offer:
     zone: str = ""
     unavailability: Unavailability | None = None
     """This is None if no maintenance is scheduled."""
+
+    @cached_property
+    def totals(self) -> ResourceTotals:
+        """Return the totals of the resources that any task may use.  Several planners need them."""
+        return resource_totals(self.resources)
 
     @classmethod
     def from_json(cls, data: Json) -> Offer:

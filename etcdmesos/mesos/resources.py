@@ -30,7 +30,9 @@ def _is_usable_by_any_task(resource: Resource) -> bool:
     mesos_fields = resource.tags
     if "revocable" in mesos_fields or "disk" in mesos_fields:
         return False
-    labels = mesos_fields.get("reservation", {}).get("labels", {}).get("labels", ())
+    if "reservation" not in mesos_fields:
+        return True
+    labels = mesos_fields["reservation"].get("labels", {}).get("labels", ())
     return not any(label["key"] == MEMBER_LABEL for label in labels)
 
 
@@ -276,7 +278,9 @@ def role_can_use(role: str, reserved_for: str) -> bool:
 
 def claim_of(resource: Resource) -> Claim | None:
     """Return the framework, cluster and member in the resource's reservation labels, or None."""
-    labels = resource.tags.get("reservation", {}).get("labels", {}).get("labels", [])
+    if "reservation" not in resource.tags:
+        return None
+    labels = resource.tags["reservation"].get("labels", {}).get("labels", [])
     values = {label["key"].removeprefix(LABEL_PREFIX): label.get("value", "") for label in labels}
     if not {"framework", "cluster", "member"} <= values.keys():
         return None

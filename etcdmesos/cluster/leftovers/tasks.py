@@ -164,11 +164,7 @@ def launch_leftover_task(context: Context, leftover: Leftover) -> Context:
     can_wait = not leftover.cluster_id and not rebuilding_lost_record
     if can_wait and not assess(model, context.now).serving:
         return context  # the members may need this capacity to restart
-    free_offers = [
-        held.offer
-        for offer_id, held in model.offers.items()
-        if offer_id not in model.reserved_offers()
-    ]
+    free_offers = [held.offer for held in without(model.offers, *model.reserved_offers()).values()]
     offers = places.offers_of_members_machine(free_offers, leftover.member, model.record)
     if not offers or not _last_task_exited(model, leftover, offers):
         # The last task may still run and hold the machine's resources, so ask the master about it.

@@ -20,7 +20,6 @@ from etcdmesos.cluster.connections import poll_master_state
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.sandbox_check import check_sandboxes_of_gone_tasks
 from etcdmesos.cluster.placement.offered import (
-    count_placeable_members,
     excluded_agent_reasons,
     placements_for,
     usable_offers,
@@ -142,14 +141,13 @@ def _collect_offers(context: Context) -> Context:
         return context.wake_by(model.bootstrap.retry_at)
     settings = model.settings
     size = model.record.target_size
-    capacity = count_placeable_members(model, size, now)
+    placements = placements_for(model, usable_offers(model, now), size, now)
+    capacity = len(placements)
     if not capacity:
         # `plan_offers` declines the offers that are not needed.
         return context.update_bootstrap(holding_since=None)
     if capacity == size:
-        return _launch_new_generation(
-            context, placements_for(model, usable_offers(model, now), size, now)
-        )
+        return _launch_new_generation(context, placements)
     since = now if model.bootstrap.holding_since is None else model.bootstrap.holding_since
     # Compare with the same sum that the timer gets.  `now - since` could be rounded down, and
     # would then be below the limit when the timer fires.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 
 from attrs import evolve
 
@@ -37,8 +37,10 @@ def maintenance_is_near(model: Model, window: Unavailability | None, unix_time: 
     The machines of all members may go down at once.  So "soon" allows enough time to replace the
     members one after the other, and to copy the whole database for each.
     """
+    if window is None:
+        return False
     lead_seconds = model.settings.learner_limit + copy_seconds(model) * len(model.record.members)
-    return window is not None and window.start - lead_seconds <= unix_time < window.end
+    return window.start - lead_seconds <= unix_time < window.end
 
 
 def placements_for(
@@ -65,11 +67,9 @@ def placements_for(
     )
 
 
-def count_placeable_members(
-    model: Model, count: int, now: float, skipped_agents: Collection[str] = ()
-) -> int:
-    """Return how many of `count` new members fit on the agents that are not skipped."""
-    offers = [offer for offer in usable_offers(model, now) if offer.agent_id not in skipped_agents]
+def count_placeable_members(model: Model, count: int, now: float) -> int:
+    """Return how many of `count` new members fit on the held offers."""
+    offers = usable_offers(model, now)
     return places.count_placements(offers, count, model.settings, _staying_members(model))
 
 
@@ -116,8 +116,8 @@ def without_members_ports(model: Model, offer: Offer, but: Member | None = None)
 
     An agent that returns with a new ID offers those ports again, while etcd still lists them.
     """
-    members = (member for member in model.record.members if member != but)
-    member_ports = [port for m in members if m.host == offer.address for port in m.ports]
+    members = [m for m in model.record.members if m.host == offer.address and m != but]
+    member_ports = [port for member in members for port in member.ports]
     if not member_ports:
         return offer
     return evolve(offer, resources=without_ports(offer.resources, member_ports))

@@ -49,7 +49,15 @@ class _Pool:
 
     offers: list[Offer]
     resources: tuple[Resource, ...]
-    used_ports: set[int]
+    used_ports: frozenset[int] = frozenset()
+
+    @property
+    def totals(self) -> ResourceTotals:
+        """Return the totals of the resources that a member may still take."""
+        offer = self.offers[0]
+        return (
+            offer.totals if self.resources is offer.resources else resource_totals(self.resources)
+        )
 
 
 def choose_placements(
@@ -111,9 +119,9 @@ def restart_placement(
         pool.resources = with_claim_usable(pool.resources, claim)
         # The reserved memory is enough, but use the full amount if the agent has it.
         full_memory = evolve(capped, memory=settings.memory)
-        fitting = full_memory if _member_capacity(pool.resources, full_memory) else capped
+        fitting = full_memory if _member_capacity(pool, full_memory) else capped
         ports = _restart_ports(pool, member, any_ports=any_ports)
-        if ports and _member_capacity(pool.resources, fitting):
+        if ports and _member_capacity(pool, fitting):
             if settings.plain_metrics:
                 ports += _restart_metrics_ports(pool, member, taken=ports)
             place = _take_placement(pool, fitting, ports)
@@ -250,7 +258,7 @@ def excluded_by_constraints(
     )
     excluded = {}
     for agent, pool in pools.items():
-        if agent in occupied or not _member_capacity(pool.resources, settings):
+        if agent in occupied or not _member_capacity(pool, settings):
             continue
         constraint = first_violated(settings.constraints, pool.offers[0], neighbours)
         if constraint is not None:
@@ -266,15 +274,15 @@ def member_fits_offer(offer: Offer, settings: Settings) -> bool:
 def shortages_by_agent(offers: Iterable[Offer], settings: Settings) -> dict[str, str]:
     """Map the ID of each agent without room for a member to what it lacks, such as "cpus < 1"."""
     return {
-        agent: _describe_shortage(pool.resources, settings)
+        agent: _describe_shortage(pool, settings)
         for agent, pool in _pools_by_agent(offers).items()
-        if not _member_capacity(pool.resources, settings)
+        if not _member_capacity(pool, settings)
     }
 
 
-def _describe_shortage(resources: Sequence[Resource], settings: Settings) -> str:
-    """Describe what an agent's `resources` lack for a member, such as "cpus < 1 and mem < 256"."""
-    offered = resource_totals(resources)
+def _describe_shortage(pool: _Pool, settings: Settings) -> str:
+    """Describe what an agent's `pool` lacks for a member, such as "cpus < 1 and mem < 256"."""
+    offered = pool.totals
     needs = (
         ("cpus", offered.cpus, settings.cpus),
         ("mem", offered.mem, settings.memory),
@@ -285,7 +293,7 @@ def _describe_shortage(resources: Sequence[Resource], settings: Settings) -> str
         for name, available, needed in needs
         if available < _thousandths(needed)
     ]
-    if not too_little and settings.volumes and not volume_capacity(resources, settings):
+    if not too_little and settings.volumes and not volume_capacity(pool.resources, settings):
         too_little.append(f"{settings.volumes.type.value} disk < {settings.volumes.size:g}")
     if offered.ports < ports_per_member(settings):
         too_little.append(f"ports < {ports_per_member(settings)}")
@@ -312,7 +320,7 @@ def _select_agents(
     for agent, pool in pools.items():
         if agent in occupied:
             continue
-        capacity = _member_capacity(pool.resources, settings)
+        capacity = _member_capacity(pool, settings)
         if not capacity:
             continue
         offer = pool.offers[0]
@@ -322,7 +330,7 @@ def _select_agents(
                 zone=(offer.region, offer.zone),
                 # `room` is how many members it may get, and `spare` how many would fit.
                 room=1 if one_per_agent else capacity,
-                values=tuple(constraint.value_of(offer) for constraint in settings.constraints),
+                values=tuple([constraint.value_of(offer) for constraint in settings.constraints]),
                 backed_off=agent in backed_off,
                 avoided=agent in avoided,
                 leaving=agent in leaving,
@@ -332,19 +340,23 @@ def _select_agents(
     return select(candidates, count, settings.constraints, placed)
 
 
-def _member_capacity(resources: tuple[Resource, ...], settings: Settings) -> int:
-    """Return how many members fit into `resources`, however they are split by role or offer."""
-    offered = resource_totals(resources)
-    needs = (
-        (offered.cpus, _thousandths(settings.cpus)),
-        (offered.mem, _thousandths(settings.memory)),
-        (offered.disk, _thousandths(settings.disk)),
-    )
-    counts = [available // needed for available, needed in needs if needed > 0]
-    capacity = min(offered.ports // ports_per_member(settings), *counts)
+def _member_capacity(pool: _Pool, settings: Settings) -> int:
+    """Return how many members fit into `pool`, however it is split by role or offer."""
+    offered = pool.totals
+    capacity = offered.ports // ports_per_member(settings)
+    for available, amount in (
+        (offered.cpus, settings.cpus),
+        (offered.mem, settings.memory),
+        (offered.disk, settings.disk),
+    ):
+        needed = _thousandths(amount)
+        if available < needed:
+            return 0
+        if needed > 0:
+            capacity = min(capacity, available // needed)
     if settings.volumes is None:
         return capacity
-    return min(capacity, volume_capacity(resources, settings))
+    return min(capacity, volume_capacity(pool.resources, settings))
 
 
 def _thousandths(amount: float) -> int:
@@ -358,9 +370,7 @@ def _pools_by_agent(offers: Iterable[Offer]) -> dict[str, _Pool]:
     for offer in sorted(offers, key=_offer_id):
         pool = pools.get(offer.agent_id)
         if pool is None:
-            pools[offer.agent_id] = _Pool(
-                offers=[offer], resources=offer.resources, used_ports=set()
-            )
+            pools[offer.agent_id] = _Pool(offers=[offer], resources=offer.resources)
         else:
             pool.offers.append(offer)
             pool.resources += offer.resources

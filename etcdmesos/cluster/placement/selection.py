@@ -1,9 +1,9 @@
 """This module selects agents for new members, within the constraints and spread over zones.
 
 Greedy selection is not enough: with two constraints, the agent that looks best can leave no agent
-for the last member.  So all ways to place up to seven members are tried, within a limit
-(`MAX_SEARCH_STEPS`) that only very large and unusual clusters reach.  `places.py` works out how
-many members fit on each agent.
+for the last member.  So all ways to place up to seven members are tried, within limits
+that only very large and unusual clusters reach.  `places.py` works out how many members fit on
+each agent.
 
 The module also tracks recent failures on agents, which make them less preferred.
 """
@@ -23,6 +23,8 @@ from etcdmesos.statemachine.asking import exponential_backoff
 
 MAX_SEARCH_STEPS = 2000
 """After this many steps, the search stops and returns its best result."""
+MAX_RANKED_AGENTS = 100_000
+"""Each step ranks all agents, so the search also stops when it has ranked this many in total."""
 
 ConstraintValues = tuple[str | None, ...]
 """These are an agent's values for the fields of the constraints, in order.  None means unset."""
@@ -82,8 +84,7 @@ def select(
         members_per_zone=Counter((member.region, member.zone) for member in placed),
         members_per_agent=Counter(member.agent_id for member in placed),
     )
-    search.extend_to(min(count, _max_placeable(eligible, constraints, used_values)))
-    return search.best
+    return search.run(min(count, _max_placeable(eligible, constraints, used_values)))
 
 
 def _may_be_admitted(
@@ -122,9 +123,29 @@ class _Search:
     """This counts only the chosen members on each agent."""
     dead_ends: set[frozenset[tuple[ConstraintValues, int]]] = field(factory=set)
     """The search cannot complete these choices.  Each is a number of agents of each kind."""
-    steps: int = 0
+    steps_left: int = 0
 
-    def extend_to(self, goal: int) -> bool:
+    def run(self, goal: int) -> tuple[Candidate, ...]:
+        """Return `goal` agents, or as many as the search finds within its limits."""
+        self.candidates = self._best_of_each_kind_and_zone(goal)
+        affordable_steps = MAX_RANKED_AGENTS // max(1, len(self.candidates))
+        # Even without backtracking, the search takes one step for each member.
+        self.steps_left = max(goal, min(MAX_SEARCH_STEPS, affordable_steps))
+        self._extend_to(goal)
+        return self.best
+
+    def _best_of_each_kind_and_zone(self, count: int) -> list[Candidate]:
+        """Return the `count` best agents of each kind in each zone.
+
+        A search for `count` members never gets to the others, of which there may be thousands.
+        """
+        groups: dict[tuple[ConstraintValues, tuple[str, str]], list[Candidate]] = {}
+        for candidate in sorted(self.candidates, key=self._rank):
+            kind = self.kinds[candidate.agent_id]
+            groups.setdefault((kind, candidate.zone), []).append(candidate)
+        return [candidate for group in groups.values() for candidate in group[:count]]
+
+    def _extend_to(self, goal: int) -> bool:
         """Choose agents by backtracking until `chosen` has `goal` of them; return whether it does.
 
         `best` keeps the longest list of agents that was reached.
@@ -135,14 +156,16 @@ class _Search:
             return True
         kind_counts = frozenset(Counter(self.kinds[c.agent_id] for c in self.chosen).items())
         # Agents of one kind are alike to the constraints, so the same counts would fail again.
-        if kind_counts in self.dead_ends or self.steps >= MAX_SEARCH_STEPS:
+        if kind_counts in self.dead_ends or not self.steps_left:
             return False
-        self.steps += 1
+        self.steps_left -= 1
         for candidate in self._next_candidates():
             self._push(candidate)
-            if self.extend_to(goal):
+            if self._extend_to(goal):
                 return True
             self._pop()
+            if not self.steps_left:
+                break
         self.dead_ends.add(kind_counts)
         return False
 
@@ -257,6 +280,11 @@ def _max_placeable(
             bound = min(bound, sum(min(room[v], allowed[v]) for v in room))
         elif constraint.operator is Operator.CLUSTER:
             bound = min(bound, max(room.values(), default=0))
+        elif constraint.operator is Operator.GROUP_BY:
+            used = set(used_values[index])
+            if len(room.keys() | used) < constraint.number:
+                # With too few values, such as racks, none of them may get a second member.
+                bound = min(bound, len(room.keys() - used))
     return bound
 
 

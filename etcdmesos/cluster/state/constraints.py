@@ -165,9 +165,9 @@ def _admits_group_by(constraint: Constraint, value: str, placed: Sequence[str | 
     A new value is always admitted.  A used one is admitted only if enough different values are in
     use, and none of them has fewer members.
     """
-    groups = Counter(placed)
-    if value not in groups:
+    if value not in placed:
         return True
+    groups = Counter(placed)
     return len(groups) >= constraint.number and groups[value] == min(groups.values())
 
 

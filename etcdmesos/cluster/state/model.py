@@ -611,7 +611,10 @@ class Context(StepContext[Model]):
 
 def without(mapping: Mapping[str, V], *keys: str) -> dict[str, V]:
     """Return a copy of `mapping` without `keys`."""
-    return {k: v for k, v in mapping.items() if k not in keys}
+    remaining = dict(mapping)
+    for key in keys:
+        remaining.pop(key, None)
+    return remaining
 
 
 def without_obsolete_tasks(

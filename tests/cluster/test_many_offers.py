@@ -1,0 +1,125 @@
+"""On a large Mesos, the work for a batch of offers grows only in proportion to its size."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.cluster.placement.places import count_placements
+from etcdmesos.cluster.state.constraints import parse
+from etcdmesos.cluster.state.events import OfferRescinded, OffersReceived
+from etcdmesos.cluster.state.record import FormerMemberVolume
+from etcdmesos.mesos.offers import Offer
+from tests.cluster import make
+from tests.cluster.stage import Stage
+
+AGENTS = 1000
+MAX_LINES_PER_OFFER = 500
+"""Any loop over all offers for each offer would run more lines than this."""
+GROWING = "given healthy role=etcd volume=512\nresize 4"
+
+
+class TracedId(str):
+    """This ID is compared by Python code, so that searching a list of IDs counts as work."""
+
+    __slots__ = ()
+    __hash__ = str.__hash__
+
+    def __eq__(self, other: object) -> bool:
+        return str.__eq__(self, other)
+
+
+def lines_run(action: Callable[[], object]) -> int:
+    """Return how many lines of Python `action` runs."""
+    count = 0
+
+    def trace(_frame: Any, event: str, _argument: Any) -> Any:
+        nonlocal count
+        count += event == "line"
+        return trace
+
+    previous = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        action()
+    finally:
+        sys.settrace(previous)
+    return count
+
+
+def offers(count: int = AGENTS, **amounts: Any) -> tuple[Offer, ...]:
+    """Return offers from `count` agents, which are in two zones and a hundred racks."""
+    return tuple(
+        make.offer(
+            TracedId(f"s{number}-1"),
+            zone=f"z{number % 2}",
+            attributes={"rack": f"r{number % 100}"},
+            **amounts,
+        )
+        for number in range(count)
+    )
+
+
+def stage_after(script: str) -> Stage:
+    stage = Stage()
+    stage.play(script)
+    return stage
+
+
+@pytest.mark.parametrize(
+    ("script", "cpus"),
+    [
+        ("given connected", 0.4),
+        ("given connected", 4),
+        ("given connected constraints=hostname:UNIQUE,@zone:GROUP_BY", 4),
+        ("given connected size=5 constraints=rack:UNIQUE,@zone:GROUP_BY:3", 4),
+        ("given healthy", 4),
+        (GROWING, 0.4),
+        (GROWING, 4),
+    ],
+)
+def test_each_offer_costs_a_fixed_amount_of_work(script: str, cpus: float) -> None:
+    stage = stage_after(script)
+    event = OffersReceived(offers=offers(cpus=cpus))
+    assert lines_run(lambda: stage.feed(event)) < AGENTS * MAX_LINES_PER_OFFER
+
+
+def test_the_volumes_of_former_members_do_not_multiply_the_work() -> None:
+    stage = stage_after(GROWING)
+    assert stage.model is not None
+    volumes = tuple(
+        FormerMemberVolume(
+            member=f"etcd-{number}",
+            framework_id="fw-1",
+            size=512,
+            agent_id=f"away-{number}",
+            hostname="away",
+            since=make.UNIX_START,
+        )
+        for number in range(10, 110)
+    )
+    record = evolve(stage.model.record, former_volumes=volumes, next_member=200)
+    stage.model = evolve(stage.model, record=record)
+    event = OffersReceived(offers=offers(cpus=0.4))
+    assert lines_run(lambda: stage.feed(event)) < AGENTS * MAX_LINES_PER_OFFER
+
+
+def test_later_steps_do_not_loop_over_the_agents_that_were_too_small() -> None:
+    def lines_of_next_step(agents: int) -> int:
+        stage = stage_after(GROWING)
+        stage.feed(OffersReceived(offers=offers(agents, cpus=0.4)))
+        return lines_run(lambda: stage.feed(OfferRescinded(offer_id="s0-1")))
+
+    assert lines_of_next_step(AGENTS) < lines_of_next_step(10) + AGENTS / 2
+
+
+def test_a_search_that_cannot_succeed_is_limited_on_many_agents() -> None:
+    """The third zone has one agent, so only five of seven members can be spread evenly."""
+    agents = (*offers(), make.offer("lonely-1", zone="z2", attributes={"rack": "other"}))
+    settings = make.settings(7, constraints=parse("@zone:GROUP_BY:3"))
+    assert count_placements(agents, 7, settings) == 5
+    assert lines_run(lambda: count_placements(agents, 7, settings)) < AGENTS * 200
