@@ -13,6 +13,7 @@ from attrs import evolve
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
 from etcdmesos.cluster.queries.new_cluster import (
     is_half_rebuilt,
+    is_new,
     name_conflict_blocker,
     new_cluster_blocker,
     registration_blocker,
@@ -30,6 +31,10 @@ from etcdmesos.cluster.state.commands import (
 )
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.statemachine.asking import deterministic_jitter
+
+_PASSING_BLOCKERS = (Code.WAITING_FOR_MASTER_STATE, Code.WAITING_FOR_AGENTS)
+"""These blockers of a new cluster end without the operator, within minutes."""
 
 
 def plan_connections(context: Context) -> Context:
@@ -71,7 +76,11 @@ def _plan_subscription(context: Context) -> Context:
         return context.wake_by(model.mesos.subscribe_at)
     blocker = registration_blocker(model)
     if blocker is None:
-        return context.ask(Subscribe(framework_id=model.record.framework_id))
+        # Mesos would offer every free agent at once.  A cluster that has members rarely needs any,
+        # and `plan_offers` revives offers if it does.
+        record = model.record
+        suppressed = bool(record.members) and not record.uninstalling
+        return context.ask(Subscribe(framework_id=record.framework_id, suppressed=suppressed))
     if blocker.code in (
         Code.FRAMEWORK_NAME_TAKEN,
         Code.CLUSTER_EXISTED,
@@ -80,7 +89,8 @@ def _plan_subscription(context: Context) -> Context:
         # Another scheduler may have become active and created that cluster.  If so, the stored
         # record shows that it has taken over.
         context = context.ask(LoadRecord(), every=model.settings.reconcile_most)
-    return poll_master_state(context, needed=True)
+    # A new cluster's blocker causes polling by itself.  Replacing a removed framework does not.
+    return poll_master_state(context, needed=bool(model.record.first_framework_id))
 
 
 def poll_master_state(context: Context, *, needed: bool = False) -> Context:
@@ -88,15 +98,18 @@ def poll_master_state(context: Context, *, needed: bool = False) -> Context:
 
     It is read only when necessary, because it can have hundreds of megabytes and the master may
     deny access to it.  The backoff grows from `reconcile_first` to `reconcile_most` seconds, or to
-    `reconcile_all` if only running members' launch configs are wanted.  `needed` forces polling.
+    `reconcile_all` if only running members' launch configs are wanted, or if a new cluster waits
+    for the operator.  `needed` forces polling.
     """
+    context = _drop_state_after_long_wait(context)
     mesos = context.model.mesos
     settings = context.model.settings
     members_without_config = awaiting_launch_config(context.model)
+    blocker = new_cluster_blocker(context.model)
     urgent = (
         needed
         or context.model.store.rebuilding
-        or new_cluster_blocker(context.model)
+        or (blocker is not None and blocker.code in _PASSING_BLOCKERS)
         or _may_have_been_replaced(context.model)
         or _agent_list_needed(context.model)
         or _agents_may_be_deactivated(context.model, context.now)
@@ -107,11 +120,24 @@ def poll_master_state(context: Context, *, needed: bool = False) -> Context:
         return context
     if urgent:
         return _read_state_with_backoff(context, command, max_wait=settings.reconcile_most)
-    if members_without_config:
+    if members_without_config or blocker is not None:
         return _read_state_with_backoff(context, command, max_wait=settings.reconcile_all)
     if mesos.read_state_wait:
         context = context.update(mesos=evolve(mesos, read_state_wait=0.0))  # Reset the backoff.
     return context
+
+
+def _drop_state_after_long_wait(context: Context) -> Context:
+    """Forget the master's state when a new cluster stops waiting for the operator.
+
+    The state may be many minutes old by then, so it is read again before a cluster is started.
+    """
+    model = context.model
+    read_rarely = model.mesos.read_state_wait > model.settings.reconcile_most
+    if not (read_rarely and is_new(model.record)) or new_cluster_blocker(model) is not None:
+        return context
+    mesos = evolve(model.mesos, master_state=None, read_state_at=context.now, read_state_wait=0.0)
+    return context.update(mesos=mesos)
 
 
 def _read_state_with_backoff(
@@ -126,8 +152,15 @@ def _read_state_with_backoff(
     if context.now < due_at:
         return context.wake_by(due_at)
     wait = min(mesos.read_state_wait * 2 or settings.reconcile_first, max_wait)
-    updated = evolve(mesos, read_state_at=context.now + wait, read_state_wait=wait)
+    delay = wait if wait <= settings.reconcile_most else with_jitter(context.model, wait)
+    updated = evolve(mesos, read_state_at=context.now + delay, read_state_wait=wait)
     return context.update(mesos=updated).ask(command)
+
+
+def with_jitter(model: Model, seconds: float) -> float:
+    """Shorten a wait by up to a quarter, so that clusters do not poll the master together."""
+    record = model.record
+    return seconds - deterministic_jitter(seconds / 4, record.framework_name, record.epoch, seconds)
 
 
 def _may_have_been_replaced(model: Model) -> bool:

@@ -10,15 +10,22 @@ from collections.abc import Collection, Mapping, Sequence
 
 from attrs import evolve
 
+from etcdmesos.cluster.connections import with_jitter
 from etcdmesos.cluster.leftovers import tasks as leftovers
 from etcdmesos.cluster.leftovers.room import former_members_using_capacity
 from etcdmesos.cluster.membership.bootstrap import wants_offers_for_new_cluster
-from etcdmesos.cluster.membership.departure import leaving_voters
+from etcdmesos.cluster.membership.departure import leaving_voters, max_members
 from etcdmesos.cluster.membership.new_agents import members_serving_without_agent
 from etcdmesos.cluster.membership.reconcile import wants_offers_for_new_member
 from etcdmesos.cluster.membership.restartable import members_due_for_restart
 from etcdmesos.cluster.placement import places as placement
-from etcdmesos.cluster.placement.offered import MAINTENANCE, maintenance_is_near
+from etcdmesos.cluster.placement.offered import (
+    MAINTENANCE,
+    maintenance_is_near,
+    placements_for,
+    usable_offers,
+)
+from etcdmesos.cluster.placement.selection import avoided_at
 from etcdmesos.cluster.queries.failures import reasons_to_replace
 from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.state.commands import Decline, ReadMasterState, Revive, Suppress
@@ -28,58 +35,109 @@ from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.volumes import volumes_need_offers
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import claim_of
+from etcdmesos.statemachine.asking import exponential_backoff
 
 SHORT_REFUSAL_SECONDS = 1.0
 """If a declined offer will soon be needed, Mesos is asked to withhold it only for this long."""
 FIRST_DIAGNOSIS_SECONDS = 30.0
-"""The master's state is read once a new member has lacked a suitable offer for this long."""
-DIAGNOSIS_INTERVAL_SECONDS = 300.0
-"""It is then read again at this interval, which is long because the state can be hundreds of MB."""
+"""The master's agents are read once a new member has lacked a suitable offer for this long."""
+DIAGNOSIS_BACKOFF_SECONDS = (300.0, 3600.0)
+"""The wait for the next read doubles between these limits, because the list can have many MB."""
 
 
 def plan_offers(context: Context) -> Context:
     """Decline the offers that are not needed, and suppress or revive offers as needed."""
     if not context.model.mesos.subscribed:
         return context
-    placing = _new_member_needs_offers(context.model, context.now)
-    restart_hosts = frozenset(
-        member.host for member in members_due_for_restart(context.model, context.now)
-    )
+    now = context.now
+    placing = _new_member_needs_offers(context.model, now)
+    restart_hosts = frozenset(member.host for member in members_due_for_restart(context.model, now))
+    staying = _staying_members(context) if placing and context.model.offers else []
+    context = _record_unusable_agents(context, placing, staying)
+    chosen = _offers_for_new_members(context.model, staying, now) if placing else frozenset()
+    is_final = _is_final_choice(context.model, chosen, now)
+    context = _decline_offers(context, chosen, restart_hosts, is_final=is_final)
+    model = context.model
+    # The search goes on if the chosen offers were just declined, after being held for too long.
+    searching = placing and not (is_final and chosen <= model.offers.keys())
     needs_offers = bool(
-        placing
+        searching
         or restart_hosts
-        or volumes_need_offers(context.model, context.now)
-        or leftovers.leftovers_need_offers(context.model, context.now)
-        or members_serving_without_agent(context.model, context.now)
+        or volumes_need_offers(model, now)
+        or leftovers.leftovers_need_offers(model, now)
+        or members_serving_without_agent(model, now)
     )
-    was_placing = context.model.offer_search.room_wanted_since is not None
-    if placing != was_placing:
-        context = context.update_offer_search(room_wanted_since=context.now if placing else None)
-    context = _decline_offers(context, placing, restart_hosts)
+    was_searching = model.offer_search.room_wanted_since is not None
+    if searching != was_searching:
+        context = context.update_offer_search(room_wanted_since=now if searching else None)
     context = _revive_for_restarts(context, restart_hosts)
     context = _suppress_or_revive(context, needs_offers)
     return _diagnose_missing_offers(context)
 
 
-def _diagnose_missing_offers(context: Context) -> Context:
-    """Read the master's state now and then while a running cluster cannot place a new member.
+def _offers_for_new_members(model: Model, staying: Sequence[Member], now: float) -> frozenset[str]:
+    """Return the IDs of the held offers that the next members would use.
 
-    The status uses it to explain which agents the master does not offer at all.
+    A launch may have to wait, for example while the members' data is compared.  Other frameworks
+    get all other offers meanwhile.
     """
-    mesos = context.model.mesos
+    if not model.offers:
+        return frozenset()
+    suitable = _suitable_offers(model, staying)
+    if model.phase == "recovering" or model.bootstrap.holding_since is not None:
+        # A new cluster may need any of them, together with later offers.  This wait is brief.
+        return suitable
+    record = model.record
+    count = 1 if record.served or record.restore is not None else record.target_size
+    offers = [offer for offer in usable_offers(model, now) if offer.id in suitable]
+    placements = placements_for(model, offers, count, now)
+    return frozenset(offer_id for place in placements for offer_id in place.offer_ids)
+
+
+def _is_final_choice(model: Model, chosen: Collection[str], now: float) -> bool:
+    """Return whether a running cluster adds its next member on `chosen`, and needs no other offer.
+
+    If members have failed on that agent, the scheduler still hopes for an offer from another.
+    """
+    if not chosen or not wants_offers_for_new_member(model, now):
+        return False
+    avoided = avoided_at(model.agent_failures, now)
+    return all(model.offers[offer_id].offer.agent_id not in avoided for offer_id in chosen)
+
+
+def _diagnose_missing_offers(context: Context) -> Context:
+    """Read the master's agents, less and less often, while a cluster cannot place a new member.
+
+    The status uses them to explain which agents the master does not offer at all.
+    """
+    model = context.model
+    mesos = model.mesos
     now = context.now
-    if not wants_offers_for_new_member(context.model, now):
+    reads = mesos.placement_diagnoses
+    read_at = mesos.diagnose_placement_at
+    searching = model.offer_search.room_wanted_since is not None
+    if model.placements or len(model.record.members) >= max_members(model.record):
+        reads = 0  # A mere interruption of the search, as by an election, keeps the backoff.
+    if not (searching and wants_offers_for_new_member(model, now)):
         read_at = None
-    elif mesos.diagnose_placement_at is None:
-        read_at = now + FIRST_DIAGNOSIS_SECONDS
-    elif now < mesos.diagnose_placement_at:
-        read_at = mesos.diagnose_placement_at
-    else:
-        read_at = now + DIAGNOSIS_INTERVAL_SECONDS
-        context = context.ask(ReadMasterState(subscription=mesos.subscription_number))
-    if read_at != mesos.diagnose_placement_at:
-        context = context.update(mesos=evolve(mesos, diagnose_placement_at=read_at))
+    elif read_at is None:
+        read_at = now + _diagnosis_delay(model, reads)
+    elif now >= read_at:
+        reads += 1
+        read_at = now + _diagnosis_delay(model, reads)
+        command = ReadMasterState(subscription=mesos.subscription_number, agents_only=True)
+        context = context.ask(command)
+    if (read_at, reads) != (mesos.diagnose_placement_at, mesos.placement_diagnoses):
+        mesos = evolve(mesos, diagnose_placement_at=read_at, placement_diagnoses=reads)
+        context = context.update(mesos=mesos)
     return context if read_at is None else context.wake_by(read_at)
+
+
+def _diagnosis_delay(model: Model, reads: int) -> float:
+    """Return how long to wait for an offer before reading the agents, after `reads` such reads."""
+    if not reads:
+        return FIRST_DIAGNOSIS_SECONDS
+    return with_jitter(model, exponential_backoff(*DIAGNOSIS_BACKOFF_SECONDS, reads))
 
 
 def _new_member_needs_offers(model: Model, now: float) -> bool:
@@ -97,14 +155,17 @@ def _new_member_needs_offers(model: Model, now: float) -> bool:
     return wants_offers_for_new_member(model, now)
 
 
-def _hold_deadlines(model: Model) -> dict[str, float]:
-    """Return, by ID, the time at which each held offer is declined if it is still unused."""
+def _hold_deadlines(model: Model, final_choice: Collection[str] = ()) -> dict[str, float]:
+    """Return, by ID, the time at which each held offer is declined if it is still unused.
+
+    `final_choice` has the offers for a member whose addition has yet to start.
+    """
     settings = model.settings
     # A starting scheduler may bootstrap next, so it holds offers as briefly as that would.  At
     # other times, allow for a better offer from elsewhere, with these as the fallback.
     usual_seconds = settings.gang_limit if model.phase == "recovering" else settings.elsewhere
-    # Allow time to add a member to etcd's member list.
-    reserved = model.reserved_offers()
+    # Allow time to compare the members' data, and to add a member to etcd's member list.
+    reserved = model.reserved_offers().union(final_choice)
     return {
         offer_id: held.since + (settings.place_limit if offer_id in reserved else usual_seconds)
         for offer_id, held in model.offers.items()
@@ -134,14 +195,14 @@ def _record_unusable_agents(context: Context, placing: bool, staying: list[Membe
     )
 
 
-def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[str]) -> Context:
-    """Decline the offers that are unusable or were held too long, and retry failed declines.
+def _decline_offers(
+    context: Context, chosen: Collection[str], restart_hosts: Collection[str], *, is_final: bool
+) -> Context:
+    """Decline the offers that are not needed or were held too long, and retry failed declines.
 
-    `placing` says whether a new member needs an offer.  Offers from `restart_hosts` count as
-    usable, because members will restart with their data there.
+    The `chosen` offers are kept for new members, and for longer if that choice `is_final`.  Offers
+    from `restart_hosts` are kept too, because members will restart with their data there.
     """
-    staying = _staying_members(context) if placing and context.model.offers else []
-    context = _record_unusable_agents(context, placing, staying)
     model = context.model
     if not model.offers and not model.offers_to_decline:
         return context
@@ -149,19 +210,19 @@ def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[s
         offer_id for offer_id, at in model.offers_to_decline.items() if at <= context.now
     ]
     later_retries = without(model.offers_to_decline, *due_retries)
-    wanted = model.reserved_offers().union(_suitable_offers(model, staying) if placing else ())
-    unusable = [
+    wanted = model.reserved_offers().union(chosen)
+    unneeded = [
         offer_id
         for offer_id, held in model.offers.items()
         if offer_id not in wanted and held.offer.address not in restart_hosts
     ]
-    hold_deadlines = _hold_deadlines(model)
+    hold_deadlines = _hold_deadlines(model, chosen if is_final else ())
     overdue = [offer_id for offer_id, at in hold_deadlines.items() if context.now >= at]
-    kept = without(model.offers, *unusable, *overdue)
+    kept = without(model.offers, *unneeded, *overdue)
     deadlines = [*later_retries.values(), *(hold_deadlines[offer_id] for offer_id in kept)]
     if deadlines:
         context = context.wake_by(min(deadlines))
-    to_decline = tuple(dict.fromkeys([*due_retries, *unusable, *overdue]))
+    to_decline = tuple(dict.fromkeys([*due_retries, *unneeded, *overdue]))
     if not to_decline:
         return context
     return context.update(offers=kept, offers_to_decline=later_retries).emit(
@@ -198,9 +259,11 @@ def _suppress_or_revive(context: Context, needs_offers: bool) -> Context:
     """Tell Mesos to start or stop sending offers, unless it already does what is needed."""
     mesos = context.model.mesos
     should_suppress = not needs_offers
-    # `suppressed` is None after a failed call.  That matches neither case, so the call is repeated.
+    # If `suppressed` is unknown (None), it matches neither case, so one of the calls is sent.
     if mesos.suppressed is should_suppress:
         return context
+    if needs_offers and not context.model.store.loaded:
+        return context  # Only the record shows whether they are really needed.
     # `suppress_at` is when a failed call of either kind may be retried.
     if context.now < mesos.suppress_at:
         return context.wake_by(mesos.suppress_at)
@@ -297,13 +360,13 @@ def _other_reserving_framework(offer: Offer, record: Record) -> str:
     return ""
 
 
-def _suitable_offers(model: Model, staying: Sequence[Member]) -> list[str]:
+def _suitable_offers(model: Model, staying: Sequence[Member]) -> frozenset[str]:
     """Return the IDs of the offers from agents on which a new member is allowed, and would fit."""
     if not model.store.loaded:
-        return list(model.offers)  # It is not known yet where the members run.
+        return frozenset(model.offers)  # It is not known yet where the members run.
     excluded = {*model.offer_search.ruled_out, *model.agents_with_former_members()}
     if model.settings.single_instance_per_agent:
         excluded.update(member.agent_id for member in (*staying, *leaving_voters(model.record)))
-    return [
+    return frozenset(
         offer_id for offer_id, held in model.offers.items() if held.offer.agent_id not in excluded
-    ]
+    )

@@ -103,7 +103,6 @@ DEACTIVATION = "deactivation"
 """An operator has drained or deactivated the agent."""
 GPUS = "GPUs"
 """By default, masters keep agents with GPUs for the frameworks that use them."""
-_REQUIRED_LISTS = frozenset({"slaves", "frameworks"})
 _FRAMEWORK_FIELDS = frozenset({"id", "name", "active", "connected", "webui_url", "user"})
 _CURRENT_TASK_KEYS = ("tasks", "unreachable_tasks")
 _COMPLETED_TASKS_KEY = "completed_tasks"
@@ -166,7 +165,7 @@ class StateParser:
     Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
     """
 
-    _required_lists = _REQUIRED_LISTS
+    _required_lists = frozenset({"slaves", "frameworks"})
 
     def __init__(self, framework_name: str, role: str = "*") -> None:
         """Keep only the frameworks called `framework_name`.  `role` is the framework's role."""
@@ -220,7 +219,7 @@ class StateParser:
             case () | ("frameworks", int()):
                 if not is_object:
                     raise TypeError(f"{path} is not an object")
-            case (str(name),) if name in _REQUIRED_LISTS:
+            case (str(name),) if name in self._required_lists:
                 if is_object:
                     raise TypeError(f"{name} is not a list")
                 self._lists_seen.add(name)
@@ -260,6 +259,12 @@ class FrameworksParser(StateParser):
     """Parses the body of `/frameworks`, which lists no agents."""
 
     _required_lists = frozenset({"frameworks"})
+
+
+class AgentsParser(StateParser):
+    """Parses the body of `/slaves`, which has the agents of `/state` and no frameworks."""
+
+    _required_lists = frozenset({"slaves"})
 
 
 class TasksParser:

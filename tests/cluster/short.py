@@ -171,7 +171,7 @@ def _reconcile(reconcile: c.Reconcile) -> str:
 _FORMATTERS: dict[type[Command], Callable[[Any], str]] = {
     c.Subscribe: lambda a: f"subscribe as {a.framework_id or 'a new framework'}",
     c.SendMessage: _executor_command,
-    c.ReadMasterState: lambda _: "read the master's state",
+    c.ReadMasterState: lambda a: f"read the master's {'agents' if a.agents_only else 'state'}",
     c.ListSandbox: lambda a: f"list {a.path} on {a.agent_id}",
     c.ReadLastWords: lambda a: f"read the last words of {a.status.task_id}",
     c.LoadRecord: lambda _: "load the record",

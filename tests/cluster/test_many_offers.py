@@ -1,4 +1,4 @@
-"""On a large Mesos, the work for a batch of offers grows only in proportion to its size."""
+"""On a large Mesos, the scheduler takes few offers, and its work for them grows only linearly."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.placement.places import count_placements
+from etcdmesos.cluster.state.commands import Subscribe
 from etcdmesos.cluster.state.constraints import parse
 from etcdmesos.cluster.state.events import OfferRescinded, OffersReceived
 from etcdmesos.cluster.state.record import FormerMemberVolume
@@ -123,3 +124,16 @@ def test_a_search_that_cannot_succeed_is_limited_on_many_agents() -> None:
     settings = make.settings(7, constraints=parse("@zone:GROUP_BY:3"))
     assert count_placements(agents, 7, settings) == 5
     assert lines_run(lambda: count_placements(agents, 7, settings)) < AGENTS * 200
+
+
+def test_only_a_cluster_that_has_members_subscribes_with_offers_suppressed() -> None:
+    stage = stage_after("given healthy\ndisconnected\ntick 2\nstart\nrecord stored")
+    subscriptions = [command for command in stage.asked if isinstance(command, Subscribe)]
+    assert [command.suppressed for command in subscriptions] == [False, True, True]
+
+
+def test_a_new_cluster_that_cannot_start_yet_holds_one_agent_for_each_member() -> None:
+    stage = stage_after("given looking backups=yes")
+    stage.feed(OffersReceived(offers=offers(20)))
+    assert stage.model is not None
+    assert (len(stage.model.offers), stage.model.record.members) == (3, ())

@@ -17,7 +17,7 @@ def test_status_says_why_an_agent_is_not_offered() -> None:
     mesos = stage.model.mesos
     assert mesos.master_state is not None
     state = evolve(mesos.master_state, withheld={"a": "GPUs", "b": "deactivation"})
-    stage.model = evolve(stage.model, mesos=evolve(mesos, master_state=state))
+    stage.feed(MasterStateRead(state=state, subscription=mesos.subscription_number))
     stage.play("")
     both = "1 agent excluded by GPUs, 1 by deactivation"
     assert stage.lines[-1] == f"why: waiting_for_offers(placed=0, size=3, excluded={both})"
@@ -49,15 +49,19 @@ def lacks_a_member() -> Stage:
     return stage
 
 
-def test_the_scheduler_reads_the_masters_state_to_explain_why_it_gets_no_offers() -> None:
-    """Agents may have been drained since the start.  The state is large, so reads are rare."""
+def test_the_scheduler_reads_the_masters_agents_to_explain_why_it_gets_no_offers() -> None:
+    """Agents may have been drained since the start.  Their list is large, so reads are rare."""
     stage = lacks_a_member()
-    read = "read the master's state"
+    read = "read the master's agents"
     assert read not in stage.play("tick 20")
     assert read in stage.play("tick 20")
     assert stage.model is not None
     state = evolve(make.master_state(), withheld={"d": "deactivation"})
-    stage.feed(MasterStateRead(state=state, subscription=stage.model.mesos.subscription_number))
+    mesos = stage.model.mesos
+    stage.feed(
+        MasterStateRead(state=state, subscription=mesos.subscription_number, agents_only=True)
+    )
+    assert stage.model.mesos.master_state is mesos.master_state
     assert read not in stage.play("tick 200")
     assert "waiting_for_room(excluded=1 agent excluded by deactivation)" in stage.lines[-1]
     assert read in stage.play("tick 200")

@@ -7,6 +7,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.simulation.faults.base import Fault
+from etcdmesos.simulation.faults.masters import MasterFailsOver
 from etcdmesos.simulation.faults.schedulers import (
     SchedulerCutFromZooKeeper,
     SchedulerKilled,
@@ -89,3 +90,15 @@ def test_an_uninstall_leaves_no_scheduler_state_executor_or_etcd_process() -> No
     assert world.ledger.saved_record is None
     assert world.mesos.executors() == ()
     assert not world.etcd.processes
+
+
+@pytest.mark.parametrize("fault", [SchedulerKilled(), MasterFailsOver()], ids=lambda f: f.name)
+def test_a_healthy_cluster_is_offered_nothing_after_a_failover(fault: Fault) -> None:
+    world = healthy_world()
+    assert world.mesos.master is not None
+    (framework,) = world.mesos.master.records.frameworks.values()
+    framework.offer_count = 0
+    world.inject(fault)
+    world.run(60.0)
+    (framework,) = world.mesos.master.records.frameworks.values()
+    assert (framework.connected, framework.offer_count) == (True, 0)

@@ -9,6 +9,7 @@ heartbeat deadline, lets no exception end the process, and sends calls only whil
 from __future__ import annotations
 
 import contextlib
+import json
 import math
 import os
 import select
@@ -103,10 +104,11 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         events: SubscriptionEvents,
         limits: Limits,
         tls_identity: IdentityProvider | None = None,
+        suppressed: bool = False,
     ) -> None:
         """Prepare to subscribe at the master that `detector` finds, and to report to `events`.
 
-        An empty `framework_id` registers a new framework.
+        An empty `framework_id` registers a new framework.  `suppressed` asks for no offers.
         """
         # Without failover=True, pymesos tears the framework down when the driver stops.
         super().__init__(
@@ -118,9 +120,8 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
             self.framework_id = framework_id
         self._master_detector = detector
         self._description = framework
+        self._suppressed = suppressed
         self._authorization = credentials.authorization() if credentials else None
-        # pymesos' own encoding raises on a secret that is not ASCII, with the secret in the error.
-        self._basic_credential = self._authorization
         self._events = events
         self._limits = limits
         self._tls_identity = tls_identity
@@ -243,7 +244,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
                 raise
             self.principal_refused = True
             self._description = evolve(self._description, principal="")
-            self._authorization = self._basic_credential = None
+            self._authorization = None
             try:
                 self._read_events(address, deadline)
             except PrincipalRefused:
@@ -307,10 +308,24 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
 
     # Callbacks of the pymesos connection
 
-    @property
-    def framework(self) -> dict[str, Any]:
-        """Return the configured FrameworkInfo, without the GPU_RESOURCES that pymesos adds."""
-        return self._description.to_json(self.framework_id or "")
+    def gen_request(self) -> bytes:
+        """Return the HTTP request for SUBSCRIBE.  The pymesos version cannot suppress offers."""
+        framework_id = self.framework_id or ""
+        subscribe = self._description.subscribe_json(framework_id, suppressed=self._suppressed)
+        message: dict[str, Any] = {"type": "SUBSCRIBE", "subscribe": subscribe}
+        if framework_id:
+            message["framework_id"] = {"value": framework_id}
+        body = json.dumps(message)
+        lines = [
+            f"POST {_SCHEDULER_PATH} HTTP/1.1",
+            f"Host: {self.master}",
+            "Content-Type: application/json",
+            "Accept: application/json",
+            *([f"Authorization: {self._authorization}"] if self._authorization else []),
+            "Connection: close",
+            f"Content-Length: {len(body)}",
+        ]
+        return "\r\n".join([*lines, "", body]).encode()
 
     def on_close(self) -> None:
         """Do nothing.  `_run` posts the end of the subscription once, with its reason."""

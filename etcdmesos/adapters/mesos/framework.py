@@ -43,6 +43,13 @@ class FrameworkDescription:
     hostname: str = ""
     webui_url: str = ""
 
+    def subscribe_json(self, framework_id: str, *, suppressed: bool) -> dict[str, Any]:
+        """Return the body of a SUBSCRIBE call.  With `suppressed`, it asks for no offers."""
+        body: dict[str, Any] = {"framework_info": self.to_json(framework_id)}
+        if suppressed:
+            body["suppressed_roles"] = list(self.roles or ["*"])
+        return body
+
     def to_json(self, framework_id: str) -> dict[str, Any]:
         """Return the FrameworkInfo of the v1 API.  `framework_id` is "" for a new framework."""
         capabilities = [{"type": "PARTITION_AWARE"}]

@@ -159,6 +159,7 @@ class MesosScheduler(Port):
             detector=self._detector,
             framework=self._framework,
             framework_id=command.framework_id,
+            suppressed=command.suppressed,
             credentials=self._credentials,
             events=events,
             limits=self._limits,

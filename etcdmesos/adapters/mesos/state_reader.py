@@ -6,15 +6,23 @@ interprets the answers.
 
 from __future__ import annotations
 
+import contextlib
 import time
 from datetime import UTC, datetime
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.mesos.http import Credentials
 from etcdmesos.adapters.mesos.master_detection import MasterDetector
-from etcdmesos.adapters.mesos.master_reading import SCHEDULE_PATHS, MasterReader, StateLimits
+from etcdmesos.adapters.mesos.master_reading import (
+    AGENTS_PATHS,
+    SCHEDULE_PATHS,
+    MasterReader,
+    NotThere,
+    StateLimits,
+)
 from etcdmesos.cluster.state.commands import Command, ReadMaintenance, ReadMasterState
 from etcdmesos.cluster.state.events import Event, MaintenanceRead, MasterStateRead
+from etcdmesos.mesos.master_state import AgentsParser, MasterState
 from etcdmesos.mesos.offers import ScheduleParser
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.threads import OrderedWorker, Port
@@ -71,5 +79,16 @@ class MasterStateReader(Port):
             machines = self._reader.read(SCHEDULE_PATHS, ScheduleParser())
             return MaintenanceRead(machines=machines, wall_clock=wall_clock_offset())
         assert isinstance(command, ReadMasterState)
-        state = self._reader.state(self._framework_name, self._role)
-        return MasterStateRead(state=state, subscription=command.subscription)
+        state = self._read_agents() if command.agents_only else self._read_state()
+        return MasterStateRead(
+            state=state, subscription=command.subscription, agents_only=command.agents_only
+        )
+
+    def _read_agents(self) -> MasterState:
+        """Read `/slaves`, or the whole state if a proxy in front of the master lacks that path."""
+        with contextlib.suppress(NotThere):
+            return self._reader.read(AGENTS_PATHS, AgentsParser(self._framework_name, self._role))
+        return self._read_state()
+
+    def _read_state(self) -> MasterState:
+        return self._reader.state(self._framework_name, self._role)

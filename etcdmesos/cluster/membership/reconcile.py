@@ -11,6 +11,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.backups.before_changes import reset_backup_wait, wait_for_backup
+from etcdmesos.cluster.corruption.comparing import members_disagree
 from etcdmesos.cluster.corruption.schedule import compare_before_adding
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.absence import start_join_timer
@@ -275,6 +276,7 @@ def wants_offers_for_new_member(model: Model, now: float) -> bool:
         # The backoff after a failed addition is over.
         and now >= model.add_attempts.until
         and should_add_learner(model, assess(model, now))
+        and not members_disagree(model)
     )
 
 

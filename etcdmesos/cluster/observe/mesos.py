@@ -53,7 +53,7 @@ def handle_subscribed(context: Context) -> Context:
             inverse_offers_voided_at=context.now,
         ),
         store=evolve(context.model.store, loaded=False),
-        mesos=_new_subscription(context.model, event, context.now),
+        mesos=_new_subscription(context, event),
         offers={},
         offers_to_decline={},
         bootstrap=evolve(context.model.bootstrap, holding_since=None),
@@ -64,8 +64,12 @@ def handle_subscribed(context: Context) -> Context:
     return context
 
 
-def _new_subscription(model: Model, event: e.Subscribed, now: float) -> MesosLink:
+def _new_subscription(context: Context, event: e.Subscribed) -> MesosLink:
     """Return the state of a new subscription, in which every live task must be reconciled."""
+    model = context.model
+    now = context.now
+    # `context.ended` is the command that this event answers.
+    asked_to_suppress = isinstance(context.ended, c.Subscribe) and context.ended.suppressed
     task_ids = (task.id for member in model.record.members for task in member.tasks)
     tasks_to_reconcile = frozenset(task_id for task_id in task_ids if not model.known_dead(task_id))
     return MesosLink(
@@ -83,9 +87,10 @@ def _new_subscription(model: Model, event: e.Subscribed, now: float) -> MesosLin
         reconcile_unreachable_at=now + model.settings.reconcile_first,
         reconcile_unreachable_wait=model.settings.reconcile_first * 2,
         read_state_at=now,
-        # An uninstall needs offers to destroy volumes, but Mesos may still withhold those that
-        # the previous scheduler declined.  None ("unknown") forces a REVIVE.
-        suppressed=None if model.record.uninstalling else False,
+        # None ("unknown") forces a SUPPRESS or a REVIVE.  An old master ignores the request to
+        # suppress offers in SUBSCRIBE.  An uninstall needs offers to destroy volumes, but Mesos may
+        # still withhold those that the previous scheduler declined.
+        suppressed=None if asked_to_suppress or model.record.uninstalling else False,
     )
 
 
@@ -191,6 +196,9 @@ def handle_master_state_read(context: Context) -> Context:
     state_needed = mesos.subscribed or context.model.store.rebuilding or unregistered
     if event.subscription != mesos.subscription_number or not state_needed:
         return context
+    mesos = evolve(mesos, withheld_agents=event.state.withheld)
+    if event.agents_only:
+        return context.update(mesos=mesos)
     record = context.model.record
     newer_than_record = context.model.newer_than_record.union(
         name

@@ -84,11 +84,7 @@ def excluded_agent_reasons(model: Model, count: int, now: float) -> dict[str, st
         usable_offers(model, now), count, settings, members
     )
     offering_agents = {held.offer.agent_id for held in model.offers.values()}
-    never_offered = (
-        without(model.mesos.master_state.withheld, *offering_agents)
-        if model.mesos.master_state
-        else {}
-    )
+    never_offered = without(model.mesos.withheld_agents, *offering_agents)
     reasons = {**never_offered, **model.offer_search.ruled_out, **by_constraint}
     # Leave out the agents that already have a member, because no fix would let them take another.
     occupied_agents = (

@@ -44,6 +44,8 @@ class Subscribe(Paced):
     """
 
     framework_id: str
+    suppressed: bool = False
+    """Whether to ask for no offers until Revive.  An old master may ignore this."""
 
 
 @frozen(kw_only=True)
@@ -52,6 +54,8 @@ class ReadMasterState(Paced):
 
     subscription: int
     """The number of the current subscription (`MesosLink.subscription_number`)."""
+    agents_only: bool = False
+    """Whether the agents are enough.  They cost the master much less than all tasks do."""
 
 
 @frozen(kw_only=True)

@@ -222,6 +222,8 @@ class MasterStateRead(Event):
     state: MasterState
     subscription: int
     """The subscription given in the command; answers for an earlier one are ignored."""
+    agents_only: bool = False
+    """Whether only the agents were read, so that `state` says nothing about frameworks."""
 
 
 @frozen(kw_only=True)

@@ -149,12 +149,16 @@ class MesosLink:
     read_state_wait: float = 0.0
     """The last delay between two reads of the master's state, or 0 if there was none."""
     diagnose_placement_at: float | None = None
-    """When to read the master's state in order to explain why no agent has room for a member.
+    """When to read the master's agents in order to explain why none has room for a member.
 
     The value is None while no member needs an agent.
     """
+    placement_diagnoses: int = 0
+    """How often the agents were read for the member that the cluster lacks."""
+    withheld_agents: Mapping[str, str] = {}
+    """Why the master does not offer an agent, by agent ID, as of the last read of either kind."""
     suppressed: bool | None = False
-    """Whether the master was asked to send no offers.  None means unknown: the call failed."""
+    """Whether the master sends no offers.  None means unknown, for example after a failed call."""
     suppress_at: float = 0.0
     """When to suppress or revive offers again, after a failed attempt."""
 

@@ -319,7 +319,7 @@ class Settings:
     Each framework waits for a different time.  The limit doubles up to `refuse`.
     """
     place_limit: float = 60.0
-    """How long an offer is held for a member that is being added to etcd's list."""
+    """How long an offer is held for a member that is about to be added to etcd's list."""
     bootstrap_limit: float = 180.0
     """How long a quorum of a new cluster's tasks may take from launch to TASK_STARTING.
 

@@ -361,8 +361,8 @@ def _on_disconnected(knowledge: SchedulerKnowledge, _: e.Disconnected) -> None:
 
 
 def _on_master_state(knowledge: SchedulerKnowledge, event: e.MasterStateRead) -> None:
-    """Keep the master's state, unless it was requested in an earlier subscription."""
-    if event.subscription == knowledge.subscription_count:
+    """Keep the master's state, unless it is partial or was requested in an earlier subscription."""
+    if event.subscription == knowledge.subscription_count and not event.agents_only:
         knowledge.master_state = event.state
 
 

@@ -186,3 +186,19 @@ def test_a_recovered_agent_is_expected_only_until_the_masters_timeout(
     master.on_get = lambda peer: peer.answer("200 OK", json.dumps(state).encode(), date)
     reader().submit(READ)
     assert posted.next(MasterStateRead).state.outstanding_agents == outstanding
+
+
+@pytest.mark.parametrize(
+    ("path", "requests"),
+    [("/slaves", ["/slaves"]), ("/state", ["/slaves", "/master/slaves", "/state"])],
+)
+def test_the_agents_are_read_without_the_tasks_if_the_master_has_a_path_for_that(
+    master: ScriptedMaster, reader: Reader, posted: Posted, path: str, requests: list[str]
+) -> None:
+    agents = {"slaves": [{"id": "S0", "resources": {"gpus": 1}}]}
+    body = agents if path == "/slaves" else {**agents, "frameworks": []}
+    master.on_get = on_path(path, json.dumps(body).encode())
+    reader().submit(ReadMasterState(subscription=1, agents_only=True))
+    event = posted.next(MasterStateRead)
+    assert (event.agents_only, event.state.withheld) == (True, {"S0": "GPUs"})
+    assert paths(master) == requests

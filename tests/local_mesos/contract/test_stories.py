@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -31,6 +31,7 @@ from etcdmesos.cluster.state.events import (
     ExecutorLost,
     ExecutorSaid,
     FrameworkRefused,
+    InverseOffersReceived,
     MasterStateRead,
     OfferRescinded,
     OffersReceived,
@@ -47,6 +48,7 @@ from tests.local_mesos.contract.stands import (
     SimulatedStand,
     Stand,
 )
+from tests.local_mesos.embedded.scheduler import post_json
 from tests.support import real_mesos
 from tests.support.real_mesos import needed
 
@@ -126,6 +128,41 @@ def test_a_suppressed_framework_gets_no_offers_until_it_revives(start: Start) ->
     session.none_of(OffersReceived, lambda _: True, seconds=0.4)
     session.do(Revive())
     session.offer()
+
+
+@pytest.mark.parametrize("role", ["", "etcd"])
+def test_a_framework_that_subscribes_suppressed_gets_no_offers_until_it_revives(
+    start: Start, role: str
+) -> None:
+    stand = start()
+    first = stand.scheduler(role=role)
+    first.subscribe()
+    first.offer()
+    successor = stand.scheduler(first.framework_id, role=role)
+    successor.submit(Subscribe(framework_id=first.framework_id, suppressed=True))
+    successor.wait(Subscribed)
+    successor.none_of(OffersReceived, lambda _: True, seconds=1.5)
+    successor.do(Revive())
+    successor.offer()
+
+
+@pytest.mark.real
+@needed
+def test_a_framework_that_subscribes_suppressed_still_gets_inverse_offers(tmp_path: Path) -> None:
+    """Only Apache Mesos sends inverse offers."""
+    with closing(RealStand(1, False, tmp_path)) as stand:
+        first = subscribed(stand)
+        offer = first.run("t")
+        successor = stand.scheduler(first.framework_id)
+        successor.submit(Subscribe(framework_id=first.framework_id, suppressed=True))
+        successor.wait(Subscribed)
+        window = {
+            "machine_ids": [{"hostname": offer.hostname, "ip": offer.address}],
+            "unavailability": {"start": {"nanoseconds": 4 * 10**18}},
+        }
+        assert post_json(stand.master, "/maintenance/schedule", {"windows": [window]})[0] == 200
+        (inverse,) = successor.wait(InverseOffersReceived).offers
+        assert inverse.agent_id == offer.agent_id
 
 
 def test_a_task_launched_on_a_rescinded_offer_is_dropped(start: Start) -> None:
@@ -489,6 +526,8 @@ def test_a_drained_agent_stays_deactivated_after_a_restart(start: Start) -> None
     while not state(session).registered_agents:
         session.none_of(OffersReceived, lambda _: True, seconds=0.1)
     assert state(session).withheld == {agent_id: "deactivation"}
+    session.submit(ReadMasterState(subscription=1, agents_only=True))
+    assert session.wait(MasterStateRead).state.withheld == {agent_id: "deactivation"}
     session.none_of(OffersReceived, lambda _: True, seconds=0.3)
     stand.call_operator_api("REACTIVATE_AGENT", agent_id)
     session.offer(agent_id)

@@ -74,8 +74,8 @@ MASTER = ("master", 5050)
 class SubscribeCall:
     """A SUBSCRIBE call.  The response header and then the events are sent on `stream`."""
 
-    info: Json
-    """The FrameworkInfo."""
+    body: Json
+    """The FrameworkInfo, and any roles in which offers are suppressed."""
     stream: ChannelEnd
     on_stream_id: Callable[[str], None]
     """The callback that receives the Mesos-Stream-Id header."""
@@ -185,8 +185,7 @@ class Master(master.Master):
         stream = _SubscribeResponse(
             request.stream, request.on_event, request.on_stream_id, stream_id
         )
-        subscribe = {"framework_info": request.info}
-        self.frameworks.subscribe(subscribe, stream, stream_id, {"hostname": MASTER[0]})
+        self.frameworks.subscribe(request.body, stream, stream_id, {"hostname": MASTER[0]})
 
     def handle_scheduler_call(self, framework: Framework, call: JsonView) -> None:
         """Handle a call.  Framework messages may be lost, delayed or duplicated, as in Mesos."""

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections import deque
 from typing import Any
 
+from attrs import evolve
+
 from etcdmesos.cluster.state.commands import (
     MESOS_CALLS,
     Acknowledge,
@@ -71,9 +73,10 @@ class Subscription:
         endpoint: str,
         post: Post[Event],
         info: FrameworkInfo,
-        framework_id: str,
+        command: Subscribe,
     ) -> None:
-        self.framework_id = framework_id
+        self.framework_id = command.framework_id
+        self._suppressed = command.suppressed
         self.stream_id = ""
         self.up = False
         self._channels = channels
@@ -93,8 +96,10 @@ class Subscription:
             return
         channel = self._channel = self._channels.open(self._endpoint, MASTER[0])
         channel.client.on_end = lambda: self.end("the master closed the connection")
-        info = self._info.to_json(self.framework_id)
-        request = SubscribeCall(info, channel.server, self._set_stream_id, self.on_event)
+        body: Json = {"framework_info": self._info.to_json(self.framework_id)}
+        if self._suppressed:
+            body["suppressed_roles"] = [self._info.role]
+        request = SubscribeCall(body, channel.server, self._set_stream_id, self.on_event)
         self._deadline = self._network.clock.call_after(
             SUBSCRIBE_TIMEOUT_SECONDS, self._on_subscribe_timeout
         )
@@ -214,7 +219,7 @@ class SchedulerPort:
         if isinstance(command, Subscribe):
             self._end_subscription("closed in favour of a new subscription")
             self._subscription = Subscription(
-                self._channels, self._endpoint, self._post, self._info, command.framework_id
+                self._channels, self._endpoint, self._post, self._info, command
             )
         self._queue.append((command, self._subscription, self._network.clock.now))
         self._run_queue()
@@ -314,7 +319,12 @@ class SchedulerPort:
         if self._closed:
             return
         if isinstance(response, MasterState):
-            self._post(MasterStateRead(state=response, subscription=command.subscription))
+            event = MasterStateRead(
+                state=evolve(response, frameworks=()) if command.agents_only else response,
+                subscription=command.subscription,
+                agents_only=command.agents_only,
+            )
+            self._post(event)
         else:
             reason = response.text if isinstance(response, Refused) else response.value
             self._post(CommandFailed(command=command, reason=reason))

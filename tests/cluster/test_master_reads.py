@@ -1,0 +1,79 @@
+"""A scheduler that waits for long reads less and less from the master."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.cluster.state.commands import Launch, ReadMasterState
+from etcdmesos.cluster.state.events import MasterStateRead
+from etcdmesos.cluster.state.record import Origin
+from etcdmesos.mesos.master_state import MasterState
+from tests.cluster import make
+from tests.cluster.stage import Stage
+
+NAME_TAKEN = make.master_state(others={"fw-0": ("etcd-1-1",)})
+
+
+def answer_reads(stage: Stage, state: MasterState, ticks: int, seconds: float) -> list[float]:
+    """Let `ticks` times `seconds` pass, answer each read with `state`, and return their times."""
+    times = []
+    for _ in range(ticks):
+        stage.play(f"tick {seconds}")
+        assert stage.model is not None
+        if (read := stage.model.under_way(ReadMasterState)) is not None:
+            times.append(stage.now)
+            stage.feed(
+                MasterStateRead(
+                    state=state, subscription=read.subscription, agents_only=read.agents_only
+                )
+            )
+    return times
+
+
+def new_cluster(name: str = "etcd-c") -> Stage:
+    stage = Stage()
+    stage.play(f"start framework_name='\"{name}\"'\nrecord none")
+    return stage
+
+
+def test_a_cluster_without_room_reads_only_the_agents_and_backs_off() -> None:
+    stage = Stage()
+    stage.play("given healthy\nresize 4")
+    stage.asked.clear()
+    assert len(answer_reads(stage, make.master_state(), ticks=8, seconds=200)) == 3
+    assert all(read.agents_only for read in stage.asked if isinstance(read, ReadMasterState))
+
+
+def test_an_interruption_of_the_search_for_room_keeps_the_backoff() -> None:
+    stage = Stage()
+    stage.play("given healthy\nresize 4")
+    assert answer_reads(stage, make.master_state(), ticks=1, seconds=40)
+    assert "suppress" in stage.play("etcd etcd-1 etcd-2\ntick 10")
+    assert "revive" in stage.play("etcd etcd-1 etcd-2 etcd-3\ntick 10")
+    assert not answer_reads(stage, make.master_state(), ticks=1, seconds=60)
+
+
+def test_new_clusters_that_wait_for_the_operator_read_rarely_and_at_different_times() -> None:
+    one, other = (answer_reads(new_cluster(name), NAME_TAKEN, 720, 10) for name in "ab")
+    assert 4 <= len([time for time in one if time > 3600]) <= 6
+    assert one != other
+
+
+def test_a_new_cluster_that_waits_for_agents_reads_every_30_seconds() -> None:
+    times = answer_reads(new_cluster(), make.master_state(outstanding=1), ticks=60, seconds=10)
+    assert len(times) >= 20
+
+
+def test_an_old_state_is_read_again_before_a_cluster_that_was_blocked_starts() -> None:
+    """Another framework may have taken the name since the last read."""
+    stage = Stage()
+    stage.play("given connected")
+    assert stage.model is not None
+    record = stage.model.record
+    stage.model = evolve(stage.model, record=evolve(record, starts_from=Origin.ESTABLISHED))
+    stage.play("asleep 0")
+    answer_reads(stage, make.master_state(others={"fw-1": ()}), ticks=60, seconds=10)
+    stage.model = evolve(stage.model, record=record)
+    assert "read the master's state" in stage.play("offers a b c")
+    assert not any(isinstance(command, Launch) for command in stage.asked)
+    assert "launch" in stage.play("state\noffers a b c")
