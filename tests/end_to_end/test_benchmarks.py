@@ -22,6 +22,7 @@ SHORTEST = {
     "disruption": ["-only=replace", "-only=follower-cut-off", "ETCD"],
     "fleet": ["-proxies=2", "-clients=20", "-seconds=1", "-repeat=1", "-only=clients", "ETCD"],
     "fleet_memory": ["-rounds=1", "ETCD"],
+    "fleet_offers": ["-sizes=10", "ETCD"],
     "heal": ["-runs=1", "ETCD"],
     "outage": ["-only=declare-dead", "-ping=1", "ETCD"],
     "proxy": ["-only=throughput", "-runs=1", "ETCD"],
