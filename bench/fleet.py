@@ -85,8 +85,8 @@ def measure_overload(fleet: Fleet, options: argparse.Namespace) -> None:
     """Print who gets an answer while the admin port has more requests than it can serve."""
     stand.print_header("proxies", "request", "answered", "refused", "failed", "median time")
     for release in ("current", "older"):
-        with fleet_clients.flood(fleet.cluster, POLLERS, older=release == "older") as outcomes:
-            time.sleep(SETTLE_SECONDS)
+        with fleet_clients.flood(POLLERS, older=release == "older") as outcomes:
+            time.sleep(options.seconds / 2)
             probes = {"/livez": fleet.request_livez, "`status`": fleet.cluster.show_status}
             for name, probe in probes.items():
                 times = [_time(probe) for _ in range(options.repeat)]

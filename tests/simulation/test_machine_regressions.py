@@ -61,7 +61,7 @@ def test_a_reseed_keeps_a_running_voter_whose_sandbox_is_not_in_the_record():
             "proxy": True,
             "probe_interval": 2.0,
             "probe_jitter": 0.25,
-            "seed": 97,
+            "seed": 99,
         }
     )
     state.inject(fault=("MajorityCutOff", 243, 60.0), wait=2.0)

@@ -82,8 +82,11 @@ def test_livez_responds_while_all_handler_threads_are_busy() -> None:
         return model, 1.0
 
     app = admin_app(snapshot, Operator(lambda _: None), TOKENS, EventLog(), ("lost",))
-    with serving(app) as here, ThreadPoolExecutor(ANSWERED_AT_ONCE + 10) as crowd:
-        others = [crowd.submit(here.asked, "GET", "/stats") for _ in range(ANSWERED_AT_ONCE + 10)]
+    # Each path gets only a few of the threads.
+    names = ("status", "members", "findings", "backups", "config", "targets", "incidents")
+    paths = 5 * ("/members", "/backups", "/healthz", *(f"/v1/{name}" for name in names))
+    with serving(app) as here, ThreadPoolExecutor(len(paths)) as crowd:
+        others = [crowd.submit(here.asked, "GET", path) for path in paths]
         try:
             assert all(asked.acquire(timeout=60) for _ in range(ANSWERED_AT_ONCE))
             assert here.asked("GET", "/livez")[0] == 200
