@@ -1,6 +1,6 @@
 """Measures what many proxies cost the scheduler, the members, the Mesos master and ZooKeeper.
 
-    python bench/fleet.py [-only PART]... [-proxies 10,100] [-clients 2000] [-tree PATH] ETCD
+    python bench/fleet.py [-only PART]... [-proxies 10,30,100] [-clients 2000] [-tree PATH] ETCD
 
 The cluster has the configuration that `etcd-mesos-ctl init` writes, and three members.  The output
 is a Markdown table for each part.  docs/reference/benchmarks.md describes the columns.
@@ -33,6 +33,8 @@ from tests.chaos import apart
 SETTLE_SECONDS = 5.0
 AWAY_SECONDS = 35.0
 POLLERS = 600
+MAX_BUSY_PROXIES = 30
+"""More would fill two cores by themselves, and starve the members."""
 
 
 def measure_proxies(fleet: Fleet, options: argparse.Namespace) -> None:
@@ -46,14 +48,9 @@ def measure_proxies(fleet: Fleet, options: argparse.Namespace) -> None:
         time.sleep(SETTLE_SECONDS)
         idle = fleet.usage(options.seconds) - without
         _print_usage(f"{count} idle proxies", idle, count)
-    # The same clients first share one proxy, so that their own requests can be subtracted.
-    with fleet_clients.busy_clients([fleet.proxy_ports[0]] * count):
-        time.sleep(SETTLE_SECONDS)
-        shared = fleet.usage(options.seconds)
-    with fleet_clients.busy_clients(fleet.proxy_ports):
-        time.sleep(SETTLE_SECONDS)
-        busy = fleet.usage(options.seconds) - shared + idle
-    _print_usage(f"{count} with busy clients", busy, count)
+        if count <= MAX_BUSY_PROXIES:
+            busy = idle + _added_by_clients(fleet, options)
+            _print_usage(f"{count} with busy clients", busy, count)
     usage = fleet.usage(10.0, during=fleet.cluster.move_leader) - without
     _print_usage(f"{count} idle, a leader transfer", usage, count)
     with fleet.without_scheduler():
@@ -61,11 +58,26 @@ def measure_proxies(fleet: Fleet, options: argparse.Namespace) -> None:
     _print_usage(f"{count} idle, no scheduler", usage.without("scheduler"), count)
 
 
+def _added_by_clients(fleet: Fleet, options: argparse.Namespace) -> Usage:
+    """The same clients first share one proxy, so that their own requests can be subtracted."""
+    usages = []
+    for ports in ([fleet.proxy_ports[0]] * len(fleet.proxy_ports), fleet.proxy_ports):
+        with fleet_clients.busy_clients(ports):
+            time.sleep(SETTLE_SECONDS)
+            usages.append(fleet.usage(options.seconds))
+    return usages[1] - usages[0]
+
+
 def measure_clients(fleet: Fleet, options: argparse.Namespace) -> None:
     """Print what light clients cost, and what writers behind a real proxy see beside them."""
     _print_usage_header()
     without, memory = fleet.usage(options.seconds), fleet.scheduler_mebibytes()
-    with fleet_clients.light_proxies(fleet.cluster, options.clients) as failures:
+    # On a small machine, the clients and the members leave the scheduler too little of the cores.
+    with fleet_clients.light_proxies(fleet.cluster, options.clients, with_checks=False):
+        time.sleep(SETTLE_SECONDS)
+        usage = fleet.usage(options.seconds) - without
+        _print_usage(f"{options.clients:,} that only poll", usage, options.clients)
+    with fleet_clients.light_proxies(fleet.cluster, options.clients, with_checks=True) as failures:
         time.sleep(SETTLE_SECONDS)
         failures.value = 0
         usage = fleet.usage(options.seconds)
@@ -150,7 +162,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description="what many proxies cost")
     add = parser.add_argument
     add("-only", choices=PARTS, action="append", help="a part; repeatable")
-    add("-proxies", type=numbers, default=[10, 100], help="the numbers of real proxies")
+    add("-proxies", type=numbers, default=[10, 30, 100], help="the numbers of real proxies")
     add("-clients", type=int, default=2000, help="the number of light clients")
     add("-seconds", type=float, default=30.0, help="the length of each measurement")
     add("-repeat", type=int, default=9, help="how often each event or request is repeated")

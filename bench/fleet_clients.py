@@ -135,7 +135,7 @@ def busy_clients(proxy_ports: Sequence[int]) -> Iterator[None]:
 
 
 @contextmanager
-def light_proxies(cluster: DeployedCluster, count: int) -> Iterator[Any]:
+def light_proxies(cluster: DeployedCluster, count: int, *, with_checks: bool) -> Iterator[Any]:
     """Send the requests of so many idle proxies, and enter the block once all have connected.
 
     The result's `value` counts the requests that have failed.
@@ -144,7 +144,7 @@ def light_proxies(cluster: DeployedCluster, count: int) -> Iterator[Any]:
     connects = asyncio.Semaphore(_PARALLEL_CONNECTS)
     settings = fields(Settings)
     identity = cluster.tls.identity("bench")()
-    members, admin = cluster.members(), _admin_connection()
+    members, admin = cluster.members() if with_checks else [], _admin_connection()
 
     async def repeat(connection: _Connection, message: bytes, interval: float) -> None:
         async with connects:

@@ -20,8 +20,8 @@ _SHARED_SECONDS = 0.25
 _SHARED_SECONDS_BEFORE_TRANSFER = 0.02
 """The body then has a countdown, which must not be late."""
 _NO_ROOM = (
-    "too many proxies are connected: see the limit in docs/guide/production.md, and raise the "
-    "scheduler's limit on open files\n"
+    "too many proxies are connected: let applications share one, or raise the scheduler's limit on "
+    "open files\n"
 )
 
 
