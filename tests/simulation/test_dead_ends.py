@@ -229,3 +229,25 @@ def test_a_gone_agent_delays_a_rebuild_only_for_the_masters_reregister_timeout()
     assert world.inject(RecordLost())
     wait_until(world, lambda: healthy(world), world.mesos.options.reregister_timeout + 150.0)
     assert_recovers(world)
+
+
+@pytest.mark.parametrize("policy", ["auto", "manual"])
+@pytest.mark.parametrize("source", ["unreachable", "damaged"])
+def test_a_restore_stops_no_task_until_it_has_read_its_source(policy, source):
+    world, writes = cluster_with_writes(restore_automatic=policy == "auto", **BACKUPS)
+    assert world.inject(faults.DatabasesDamaged(pick=ALL))
+    if source == "damaged":
+        world.storage.damage_snapshot(world.operator.restorable_backups()[-1].name, gone=False)
+    else:
+        world.storage.refusing = True
+    wait_until(world, lambda: world.scheduler.model.phase == "lost")
+    executors = list(world.executors.running)
+    assert len(executors) == 3
+    if policy == "manual":
+        world.operator.restore()
+    failure = "was abandoned" if source == "damaged" else "the previous attempt failed"
+    wait_until(world, lambda: failure in status(world))
+    assert list(world.executors.running) == executors
+    if source == "unreachable":
+        world.storage.heal()
+        assert_recovers(world, writes)

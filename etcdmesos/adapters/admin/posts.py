@@ -126,8 +126,11 @@ def _missing_file_error(params: Mapping[str, Any], model: Model) -> str:
     except BadUsage:
         return ""  # the controller reports this error
     file = file_url_path(path)
-    if not path or file.exists() or (file.name == LATEST and file.parent.is_dir()):
-        return ""
+    try:
+        if not path or file.exists() or (file.name == LATEST and file.parent.is_dir()):
+            return ""
+    except OSError:
+        return ""  # the restore reports why it cannot read its source
     return f"{path} does not exist on this scheduler's host, {socket.gethostname()}"
 
 

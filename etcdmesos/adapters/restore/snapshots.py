@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -304,6 +305,14 @@ class Snapshots:
             return BackupDamaged(source=source, name=str(damaged), reason=error.reason)
         except NoSuchBackup as error:
             return BackupDamaged(source=source, name="", reason=f"{file}: {error}")
+        except PermissionError as error:
+            if not Path(error.filename or "").is_relative_to(file):
+                raise
+            reason = (
+                f"permission denied for {error.filename}: let the scheduler's user (UID "
+                f"{os.geteuid()}) read {file} and enter the folders above it"
+            )
+            return BackupDamaged(source=source, name="", reason=reason)
 
     def _check_with_log(
         self, command: CheckBackup, file: Path

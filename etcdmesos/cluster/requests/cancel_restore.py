@@ -11,6 +11,7 @@ from etcdmesos.cluster.replies import (
     request_blocker,
 )
 from etcdmesos.cluster.restore.decisions import RESTORE, Cancelled
+from etcdmesos.cluster.restore.starting import drop_pending_restore
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin
 
@@ -20,7 +21,7 @@ def cancel_restore_blocker(model: Model) -> Reason | None:
     record = model.record
     if record.uninstalling:
         return refusal("the cluster is being uninstalled")
-    if record.deferred_restore is not None:
+    if record.deferred_restore or model.restore_view.pending:
         return None  # a restore that has not begun can always be cancelled
     if active_restore(model) is None:
         return refusal("no restore of a lost cluster is in progress")
@@ -46,7 +47,10 @@ def handle_cancel_restore(context: Context) -> Context:
         answer = "cancelled the restore: now start the scheduler with -rebuild-record"
         return reply_accepted(context.update_record(starts_from=Origin.ESTABLISHED), answer)
     answer = "cancelled the restore: the members restart as soon as their agents offer their data"
+    if context.model.restore_view.pending is not None:
+        context = drop_pending_restore(context)
+        answer = "cancelled the restore: it has stopped no member"
     if context.model.settings.restore.automatic:
-        answer += "; otherwise -restore-policy=auto starts another restore"
+        answer += "; if the cluster stays lost, -restore-policy=auto starts another restore"
     # Also drop a restore that has not begun, because it awaits a last search for the data.
     return reply_accepted(context.update_record(deferred_restore=None), answer)

@@ -56,7 +56,7 @@ from etcdmesos.cluster.restore.permission import (
     source_blocker,
 )
 from etcdmesos.cluster.restore.rollback import external_members_blocker
-from etcdmesos.cluster.restore.starting import begin_restore
+from etcdmesos.cluster.restore.starting import request_restore
 from etcdmesos.cluster.restore.users import users_warning
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.events import RestoreAsked
@@ -144,7 +144,7 @@ def handle_restore(context: Context) -> Context:
     if isinstance(source, Reason):
         return reply_refused(context, source)
     allow_older = _allows_older_backup(context)
-    begun = begin_restore(
+    begun = request_restore(
         context, source, "the operator requested it", older=allow_older, by_operator=True
     )
     return reply_accepted(begun, f"restoring from {source}: see etcd-mesos-ctl status for progress")
@@ -193,7 +193,7 @@ def restore_result(order: PendingRequest, before: Model, after: Model, now: floa
     if order.recovery_has_completed(before, before.record.restores, record.restores):
         restored = record.restores[-1]
         return succeeded(describe_restore(restored) + repeat_note(record.restores, restored))
-    preparing = after.pending_rollback() is not None or record.deferred_restore is not None
+    preparing = after.pending_rollback() or after.restore_view.pending or record.deferred_restore
     if preparing or in_progress(after, Operation.RESTORE, now):
         return None
     return _failed_restore_result(order, before, after)
@@ -208,11 +208,14 @@ def _failed_restore_result(request: PendingRequest, before: Model, after: Model)
     is_rollback = "over_living" in request.arguments
     if is_rollback and after.rollback is None and request.predates_failover(after):
         return LOST_IN_FAILOVER
-    attempt = after.rollback if is_rollback and after.rollback else after.record.restore
+    failed_in_memory = is_rollback or before.restore_view.pending is not None
+    attempt = after.rollback if failed_in_memory and after.rollback else after.record.restore
     if attempt is not None and attempt.failure:
         return failed(f"the restore failed: {attempt.failure}")
     # A reseed that has given up ends by releasing the members that it stopped, and stores why.
     reseed = before.record.reseed
+    if reseed is None and request.predates_failover(after) and not before.may_change_record:
+        return LOST_IN_FAILOVER  # the earlier scheduler may have been reading the source
     why = f" ({reseed.why})" if reseed and reseed.stage is ReseedStage.RELEASING else ""
     return failed(f"the restore was abandoned{why}; the cluster is {after.phase}")
 

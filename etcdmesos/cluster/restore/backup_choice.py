@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.decisions import decide
+from attrs import evolve
+
+from etcdmesos.cluster.decisions import Decision, decide
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore.decisions import RESTORE
 from etcdmesos.cluster.restore.permission import describe_damage
@@ -11,21 +13,28 @@ from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.restore import Restore, RestorePoint
 
 
+def apply_check_result(context: Context, restore: Restore, decision: Decision) -> Context:
+    """Apply the result of a backup's check to `restore`, which is either saved or pending."""
+    decided = decide(RESTORE, context.update_record(restore=restore), decision)
+    view = context.model.restore_view
+    if view.pending is None:
+        return decided
+    # A pending restore follows the same chart, but must leave the record unchanged.
+    result = decided.model
+    view = evolve(view, pending=result.record.restore, retry_at=result.restore_view.retry_at)
+    return context.update(restore_view=view)
+
+
 def accept_backup(context: Context, restore: Restore, point: RestorePoint) -> Context:
     """Choose the backup `point`, which has passed verification, for the restore."""
-    return decide(RESTORE, context.update_record(restore=restore), d.BackupChosen(point=point))
+    return apply_check_result(context, restore, d.BackupChosen(point=point))
 
 
-def reject_backup(context: Context, damage: e.BackupDamaged) -> Context:
+def reject_backup(context: Context, restore: Restore, damage: e.BackupDamaged) -> Context:
     """Handle a failed verification of the backup to restore: it is missing, or it is damaged."""
     why = describe_damage(damage)
     no_backup_exists = not damage.name
     if no_backup_exists:
-        return decide(RESTORE, context, d.BackupMissing(why=why))
+        return apply_check_result(context, restore, d.BackupMissing(why=why))
     refused = d.BackupRefused(name=damage.name, reason=damage.reason, why=why)
-    return decide(RESTORE, context, refused)
-
-
-def handle_check_failure(context: Context, restore: Restore, why: str) -> Context:
-    """Count a failed attempt to check the backup.  The check is retried while attempts remain."""
-    return decide(RESTORE, context.update_record(restore=restore), d.CheckFailed(why=why))
+    return apply_check_result(context, restore, refused)

@@ -9,17 +9,15 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import MissingBackup, NoKey
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import newer
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore import rollback
 from etcdmesos.cluster.restore.backup_choice import (
     accept_backup,
-    handle_check_failure,
+    apply_check_result,
     reject_backup,
 )
-from etcdmesos.cluster.restore.decisions import RESTORE
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context
@@ -30,7 +28,7 @@ from etcdmesos.statemachine.context import event_of
 
 def _restore_in_stage(context: Context, stage: RestoreStage) -> Restore | None:
     """Return the restore if it is in `stage` and this scheduler is in charge, or else None."""
-    restore = context.model.record.restore
+    restore = context.model.record.restore or context.model.restore_view.pending
     in_charge = context.model.may_change_record
     return restore if in_charge and restore is not None and restore.stage is stage else None
 
@@ -71,7 +69,7 @@ def handle_backup_damaged(context: Context) -> Context:
     restore = _restore_in_stage(context, RestoreStage.CHOOSING)
     if restore is None or restore.source != event.source:
         return context
-    return reject_backup(context, event)
+    return reject_backup(context, restore, event)
 
 
 def handle_snapshot_published(context: Context) -> Context:
@@ -133,8 +131,8 @@ def _handle_unchecked_backup(context: Context, source: Source, reason: str) -> C
         # without retries.  The backup is not marked as damaged, so no older one is tried.
         error_type = getattr(context.event, "error_type", Exception)
         if issubclass(error_type, NoKey):
-            return decide(RESTORE, context, d.BackupMissing(why=reason))
+            return apply_check_result(context, restore, d.BackupMissing(why=reason))
         if issubclass(error_type, MissingBackup):
             why = str(Reason(Code.BACKUPS_MISSING, said=reason))
-            return decide(RESTORE, context, d.BackupMissing(why=why))
-    return handle_check_failure(context, restore, reason)
+            return apply_check_result(context, restore, d.BackupMissing(why=why))
+    return apply_check_result(context, restore, d.CheckFailed(why=reason))

@@ -265,7 +265,7 @@ def _send_stage_commands(context: Context, restore: Restore) -> Context:
     (seed) the new cluster.  The last two need commands to the executor.
     """
     if restore.stage is RestoreStage.CHOOSING:
-        return _request_backup_check(context, restore)
+        return request_backup_check(context, restore)
     if restore.stage is RestoreStage.LAUNCHING and not context.model.record.served:
         # No command is due.  But this record is new and may replace a lost one, so note any offered
         # volumes from which the operator could rebuild that instead.
@@ -296,7 +296,7 @@ def _remember_earlier_volumes(context: Context) -> Context:
     return context.update(restore_view=evolve(view, earlier_members=view.earlier_members | names))
 
 
-def _request_backup_check(context: Context, restore: Restore) -> Context:
+def request_backup_check(context: Context, restore: Restore) -> Context:
     """Ask the adapter to find and verify the backup, unless it is busy or a retry is not due."""
     view = context.model.restore_view
     if backup_command_in_progress(context.model) or context.now < view.retry_at:

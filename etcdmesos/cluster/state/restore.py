@@ -196,3 +196,8 @@ class RestoreView:
     """Why the URL could not be created."""
     earlier_members: frozenset[str] = frozenset()
     """Members of this cluster from before the record was lost, whose volumes were offered."""
+    pending: Restore | None = None
+    """A restore that must read its source before it may stop the members' tasks.
+
+    It is not saved, because it has changed nothing yet.
+    """

@@ -35,7 +35,7 @@ from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.entry import describe_current_step
-from etcdmesos.cluster.status.restore import abandoned_restore_reason
+from etcdmesos.cluster.status.restore import abandoned_restore_reason, pending_restore_reasons
 from etcdmesos.cluster.uninstall import tasks_to_stop
 
 ROLLOUT = "rollout"
@@ -71,6 +71,8 @@ class Progress:
 
 def progress_of(model: Model, now: float) -> Progress | None:
     """Return the progress of the current operation, or None if there is none."""
+    if pending_restore_reasons(model, now) and model.phase in ("lost", "degraded", "reconfiguring"):
+        return _restore_progress(model, now)
     describe = _PROGRESS_BY_PHASE.get(model.phase)
     return None if describe is None else describe(model, now)
 
@@ -317,9 +319,11 @@ def _reseed_progress(model: Model, _now: float) -> Progress | None:
     return Progress("reseeding", steps, steps_done[reseed.stage])
 
 
-def _restore_progress(model: Model, _now: float) -> Progress | None:
+def _restore_progress(model: Model, now: float) -> Progress | None:
     """Return the progress of the restore or rollback, or None if there is none."""
     restore = active_restore(model)
+    if pending_restore_reasons(model, now):
+        restore = model.restore_view.pending
     if restore is None:
         return _rollback_progress(model)  # a restore over a running cluster is tracked separately
     if restore.stage is RestoreStage.ENDING:

@@ -43,12 +43,19 @@ _OPERATOR_FIELDS = {"why": "the operator requested it", "by_operator": True}
 
 def restore_reasons(model: Model, now: float) -> tuple[Reason, ...]:
     """Return what the restore in progress is waiting for."""
-    restore = model.record.restore
+    restore = model.restore_view.pending or model.record.restore
     assert restore is not None
     headline = Reason(Code.RESTORING, source=str(restore.source), said=restore.why)
     failed = Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=restore.failure)
     previous_failure = (failed,) if restore.failure else ()
     return (headline, *_REASONS_BY_STAGE[restore.stage](model, restore, now), *previous_failure)
+
+
+def pending_restore_reasons(model: Model, now: float) -> tuple[Reason, ...]:
+    """Return the progress of a restore that reads its source before it stops the members."""
+    restore = model.restore_view.pending
+    is_reading = restore is not None and restore.stage is RestoreStage.CHOOSING
+    return restore_reasons(model, now) if is_reading else ()
 
 
 def abandoned_restore_reason(model: Model) -> Reason | None:
@@ -210,7 +217,7 @@ def data_left_behind_reasons(record: Record) -> tuple[Reason, ...]:
 def restore_stats(model: Model) -> dict[str, Any]:
     """Return the fields of /stats about restores."""
     record = model.record
-    restore = record.restore or record.deferred_restore
+    restore = record.restore or record.deferred_restore or model.restore_view.pending
     return {
         "restore": _rollback_json(model) if restore is None else _unfinished_restore_json(restore),
         "restores": [_restore_json(record, restored) for restored in record.restores],

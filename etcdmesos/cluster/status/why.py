@@ -62,6 +62,7 @@ from etcdmesos.cluster.status.reseed import (
 from etcdmesos.cluster.status.restore import (
     abandoned_restore_reason,
     data_left_behind_reasons,
+    pending_restore_reasons,
     pending_rollback_reasons,
     restore_reasons,
 )
@@ -296,6 +297,7 @@ def _requested_change_reasons(model: Model, now: float) -> Iterator[Reason]:
             yield Reason(Code.MEMBER_TO_RESTART, member=member.name, said=cause)
     yield from rollout_reasons(model, now)
     yield from pending_rollback_reasons(model, now)
+    yield from pending_restore_reasons(model, now)
     # A planned replacement needs one extra voter for a while.
     extra_voters_allowed = 1 if leaving_voters(model.record) else 0
     if len(all_voters) > target_size + extra_voters_allowed:
@@ -352,7 +354,8 @@ def _membership_blockers(model: Model, now: float) -> Iterator[Reason]:
     """Yield why a necessary membership change does not start, and etcd's last refusal."""
     if (blocker := membership_change_blocker(model, now)) is not None:
         yield blocker
-        if len(model.record.members) < model.record.target_size:
+        members = model.record.members
+        if len(members) < model.record.target_size or any(m.leaves_individually for m in members):
             yield from _previous_failure_reasons(model.add_attempts.last_failure)
     if model.membership.failure:
         yield Reason(Code.ETCD_REFUSED, said=model.membership.failure)
@@ -428,7 +431,9 @@ def _lost_reasons(model: Model, now: float) -> Iterator[Reason]:
             Reason(Code.DATA_DAMAGED, members=damaged) if damaged else Reason(Code.ALL_MEMBERS_GONE)
         )
         blocker = gate.blocker(model, RestoreLost(), now) or Reason(Code.RESTORING_SOON)
-        if blocker != newest_backup_reason(model):  # avoid a duplicate: it is yielded last
+        if reading_source := pending_restore_reasons(model, now):
+            yield from reading_source
+        elif blocker != newest_backup_reason(model):  # avoid a duplicate: it is yielded last
             yield blocker
         yield from _resource_shortage_reasons(model)
     yield from stray_kill_blockers(model, now)
