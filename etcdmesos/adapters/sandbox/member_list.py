@@ -82,7 +82,8 @@ def _initial_names(data: Path) -> Iterator[tuple[int, str]]:
 
     Until a restored member has started, its name is only there.
     """
-    with wal.map_file(wal.log_files(data)[0]) as log:
+    # The log may end in a torn write.  `read_log_end` reports real damage.
+    with suppress(wal.UnreadableLog), wal.map_file(wal.log_files(data)[0]) as log:
         for offset in (offset for kind, offset in wal.frames(log) if kind == wal.ENTRY):
             entry = wal.parse_entry(wal.record_at(log, offset))
             if entry.kind != wal.MEMBERSHIP_CHANGE:

@@ -69,9 +69,11 @@ def has_v2_keys(data_directory: Path) -> bool:
 def _last_match_since_snapshot(data_directory: Path, pattern: re.Pattern[bytes]) -> int:
     """Return the index of the last matching entry after the log's last snapshot, or 0."""
     snapshot_index = match_index = 0
-    for file in reversed(wal.log_files(data_directory)):
+    files = wal.log_files(data_directory)
+    for file in reversed(files):
         with wal.map_file(file) as log:
-            for kind, offset in wal.frames(log):
+            for offset in wal.record_offsets(log, is_newest=file == files[-1]):
+                kind = wal.kind_at(log, offset)
                 if kind == wal.SNAPSHOT:
                     # Field 1 of a snapshot record is its raft index.
                     snapshot_index = max(

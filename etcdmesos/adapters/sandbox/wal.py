@@ -5,7 +5,8 @@ record of type, CRC and data.  The length is in the lowest 56 bits.  If the high
 three above bit 56 count the bytes of padding.  Each CRC covers the data of all records so far.
 Every file begins with metadata and, except for the first, with raft's hard state.
 
-CRCs are checked only to find a torn write.  etcd checks the others when it starts.
+CRCs are checked only to find a torn write.  etcd checks the others when it starts.  A tail
+that etcd would cut off must never count as damage, or an intact member would stay down.
 """
 
 from __future__ import annotations
@@ -20,7 +21,12 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encode_message
+from etcdmesos.adapters.etcd_files.protobuf import (
+    Message,
+    StreamFailed,
+    decode_varint,
+    encode_message,
+)
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.model import LogEnd
 
@@ -132,10 +138,7 @@ def read_backwards(data_directory: Path) -> Iterator[tuple[Path, Record]]:
     files = log_files(data_directory)
     for file in reversed(files):
         with map_file(file) as log:
-            offsets = array("Q", (offset for _, offset in frames(log)))
-            if file == files[-1]:
-                del offsets[_first_torn(log, offsets) :]
-            for offset in reversed(offsets):
+            for offset in reversed(record_offsets(log, is_newest=file == files[-1])):
                 yield file, record_at(log, offset)
 
 
@@ -179,13 +182,18 @@ def frames(log: Content) -> Iterator[tuple[int, int]]:
         # After a crash, the length may be on the disk without the next sector.
         if size == 0 or log[offset] == 0:
             return
-        # A record starts with 0x08, the protobuf tag of its type.  The next byte is the type.
+        # A record starts with 0x08, the protobuf tag of its type.
         if log[offset] != 0x08:
             raise ValueError(f"no record at offset {offset}")
-        if end > len(log):
+        if end > len(log) or offset + 1 == len(log):
             return
-        yield log[offset + 1], offset
+        yield kind_at(log, offset), offset
         offset = end + _LENGTH.size
+
+
+def kind_at(log: Content, offset: int) -> int:
+    """Return the type of the record at `offset`, which is its second byte."""
+    return log[offset + 1]
 
 
 def _record_extent(log: Content, offset: int) -> tuple[int, int]:
@@ -210,15 +218,35 @@ def parse_entry(record: Record) -> Entry:
     return Entry(fields.get_int(1), fields.get_int(2), fields.get_int(3), fields.get_bytes(4))
 
 
-def _first_torn(log: Content, offsets: Sequence[int]) -> int:
-    """Return the position in `offsets` of the first torn record, or their count if none is torn.
+def record_offsets(log: Content, *, is_newest: bool) -> Sequence[int]:
+    """Return the offset of each record.  Only the newest file can have a torn tail to skip.
+
+    Raises ValueError and StreamFailed.
+    """
+    if not is_newest:
+        return array("Q", (offset for _, offset in frames(log)))
+    offsets = array("Q")
+    try:
+        for _, offset in frames(log):
+            offsets.append(offset)
+        return offsets[: _first_torn(log, offsets, _start_of_last_batch(log, offsets))]
+    except (ValueError, StreamFailed):
+        # etcd stops at the first torn record, and never sees the garbage after it.
+        intact = _first_torn(log, offsets, 1)
+        if intact == len(offsets) and not _is_followed_by_torn_frame(log, offsets):
+            raise
+        return offsets[:intact]
+
+
+def _start_of_last_batch(log: Content, offsets: Sequence[int]) -> int:
+    """Return the position in `offsets` from which a power cut can have torn the records.
 
     etcd syncs after each batch of entries and its hard state.  So only the last batch can be torn,
     and the hard states around it.
     """
 
     def is_entry(position: int) -> bool:
-        return log[offsets[position] + 1] == ENTRY  # a record's second byte is its type
+        return kind_at(log, offsets[position]) == ENTRY
 
     # Step back, but never to record 0: checking a record needs the previous record's CRC.
     first = len(offsets)
@@ -228,23 +256,76 @@ def _first_torn(log: Content, offsets: Sequence[int]) -> int:
         first -= 1
     while first > 1 and not is_entry(first - 1):  # the records between it and the previous batch
         first -= 1
-    torn = (n for n in range(first, len(offsets)) if _is_torn(log, offsets[n], offsets[n - 1]))
-    return next(torn, len(offsets))
+    return first
 
 
-def _is_torn(log: Content, offset: int, previous_offset: int) -> bool:
-    """Return whether the record is invalid and has a sector of only zeros, as etcd tests it."""
-    _, end = _record_extent(log, offset)
-    sectors = range(offset - offset % _SECTOR_BYTES, end, _SECTOR_BYTES)
-    parts = (log[max(offset, start) : min(end, start + _SECTOR_BYTES)] for start in sectors)
-    has_zeroed_sector = not all(any(part) for part in parts)
-    if not has_zeroed_sector:
+def _first_torn(log: Content, offsets: Sequence[int], start: int) -> int:
+    """Return the position of the first torn record from `start` on, or else the records' count.
+
+    Raises StreamFailed if it meets a record that is neither torn nor readable.
+    """
+    for position in range(start, len(offsets)):
+        offset = offsets[position]
+        if not _looks_unfinished(log, offset):
+            Message(record_at(log, offset).data)
+        elif not _has_valid_crc(log, offset, offsets[position - 1]):
+            return position
+    return len(offsets)
+
+
+def _is_followed_by_torn_frame(log: Content, offsets: Sequence[int]) -> bool:
+    """Return whether etcd would take the garbage after these records for a torn write.
+
+    It does not if the garbage begins within the last record.
+    """
+    if len(offsets) < 2 or not _has_valid_crc(log, offsets[-1], offsets[-2]):
         return False
+    _, end = _record_extent(log, offsets[-1])
+    return _looks_unfinished(log, end + _LENGTH.size)
+
+
+def _has_valid_crc(log: Content, offset: int, previous_offset: int) -> bool:
     try:
         record = record_at(log, offset)
     except StreamFailed:
+        return False
+    return record.crc == crc32c(record_at(log, previous_offset).crc, record.data)
+
+
+def _looks_unfinished(log: Content, offset: int) -> bool:
+    """Return whether etcd cuts the log off at this record if it is invalid, instead of exiting."""
+    size, end = _record_extent(log, offset)
+    if end > len(log):
         return True
-    return record.crc != crc32c(record_at(log, previous_offset).crc, record.data)
+    sectors = range(offset - offset % _SECTOR_BYTES, end, _SECTOR_BYTES)
+    parts = (log[max(offset, start) : min(end, start + _SECTOR_BYTES)] for start in sectors)
+    has_zeroed_sector = not all(any(part) for part in parts)
+    return has_zeroed_sector or _ends_within_a_field(log[offset : offset + size])
+
+
+def _ends_within_a_field(record: bytes) -> bool:
+    """Return whether Go's protobuf may report "unexpected EOF", as for a file that is cut off."""
+    offset = 0
+    try:
+        while offset < len(record):
+            tag, offset = decode_varint(record, offset)
+            match tag & 7:  # the wire type
+                case 0:
+                    _, offset = decode_varint(record, offset)
+                case 1:
+                    offset += 8
+                case 2:
+                    size, offset = decode_varint(record, offset)
+                    offset += size
+                case 3:  # a group, whose end Go searches
+                    return True
+                case 5:
+                    offset += 4
+                case _:
+                    return False
+    except IndexError:
+        return True
+    return offset > len(record)
 
 
 def encode_frame(kind: int, data: bytes, previous_crc: int) -> tuple[bytes, int]:

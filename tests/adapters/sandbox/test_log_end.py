@@ -66,3 +66,12 @@ def test_reading_the_wal_stops_before_a_record_torn_by_a_power_cut(following, tm
         log.write_bytes(whole[:512] + bytes(512) + whole[1024:][:following] + bytes(4096))
         end = wal.read_log_end(data)
         assert (end.commit_index, end.last_index) == (1, 2 if b"end" in whole[:512] else 1)
+
+
+def test_garbage_that_begins_within_a_record_is_damage(tmp_path):
+    """etcd refuses such a log.  Cutting it off would make the data look older than it is."""
+    log = write_log(tmp_path, [*START, entry(2, 5, b"x" * 600), entry(2, 6, b"y" * 600)])
+    whole = log.read_bytes()
+    log.write_bytes(whole[:512] + b"?" * 512 + whole[1024:])
+    with pytest.raises(wal.UnreadableLog, match="no record at offset"):
+        wal.read_log_end(tmp_path)
