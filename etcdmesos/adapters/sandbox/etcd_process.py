@@ -27,6 +27,7 @@ from etcdmesos.adapters.processes.child_process import (
     try_to_listen,
     with_bundled_loader,
 )
+from etcdmesos.adapters.sandbox.defrag_copies import deleting_failed_copies
 from etcdmesos.adapters.sandbox.files import SandboxError, is_full
 from etcdmesos.adapters.sandbox.own_data import (
     DataInaccessible,
@@ -164,9 +165,10 @@ class EtcdProcess(Port):
             _wait_for_peer(command.after, self._tls_identity)
         # The Go runtime collects garbage more often as it approaches this limit.
         variables = {"GOMEMLIMIT": str(command.memory)} if command.memory else {}
-        result = self._child.run(
-            command.run, [self._binary, *command.arguments], started, variables
-        )
+        with deleting_failed_copies(data):
+            result = self._child.run(
+                command.run, [self._binary, *command.arguments], started, variables
+            )
         return EtcdExited(
             run=command.run,
             wait_status=result.wait_status,
@@ -234,9 +236,11 @@ def _take_over(old_data: OwnData, sandbox: Path, directory: Path) -> None:
     except (DataInUse, DataInaccessible, SandboxError) as error:
         raise CannotStart(f"the member's data cannot be taken over: {error}") from error
     except OSError as error:
+        # On a persistent volume, the path leads through a link in the sandbox.
+        path = os.path.realpath(error.filename or directory)
+        advice = " (its owner must be -mesos-user)" if isinstance(error, PermissionError) else ""
         raise CannotStart(
-            f"the member's data in {old_data.sandbox} cannot be taken over: "
-            f"{describe_os_error(error)}"
+            f"the member's data cannot be taken over: {describe_os_error(error)}{advice}: {path}"
         ) from error
 
 

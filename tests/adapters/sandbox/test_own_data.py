@@ -377,3 +377,16 @@ def test_data_is_copied_without_copy_file_range(
     (tmp_path / "old/db").write_bytes(b"data")
     copy(tmp_path / "old", tmp_path / "new", lambda: None)
     assert (tmp_path / "new/db").read_bytes() == b"data"
+
+
+def test_an_unusable_file_on_a_volume_is_named_with_its_path_there(tmp_path):
+    sandbox, volume = tmp_path / "sandbox", tmp_path / "volume"
+    write_log(volume / DATA, [state(1, 0)])
+    database = volume / DATA / "member/snap/db"
+    database.mkdir(parents=True)  # not even root can open this
+    sandbox.mkdir()
+    (sandbox / "data").symlink_to(volume / "data")
+    own = OwnData(sandbox=str(tmp_path / "former"), member_id="")
+    command = Prepare(data_directory=DATA, host="127.0.0.1", ports=(), room_bytes=1, own_data=own)
+    with pytest.raises(CannotStart, match=f"taken over: Is a directory: {database}$"):
+        prepare(command, sandbox)
