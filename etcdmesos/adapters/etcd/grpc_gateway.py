@@ -18,6 +18,7 @@ from etcdmesos.adapters.etcd import etcdrpc
 from etcdmesos.adapters.etcd.client import CHANNEL_OPTIONS, is_timeout, member_client
 from etcdmesos.adapters.etcd.gateway import Gateway, error_of_etcd
 from etcdmesos.adapters.etcd.grpc_call import CONNECTION_LOST, NO_CERTIFICATE, NOT_GRPC
+from etcdmesos.adapters.etcd.grpc_tls import explain_tls_failure
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
 from etcdmesos.adapters.http.client import TLS_CLOSED, NotConnected, open_connection
 
@@ -112,6 +113,8 @@ class GrpcGateway(Gateway):
             return error_of_etcd(error.code().value[0], reason)
         if is_timeout(error):
             reason = f"no answer within {deadline.seconds:g} s"
+        elif tls_failure := explain_tls_failure(reason):
+            reason = tls_failure
         elif "Failed parsing HTTP/2" in reason:
             reason = NOT_GRPC
         elif _CONNECTION_CLOSED.search(reason):

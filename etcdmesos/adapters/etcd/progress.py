@@ -16,6 +16,7 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 # etcd3 must come from `client`, which replaces its messages before importing it.
 from etcdmesos.adapters.etcd.client import etcd3, is_timeout, member_client
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, Outcome
+from etcdmesos.adapters.etcd.grpc_tls import explain_tls_failure
 
 NO_LEASE = 0
 """The one lease id that can't exist: in a grant it means "choose one for me", and etcd's lessor
@@ -85,7 +86,7 @@ def _raise_unless_committed(error: grpc.RpcError, timeout: float) -> None:
     if code is grpc.StatusCode.UNAVAILABLE:
         match = _NETWORK_ERROR.search(details)
         reason = match[0].lower() if match else " ".join(details.split())[-200:]
-        raise GatewayError(Outcome.UNKNOWN, reason, code_number)
+        raise GatewayError(Outcome.UNKNOWN, explain_tls_failure(details) or reason, code_number)
     raise GatewayError(
         Outcome.NOT_ETCD, f"{code.name}: {' '.join(details.split())[:200]}", code_number
     )

@@ -21,6 +21,7 @@ from etcdmesos.adapters.etcd import etcdrpc
 from etcdmesos.adapters.etcd.client import member_client
 from etcdmesos.adapters.etcd.gateway import FUTURE_REVISION
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
+from etcdmesos.adapters.etcd.grpc_tls import explain_tls_failure
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome, send_request
 from etcdmesos.adapters.etcd.ttl_queue import LEASES_PER_BATCH, TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
@@ -235,7 +236,8 @@ def _call(method: Any, request: Any, deadline: Deadline) -> Any:
         return method(request, deadline.until - time.monotonic())
     except grpc.RpcError as error:
         timed_out = error.code() is grpc.StatusCode.DEADLINE_EXCEEDED
-        reason = f"no answer within {deadline.seconds:g} s" if timed_out else error.details()
-        raise GatewayError(Outcome.UNKNOWN, " ".join((reason or "no answer").split())) from error
+        details = " ".join((error.details() or "no answer").split())
+        reason = f"no answer within {deadline.seconds:g} s" if timed_out else details
+        raise GatewayError(Outcome.UNKNOWN, explain_tls_failure(details) or reason) from error
     except ValueError as error:  # gRPC's error for a closed channel
         raise GatewayError(Outcome.UNREACHABLE, "the connection was closed") from error
