@@ -10,6 +10,7 @@ from etcdmesos.cluster.corruption.comparing import may_be_corrupt
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.busy_members import is_loading, is_stalled_as_planned
 from etcdmesos.cluster.queries.health import Assessment
+from etcdmesos.cluster.queries.members import reachable_members
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.revisions import newest_visible_revision, revision_of
 from etcdmesos.cluster.state.model import Model
@@ -40,15 +41,19 @@ def member_to_back_up(model: Model, state: Assessment, now: float) -> Member | N
         and not may_be_corrupt(model, member)
         and not is_stalled_as_planned(model, member)
         and not is_loading(model, member)  # its executor has yet to see it serve
-        and revision_of(model, member) >= minimum_revision(model, state)
     ]
+    # The command travels through the member's agent.  If Mesos reaches none of these agents, try
+    # anyway, so that the backup is reported as failed instead of waiting without end.
+    reachable = [member for member in candidates if member in reachable_members(model)]
+    revision = minimum_revision(model, state)
+    up_to_date = [m for m in reachable or candidates if revision_of(model, m) >= revision]
 
     def preference(member: Member) -> tuple[float, bool, bool, int]:
         avoided_until = max(now, model.backups.avoided_until.get(member.name, now))
         fast = state.performance.keeps_up(member.name)
         return -avoided_until, fast, member.id != state.leader, revision_of(model, member)
 
-    return max(candidates, key=preference, default=None)
+    return max(up_to_date, key=preference, default=None)
 
 
 def minimum_revision(model: Model, state: Assessment) -> int:
