@@ -9,7 +9,11 @@ from attrs import frozen
 
 from etcdmesos.cluster.membership.sandbox_check import sandbox_check_deadline
 from etcdmesos.cluster.placement.offered import without_members_ports
-from etcdmesos.cluster.placement.places import offers_of_members_machine, restart_placement
+from etcdmesos.cluster.placement.places import (
+    limit_to_placement,
+    offers_of_members_machine,
+    restart_placement,
+)
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config, foreign_volume_role
 from etcdmesos.cluster.queries.members import all_members_exited, seconds_silent, statuses
 from etcdmesos.cluster.queries.memo import memoised
@@ -33,7 +37,7 @@ from etcdmesos.cluster.safety.operations import is_closed_to_writes
 from etcdmesos.cluster.state.commands import ReadMasterState
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.placement import Placement, Shortage, ShortageKind
-from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.record import BY_ROLLOUT, Member
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.mesos.offers import Offer
@@ -193,9 +197,23 @@ def next_restart(model: Model, now: float) -> RestartPlan | None:
         if sandbox_check_deadline(model, member, now) is not None:
             continue  # wait for the agent to say whether the member's data still exists
         plan = _restart_plan(model, member, _allowed_offers(offers, model, member, no_quorum), now)
-        if plan is not None:
+        if plan is not None and (no_quorum or not _awaits_more_resources(model, plan, now)):
             return plan
     return None
+
+
+def _awaits_more_resources(model: Model, plan: RestartPlan, now: float) -> bool:
+    """Return whether a rollout's restart waits a moment, because `plan` has too few resources.
+
+    Mesos may offer the old task's resources before the rest of the agent.
+    """
+    wanted = model.settings
+    if plan.member.restart_reason != BY_ROLLOUT:
+        return False
+    offered_at = min(model.offers[offer_id].since for offer_id in plan.placement.offer_ids)
+    # Restart before the offer is declined, and before the member is given up.
+    deadline = offered_at + min(wanted.elsewhere / 2, wanted.member_timeout / 4)
+    return now < deadline and limit_to_placement(wanted, plan.placement) != wanted
 
 
 def _restart_plan(
@@ -224,8 +242,12 @@ def _restart_plan(
             any_ports=any_ports,
             recreates_volume=no_quorum and _volume_may_be_forgotten(model, member, candidates),
         )
-        if place is not None:
-            return RestartPlan(member, place, programs, settings)
+        if place is None:
+            continue
+        fitting = limit_to_placement(settings, place)
+        if fitting.memory < model.settings.memory < settings.memory:
+            continue  # Raised memory does not fit.  Try the setting before the smaller reservation.
+        return RestartPlan(member, place, programs, fitting)
     return None
 
 

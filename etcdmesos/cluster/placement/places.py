@@ -117,9 +117,10 @@ def restart_placement(
             # The volume's folder outlives the agent's state.  A volume with the same ID gets it.
             capped = evolve(capped, volumes=evolve(settings.volumes, size=member.volume_size))
         pool.resources = with_claim_usable(pool.resources, claim)
-        # The reserved memory is enough, but use the full amount if the agent has it.
+        # The reservation is enough, but use the full amounts if the agent has them.
         full_memory = evolve(capped, memory=settings.memory)
-        fitting = full_memory if _member_capacity(pool, full_memory) else capped
+        full = evolve(full_memory, cpus=settings.cpus, disk=settings.disk)
+        fitting = next((s for s in (full, full_memory) if _member_capacity(pool, s)), capped)
         ports = _restart_ports(pool, member, any_ports=any_ports)
         if ports and _member_capacity(pool, fitting):
             if settings.plain_metrics:
@@ -127,6 +128,22 @@ def restart_placement(
             place = _take_placement(pool, fitting, ports)
             return evolve(place, volume=volumes[0]) if member.volume_size and volumes else place
     return None
+
+
+def limit_to_placement(settings: Settings, place: Placement) -> Settings:
+    """Return `settings` with no more CPUs, memory and disk than `place` has."""
+    totals = resource_totals((*place.resources, *place.executor_resources))
+
+    def limited(wanted: float, thousandths: int) -> float:
+        # The shares of the task and the executor are rounded separately.
+        return wanted if thousandths >= _thousandths(wanted) - 1 else thousandths / 1000
+
+    return evolve(
+        settings,
+        cpus=limited(settings.cpus, totals.cpus),
+        memory=limited(settings.memory, totals.mem),
+        disk=limited(settings.disk, totals.disk),
+    )
 
 
 def _restart_ports(pool: _Pool, member: Member, *, any_ports: bool) -> tuple[int, ...]:

@@ -27,6 +27,7 @@ from etcdmesos.cluster.queries.launch_config import (
 )
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.tls_mode import configured_tls_mode
+from etcdmesos.cluster.queries.versions import version_blocker
 from etcdmesos.cluster.reason import Code, Reason, refusal
 from etcdmesos.cluster.state.model import Model, without
 from etcdmesos.cluster.state.record import Record, Rollout
@@ -66,12 +67,15 @@ def undo_blocker(model: Model) -> Reason | None:
     if rollout is None:
         return refusal(
             "there is no rollout: to undo a completed rollout, return to the previous "
-            "settings, then start a rollout"
+            "settings, then start a rollout (etcd itself cannot return to an earlier minor version)"
         )
     flags = configured_settings(model)
     former_config = rollout.former_config
     if not former_config:
         return refusal("the members' settings before this rollout are unknown")
+    # Check this first: the other refusals advise the previous settings, which would not help.
+    if (reason := _downgrade_blocker(model, former_config)) is not None:
+        return reason
     current_config = current_launch_config(model.record, flags)
     changed = [name for name in NOT_UNDOABLE if former_config.get(name, "") != current_config[name]]
     if changed:
@@ -84,13 +88,20 @@ def undo_blocker(model: Model) -> Reason | None:
             "(-artifact-dir): start the schedulers with the previous flags, then start a rollout"
         )
     former = _former_settings(model.record, flags, former_config, artifacts)
-    reason = launch_blocker(evolve(model, settings=former))
-    if reason is not None and reason.code is Code.ETCD_TOO_OLD:
-        return refusal(
-            "all members have the new etcd, so the cluster has switched to version "
-            f"{reason.about['version']}: etcd {artifacts.etcd_version} can no longer join it"
-        )
-    return reason
+    return launch_blocker(evolve(model, settings=former))
+
+
+def _downgrade_blocker(model: Model, former_config: Mapping[str, str]) -> Reason | None:
+    """Return a refusal if the etcd of `former_config` is too old for the cluster, or else None."""
+    version = former_config.get("etcd", "").partition(" ")[0]  # such as "3.5.30 (1a2b3c4d)"
+    artifacts = evolve(model.settings.artifacts, etcd_version=version)
+    reason = version_blocker(evolve(model, settings=evolve(model.settings, artifacts=artifacts)))
+    if reason is None or reason.code is not Code.ETCD_TOO_OLD:
+        return None
+    return refusal(
+        "all members have the new etcd, so the cluster has switched to version "
+        f"{reason.about['version']}: etcd {version} can no longer join it"
+    )
 
 
 def former_settings(model: Model) -> Settings | None:

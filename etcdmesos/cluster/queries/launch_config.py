@@ -183,22 +183,28 @@ def _violated_constraint(model: Model, member: Member) -> str:
     return str(violated or "")
 
 
+def lacking_resources(model: Model, member: Member, wanted: Mapping[str, str]) -> dict[str, float]:
+    """Return by how much `wanted` exceeds the member's resources, for each that it does exceed."""
+    actual = known_launch_config(model, member)
+    increases = {
+        name: float(wanted[name]) - float(actual.get(name, wanted[name])) for name in RESOURCE_KEYS
+    }
+    return {name: amount for name, amount in increases.items() if amount > 0}
+
+
 def needs_replacement(model: Model, member: Member, wanted: Mapping[str, str]) -> bool:
     """Return whether `member` must be replaced, because a restart cannot apply `wanted`.
 
-    For example, its agent violates a constraint or may be too small, or its volume is not offered.
+    For example, its agent violates a constraint, or its volume is not offered.
     """
     actual = known_launch_config(model, member)
-    needs_more = any(
-        float(actual.get(name, wanted[name])) < float(wanted[name]) for name in RESOURCE_KEYS
-    )
     volume_differs = actual.get("volume", "") != wanted["volume"]
     # A restarted member would keep running as the user who owns its data.
     user_differs = actual.get("user", wanted["user"]) != wanted["user"]
     # etcd stores its peer URL with the data, so a restart cannot switch between http and https.
     scheme_differs = (member.scheme == "https") != (wanted["tls"] == TLS_ONLY)
     volume_not_offered = bool(foreign_volume_role(member, model.settings))
-    if needs_more or volume_differs or user_differs or scheme_differs or volume_not_offered:
+    if volume_differs or user_differs or scheme_differs or volume_not_offered:
         return True
     return bool(_violated_constraint(model, member))
 

@@ -31,6 +31,7 @@ from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import (
     config_differences,
     current_launch_config,
+    lacking_resources,
     needs_replacement,
 )
 from etcdmesos.cluster.queries.quorum import voters
@@ -39,6 +40,7 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.placement import AddAttempts
 from etcdmesos.cluster.state.record import BY_ROLLOUT, Member, Rollout, Step
 from etcdmesos.cluster.state.settings import RollingUpdate
+from etcdmesos.mesos.resources import resource_totals, with_claim_usable
 
 MAX_FAILED_NEW_MEMBERS = 2
 """The rollout stops after this many new members have failed in a row.  A single one may fail only
@@ -96,7 +98,8 @@ def start_rollout_undo(context: Context) -> Context:
     """Start to undo the rollout, so that members get their former settings again."""
     rollout = context.model.record.rollout
     assert rollout is not None
-    undone = evolve(rollout, undone=True, paused=False, stop_reason="")
+    began = context.model.unix_time(context.now)
+    undone = evolve(rollout, began=began, undone=True, paused=False, stop_reason="")
     return select_settings(_clear_update_marks(context).update_record(rollout=undone))
 
 
@@ -123,7 +126,9 @@ def plan_rollout(context: Context) -> Context:
     if stop_reason := _reason_to_stop(model):
         return _stop_rollout(context, rollout, stop_reason)
     if _update_in_progress(model):
-        return context if _update_still_needed(model) else _clear_update_marks(context)
+        if not _update_still_needed(model):
+            return _clear_update_marks(context)
+        return _restart_if_agent_has_room(context, rollout)
     if model.phase != "healthy" or launch_blocker(model) is not None:
         return context
     member = _next_member(model, context.now)
@@ -252,12 +257,47 @@ def _mark_for_update(context: Context, member: Member) -> Context:
     """
     model = context.model
     wanted = current_launch_config(model.record, model.settings)
-    # A member that cannot be restarted with its data is replaced too.
-    if needs_replacement(model, member, wanted) or planned_restart_blocker(model.record, member):
+    # A member that needs more resources is replaced, unless the offers then show room on its agent.
+    if not _can_restart(model, member) or lacking_resources(model, member, wanted):
         leaving_reason = member.replace_reason if member.leaves_individually else BY_ROLLOUT
         return context.update_member(evolve(member, replace_reason=leaving_reason))
     restart_reason = member.restart_reason or BY_ROLLOUT
     return context.update_member(evolve(member, restart_reason=restart_reason))
+
+
+def _can_restart(model: Model, member: Member) -> bool:
+    """Return whether a restart with its data would update `member`, given enough resources."""
+    wanted = current_launch_config(model.record, model.settings)
+    blocker = planned_restart_blocker(model.record, member)
+    return blocker is None and not needs_replacement(model, member, wanted)
+
+
+def _restart_if_agent_has_room(context: Context, rollout: Rollout) -> Context:
+    """Turn a replacement that has not begun into a restart, if the member fits on its own agent."""
+    model = context.model
+    if model.phase != "healthy" or len(model.record.members) > model.record.target_size:
+        return context
+    for member in model.record.members:
+        if member.replace_reason != BY_ROLLOUT or not _agent_offers_enough(model, member):
+            continue
+        # Another framework may take the room during the restart, and may do so every time.
+        was_tried = member.tasks[-1].launched_at >= rollout.began
+        if not was_tried and _can_restart(model, member):
+            reason = member.restart_reason or BY_ROLLOUT
+            return context.update_member(evolve(member, replace_reason="", restart_reason=reason))
+    return context
+
+
+def _agent_offers_enough(model: Model, member: Member) -> bool:
+    """Return whether the running `member` lacks resources, and its agent offers all of them."""
+    offers = (h.offer for h in model.offers.values() if h.offer.agent_id == member.agent_id)
+    resources = [resource for offer in offers for resource in offer.resources]
+    free = resource_totals(with_claim_usable(resources, model.record.claim_of(member.name)))
+    thousandths = {"cpus": free.cpus, "mem": free.mem, "disk": free.disk}
+    lacking = lacking_resources(model, member, current_launch_config(model.record, model.settings))
+    return bool(lacking) and all(
+        thousandths[name] >= round(amount * 1000) for name, amount in lacking.items()
+    )
 
 
 def _clear_update_marks(context: Context) -> Context:

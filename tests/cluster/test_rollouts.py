@@ -1,0 +1,89 @@
+"""Rollouts that give members more resources, and the advice for one that cannot be undone."""
+
+from __future__ import annotations
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.cluster.rollout.running import outdated_voters
+from etcdmesos.cluster.state.commands import Launch
+from etcdmesos.cluster.state.events import OffersReceived
+from etcdmesos.mesos.resources import Resource
+from tests.cluster import make
+from tests.cluster.stage import Stage
+
+ALL = "etcd-1 etcd-2 etcd-3"
+STORAGE = pytest.mark.parametrize("storage", ["size=3", "role=etcd volume=512"])
+
+
+def rollout_of(before: str, after: str) -> Stage:
+    stage = Stage()
+    stage.play(f"given healthy {before}\nrunning {ALL} sandbox=/1\nstart {before} {after}")
+    stage.play(f"record stored\nsubscribed fw-1\nrunning {ALL} reconciled\nstate\ntick 12")
+    stage.play("rollout start")
+    return stage
+
+
+def resources_of(stage: Stage, task_id: str) -> tuple[Resource, ...]:
+    tasks = {t.id: t for x in stage.asked if isinstance(x, Launch) for t in x.tasks}
+    return (*tasks[task_id].resources, *tasks[task_id].executor_resources)
+
+
+def stop_second_member(stage: Stage, end: str = "killed etcd-2", spare_memory: float = 0) -> None:
+    """End the task of etcd-2, and offer the resources that it had."""
+    stage.play(end)
+    freed = tuple(Resource.from_json(r.to_json()) for r in resources_of(stage, "etcd-2-1"))
+    freed += (Resource(name="mem", amount=spare_memory, tags={"role": "*"}),)
+    stage.feed(OffersReceived(offers=(evolve(make.offer("freed", "b"), resources=freed),)))
+
+
+@STORAGE
+@pytest.mark.parametrize(
+    ("setting", "name", "amount"),
+    [("memory", "mem", 3072), ("cpus", "cpus", 2), ("disk", "disk", 5000)],
+)
+def test_a_member_gets_more_resources_in_place_if_its_agent_offers_the_difference(
+    storage: str, setting: str, name: str, amount: int
+) -> None:
+    spare = "b:cpus=1:mem=1024:disk=1000:ports="
+    stage = rollout_of(storage, f"{setting}={amount}")
+    assert "kill etcd-2-1" in stage.play(f"offers d {spare}")
+    stop_second_member(stage)
+    stage.play(f"tick 2\noffers {spare}")
+    given = [r for r in resources_of(stage, "etcd-2-2") if "disk" not in r.tags]
+    assert sum(r.amount for r in given if r.name == name) == amount
+    assert list(outdated_voters(stage.model)) == ["etcd-1", "etcd-3"]
+
+
+@pytest.mark.parametrize(("change", "offer"), [("", "b:mem=1000"), ("task_user='\"new\"'", "b")])
+def test_a_member_is_replaced_if_a_restart_cannot_update_it(change: str, offer: str) -> None:
+    stage = rollout_of("", f"memory=3072 {change}")
+    assert "kill" not in stage.play(f"offers a {offer} c\ntick 5")
+    assert "add learner etcd-4" in stage.play("offers d")
+
+
+@STORAGE
+def test_a_member_is_restarted_only_once_if_another_framework_takes_the_room(storage: str) -> None:
+    stage = rollout_of(storage, "memory=3072")
+    assert "kill etcd-2-1" in stage.play("offers b")
+    stop_second_member(stage)
+    assert "launch etcd-2-2" in stage.play("tick 8")
+    assert outdated_voters(stage.model)["etcd-2"] == ("mem 2048 -> 3072",)
+    stage.play("starting etcd-2-2\nrunning etcd-2-2 sandbox=/2\ntick 15")
+    assert "add learner etcd-4" in stage.play("offers b d")
+
+
+def test_an_oom_killed_member_gets_its_setting_if_twice_as_much_does_not_fit() -> None:
+    stage = rollout_of("role=etcd volume=512", "memory=3072")
+    stage.play("rollout stop")
+    stop_second_member(stage, "failed etcd-2 reason=REASON_CONTAINER_LIMITATION_MEMORY", 1024)
+    assert sum(r.amount for r in resources_of(stage, "etcd-2-2") if r.name == "mem") == 3072
+
+
+def test_undo_does_not_advise_an_etcd_that_the_cluster_would_refuse() -> None:
+    stage = rollout_of("etcd=3.4.23", "etcd=3.5.30")
+    stage.play(f"etcd {ALL} version=3.4.0\ntick 12")
+    assert "has not kept etcd 3.4.23" in stage.play("rollout undo")
+    stage.play(f"etcd {ALL} version=3.5.0\ntick 12")
+    assert "etcd 3.4.23 can no longer join it" in stage.play("rollout undo")
+    assert "cannot return to an earlier minor version" in stage.play("rollout stop\nrollout undo")
