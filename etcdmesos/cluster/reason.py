@@ -392,13 +392,13 @@ class Code(enum.Enum):
     # Member health
     MEMBER_DEAD = "{member} is dead ({state}[: {said}])"
     MEMBER_DECLARED_DEAD = "{member} was declared dead by the operator ({state}[: {said}])"
-    MEMBER_NEVER_SERVED = "{member} on {hostname} never served[ ({said})]"
+    MEMBER_NEVER_SERVED = "{member} on {hostname} never served[ at {url}][ ({said})]"
     MEMBER_UNREACHABLE = (
         "{member} is unreachable ({state}[: {said}])[ and does not answer ({answer})]"
     )
     AGENT_UNREACHABLE = "{member} answers, but Mesos cannot reach its agent ({state}[: {said}])"
     MEMBER_UNMANAGED = "{member} still serves, but the agent on {hostname} has a new ID"
-    MEMBER_SILENT = "{member} does not answer ({said})"
+    MEMBER_SILENT = "{member} does not answer[ at {url}] ({said})"
     SCHEDULER_PATH_BROKEN = (
         "{member} works with its peers, but the scheduler cannot reach it at {url} ({said}): check "
         "the routes and firewalls between them"
@@ -416,8 +416,8 @@ class Code(enum.Enum):
         "logs {member})"
     )
     ETCD_SLOW = (
-        "its etcd has not served for over a minute (it is still loading data, or cannot reach its "
-        "peers: see etcd-mesos-ctl logs {member})"
+        "its etcd has not served for over a minute[ at {url}][ ({said})]: check the routes and "
+        "firewalls to it and its peers, and see etcd-mesos-ctl logs {member} for a slow start"
     )
     VOLUMES_OF_OTHER_ROLE = (
         "{members} cannot be restarted with the existing data, because the volumes are reserved "
@@ -651,6 +651,10 @@ class Code(enum.Enum):
         "etcd lists members that this scheduler did not add: remove {members} with etcdctl member "
         "remove"
     )
+    FOREIGN_VOTER_MISSING = (
+        "{member} has no quorum without {members}, which this scheduler did not add: start that "
+        "member, or drop it with etcd-mesos-ctl reseed"
+    )
     WAITING_FOR_OTHER_ETCD = "waiting for the scheduler to be started with another etcd version"
     WAITING_FOR_LARGER_QUOTA = "waiting for the scheduler to be started with a larger quota"
     WAITING_FOR_OTHERS = "waiting for {members} to serve before another member is added"
@@ -812,7 +816,7 @@ class Code(enum.Enum):
     NO_SECOND_CLUSTER = "the old members cannot form a second cluster"
     MEMBERS_MAY_SERVE = "{members} cannot be reached and may still be serving"
     OLD_MEMBERS_MAY_SERVE = "the old members may serve as a second cluster until they are stopped"
-    SEED_SILENT = "the seed member has not answered as a new cluster yet"
+    SEED_SILENT = "the seed member has not answered as a new cluster yet[ at {url}][ ({said})]"
     SEED_NOT_LEADING = "the seed member has not become the leader yet"
     SEED_LIST_UNKNOWN = "the seed member has not returned its member list yet"
     SEED_LISTS_OTHERS = "the seed member still lists other members"

@@ -18,6 +18,7 @@ from etcdmesos.cluster.state.record import (
     BY_MAINTENANCE,
     BY_MOVE,
     BY_NEW_AGENT,
+    BY_NO_ANSWER,
     BY_OPERATOR,
     BY_ROLLOUT,
     BY_SLOWNESS,
@@ -37,6 +38,7 @@ LEAVING_EXPLANATIONS = {
     BY_SLOWNESS: "it is much slower than the other members",
     BY_DAMAGE: "its data cannot be used",
     BY_NEW_AGENT: "its agent has a new ID, so Mesos no longer manages it or keeps its sandbox",
+    BY_NO_ANSWER: "the scheduler has never been able to reach it",
 }
 """This maps each value of `Member.replace_reason` to a clause that explains it to operators."""
 

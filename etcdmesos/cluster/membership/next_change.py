@@ -20,17 +20,19 @@ from etcdmesos.cluster.placement.offered import (
     usable_offers,
 )
 from etcdmesos.cluster.placement.selection import avoided_at
-from etcdmesos.cluster.queries.failures import reasons_to_replace
+from etcdmesos.cluster.queries.failures import reason_to_replace, reasons_to_replace
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.members import leader_ended
 from etcdmesos.cluster.queries.own_data import describe_restart_wait, members_expected_back
 from etcdmesos.cluster.queries.quorum import learner
+from etcdmesos.cluster.queries.replication import serves_unseen
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.constraints import describe_exclusions
 from etcdmesos.cluster.state.migration import Invitation
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.placement import Placement
+from etcdmesos.cluster.state.record import Member
 
 
 @frozen(kw_only=True)
@@ -67,10 +69,10 @@ def _next_addition(model: Model, state: Assessment, now: float) -> NextChange:
     """Return the member to add, why an addition or replacement waits, or None if none is due."""
     # A new member copies the leader's data, which may be the wrong copy if members disagree.
     if members_disagree(model) and (
-        should_add_learner(model, state) or _external_member_to_add(model, state)
+        should_add_learner(model, state, now) or _external_member_to_add(model, state, now)
     ):
         return Blocked(why=Reason(Code.WAITING_FOR_EQUAL_DATA))
-    if should_add_learner(model, state):
+    if should_add_learner(model, state, now):
         return _place_new_learner(model, now)
     if failed_members := reasons_to_replace(model, now):
         # These members should be replaced, but `next_repair` has allowed no removal.
@@ -78,34 +80,32 @@ def _next_addition(model: Model, state: Assessment, now: float) -> NextChange:
     if awaited := members_expected_back(model, now):
         why, until = describe_restart_wait(model, awaited, now)
         return Blocked(why=why, until=until)
-    if (invitation := _external_member_to_add(model, state)) is not None:
+    if (invitation := _external_member_to_add(model, state, now)) is not None:
         return invitation  # to add a member that the operator will start outside Mesos
     lacks_member = len(model.record.members) < max_members(model.record)
     if not lacks_member or learner(model.record) is not None:
         return None  # The cluster is complete, or a new member is already joining.
     # A learner is needed but was refused above, for example because another member does not serve.
-    return Blocked(why=_missing_member_reason(model, state))
+    return Blocked(why=_missing_member_reason(model, state, now))
 
 
-def _missing_member_reason(model: Model, state: Assessment) -> Reason:
+def _missing_member_reason(model: Model, state: Assessment, now: float) -> Reason:
     """Return why a member that the cluster lacks cannot be added yet."""
     if (reason := adoption_retry_blocker(model)) is not None:
         return reason
     blocker = launch_blocker(model)  # The status reports the blocker itself as a finding.
     if blocker is None:
-        not_serving = tuple(m.name for m in model.record.members if m.name not in state.agreeing)
-        return Reason(Code.WAITING_FOR_OTHERS, members=not_serving)
+        return Reason(Code.WAITING_FOR_OTHERS, members=_not_serving(model, state, now))
     if blocker.code is Code.QUOTA_TOO_SMALL:
         return Reason(Code.WAITING_FOR_LARGER_QUOTA)
     return Reason(Code.WAITING_FOR_OTHER_ETCD)
 
 
-def _external_member_to_add(model: Model, state: Assessment) -> Invitation | None:
+def _external_member_to_add(model: Model, state: Assessment, now: float) -> Invitation | None:
     """Return the member outside Mesos that the operator asked to add, if it can be added now."""
     record = model.record
     has_room = learner(record) is None and len(record.members) <= record.target_size
-    all_members_serve = len(state.agreeing) >= len(record.members)
-    if record.move is not None and has_room and all_members_serve:
+    if record.move is not None and has_room and not _not_serving(model, state, now):
         return record.move.invited
     return None
 
@@ -163,14 +163,25 @@ def _no_placement_reason(model: Model, now: float) -> Reason:
     return Reason(Code.WAITING_FOR_ROOM, excluded=excluded_agents)
 
 
-def should_add_learner(model: Model, state: Assessment) -> bool:
+def should_add_learner(model: Model, state: Assessment, now: float) -> bool:
     """Return whether a learner should be added: a member is missing, and all others serve."""
     record = model.record
     return (
         record.served
         and len(record.members) < max_members(record)
         and learner(record) is None
-        and len(state.agreeing) >= len(record.members)
+        and not _not_serving(model, state, now)
         and launch_blocker(model) is None
         and adoption_retry_blocker(model) is None
     )
+
+
+def _not_serving(model: Model, state: Assessment, now: float) -> tuple[str, ...]:
+    """Return the names of the members that neither probes nor a quorum of peers show to serve."""
+
+    def works_with_quorum(member: Member) -> bool:
+        has_failed = model.has_exited(member) or reason_to_replace(model, member, now)
+        return state.serving and not has_failed and serves_unseen(model, member, now)
+
+    unconfirmed = (m for m in model.record.members if m.name not in state.agreeing)
+    return tuple(member.name for member in unconfirmed if not works_with_quorum(member))

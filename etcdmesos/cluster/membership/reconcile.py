@@ -42,12 +42,13 @@ from etcdmesos.cluster.queries.health import (
 )
 from etcdmesos.cluster.queries.members import leader_ended, refuses_status, seconds_silent
 from etcdmesos.cluster.queries.quorum import learner, voters
+from etcdmesos.cluster.queries.replication import serves_unseen
 from etcdmesos.cluster.queries.tls_mode import with_launch_tls
 from etcdmesos.cluster.state.commands import OfMembership
 from etcdmesos.cluster.state.migration import Invitation
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.placement import Placement
-from etcdmesos.cluster.state.record import ChangeKind, Member, MembershipChange, Step
+from etcdmesos.cluster.state.record import BY_NO_ANSWER, ChangeKind, Member, MembershipChange, Step
 from etcdmesos.cluster.tasks.launch import new_learner
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
@@ -57,6 +58,7 @@ def plan_membership(context: Context) -> Context:
     """Read etcd's member list if needed, continue the current change, or start the next one."""
     state = assess(context.model, context.now)
     context = _track_cut_off_voters(_track_learner_start(context), state)
+    context = _mark_unreachable_first_members(context, state)
     updated = _plan_membership_step(context, state)
     old_change = context.model.record.change
     new_change = updated.model.record.change
@@ -107,6 +109,23 @@ def _cut_off_since(model: Model, member: Member, state: Assessment, now: float) 
     # Silence is noticed only after the probe timeout, so backdate a new timer by up to that.
     silent_for = min(seconds_silent(model, member, now), model.settings.probe_patience)
     return now - silent_for if since is None else since
+
+
+def _mark_unreachable_first_members(context: Context, state: Assessment) -> Context:
+    """Mark a voter for replacement while it works with its peers, but has never answered a probe.
+
+    A first member is a voter without being promoted, so this happens if its agent has a firewall.
+    Its vote counts, so it stays until its replacement serves.
+    """
+    model, now = context.model, context.now
+    for member in voters(model.record):
+        if member.replace_reason == BY_NO_ANSWER and member.name in state.agreeing:
+            context = context.update_member(evolve(member, replace_reason=""))
+        elif member.step is Step.JOINING and not member.replace_reason:
+            absent_for = model.member_view(member.name).disconnected_for(now)
+            if absent_for >= model.settings.member_timeout and serves_unseen(model, member, now):
+                context = context.update_member(evolve(member, replace_reason=BY_NO_ANSWER))
+    return context
 
 
 def _plan_membership_step(context: Context, state: Assessment) -> Context:
@@ -275,7 +294,7 @@ def wants_offers_for_new_member(model: Model, now: float) -> bool:
         phase_allows_adding
         # The backoff after a failed addition is over.
         and now >= model.add_attempts.until
-        and should_add_learner(model, assess(model, now))
+        and should_add_learner(model, assess(model, now), now)
         and not members_disagree(model)
     )
 
@@ -294,7 +313,13 @@ def _start_repair(context: Context, repair: Repair) -> Context:
     if repair.member is not None and repair.kind is ChangeKind.REMOVE:
         context = context.update_member(advance_member(repair.member, "removal_begun"))
     # Failed requests and leader transfers are counted per change.
-    view = evolve(context.model.membership, failures=0, failure="", too_early_since=None)
+    view = evolve(
+        context.model.membership,
+        failures=0,
+        failure="",
+        too_early_since=None,
+        repair_reason=repair.why,
+    )
     transfer = evolve(context.model.leader_transfer, tries=0, done_at=None)
     context = context.update(membership=view, leader_transfer=transfer)
     listing = view.member_list

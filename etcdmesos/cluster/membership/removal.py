@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from etcdmesos.cluster.leftovers.choice import leftovers_after_corruption
 from etcdmesos.cluster.migration.failures import count_failed_learner
 from etcdmesos.cluster.placement.selection import back_off_from
-from etcdmesos.cluster.queries.members import statuses
+from etcdmesos.cluster.queries.members import probe_failure_details, statuses
 from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.state.migration import RemovedExternalMember
 from etcdmesos.cluster.state.model import Context, Model, with_leftovers
@@ -121,7 +121,7 @@ def _join_failure_reason(model: Model, member: Member) -> Reason:
     if exits:
         return member_death_reason(member.name, exits[-1])
     health_problem = task_statuses[-1].health_problem if task_statuses else ""
-    details = {"said": health_problem} if health_problem else {}
+    details = {"said": health_problem} if health_problem else probe_failure_details(model, member)
     return Reason(Code.MEMBER_NEVER_SERVED, member=member.name, hostname=member.hostname, **details)
 
 

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from etcdmesos.cluster.missing_data import record_data_not_found
-from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess
+from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.recovery_attempt import reports_state, seed_of
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Context, Model
@@ -21,7 +22,7 @@ from etcdmesos.protocol.orders import CopyReport, DescribeCopy, ExecutorState
 
 def request_copy_reports(context: Context) -> Context:
     """Ask executors which data they hold (DescribeCopy), and repeat that at intervals."""
-    for status in _tasks_to_describe(context.model, context.now):
+    for status, with_members in _tasks_to_describe(context.model, context.now):
         model = context.model
         task_id = status.task_id
         attempts = model.task_view(task_id).describe_requests
@@ -29,7 +30,9 @@ def request_copy_reports(context: Context) -> Context:
             attempts = DescribeRequests(
                 count=attempts.count + 1, retry_at=context.now + model.settings.order_again
             )
-            command = DescribeCopy(task_id=task_id, epoch=model.record.epoch)
+            command = DescribeCopy(
+                task_id=task_id, epoch=model.record.epoch, with_members=with_members
+            )
             context = context.update_task_view(task_id, describe_requests=attempts)
             context = context.emit(
                 SendMessage(
@@ -42,8 +45,8 @@ def request_copy_reports(context: Context) -> Context:
     return context
 
 
-def _tasks_to_describe(model: Model, now: float) -> Iterator[TaskStatus]:
-    """Yield the status of each task whose executor should report on its copy of etcd's data."""
+def _tasks_to_describe(model: Model, now: float) -> Iterator[tuple[TaskStatus, bool]]:
+    """Yield each task whose executor should describe its data, and whether with the member list."""
     has_ever_served = model.record.served
     outage = has_ever_served and not assess(model, now).serving
     for task_id, status in model.tasks.items():
@@ -52,7 +55,22 @@ def _tasks_to_describe(model: Model, now: float) -> Iterator[TaskStatus]:
         if model.record.leftover_of_task(task_id) is not None:
             continue  # This task only keeps the data of a former member.
         if _needs_copy_report(model, status, now, outage=outage):
-            yield status
+            yield status, False
+        elif outage and _is_only_voter_without_leader(model, task_id, now):
+            yield status, True
+
+
+def _is_only_voter_without_leader(model: Model, task_id: str, now: float) -> bool:
+    """Return whether the task runs the only voter, which has just failed to elect itself.
+
+    A voter may have been added by hand.  etcd then lacks the quorum to list its members, so only
+    the stored list can name that voter.  Reading it is costly, so the requests end soon.
+    """
+    member = model.record.member_of_task(task_id)
+    if member is None or voters(model.record) != (member,) or model.record.reseed is not None:
+        return False
+    since = model.member_view(member.name).leaderless_since
+    return since is not None and model.settings.probe_patience < now - since < 3 * ELECTION_SECONDS
 
 
 def _needs_copy_report(model: Model, status: TaskStatus, now: float, *, outage: bool) -> bool:

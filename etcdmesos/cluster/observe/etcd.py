@@ -12,7 +12,12 @@ from etcdmesos.cluster.membership.absence import reset_absence_timer, start_join
 from etcdmesos.cluster.membership.replacement import foreign_entries
 from etcdmesos.cluster.migration.members import updated_from_member_list
 from etcdmesos.cluster.queries.health import assess, is_serving_or_leader, serves
-from etcdmesos.cluster.queries.members import external_members, reachable_members
+from etcdmesos.cluster.queries.members import (
+    external_members,
+    reachable_members,
+    seconds_silent,
+    statuses,
+)
 from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.growth import Growth
@@ -147,6 +152,23 @@ def _save_foreign_voters(context: Context, listing: MemberList) -> Context:
     return context.update_record(foreign_voters=foreign_ids)
 
 
+def _save_ids_of_silent_members(context: Context, listing: MemberList) -> Context:
+    """Save the IDs of first members that serve according to their executors, but answer no probe.
+
+    Such a member may be behind a firewall.  Its peers can show that it works, but only by its ID.
+    """
+    model = context.model
+    if listing.cluster_id != model.record.cluster_id:
+        return context
+    for member in model.record.members:
+        if member.id or not seconds_silent(model, member, context.now):
+            continue
+        entry = listing.by_peer_url(member.peer_url)
+        if entry is not None and any(status.healthy for status in statuses(model, member)):
+            context = context.update_member(evolve(member, id=entry.id))
+    return context
+
+
 def _update_external_members(context: Context, listing: MemberList) -> Context:
     """Copy the URLs of external members from etcd's member list into the record.
 
@@ -168,6 +190,7 @@ def handle_members_listed(context: Context) -> Context:
     """Keep etcd's member list, which a quorum has confirmed, and schedule the next read."""
     listing = event_of(context, e.MembersListed).members
     context = _save_foreign_voters(context, listing)
+    context = _save_ids_of_silent_members(context, listing)
     context = _update_external_members(context, listing)
     view = context.model.membership
     interval = _member_list_interval(context)

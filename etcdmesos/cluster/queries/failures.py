@@ -11,7 +11,12 @@ from etcdmesos.cluster.queries.health import FRESH_INTERVALS
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.members import seconds_silent, statuses
 from etcdmesos.cluster.queries.own_data import restarts_in_place
-from etcdmesos.cluster.queries.replication import is_catching_up, kept_until, serves_unseen
+from etcdmesos.cluster.queries.replication import (
+    is_catching_up,
+    is_dispensable,
+    kept_until,
+    serves_unseen,
+)
 from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Role, Step
@@ -43,6 +48,8 @@ def _timeout_reason(model: Model, member: Member, now: float) -> Reason | None:
         return Reason(Code.MEMBER_TIMEOUT, member=name, seconds=settings.member_timeout)
     if member.role is Role.VOTER and _start_timed_out(model, member, now):
         return Reason(Code.MEMBER_START_TIMEOUT, member=name, seconds=settings.bootstrap_limit)
+    if is_dispensable(model, member, now):
+        return _absence_reason(model, member, now)
     return None
 
 

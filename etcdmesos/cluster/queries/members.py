@@ -44,6 +44,12 @@ def seconds_silent(model: Model, member: Member, now: float) -> float:
     return 0.0 if since is None or model.comparison.hashing == member.name else now - since
 
 
+def probe_failure_details(model: Model, member: Member) -> dict[str, str]:
+    """Return the URL and the error of the member's last probe for a reason, or {} if it answers."""
+    failure = model.member_view(member.name).failure
+    return {"url": member.client_url, "said": failure} if failure else {}
+
+
 def leader_ended(model: Model, leader: str) -> bool:
     """Return whether the member with the etcd ID `leader` is proven to have exited.
 

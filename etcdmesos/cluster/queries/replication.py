@@ -19,7 +19,7 @@ from etcdmesos.mesos.tasks import TaskState
 
 def kept_until(model: Model, member: Member, now: float) -> float:
     """Return until when the progress that `member` has made overrules every timeout."""
-    if member.replace_reason == BY_OPERATOR or model.has_exited(member):
+    if is_dispensable(model, member, now) or model.has_exited(member):
         return -math.inf
     # etcd shows no progress while it loads a snapshot, so that time has to be estimated.
     has_snapshot = model.member_view(member.name).replication.snapshots > 0
@@ -28,6 +28,14 @@ def kept_until(model: Model, member: Member, now: float) -> float:
     if _only_executor_can_tell(model, member, now):
         served_at = now
     return max(gained_at, served_at) + max(model.settings.member_timeout, detection_seconds(model))
+
+
+def is_dispensable(model: Model, member: Member, now: float) -> bool:
+    """Return whether the operator wants `member` replaced, or its replacement already serves."""
+    if member.replace_reason == BY_OPERATOR:
+        return True
+    serving_others = sum(name != member.name for name in assess(model, now).agreeing)
+    return member.leaves_individually and serving_others >= model.record.target_size
 
 
 def is_catching_up(model: Model, member: Member, now: float) -> bool:
@@ -41,6 +49,23 @@ def is_catching_up(model: Model, member: Member, now: float) -> bool:
 def serves_unseen(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` works with its peers, but this scheduler cannot reach it."""
     return now - _served_unseen_at(model, member, now) <= detection_seconds(model)
+
+
+def has_joined_unseen(model: Model, member: Member, now: float) -> bool:
+    """Return whether `member` is a learner that follows the leader, but has never answered a probe.
+
+    That does not extend its timeout, because the scheduler cannot promote it.
+    """
+    view = model.member_view(member.name)
+    listing = model.membership.member_list
+    if member.role is not Role.LEARNER or view.latest is not None or listing is None:
+        return False
+    # etcd lists a learner's name once the learner has loaded its data and is ready for clients.
+    entry = listing.by_id(member.id)
+    is_ready = entry is not None and entry.name != ""
+    window = detection_seconds(model)
+    stores_entries = now - view.replication.stored_at <= window
+    return is_ready and stores_entries and seconds_silent(model, member, now) > window
 
 
 def _gained_at(model: Model, member: Member) -> float:

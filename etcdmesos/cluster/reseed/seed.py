@@ -9,7 +9,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from etcdmesos.cluster.decisions import NotYet
-from etcdmesos.cluster.queries.members import down_reason
+from etcdmesos.cluster.queries.members import down_reason, probe_failure_details
 from etcdmesos.cluster.queries.recovery_attempt import (
     command_failure,
     recovery_report,
@@ -83,7 +83,7 @@ def seed_verification_blocker(model: Model, seed: Member) -> Reason | None:
     listing = model.membership.member_list
     probe = model.write_probe
     if health is None:
-        return Reason(Code.SEED_SILENT)
+        return Reason(Code.SEED_SILENT, **probe_failure_details(model, seed))
     if health.learner or health.leader != health.member_id:
         return Reason(Code.SEED_NOT_LEADING)
     if listing is None or listing.cluster_id != health.cluster_id:

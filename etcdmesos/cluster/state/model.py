@@ -15,6 +15,7 @@ from typing import Any, Self, TypeVar
 from attrs import evolve, field, frozen
 
 from etcdmesos.change_log.model import Follower
+from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.availability import Availability
 from etcdmesos.cluster.state.backups import BackupView, CheckView, DrillView, EndingsView
 from etcdmesos.cluster.state.bootstrap import BootstrapView
@@ -224,6 +225,8 @@ class MembershipView:
     too_early_since: float | None = None
     """Since when etcd has refused the current change because its members have not been connected
     for long enough.  For a while, such refusals do not count as failures."""
+    repair_reason: Reason | None = None
+    """Why this scheduler began its last removal or promotion."""
 
 
 @frozen(kw_only=True)

@@ -109,6 +109,7 @@ A rebuild of the record makes up a task with such an ID if the master knows no t
 BY_OPERATOR, BY_ROLLOUT, BY_MAINTENANCE = "operator", "rollout", "maintenance"
 BY_DRAIN, BY_MOVE, BY_EXPIRY = "drain", "move", "expiry"
 BY_SLOWNESS, BY_DAMAGE, BY_NEW_AGENT = "slowness", "damage", "new agent"
+BY_NO_ANSWER = "no answer"
 """The BY_… values say why a member is replaced or restarted."""
 
 

@@ -88,6 +88,9 @@ reasons:
   waiting_for_agents: Usually no action is needed.  Agents register again after the master starts
   members_missing: The scheduler restarts a missing member with its data, or replaces it after `-member-timeout`
   foreign_members: A member was added manually.  Remove it with `etcdctl member remove`
+  foreign_voter_missing: >-
+    A voter was added manually to a cluster of one.  Start it, and then remove it with `etcdctl member remove`.  If it cannot
+    start, run `etcd-mesos-ctl reseed`
   no_survivor: >-
     No member answers, and Mesos cannot reach their agents.  If the members are dead, [declare them
     dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of)
@@ -222,10 +225,11 @@ findings:
       start, the message includes its last output: see [what agents need](guide/production.md#what-agents-need)
   scheduler_path:
     reasons: scheduler_path_broken
-    means: A member works with its peers, but the scheduler cannot reach its client port.  It is not replaced
+    means: A member works with its peers, but the scheduler cannot reach its client port
     do: >-
-      Allow connections from the scheduler's machine to the URL in the message.  Until then, no member is added, or
-      restarted as planned.  To remove a follower anyway, run `etcd-mesos-ctl replace NAME`
+      Allow connections from the scheduler's machine to the URL in the message.  If that is a loopback address, set the
+      agent's `--ip`.  Until then, [planned work waits](reference/members.md#members-that-the-scheduler-cannot-reach).  To
+      remove a follower anyway, run `etcd-mesos-ctl replace NAME`
   catching_up:
     reasons: member_catching_up
     means: A member is receiving a snapshot or missed writes from the leader

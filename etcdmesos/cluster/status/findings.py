@@ -23,6 +23,7 @@ from etcdmesos.cluster.health.availability import (
     leader_transfer_settling,
 )
 from etcdmesos.cluster.health.lost_revisions import lost_revision_warning
+from etcdmesos.cluster.membership.replacement import foreign_entries
 from etcdmesos.cluster.queries.addresses import address_changed_reason, has_new_address
 from etcdmesos.cluster.queries.alarms import CORRUPT, NOSPACE
 from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm
@@ -42,7 +43,7 @@ from etcdmesos.cluster.queries.protections import weaker_protections_warning
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
-from etcdmesos.cluster.queries.replication import is_catching_up, serves_unseen
+from etcdmesos.cluster.queries.replication import has_joined_unseen, is_catching_up, serves_unseen
 from etcdmesos.cluster.queries.versions import running_versions, version_blocker
 from etcdmesos.cluster.reason import (
     Code,
@@ -74,7 +75,7 @@ from etcdmesos.cluster.status.starts import (
 )
 from etcdmesos.cluster.status.timelines import earlier_cluster_warnings
 from etcdmesos.etcd.errors import is_certificate_error
-from etcdmesos.etcd.members import UNKNOWN_MEMBER_ID, Alarm
+from etcdmesos.etcd.members import UNKNOWN_MEMBER_ID, Alarm, MemberList
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.units import iso
 
@@ -266,7 +267,8 @@ def _learner_findings(model: Model, now: float) -> Iterator[Finding]:
             status.dead or status.unreachable for status in statuses(model, member)
         )
         start_delayed = finding.kind is FindingKind.STARTING and has_delay_cause(finding.reason)
-        if dead_or_unreachable or (start_delayed and not responds):
+        path_broken = finding.kind is FindingKind.SCHEDULER_PATH
+        if dead_or_unreachable or path_broken or (start_delayed and not responds):
             yield finding
 
 
@@ -287,7 +289,7 @@ def _diagnose_progress(model: Model, member: Member, now: float) -> Finding | No
         return _finding(
             FindingKind.CATCHING_UP, Reason(Code.MEMBER_CATCHING_UP, member=name, size=size), name
         )
-    if serves_unseen(model, member, now):
+    if serves_unseen(model, member, now) or has_joined_unseen(model, member, now):
         reason = Reason(
             Code.SCHEDULER_PATH_BROKEN, member=name, url=member.client_url, said=view.failure
         )
@@ -321,9 +323,10 @@ def _diagnose_failure(model: Model, member: Member, now: float) -> Finding:
         return _finding(FindingKind.STARTING, not_started_reason(model, member, status, now), name)
     if silent:
         details = "; ".join(filter(None, (view.failure, status.health_problem)))
-        return _finding(
-            FindingKind.SILENT, Reason(Code.MEMBER_SILENT, member=name, said=details), name
-        )
+        # If the member has never answered, its address may be the cause.
+        url = member.client_url if view.latest is None else ""
+        reason = Reason(Code.MEMBER_SILENT, member=name, url=url, said=details)
+        return _finding(FindingKind.SILENT, reason, name)
     return _diagnose_responding_member(model, member, view, now)
 
 
@@ -383,9 +386,7 @@ def _diagnose_responding_member(
     if latest.learner:
         return _finding(FindingKind.LEARNER, Reason(Code.MEMBER_IS_LEARNER, member=name), name)
     if not latest.leader:
-        return _finding(
-            FindingKind.NO_LEADER, Reason(Code.MEMBER_WITHOUT_LEADER, member=name), name
-        )
+        return _finding(FindingKind.NO_LEADER, _no_leader_reason(model, member), name)
     health = assess(model, now)
     if name in health.performance.stuck:
         committed = max(latest.commit_index, _commit_index(model, health))
@@ -400,6 +401,21 @@ def _diagnose_responding_member(
         return _finding(FindingKind.STUCK_APPLIED_INDEX, stuck, name)
     disagrees = Reason(Code.MEMBER_DISAGREES, member=name, leader=latest.leader, term=latest.term)
     return _finding(FindingKind.DIVERGING_LEADERS, disagrees, name)
+
+
+def _no_leader_reason(model: Model, member: Member) -> Reason:
+    """Return that `member` has no leader, and name any voter that was added to a cluster of one."""
+    report = model.last_task_view(member).copy_report
+    stored = report.members if report is not None and len(voters(model.record)) == 1 else ()
+    listing = MemberList(cluster_id=model.record.cluster_id, members=stored)
+    added = tuple(
+        f"{entry.id} ({', '.join(entry.peer_urls)})"
+        for entry in foreign_entries(model.record, listing)
+        if not entry.learner
+    )
+    if added:
+        return Reason(Code.FOREIGN_VOTER_MISSING, member=member.name, members=added)
+    return Reason(Code.MEMBER_WITHOUT_LEADER, member=member.name)
 
 
 _ALARM_FINDINGS = {

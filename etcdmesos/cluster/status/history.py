@@ -107,6 +107,7 @@ def history_of(
     return [
         *_event_history(event, before, now),
         *_certificate_refusal_history(event, before),
+        *_repair_history(before, step.model),
         *_record_history(baseline.record, step.model.record),
         *corruption_history(baseline, step.model),
         *leftover_history(baseline.record, step.model),
@@ -133,6 +134,14 @@ def _certificate_refusal_history(event: Event, before: Model) -> Iterator[Histor
         yield HistoryEntry(
             kind=HistoryKind.FAILURE, text=str(blocker), warning=True, topic=str(blocker.code)
         )
+
+
+def _repair_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield the reason for a removal or promotion that has just begun."""
+    reason = after.membership.repair_reason
+    if reason is not None and reason != before.membership.repair_reason:
+        text = join_reasons([reason])
+        yield HistoryEntry(kind=HistoryKind.MEMBER, text=text, reason=str(reason.code))
 
 
 def _lost_volume_history(before: Model, after: Model) -> Iterator[HistoryEntry]:

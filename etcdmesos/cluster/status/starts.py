@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.launch_config import RAISED_MEMORY_KEY
+from etcdmesos.cluster.queries.members import probe_failure_details
 from etcdmesos.cluster.queries.stale_record import member_name
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
@@ -51,13 +52,15 @@ def _delay_causes(
         return  # launched by an earlier scheduler, so it may be running
     if cause := _previous_task_failure(model, member):
         yield Reason(Code.PREVIOUS_TASK_FAILED, said=cause)
+    launched_at = member.tasks[-1].launched_at
+    is_slow = launched_at and model.unix_time(now) - launched_at >= SLOW_START_SECONDS
+    if is_slow and status is not None and status.state is TaskState.STARTING:
+        yield Reason(Code.ETCD_SLOW, member=member.name, **probe_failure_details(model, member))
     attempts = model.add_attempts
     if attempts.last_failure and attempts.failures and member.role is Role.LEARNER:
         yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=attempts.last_failure)
-    launched_at = member.tasks[-1].launched_at
-    if launched_at and model.unix_time(now) - launched_at >= SLOW_START_SECONDS:
-        executor_started = status is not None and status.state is TaskState.STARTING
-        yield Reason(Code.ETCD_SLOW if executor_started else Code.EXECUTOR_SLOW, member=member.name)
+    if is_slow:
+        yield Reason(Code.EXECUTOR_SLOW, member=member.name)
 
 
 def _previous_task_failure(model: Model, member: Member) -> str:

@@ -1,0 +1,80 @@
+"""Members that run, but that the scheduler or Mesos cannot reach."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.cluster.status.why import why
+from tests.cluster.stage import Stage
+
+PATH_BROKEN = "{} works with its peers, but the scheduler cannot reach it at {}"
+THIRD = "http://10.0.0.99:31001 (connection refused)"
+FOURTH = "http://10.0.0.100:31001 (connection refused)"
+
+
+def status(stage: Stage) -> str:
+    assert stage.model is not None
+    return why(stage.model, stage.now)
+
+
+def first_member_behind_a_firewall(leader: str = "etcd-1") -> Stage:
+    stage = Stage()
+    stage.play("given started join_limit=10 member_timeout=20")
+    stage.play("running etcd-1 etcd-2 etcd-3 healthy=true")
+    stage.play(f"etcd etcd-1 etcd-2 replicated=etcd-3 leader={leader}\ntick 5")
+    assert f"etcd-3 does not answer at {THIRD}" in status(stage)
+    stage.play("tick 40")
+    assert PATH_BROKEN.format("etcd-3", THIRD) in status(stage)
+    return stage
+
+
+def test_an_unreachable_first_member_leaves_only_after_its_replacement_serves() -> None:
+    stage = first_member_behind_a_firewall()
+    assert "remove" not in stage.play("tick 200")
+    assert "add learner etcd-4" in stage.play("offers d")
+    stage.play("outcome done add learner\nstarting etcd-4")
+    assert "remove" not in stage.play("etcd etcd-1 etcd-2 etcd-4 replicated=etcd-3\ntick 2")
+    assert "remove etcd-3" in stage.play("outcome done promote\nrunning etcd-4\ntick 2")
+    assert "all_members_healthy(size=3)" in stage.play("outcome done remove\ntick 5")
+
+
+def test_a_first_member_stays_if_the_firewall_is_opened_in_time() -> None:
+    stage = first_member_behind_a_firewall()
+    output = stage.play("etcd etcd-1 etcd-2 etcd-3\ntick 5\noffers d")
+    assert output.endswith("why: all_members_healthy(size=3)")
+
+
+def test_the_operator_can_remove_an_unreachable_first_member_without_a_spare_agent() -> None:
+    assert "remove etcd-3" in first_member_behind_a_firewall().play("replace etcd-3")
+
+
+def test_an_unreachable_first_member_stays_while_it_leads() -> None:
+    assert "decline d-1" in first_member_behind_a_firewall(leader="etcd-3").play("offers d")
+
+
+@pytest.mark.parametrize("has_joined", [True, False])
+def test_an_unreachable_learner_is_explained_and_tried_on_another_agent(has_joined: bool) -> None:
+    stage = Stage()
+    stage.play("given healthy learner_limit=80\nreplace etcd-3\noffers d")
+    stage.play("outcome done add learner\nstarting etcd-4")
+    if has_joined:
+        stage.play("etcd etcd-1 etcd-2 etcd-3 etcd-4\netcd etcd-1 etcd-2 etcd-3 replicated=etcd-4")
+    stage.play("tick 65")
+    assert FOURTH in status(stage)
+    assert (PATH_BROKEN.format("etcd-4", FOURTH) in status(stage)) is has_joined
+    stage.play("tick 20\noutcome done remove\nkilled etcd-4\ntick 30")
+    assert "etcd-5=adding@e" in stage.play("offers d e")
+    stage.play("outcome done add learner")
+    assert f"etcd-4 on host-d never served at {FOURTH}" in status(stage)
+
+
+@pytest.mark.parametrize(
+    ("evidence", "adds"), [("replicated=etcd-4", True), ("leader=etcd-4", True), ("", False)]
+)
+def test_a_member_is_added_beside_a_silent_voter_only_if_its_peers_show_that_it_works(
+    evidence: str, adds: bool
+) -> None:
+    stage = Stage()
+    stage.play(f"given healthy size=5\netcd etcd-1 etcd-2 etcd-3 {evidence}")
+    stage.play("failed etcd-5\noutcome done remove etcd-5\ntick 20")
+    assert ("add learner etcd-6" in stage.play("offers f")) is adds
