@@ -25,6 +25,8 @@ Type=notify
 User={user}
 UMask=0077
 CacheDirectory=etcd-mesos
+# The bundled Python runs from there.  systemd 257 mounts it noexec if the user "nobody" owns it.
+ExecPaths=-/var/cache/etcd-mesos
 # systemd before 240 does not pass the cache directory to the program.
 Environment=XDG_CACHE_HOME=/var/cache
 {directives}ExecStart={command}
@@ -34,6 +36,8 @@ TimeoutStartSec=90
 Restart=on-failure
 RestartPreventExitStatus=2
 RestartSec={restart_delay}
+# systemd before 230 knows StartLimitIntervalSec only under this name.
+StartLimitInterval=0
 # Keep running if the kernel kills a child process, such as the etcd of a restore drill.
 OOMPolicy=continue
 
@@ -42,17 +46,17 @@ OOMPolicy=continue
 WantedBy=multi-user.target
 """
 
-# There is no [Install] section, because a target that wanted the socket would keep it needed.
+# No target may want the socket, because that would keep it needed.
 _SOCKET_UNIT = """\
 [Unit]
-Description=Client port of the local proxy of the etcd cluster {cluster}
+Description=Client port of the local proxy of {subject}
 # The port stays open while the proxy restarts.  It closes when the proxy is stopped or has an
 # invalid setting, so that clients neither hang nor start the proxy again.
 StopWhenUnneeded=yes
 StartLimitIntervalSec=0
 
 [Socket]
-# To change this, edit listen-client-urls in proxy.yaml, and run etcd-mesos-ctl units.
+# To change this, {how_to_change}.
 ListenStream={address}
 BindIPv6Only=both
 # At boot, the address may not exist yet.
@@ -91,6 +95,11 @@ WrittenFolders = Sequence[PurePath] | None
 """The folders that a daemon's settings make it write to, or None if the settings are unknown."""
 
 
+def default_artifact_dir(cluster: str) -> str:
+    """Return the -artifact-dir that a scheduler's unit sets unless the config file has one."""
+    return f"/var/lib/etcd-mesos/{cluster}".rstrip("/")
+
+
 def scheduler_unit(
     command: str,
     *,
@@ -109,7 +118,7 @@ def scheduler_unit(
     defaults = {
         "log_dir": f"/var/log/{folder}",
         "log-format": "logfmt",
-        "artifact-dir": f"/var/lib/{folder}",
+        "artifact-dir": default_artifact_dir(cluster),
     }
     flags = [f"-{name}={value}" for name, value in defaults.items() if name not in configured]
     folders = (f"LogsDirectory={folder}", f"StateDirectory={folder}")
@@ -147,7 +156,24 @@ def proxy_unit(
 
 def socket_unit(cluster: str, address: str) -> str:
     """Return the text of the unit that holds a proxy's client port.  `address` is IP:PORT."""
-    return _SOCKET_UNIT.format(cluster=cluster, address=address)
+    return _SOCKET_UNIT.format(
+        subject=f"the etcd cluster {cluster}",
+        address=address,
+        how_to_change="edit listen-client-urls in proxy.yaml, and run etcd-mesos-ctl units",
+    )
+
+
+def _debian_socket_unit() -> str:
+    """Return the socket unit for the proxy's default address.
+
+    It has to be enabled, because an existing installation may use that port for something else.
+    """
+    unit = _SOCKET_UNIT.format(
+        subject="an etcd cluster",
+        address="127.0.0.1:2379",
+        how_to_change="run systemctl edit --full, and set ETCD_MESOS_LISTEN_CLIENT_URLS to match",
+    )
+    return f"{unit}\n[Install]\nWantedBy=etcd-mesos-proxy.service\n"
 
 
 def _unit(
@@ -211,6 +237,7 @@ def debian_units() -> dict[str, str]:
     )
     return {
         "etcd-mesos-proxy.service": proxy_unit("/usr/bin/etcd-mesos-proxy", directives=[shared]),
+        "etcd-mesos-proxy.socket": _debian_socket_unit(),
         "etcd-mesos-scheduler.service": scheduler_unit(scheduler, directives=[shared]),
         "etcd-mesos-scheduler@.service": scheduler_unit(
             f"{scheduler} -cluster-name=%i", cluster="%i", directives=per_cluster

@@ -35,6 +35,10 @@ def test_systemd_units_have_the_expected_restart_and_reload_settings(tmp_path, d
     settings = directives(unit(tmp_path, daemon))
     assert (settings["Type"], settings["OOMPolicy"]) == ("notify", "continue")
     assert (settings["Restart"], settings["StartLimitIntervalSec"]) == ("on-failure", "0")
+    assert (
+        "\nStartLimitInterval=0\n" in unit(tmp_path, daemon).read_text().partition("[Service]")[2]
+    )
+    assert settings["ExecPaths"] == f"-/var/cache/{settings['CacheDirectory']}"
     script = f"trap 'echo reloaded' HUP; export MAINPID=$$; {settings['ExecReload']}; true"
     assert execute("sh", "-c", script).stdout == "reloaded\n"
 

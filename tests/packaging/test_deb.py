@@ -112,6 +112,13 @@ def test_a_new_installation_suggests_ctl_init_and_sets_the_proxy_to_tcp_mode(on_
     """)
 
 
+def test_a_new_installation_starts_a_socket_with_the_proxy(on_an_empty_machine, installed):
+    output = on_an_empty_machine("script postinst configure")
+    assert "systemctl enable --quiet etcd-mesos-proxy.socket" in output
+    lines = (installed / "lib/systemd/system/etcd-mesos-proxy.socket").read_text().splitlines()
+    assert {"ListenStream=127.0.0.1:2379", "WantedBy=etcd-mesos-proxy.service"} < set(lines)
+
+
 def test_an_upgrade_keeps_the_settings_and_ctl_uses_them(on_an_empty_machine):
     output = on_an_empty_machine("""
         mkdir /etc/default
@@ -120,6 +127,7 @@ def test_an_upgrade_keeps_the_settings_and_ctl_uses_them(on_an_empty_machine):
         XDG_CACHE_HOME=/var/cache usr/bin/etcd-mesos-ctl status 2>&1 || true
     """)
     assert "systemctl stop" not in output
+    assert "systemctl enable" not in output
     assert "127.0.0.7:23400 does not answer" in output
 
 
