@@ -15,6 +15,7 @@ from attrs import evolve, fields_dict
 
 from etcdmesos.adapters.backups.catalogue import CatalogueCache, CatalogueReader
 from etcdmesos.adapters.backups.targets.trial_write import try_writing
+from etcdmesos.adapters.etcd.grpc_tls import IP_CONSTRAINTS
 from etcdmesos.adapters.mesos.http import MasterAddress, try_credentials
 from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
 from etcdmesos.adapters.mesos.master_reading import (
@@ -24,7 +25,10 @@ from etcdmesos.adapters.mesos.master_reading import (
     MasterReader,
     Unreadable,
 )
+from etcdmesos.adapters.stores import endings
 from etcdmesos.adapters.stores.file import FileStore, directory_of
+from etcdmesos.adapters.stores.history import FileHistory, HistoryStore, ZooKeeperHistory
+from etcdmesos.adapters.stores.traces import ClusterTraces, notes_in_state_folder
 from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
 from etcdmesos.backups.timelines import open_timelines
 from etcdmesos.cluster.configuration import after_takeover
@@ -52,7 +56,7 @@ from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime
 from etcdmesos.config.scheduler_setup import SchedulerSetup, settings_without_files
 from etcdmesos.config.scheduler_warnings import warnings
 from etcdmesos.config.target import target_access
-from etcdmesos.deployment import machine_checks, room
+from etcdmesos.deployment import machine_checks, room, systemd
 from etcdmesos.deployment.results import Check, Outcome, Problem, Result, run_checks
 from etcdmesos.errors import BadUsage, RecordUnreadable, StoreForbidden
 from etcdmesos.loggers import get_logger
@@ -139,6 +143,9 @@ class _Preflight:
         self._certificates = Certificates()
         self._policy = MasterPolicy()
         self._record: Record | None = None
+        self._notes: HistoryStore | None = None
+        """The notes about earlier clusters that are stored beside the record."""
+        self._uninstalled_origins: frozenset[str] = frozenset()
         self._earlier_cluster_backups: list[str] = []
         """The newest backup of each cluster of this name that was never uninstalled."""
 
@@ -167,7 +174,7 @@ class _Preflight:
             check("agents", self._check_agents, "master", *sizes, after="record"),
             check("ports", self._check_ports, "credentials", after="certificates"),
             check("backups", self._check_backups),
-            check("cluster", self._check_cluster, "master", "record", "backups"),
+            check("cluster", lambda: self._check_cluster(folder), "master", "record", "backups"),
         ]
 
     def _check_settings(self) -> str:
@@ -185,6 +192,9 @@ class _Preflight:
         if (authority := self._certificates.authority) is None:
             log.warning("members will accept any client without TLS: set -ca-cert-file")
             return ""
+        if authority.has_ip_constraints:
+            # A scheduler still starts, because running members need their certificates renewed.
+            raise Problem(f"-ca-cert-file={self._config.ca_cert_file}: {IP_CONSTRAINTS}")
         until = authority.chain_until
         if until < self._now + CA_WARNING_LIFETIMES * certificate_lifetime(self._config):
             log.warning(Reason(Code.AUTHORITY_EXPIRES, until=iso(until)))
@@ -240,7 +250,9 @@ class _Preflight:
         name, store_url = self._config.framework, self._config.zk_framework_persist
         try:
             if url := self._record_zookeeper:
-                store = ZooKeeperStore(self._sessions.session_for(url), url.path, name)
+                session = self._sessions.session_for(url)
+                self._notes = ZooKeeperHistory(session, url.path, name, endings.FOLDER)
+                store = ZooKeeperStore(session, url.path, name)
                 self._record = store.load()
                 store.try_writing()
                 return f"ZooKeeper lets this scheduler read and write {url.path}/{name}"
@@ -249,6 +261,7 @@ class _Preflight:
                 return ""
             folder = directory_of(store_url) / name
             machine_checks.require_writable("zk-framework-persist", folder)
+            self._notes = FileHistory(folder.parent, name, endings.FOLDER)
             if folder.exists():
                 self._record = FileStore(folder.parent, name).load()
             return f"{folder} is writable; standby schedulers would need ZooKeeper"
@@ -295,14 +308,15 @@ class _Preflight:
         self._earlier_cluster_backups = [
             timeline.backups[0].name for timeline in open_timelines(catalogue, config.framework)
         ]
+        self._uninstalled_origins = frozenset(catalogue.uninstalled)
         encrypted = "encrypted" if backups.public_keys else "not encrypted"
         return f"wrote, read and deleted a test file for {access.url}; backups are {encrypted}"
 
-    def _check_cluster(self) -> str:
+    def _check_cluster(self, folder: Path) -> str:
         """Describe how the scheduler would start: with an existing cluster, or with a new one.
 
         Raises Problem if another framework of this name has tasks, or if the record or an earlier
-        cluster's volumes forbid an empty cluster.
+        cluster's traces forbid an empty cluster.
         """
         config = self._config
         setup = SchedulerSetup(
@@ -331,10 +345,26 @@ class _Preflight:
             return f"{config.cluster_name} would start from {flag}, which was not tested"
         if not awaits_origin(model.record, Origin.EMPTY):
             raise Problem(str(empty_bootstrap_blocker(model.record)))
-        if blocker := earlier_cluster_blocker(model):
+        if blocker := earlier_cluster_blocker(self._with_notes(model, folder)):
             raise Problem(str(blocker))
         self._warn_about_earlier_backups()
         return f"{config.cluster_name} is new, and would start empty"
+
+    def _with_notes(self, model: Model, folder: Path) -> Model:
+        """Add the notes on which earlier clusters have served or ended, without changing them."""
+        config = self._config
+        state_folder = config.artifact_dir
+        if not state_folder and any(folder.glob("etcd-mesos-scheduler-*.service")):
+            state_folder = systemd.default_artifact_dir(config.cluster_name)
+        local_notes = notes_in_state_folder(state_folder, config.framework)
+        if (notes := self._notes or local_notes) is None:
+            return model
+        view = evolve(
+            model.endings,
+            served_origins=ClusterTraces(notes, local_notes if self._notes else None).peek(),
+            ended_origins=endings.ended_origins(notes) | self._uninstalled_origins,
+        )
+        return evolve(model, endings=view)
 
     def _warn_about_earlier_backups(self) -> None:
         """Warn about backups of an earlier cluster, unless -start-empty names them.

@@ -16,10 +16,14 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.certificates.authority import Authority, new_authority
+from etcdmesos.adapters.stores.history import ZooKeeperHistory
+from etcdmesos.adapters.stores.traces import ClusterTraces, notes_in_state_folder
 from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
+from etcdmesos.backups.manifest import origin_of
 from etcdmesos.certificates.contents import DAY, client_contents
 from etcdmesos.cluster.state.record import Origin, Record
+from tests.adapters.etcd.test_tls_limits import IP_CONSTRAINTS, make_certificate
 from tests.cli.scheduler_setups import setup_of
 from tests.deployment.commands import (
     CURRENT_USER_FLAG,
@@ -202,6 +206,27 @@ def test_the_check_reads_the_scheduler_state_in_zookeeper_without_changing_it(co
     assert session.send_request(lambda zk: zk.get_async(znode)) == before
     session.send_request(lambda zk: zk.set_async(znode, b"damaged"))
     assert "-rebuild-record" in check(config)["record"]
+
+
+def test_a_note_of_an_earlier_cluster_fails_the_check_as_it_blocks_the_start(
+    config, tmp_path, zookeeper
+):
+    origin, state_flag = origin_of("earlier"), f"-artifact-dir={tmp_path}"
+    (tmp_path / "etcd-shop").mkdir()
+    notes = ZooKeeperHistory(*zookeeper, "etcd-shop", "endings")
+    ClusterTraces(notes, notes_in_state_folder(str(tmp_path), "etcd-shop")).note_served(origin)
+    assert f"-start-empty={origin}" in check(config)["cluster"]
+    notes.delete_all()
+    assert checks_with("FAILED", check(config, state_flag)) == ["cluster"]
+    assert notes.names() == []
+    assert "would start empty" in check(config, state_flag, f"-start-empty={origin}")["cluster"]
+
+
+def test_a_ca_with_ip_constraints_fails_the_check(config):
+    make_certificate("ca", IP_CONSTRAINTS)
+    lines = check(config)
+    assert checks_with("FAILED", lines) == ["certificates"]
+    assert "name constraints on IP addresses" in lines["certificates"]
 
 
 def test_risky_settings_give_warnings_instead_of_failures(config, tmp_path):

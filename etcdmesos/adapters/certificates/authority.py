@@ -169,6 +169,11 @@ class Authority:
         """When the first certificate of its chain expires, including the root (Unix time)."""
         return min(link.not_valid_after_utc for link in self._chain).timestamp()
 
+    @property
+    def has_ip_constraints(self) -> bool:
+        """Whether a certificate of its chain permits or excludes IP addresses."""
+        return any(map(_has_ip_constraints, self._chain))
+
     def trusts_client(self, pem: bytes) -> bool:
         """Return whether one of the trusted CAs has signed `pem`, which is not itself a CA."""
         try:
@@ -311,6 +316,15 @@ def _is_ca(certificate: x509.Certificate) -> bool:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     except x509.ExtensionNotFound:
         return False
+
+
+def _has_ip_constraints(certificate: x509.Certificate) -> bool:
+    try:
+        constraints = certificate.extensions.get_extension_for_class(x509.NameConstraints).value
+    except x509.ExtensionNotFound:
+        return False
+    names = (*(constraints.permitted_subtrees or ()), *(constraints.excluded_subtrees or ()))
+    return any(isinstance(name, x509.IPAddress) for name in names)
 
 
 def _parse_public_key(pem: bytes) -> PublicKey:

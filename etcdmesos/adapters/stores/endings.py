@@ -30,6 +30,11 @@ FOLDER = "endings"
 _OPEN, _ENDED = "-open", "-ended"
 
 
+def ended_origins(notes: HistoryStore) -> frozenset[str]:
+    """Return the clusters that an operator has ended.  Raises StoreUnavailable."""
+    return names_with_suffix(notes, _ENDED)
+
+
 class StoreWithEndings:
     """Wraps a record store to note which clusters an operator has ended.  Posts EndingsRead."""
 
@@ -65,7 +70,7 @@ class StoreWithEndings:
             served = self._traces.read()  # without these notes, an empty cluster might start
         with _failure_logged():
             if self._settings.backups is not None:
-                ended = names_with_suffix(self._notes, _ENDED)
+                ended = ended_origins(self._notes)
             if record is not None and record.served and not record.uninstalling:
                 self._traces.note_served(self._origin)  # a standby never saves
         if (event := EndingsRead(origins=ended, served=served)) != self._posted:

@@ -41,6 +41,11 @@ class ClusterTraces:
         self._synchronize()
         return names_with_suffix(self._shared, _SERVED)
 
+    def peek(self) -> frozenset[str]:
+        """Return what `read` would, without changing a note."""
+        lost = (self._local_origins() or frozenset()) - names_with_suffix(self._shared, _COPIED)
+        return names_with_suffix(self._shared, _SERVED) | lost
+
     def note_served(self, origin: str) -> None:
         """Note that the cluster `origin` has served, in place of all earlier ones."""
         if origin != self._noted_origin:
@@ -59,14 +64,19 @@ class ClusterTraces:
             self._shared.remove(origin + _SERVED)
         self._synchronize()
 
-    def _synchronize(self) -> None:
-        """Recreate lost notes from the state folder, and then update the copies in that folder."""
+    def _local_origins(self) -> frozenset[str] | None:
+        """Return the clusters that the state folder notes, or None if it cannot be read."""
         if self._local is None:
-            return
+            return None
         try:
-            local = frozenset(filter(is_origin, self._local.names()))
+            return frozenset(filter(is_origin, self._local.names()))
         except StoreUnavailable as error:
             log.warning("-artifact-dir: cannot read which clusters have served: %s", error)
+            return None
+
+    def _synchronize(self) -> None:
+        """Recreate lost notes from the state folder, and then update the copies in that folder."""
+        if self._local is None or (local := self._local_origins()) is None:
             return
         copied = names_with_suffix(self._shared, _COPIED)
         for origin in local - copied:
