@@ -26,7 +26,7 @@ from etcdmesos.client.errors import NoBackup
 from etcdmesos.client.location import Location, RepositoryConfig
 from etcdmesos.client.repository import Selection, select
 from etcdmesos.errors import BadUsage
-from etcdmesos.statemachine.file_sync import sync, sync_if_possible
+from etcdmesos.statemachine.file_sync import replacing, sync_if_possible
 from etcdmesos.units import counted, iso_ms
 
 from . import target
@@ -216,8 +216,8 @@ def _fetch(client: Client, values: Values, output: Output) -> None:
     selection = _select_backup(client, values, output, snapshot_alone=False)
     plan = selection.plan
     try:
-        rebuilt = selection.write(path)
-        sync(path)
+        with replacing(path, suffix=".partial") as temporary:
+            rebuilt = selection.write(temporary)
         sync_if_possible(path.parent)
     except OSError as error:
         raise NoBackup(f"-to={path}: {error.strerror or error}") from None

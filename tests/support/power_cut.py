@@ -12,7 +12,7 @@ def durable_writes(*roots, scratch=()):
     """Assert that the block changes something below `roots`, and that a power cut would keep it.
 
     Whatever the block renames must be synced by then, and all files and folders by its end.  Paths
-    that match a pattern in `scratch` are exempt.
+    that match a pattern in `scratch` are exempt, until they get another name.
     """
     with ExitStack() as stack:
         disk = _Disk(stack, scratch)
@@ -26,9 +26,15 @@ def durable_writes(*roots, scratch=()):
             if any(map(path.is_relative_to, roots)):
                 disk.note_sync(path)
 
-        def on_rename(source):
+        def on_rename(source, target):
             if any(map(Path(source).resolve().is_relative_to, roots)):
                 renamed_too_early.extend(disk.unsynced(Path(source)))
+                if (
+                    disk.matters(Path(target))
+                    and Path(source).is_file()
+                    and not disk.is_synced(Path(source))
+                ):
+                    renamed_too_early.append(str(target))
 
         patch = stack.enter_context(pytest.MonkeyPatch.context())
         for name, observer in (("fsync", on_sync), ("rename", on_rename), ("replace", on_rename)):
@@ -41,7 +47,7 @@ def durable_writes(*roots, scratch=()):
 
 def _observed(function, observer):
     def call(first, *others, **options):
-        observer(first)
+        observer(first, *others)
         return function(first, *others, **options)
 
     return call
@@ -61,12 +67,14 @@ class _Disk:
         self._synced[_inode(path)] = self._content(path)
 
     def unsynced(self, *roots):
-        contents = self.contents(*roots)
-        return [str(path) for path in contents if contents[path] != self._synced.get(_inode(path))]
+        return [str(path) for path in self.contents(*roots) if not self.is_synced(path)]
+
+    def is_synced(self, path):
+        return self._content(path) == self._synced.get(_inode(path))
 
     def contents(self, *roots):
         found = {}
-        for path in filter(self._matters, roots):
+        for path in filter(self.matters, roots):
             found[path] = self._content(path)
             if path.is_dir():
                 found |= self.contents(*path.iterdir())
@@ -78,13 +86,13 @@ class _Disk:
         Only a file's first MiB is read, because etcd preallocates 64 MB for each log file.
         """
         if path.is_dir():
-            entries = filter(self._matters, path.iterdir())
+            entries = filter(self.matters, path.iterdir())
             return {entry.name: _inode(entry) for entry in entries} or None
         with path.open("rb") as file:
             start = file.read(1 << 20)
         return (hash(start), path.stat().st_size) if start else None
 
-    def _matters(self, path):
+    def matters(self, path):
         return not path.is_symlink() and not any(map(path.match, self._scratch))
 
 
