@@ -6,6 +6,7 @@ import difflib
 import os
 import re
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from etcdmesos.errors import BadUsage
@@ -24,10 +25,29 @@ _SAFE_TO_SHOW = re.compile(r"(?!.*\d.*\d.*\d)[\w. -]{1,50}")
 
 def read(flags: Iterable[Flag], path: str) -> dict[str, Setting]:
     """Return the settings in the file at `path`, by their flags' names.  Raises BadUsage."""
+    return _parse(flags, _read_text(path), path)
+
+
+def read_valid_entries(flags: Iterable[Flag], path: str) -> dict[str, Setting]:
+    """Like `read`, but skip entries with mistakes.  Raises BadUsage for an unreadable file."""
+    flags = tuple(flags)
+    text = _read_text(path)
+    with suppress(BadUsage):
+        return _parse(flags, text, path)
+    settings: dict[str, Setting] = {}
+    lines_before = 0
+    for entry in re.split(r"^(?=\w)", text, flags=re.MULTILINE):
+        with suppress(BadUsage):
+            settings |= _parse(flags, "\n" * lines_before + entry, path)
+        lines_before += entry.count("\n")
+    return settings
+
+
+def _parse(flags: Iterable[Flag], text: str, path: str) -> dict[str, Setting]:
     by_key = {flag.key: flag for flag in flags if flag.name != CONFIG.name}
     settings: dict[str, Setting] = {}
     try:
-        for entry in flat_yaml.entries(_read_text(path)):
+        for entry in flat_yaml.entries(text):
             flag = _flag_for_key(entry.key, by_key)
             if first := settings.get(flag.name):
                 remedy = "put all values into one list" if flag.repeatable else "remove one of them"

@@ -15,6 +15,7 @@ import os
 import sys
 import textwrap
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from functools import partial
 
 from attrs import evolve
@@ -22,7 +23,7 @@ from attrs import evolve
 from etcdmesos import flags as f
 from etcdmesos.cli import value_warnings
 from etcdmesos.cli.flags import CONFIG, parse
-from etcdmesos.cli.settings import FlagValues, Setting
+from etcdmesos.cli.settings import Setting
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.config.master_fields import ZOOKEEPER_TLS, MasterFields
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -164,7 +165,7 @@ _INVESTIGATE = (
     Command("report", _REPORT, "collect diagnostics for a bug report", ("file?",),
             details="The file contains the settings, status, events, record, logs and versions, "
             "without secrets.  If no scheduler responds, they come from the places that -config "
-            "names.", example="report.tar.gz"),
+            "names.", example="report.tar.gz", skips_file_mistakes=True),
 )  # fmt: skip
 
 _MAINTAIN = (
@@ -383,18 +384,24 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     from etcdmesos.cli.logs import print_stderr
 
     from .connection import admin_client
+    from .local_scheduler import using_local_scheduler
     from .output import Output
 
     names_a_cluster = values["config"] or "admin" in values.settings or values.get("dir")
-    if not (command.offline or names_a_cluster):
-        _use_local_scheduler(values)
+    defaults = (
+        nullcontext() if command.offline or names_a_cluster else using_local_scheduler(values)
+    )
     if command.offline and values["config"] and values.on_command_line("admin"):
         print_stderr(f"warning: -admin has no effect: {command.name} uses only local files")
     if command.module != _CHECK:  # `check` includes these warnings in its report
         for warning in value_warnings.about_values(flags, values, value_warnings.IF_EMPTY):
             print_stderr(f"warning: {warning}")
     output = Output(values["output"], environment)
-    with values.errors_with_location(), admin_client(values, environment, output) as client:
+    with (
+        defaults,
+        values.errors_with_location(),
+        admin_client(values, environment, output) as client,
+    ):
         command.load_function()(client, values, output)
 
 
@@ -412,15 +419,6 @@ def _exit_on_help_or_version(arguments: Sequence[str], environment: Mapping[str,
         if name in names or short_name in names:
             # The parser prints the text, and exits.
             parse(PROGRAM, _program_description(), FLAGS, [f"-{name}"], environment, ("command",))
-
-
-def _use_local_scheduler(values: FlagValues) -> None:
-    """Fill the unset connection flags from the scheduler that is configured on this machine."""
-    from .local_scheduler import local_defaults
-
-    for key, value in local_defaults(values["admin"]).items():
-        if key.replace("_", "-") not in values.settings:
-            values[key] = value
 
 
 def _read_file(

@@ -44,6 +44,8 @@ class Command:
     """Sentences that follow the summary in the command's own help."""
     offline: bool = False
     """Whether the command needs no scheduler, so that -config is not used to find one."""
+    skips_file_mistakes: bool = False
+    """Whether the command runs with the valid entries of a malformed -config."""
 
     @property
     def help(self) -> str:

@@ -40,7 +40,10 @@ def read(
     If it is a scheduler's file, the address and credentials for reaching that scheduler are derived
     from it.  `overrides` has the settings from the command line and the environment.
     """
-    settings = config_file.read(KEYS, path)
+    if command.skips_file_mistakes:
+        settings = config_file.read_valid_entries(KEYS, path)
+    else:
+        settings = config_file.read(KEYS, path)
     if command.offline:
         return {name: settings[name] for name in settings if name not in _CONNECTION_FLAGS}
     scheduler = _scheduler_values(settings, environment)

@@ -11,11 +11,30 @@ import os
 import re
 import socket
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from etcdmesos.cli.logs import print_stderr
+from etcdmesos.cli.settings import FlagValues
 from etcdmesos.errors import EtcdMesosError
+
+
+@contextmanager
+def using_local_scheduler(values: FlagValues, etc: Path = Path("/etc")) -> Iterator[None]:
+    """Fill the unset connection flags from the scheduler that is configured on this machine.
+
+    If the block's error blames a CA file that the user has not set, say where it came from.
+    """
+    found = local_defaults(values["admin"], etc)
+    used = {key: found[key] for key in found if key.replace("_", "-") not in values.settings}
+    values.update(used)
+    try:
+        yield
+    except EtcdMesosError as error:
+        if "admin_ca_file" in used and "-admin-ca-file" in str(error):
+            origin = f"this machine's settings in {etc} chose {used['admin_ca_file']}"
+            error.args = (f"{error} ({origin}: set -admin={values['admin']} to ignore them)",)
+        raise
 
 
 def local_defaults(default_admin: str, etc: Path = Path("/etc")) -> dict[str, str]:

@@ -16,7 +16,7 @@ from pathlib import Path
 from attrs import fields_dict
 
 from etcdmesos import flags as f
-from etcdmesos.cli import scheduler_flags
+from etcdmesos.cli import config_file, scheduler_flags
 from etcdmesos.cli.flags import from_environment, parse_settings
 from etcdmesos.cli.settings import Setting
 from etcdmesos.client import diagnostics
@@ -56,6 +56,9 @@ def report(client: Client, values: Values, output: Output) -> None:
     settings = {**values.from_file, **from_environment(KEYS, values["environment"])}
     settings |= {name: s for name, s in values.settings.items() if not s.file}
     contents = _Contents(settings)
+    if os.path.isfile(values["config"]):  # a pipe cannot be read a second time
+        with contents.reading("some settings"):
+            config_file.read(KEYS, values["config"])
     try:
         status = client.get("status")
     except (NoAnswer, Refused) as error:

@@ -4,8 +4,13 @@ import socket
 
 import pytest
 
-from etcdmesos.cli.ctl.local_scheduler import local_defaults
+from etcdmesos.cli import ctl
+from etcdmesos.cli.ctl.local_scheduler import local_defaults, using_local_scheduler
+from etcdmesos.cli.flags import parse_settings
+from etcdmesos.client.admin import Client, ClientConfig
+from etcdmesos.client.errors import NoAnswer
 from tests.deployment.commands import CURRENT_USER_FLAG, init
+from tests.support.admin_stand import scheduler
 
 FLAGS = (
     "-master=zk://zk1/mesos",
@@ -46,3 +51,19 @@ def test_ctl_asks_for_the_config_or_admin_flag_if_the_host_has_several_cluster_c
     init(tmp_path / "etcd-mesos/other", *FLAGS)
     assert find() == {}
     assert "set -config or -admin" in capfd.readouterr().err
+
+
+def test_an_error_names_the_ca_file_that_does_not_fit_a_trial_cluster(tmp_path):
+    with scheduler() as trial:
+        host, port = trial.address.split(":")
+        init(tmp_path / "etcd-mesos/shop", *FLAGS, f"-address={host}", f"-admin-port={port}")
+        values = parse_settings(ctl.FLAGS, {})
+        values["admin"] = trial.address
+        with (
+            pytest.raises(NoAnswer, match=f"shop/ca.crt: set -admin={trial.address} to ignore"),
+            using_local_scheduler(values, tmp_path),
+            Client(
+                ClientConfig(admin=trial.address, admin_ca_file=values["admin_ca_file"])
+            ) as client,
+        ):
+            client.get("status")

@@ -75,6 +75,15 @@ def test_without_a_scheduler_a_report_has_what_can_be_reached(tmp_path):
         assert f"{name}: " in found["missing.txt"]
 
 
+@pytest.mark.parametrize("mistake", ["master: 'zk://a:hunter2@b", "hunter2", "mastr: hunter2"])
+def test_a_report_names_a_malformed_line_and_uses_the_others(tmp_path, mistake, capsys):
+    (tmp_path / "etcd-mesos-scheduler.log").write_text("last words\n")
+    found = report_without_scheduler(tmp_path, f"cluster-name: c\n{mistake}\nlog_dir: .\n")
+    assert f"some settings: {tmp_path}/s.yaml:2: " in found["missing.txt"]
+    assert found["logs/scheduler.log"] == "last words\n"
+    assert "hunter2" not in f"{found}{capsys.readouterr()}"
+
+
 @pytest.mark.parametrize(
     "setting",
     [
