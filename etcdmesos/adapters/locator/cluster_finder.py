@@ -48,6 +48,8 @@ from etcdmesos.statemachine.threads import OrderedWorker, Port
 NO_CERTIFICATE = "uses TLS: provide the CA certificate, a client certificate and its key"
 DEFAULT_ADMIN_PORT = 23400
 MEMBER_TIMEOUT_SECONDS = 1.0
+_GRPC_TIMEOUT_SECONDS = 4 * MEMBER_TIMEOUT_SECONDS
+"""A member list over gRPC takes four connections.  The member has just answered on one in time."""
 ZOOKEEPER_SECONDS = 3.0
 """How long after its start a finder waits for ZooKeeper to name the leading master."""
 
@@ -199,7 +201,7 @@ class _NetworkSources:
         except CommonNameRejected:
             if self.list_for_user is None or self.tls_identity is None:
                 raise
-            return self.list_for_user(url, MEMBER_TIMEOUT_SECONDS, self.tls_identity)
+            return self.list_for_user(url, _GRPC_TIMEOUT_SECONDS, self.tls_identity)
 
     def master_address(self) -> str:
         return str(self.detector.leader_address())

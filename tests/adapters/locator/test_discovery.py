@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import queue
 import threading
+import time
 import uuid
 from collections.abc import Iterator
 from contextlib import closing
@@ -21,6 +22,7 @@ from etcdmesos.cli import ctl
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.proxy.model import CheckMember
 from etcdmesos.proxy.routing import Condition, Endpoint
+from tests.adapters.etcd.peers import peer, relaying
 from tests.adapters.locator.servers import Server, id_of, master, scheduler, url_of
 from tests.support import real_zookeeper
 from tests.support.free_ports import free_port
@@ -191,7 +193,26 @@ def test_a_user_certificate_works_without_a_password(
         assert (found.voters, found.has_users) == (before.voters, True)
         with discovery.connect(found, **files) as client:
             client.put("key", "value")
+        _check_discovery_from_afar(servers, cluster, files)
         _check_what_a_proxy_makes_a_member_log(address, member)
+
+
+def _check_discovery_from_afar(
+    servers: list[Server], cluster: EtcdCluster, files: dict[str, str]
+) -> None:
+    """The member is found although each connection takes 0.4 s, or two round trips of 200 ms."""
+    [member] = cluster.members
+    direct_url = member.client_url
+
+    def relay_late(connection) -> None:
+        time.sleep(0.4)
+        relaying(direct_url)(connection)
+
+    with peer(relay_late) as url:
+        member.client_url = url.replace("http:", "https:")
+        address = master(servers, cluster).address
+        member.client_url = direct_url
+        assert discovery.discover(address, "c", **files).has_users
 
 
 def _check_what_a_proxy_makes_a_member_log(master_address: str, member: EtcdProcess) -> None:
