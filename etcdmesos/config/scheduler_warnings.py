@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 
+from etcdmesos import units
 from etcdmesos.cluster.queries.health import FRESH_INTERVALS
 from etcdmesos.cluster.state.cluster_config import etcd_options, reseed_timeout
 from etcdmesos.config.master import zookeeper_url
 from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, failover_timeout
 from etcdmesos.config.secrets import permission_warnings
+from etcdmesos.etcd.options import PING_SECONDS
 
 
 def warnings(config: SchedulerConfig, *, custom_store: bool = False) -> list[str]:
@@ -17,6 +20,7 @@ def warnings(config: SchedulerConfig, *, custom_store: bool = False) -> list[str
         *_even_size_warnings(config.cluster_size),
         *_raised_value_warnings(config),
         *etcd_options(config).quota.warnings(),
+        *_keepalive_warnings(config),
         *permission_warnings(config),
         *(() if custom_store else _record_warnings(config)),
     ]
@@ -56,6 +60,20 @@ def _raised_value_warnings(config: SchedulerConfig) -> Iterator[str]:
             f"-certificate-lifetime={chosen:g} is raised to {used:g}: certificates must stay valid "
             "for as long as Mesos keeps members running without a scheduler"
         )
+
+
+def _keepalive_warnings(config: SchedulerConfig) -> Iterator[str]:
+    """Yield a warning if etcd would disconnect the scheduler for its pings."""
+    options = dict(argument.split("=", 1) for argument in etcd_options(config).arguments)
+    value = options.get("--grpc-keepalive-min-time", "")
+    with suppress(ValueError):  # it is not set, or etcd itself rejects it
+        seconds = units.seconds(value)
+        if not 0 < seconds < PING_SECONDS:
+            meaning = "" if seconds > 0 else " (which means 5m)"
+            yield (
+                f"-etcd-option=grpc-keepalive-min-time={value}{meaning} makes etcd disconnect the "
+                f"scheduler during a long defragmentation: keep it below {PING_SECONDS}s"
+            )
 
 
 def _record_warnings(config: SchedulerConfig) -> Iterator[str]:

@@ -21,6 +21,8 @@ RESERVED = re.compile(
 NO_USERS_BY_CERTIFICATE = "client-cert-auth=false"
 """Members with TLS still require a certificate, but do not treat its common name as a user."""
 _ETCD_RETENTION_SYNTAX = re.compile(r"[0-9]+|([0-9]+(\.[0-9]+)?(ms|h|m|s))+")
+PING_SECONDS = 10
+"""The interval of the scheduler's gRPC pings during a long call."""
 _MAX_GO_DURATION_SECONDS = 2**63 / 1e9
 """Seconds; more does not fit into a duration of Go."""
 

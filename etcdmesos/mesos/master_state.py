@@ -238,7 +238,7 @@ class StateParser:
                 self._completed_frameworks.setdefault(number, {})[str(key)] = value
             case ("elected_time",):
                 self._elected_at = float(value)
-            case ("flags", "agent_reregister_timeout"):
+            case ("flags", "agent_reregister_timeout" | "slave_reregister_timeout"):
                 self._reregister_seconds = _parse_duration(value)
             case ("recovered_slaves", _):
                 self._recovered_agent_count += 1

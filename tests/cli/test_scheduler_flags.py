@@ -197,6 +197,15 @@ def test_the_member_timeout_is_raised_to_three_probe_intervals() -> None:
     assert warnings(parse(*flags_, "-member-timeout=90s")) == []
 
 
+@pytest.mark.parametrize("value", ["0", "0s", "10s", "1m30s"])
+def test_a_keepalive_limit_that_forbids_the_schedulers_pings_gives_a_warning(value: str) -> None:
+    option = "-etcd-option=grpc-keepalive-min-time"
+    flags_ = (f"{option}={value}", "-zk-framework-persist=file:///x")
+    (line,) = warnings(parse(*flags_))
+    assert line.startswith(f"{option}={value} ")
+    assert warnings(parse(*flags_, f"{option}=9s")) == []
+
+
 def test_the_reseed_timeout_is_raised_for_a_long_election_timeout() -> None:
     """A slow election must not be mistaken for a loss of quorum."""
     slow = "-etcd-option=election-timeout=50000"

@@ -21,6 +21,7 @@ from etcdmesos.adapters.etcd.grpc_call import CONNECTION_LOST, NO_CERTIFICATE, N
 from etcdmesos.adapters.etcd.grpc_tls import explain_tls_failure
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
 from etcdmesos.adapters.http.client import TLS_CLOSED, NotConnected, open_connection
+from etcdmesos.etcd.options import PING_SECONDS
 
 rpc: Any = etcdrpc
 
@@ -50,7 +51,7 @@ _OPTIONS = (
     # Only the caller knows whether a call may be repeated.
     ("grpc.enable_retries", 0),
     # A machine that loses power closes no connection, and a defragmentation may take half an hour.
-    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_time_ms", PING_SECONDS * 1000),
     ("grpc.keepalive_timeout_ms", 60_000),
     ("grpc.http2.max_pings_without_data", 0),
 )

@@ -368,7 +368,8 @@ class Probe:
     def _empty_transaction(self) -> Mapping[str, Any]:
         """Return the response header of a request that needs no user, or {} if it is denied.
 
-        Unlike a member list, this also waits while the member is defragmenting.
+        Unlike a member list or a denied read, this waits while the member is defragmenting.  So it
+        is needed even if the proxy has no use for the raft term.
         """
         status, body = self._request("POST", "/v3/kv/txn", b"{}")
         return dict(json.loads(body)["header"]) if status == http.client.OK else {}

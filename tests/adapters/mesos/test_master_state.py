@@ -175,7 +175,12 @@ def test_closing_fails_running_queued_and_later_reads(
 
 @pytest.mark.parametrize(
     ("flags", "minute", "outstanding"),
-    [({}, 9, 1), ({}, 11, 0), ({"agent_reregister_timeout": "0.5hrs"}, 29, 1)],
+    [
+        ({}, 9, 1),
+        ({}, 11, 0),
+        ({"agent_reregister_timeout": "0.5hrs"}, 29, 1),
+        ({"slave_reregister_timeout": "0.5hrs"}, 29, 1),
+    ],
 )
 def test_a_recovered_agent_is_expected_only_until_the_masters_timeout(
     master, posted, reader, flags, minute, outstanding
