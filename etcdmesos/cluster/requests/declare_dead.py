@@ -15,6 +15,7 @@ from etcdmesos.cluster.missing_data import stop_waiting_for_data
 from etcdmesos.cluster.observe.tasks import record_task_death
 from etcdmesos.cluster.queries.health import assess, is_serving_or_leader
 from etcdmesos.cluster.queries.members import seconds_silent, statuses
+from etcdmesos.cluster.queries.missing_data import is_searching_for_data
 from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost
 from etcdmesos.cluster.queries.replication import serves_unseen
 from etcdmesos.cluster.reason import Reason, refusal
@@ -45,8 +46,22 @@ def declare_dead_blocker(model: Model, now: float, names: Sequence[str]) -> Reas
         if member is None:
             # Explain that there is no such member.
             return member_blocker(model, name)
-        if not model.has_exited(member) and (blocker := _liveness_blocker(model, member, now)):
+        is_down = model.has_exited(member) or _only_searches(model, member)
+        if not is_down and (blocker := _liveness_blocker(model, member, now)):
             return blocker
+    return None
+
+
+def _only_searches(model: Model, member: Member) -> bool:
+    """Return whether Mesos is starting a task that looks for the member's missing data."""
+    return is_searching_for_data(model, member) and _live_status(model, member) is not None
+
+
+def _live_status(model: Model, member: Member) -> TaskStatus | None:
+    """Return the status of a task of `member` that is alive according to Mesos, or None."""
+    for status in statuses(model, member):
+        if status.state in ALIVE and status.task_id not in model.mesos.unreconciled_tasks:
+            return status
     return None
 
 
@@ -55,12 +70,11 @@ def _liveness_blocker(model: Model, member: Member, now: float) -> Reason | None
     name = member.name
     if not member.tasks and not member.is_external:
         return refusal(f"{name} has not been launched yet")
-    for status in statuses(model, member):
-        if status.state in ALIVE and status.task_id not in model.mesos.unreconciled_tasks:
-            return refusal(
-                f"{name} is running, according to its agent ({status.state.value}): stop its task "
-                "or, if the agent is dead too, wait until Mesos reports the agent as lost"
-            )
+    if (status := _live_status(model, member)) is not None:
+        return refusal(
+            f"{name} is running, according to its agent ({status.state.value}): stop its task "
+            "or, if the agent is dead too, wait until Mesos reports the agent as lost"
+        )
     if is_serving_or_leader(member, assess(model, now)) or serves_unseen(model, member, now):
         return refusal(f"{name} is serving as part of the quorum")
     if seconds_silent(model, member, now) <= model.settings.probe_patience:
@@ -80,12 +94,17 @@ def handle_declare_dead(context: Context) -> Context:
         if member.name in names:
             # A member outside Mesos needs a placeholder task, on which its death is recorded.
             context = context.update_member(with_placeholder_task(member))
-    for status in declared_dead_statuses(model.record, names):
+    # A task that searches may yet find the data and start etcd, so it is not recorded as exited.
+    searching = [
+        m.name for m in model.record.members if m.name in names and _only_searches(model, m)
+    ]
+    for status in declared_dead_statuses(model.record, set(names).difference(searching)):
         if not model.known_dead(status.task_id):
             context = record_task_death(context, status)
-    return reply_accepted(
-        stop_waiting_for_data(context, names), f"declared {', '.join(names)} dead"
-    )
+    answer = f"declared {', '.join(names)} dead"
+    if searching:
+        answer += f"; the search for the data of {', '.join(searching)} finishes first"
+    return reply_accepted(stop_waiting_for_data(context, names), answer)
 
 
 def declared_dead_statuses(record: Record, names: Iterable[str]) -> list[TaskStatus]:
@@ -135,6 +154,8 @@ def _describe_member(model: Model, member: Member, now: float) -> str:
     health = f"has not answered for {silence:.0f} s" if silence else "answers"
     if model.has_exited(member):
         health = "is known to be dead"
+    elif _only_searches(model, member):
+        health = "is searching for its data"
     if member.is_external:
         return f"{member.name} at {member.host} {health}; Mesos does not track external members"
     states = ", ".join(status.state.value for status in statuses(model, member))
