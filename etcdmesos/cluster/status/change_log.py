@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from etcdmesos.change_log.controller import new_backup_reason
+from etcdmesos.change_log.model import OpenLog, StoreSegment
 from etcdmesos.cluster.backups.change_log import restorable_windows
 from etcdmesos.cluster.queries.copies import newest_logged_revision
 from etcdmesos.cluster.queries.revisions import revision_of
@@ -16,6 +17,8 @@ from etcdmesos.units import iso
 
 MAX_LAG_INTERVALS = 3
 """The log is reported as behind when it lags by more than this many -change-log-intervals."""
+STALLED_STORE_SECONDS = 10.0
+"""The backup target is named as the cause if storing the log takes longer than this."""
 
 
 def unstored_seconds(model: Model, now: float) -> float:
@@ -33,6 +36,18 @@ def unstored_seconds(model: Model, now: float) -> float:
     return max(0.0, now - log.complete_at)
 
 
+def _describe_failure(model: Model, now: float) -> str:
+    """Return why the change log cannot be stored or read, or ""."""
+    log = model.follower
+    settings = model.settings.backups
+    # A write to a folder whose file server is gone blocks, and so never reports a failure.
+    is_overdue = now - log.store_requested_at > STALLED_STORE_SECONDS
+    if settings is not None and is_overdue and log.under_way(OpenLog, StoreSegment):
+        stalled = f"the backup target {settings.target} hangs or is very slow: check its server"
+        return log.store_failure or stalled
+    return log.store_failure or log.read_failure
+
+
 def log_lag_warning(model: Model, now: float) -> Reason | None:
     """Return a warning if the change log stores writes too late, or None."""
     interval = model.settings.change_log_interval
@@ -40,7 +55,7 @@ def log_lag_warning(model: Model, now: float) -> Reason | None:
     lag = unstored_seconds(model, now) if interval else 0.0  # an interval of 0 disables the log
     if lag <= MAX_LAG_INTERVALS * interval:
         return None
-    cause = log.store_failure or log.read_failure
+    cause = _describe_failure(model, now)
     if model.record.suspect_logs:
         cause = "waiting to mark suspect segments at the backup target"
     # The log is stored as a continuation of a backup, which is its `base`.
@@ -60,7 +75,7 @@ def change_log_stats(model: Model, now: float) -> dict[str, Any] | None:
         "windows": restorable_periods,
         "seen_revision": newest_logged_revision(model),
         "unstored_seconds": round(unstored_seconds(model, now), 1),
-        "failure": log.store_failure or log.read_failure,
+        "failure": _describe_failure(model, now),
     }
 
 
