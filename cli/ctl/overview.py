@@ -60,14 +60,11 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
     bottom = [*members, Line(), *_labelled_lines(details)]
     problems = list(_problem_lines(status, now))
     proxies = _labelled_lines(_proxy_facts(status, verbose=verbose))
-    advice = _mark_gone_advice(status)
+    advice = _lost_machine_advice(status, verbose=verbose)
     if not verbose:
-        # To fit the screen, shorten the advice, then the proxies, then the problems.
+        # To fit the screen, shorten the proxies, then the problems.
         _, screen_rows = SCREEN
         free_rows = math.inf if width is None else screen_rows - 2 - _row_count([*top, *bottom])
-        # Truncating to 0 rows gives the shortest form: one problem, and a count of the rest.
-        if advice and _row_count([*advice, *_truncate_to_rows(problems, 0)]) > free_rows:
-            advice = [Line("If the silent machines are off, status -v shows how to skip the wait.")]
         free_rows -= _row_count(advice)
         if len(proxies) > MAX_PROXY_LINES or _row_count([*problems, *proxies]) > free_rows:
             proxies = _labelled_lines(_proxy_summary(status))
@@ -75,14 +72,18 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
     return [*top, *advice, *([Line(), *problems] if problems else []), *bottom, *proxies]
 
 
-def _mark_gone_advice(status: Status) -> list[Line]:
-    """Return the scheduler's advice, if any, on marking lost agents as gone in Mesos."""
+def _lost_machine_advice(status: Status, *, verbose: bool) -> list[Line]:
+    """Return the advice, if any, to start lost machines.  `verbose` adds how to give them up."""
     advice = status.get("mark_gone")
     if advice is None:
         return []
+    # An older scheduler sends no remedy.
+    remedy = Line(advice.get("remedy", "Start or reconnect the silent machines."), YELLOW)
+    if not verbose:
+        return [remedy, Line("If they cannot return, status -v shows how to skip the wait.")]
     commands = (Line(f"  {command}", no_wrap=True) for command in advice["commands"])
     alternatives = "Or use etcd-mesos-ctl declare-dead or reseed, first with -dry-run."
-    return [Line(advice["text"], YELLOW), *commands, Line(alternatives)]
+    return [remedy, Line(advice["text"]), *commands, Line(alternatives)]
 
 
 def _labelled_lines(facts: Iterable[tuple[str, str]]) -> list[Line]:
@@ -108,10 +109,10 @@ def summary(status: Status, now: datetime | None = None) -> Iterator[Line]:
         yield Line(f"WARNING: {loss['text']}", RED)
 
 
-def stable_lines(status: Status, now: datetime) -> Iterator[Line]:
+def stable_lines(status: Status, now: datetime, *, verbose: bool = False) -> Iterator[Line]:
     """Yield the status without the figures that change constantly, such as ages and sizes."""
     yield from summary(status)
-    yield from _mark_gone_advice(status)
+    yield from _lost_machine_advice(status, verbose=verbose)
     yield from _problem_lines(status, now)
     for row in (_member_row(status, member, now) for member in status["members"]):
         description = ", ".join(filter(None, (row["role"], row["state"])))

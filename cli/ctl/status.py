@@ -47,7 +47,7 @@ def status(client: Client, values: Values, output: Output) -> None:
     elif output.can_redraw:
         _redraw(client, lines, output)
     else:
-        _print_status_changes(client, lines, output)
+        _print_status_changes(client, lines, output, verbose=values["verbose"])
 
 
 def _redraw(client: Client, lines: Callable[[Status], list[Line]], output: Output) -> None:
@@ -66,7 +66,7 @@ def _redraw(client: Client, lines: Callable[[Status], list[Line]], output: Outpu
 
 
 def _print_status_changes(
-    client: Client, lines: Callable[[Status], list[Line]], output: Output
+    client: Client, lines: Callable[[Status], list[Line]], output: Output, *, verbose: bool
 ) -> None:
     """Print the overview once, and then each line that changes, with a timestamp."""
     previous: set[str] = set()
@@ -77,7 +77,8 @@ def _print_status_changes(
             continue
         now = datetime.now(UTC)
         # Compare lines without their seconds, so that a running timer is no change.
-        current = {without_seconds(line.text): line for line in stable_lines(message.body, now)}
+        stable = stable_lines(message.body, now, verbose=verbose)
+        current = {without_seconds(line.text): line for line in stable}
         if previous:
             timestamp = now.isoformat(timespec="seconds")
             new = (line for text, line in current.items() if text not in previous)

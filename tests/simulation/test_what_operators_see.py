@@ -52,9 +52,9 @@ class Watched(WorldWithHistory):
     def status(self):
         return v1.status(self.scheduler.model, self.scheduler.now)
 
-    def screen(self):
+    def screen(self, verbose=False):
         now = datetime.fromtimestamp(self.unix, UTC)
-        return [line.text for line in overview(self.status(), now, 80, verbose=False)]
+        return [line.text for line in overview(self.status(), now, 80, verbose=verbose)]
 
     def history(self):
         return [entry.to_v1_json() for entry in self.events.since(None)[0]]
@@ -162,9 +162,15 @@ def test_marking_the_suggested_agents_gone_ends_an_outage(world, seconds):
     lost = world.scheduler.model.record.members[:2]
     world.switch_off(*(member.name for member in lost))
     world.run(seconds)
-    suggested = re.findall(r'MARK_AGENT_GONE.*"value":"(.*?)"', "\n".join(world.screen()))
+    assert "MARK_AGENT_GONE" not in "\n".join(world.screen())
+    verbose = world.screen(verbose=True)
+    for lines in (world.screen(), verbose):
+        assert lines[2].startswith("Start ")
+        assert all(member.hostname in lines[2] for member in lost)
+    assert "every framework" in verbose[3]
+    suggested = re.findall(r'MARK_AGENT_GONE.*"value":"(.*?)"', "\n".join(verbose))
     assert suggested == [member.agent_id for member in lost]
-    assert any("declare-dead or reseed" in line for line in world.screen())
+    assert any("declare-dead or reseed" in line for line in verbose)
     for member in lost:
         world.mesos.mark_agent_gone(member.hostname)
     world.run(10.0)

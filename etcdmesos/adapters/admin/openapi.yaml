@@ -416,6 +416,7 @@ components:
             - type: "null"
             - type: object
               properties:
+                remedy: {type: string, description: "The harmless remedy, to show first"}
                 text: {type: string, description: "The machines, and what to make sure of first"}
                 commands: {type: array, items: {type: string}, description: "A shell command for each machine, in the same order"}
               required: [text, commands]

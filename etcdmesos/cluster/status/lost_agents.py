@@ -36,10 +36,13 @@ def mark_gone_advice(model: Model, now: float) -> dict[str, Any] | None:
     if not hosts or all(member.agent_id in hosts for member in reachable_members(model)):
         return None
     verb = "is" if len(hosts) == 1 else "are"
+    names = ", ".join(hosts.values())
     return {
+        "remedy": f"Start or reconnect these machines, which loses no writes: {names}.",
         "text": (
-            f"If you have made sure that {', '.join(hosts.values())} {verb} off, tell Mesos to "
-            "skip the wait.  This is permanent, and can lose the last writes."
+            f"If you have made sure that {names} {verb} off, tell Mesos to skip the wait.  This is "
+            "permanent, ends the tasks of every framework on those agents, and can lose the last "
+            "writes."
         ),
         "commands": [_mark_gone_command(model, agent_id) for agent_id in hosts],
     }

@@ -225,6 +225,11 @@ def test_after_quorum_loss_the_page_offers_the_same_ways_out_as_status(window):
             "Reseed from a survivor",
             "Declare members dead",
         ]
+        visible = "return document.querySelector('.headline').innerText"
+        assert "Start or reconnect these machines" in window.run(visible)
+        assert "MARK_AGENT_GONE" not in window.run(visible)
+        window.click(".headline summary")
+        assert "every framework" in window.run(visible)
         assert ["MARK_AGENT_GONE" in text for text in window.texts(".headline pre")] == [True, True]
         assert window.run("return document.documentElement.scrollWidth") == 320
 

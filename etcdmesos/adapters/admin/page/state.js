@@ -30,16 +30,21 @@ export function state(view, redraw) {
     h("div", { class: "headline" },
       h("p", { class: "why" }, sentence(verdict.text)),
       status.next && h("p", { class: "next" }, h("strong", {}, "Next: "), sentence(status.next.text), " ", countdown(status.next.at, now)),
+      lostMachines(status.mark_gone),
       status.next?.details.map((text) => h("p", { class: "quiet" }, sentence(text))),
-      markGone(status.mark_gone),
       remedies(view, redraw)),
     verdict.since !== "" && lasting(verdict.since, now),
   ];
 }
 
-/** The commands that tell Mesos that the machines of a lost majority are off. */
-function markGone(advice) {
-  return advice && h("div", { class: "mark-gone" }, h("p", {}, advice.text), advice.commands.map((command) => h("pre", {}, command)));
+/** The advice to start the machines of a lost majority.  The commands that give them up need a click. */
+function lostMachines(advice) {
+  return advice && [
+    h("p", { class: "start-machines" }, h("strong", {}, advice.remedy ?? "Start or reconnect the silent machines.")),
+    h("details", {},
+      h("summary", {}, "If they cannot return"),
+      h("div", { class: "mark-gone" }, h("p", {}, advice.text), advice.commands.map((command) => h("pre", {}, command)))),
+  ];
 }
 
 /** How long the verdict has applied. */
