@@ -254,8 +254,13 @@ def reseed_history(before: Record, after: Record) -> Iterator[HistoryEntry]:
         about["quorum"] = has_quorum_now
     from_backup = after.reseed is not None and after.reseed.restore_point is not None
     kind = HistoryKind.RESTORE if from_backup else HistoryKind.RESEED
-    for text in _reseed_change_texts(before, after):
+    for text in _quorum_change_texts(before, after):
         yield HistoryEntry(kind=kind, text=text, warning=True, about=about)
+    if after.reseed is not None:
+        for subject, text in _reseed_progress_texts(before.reseed, after.reseed):
+            # Attempts count as repeats until one succeeds, which changes the record's generation.
+            topic = f"{subject} after generation {after.generation}"
+            yield HistoryEntry(kind=kind, text=text, warning=True, about=about, topic=topic)
     if after.reseeds:
         latest = after.reseeds[-1]
         just_completed = all(known.generation != latest.generation for known in before.reseeds)
@@ -276,27 +281,26 @@ def recovery_history_entry(recovery: CompletedReseed | CompletedRestore) -> Hist
     return restore_history_entry(recovery)
 
 
-def _reseed_change_texts(before: Record, after: Record) -> Iterator[str]:
-    """Yield a text if quorum is lost or back, or a reseed begins, advances or rejects a source."""
+def _quorum_change_texts(before: Record, after: Record) -> Iterator[str]:
+    """Yield a text if quorum is lost or back."""
     if after.quorum_lost_at and not before.quorum_lost_at:
         yield "quorum is lost"
     elif before.quorum_lost_at and not after.quorum_lost_at and before.reseeds == after.reseeds:
         yield "quorum is back"  # without a reseed, which has its own entry
-    if after.reseed is not None:
-        yield from _reseed_progress_texts(before.reseed, after.reseed)
 
 
-def _reseed_progress_texts(old: Reseed | None, new: Reseed) -> Iterator[str]:
-    """Yield a text if the reseed has a new attempt or stage, and one per newly rejected source."""
+def _reseed_progress_texts(old: Reseed | None, new: Reseed) -> Iterator[tuple[str, str]]:
+    """Yield (subject, text) for a new attempt or stage, and for each newly rejected source."""
     # Each attempt has a higher generation than the one before.
     if old is None or old.generation < new.generation:
-        yield f"generation {new.generation}: {new.stage.value}, because {detailed_reason(new)}"
+        text = f"generation {new.generation}: {new.stage.value}, because {detailed_reason(new)}"
+        yield f"attempt {new.restore_point.name if new.restore_point else ''}", text
     elif old.stage is not new.stage:
         seed = f" from {new.seed}" if new.seed else ""
-        yield f"generation {new.generation}: {new.stage.value}{seed}"
+        yield new.stage.value, f"generation {new.generation}: {new.stage.value}{seed}"
     for name, failure in new.failures.items():
         if old is None or old.failures.get(name) != failure:
-            yield f"{name} {failure}"
+            yield name, f"{name} {failure}"
 
 
 def _active_reseed_json(reseed: Reseed) -> dict[str, Any]:

@@ -360,8 +360,9 @@ def restore_history_entry(restored: CompletedRestore) -> HistoryEntry:
 
 def restore_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     """Yield the history entries about restores for one step."""
-    for text in _restore_change_texts(before, after):
-        yield HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=True)
+    for summary, cause in _restore_change_texts(before, after):
+        text = summary + cause
+        yield HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=True, topic=summary)
     if after.record.restores:
         latest = after.record.restores[-1]
         # Each restore has its own generation, so an unknown one has completed in this step.
@@ -369,14 +370,14 @@ def restore_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
             yield restore_history_entry(latest)
 
 
-def _restore_change_texts(before: Model, after: Model) -> Iterator[str]:
-    """Yield a text if a restore fails, is dropped or advances, or if it rejects a backup."""
+def _restore_change_texts(before: Model, after: Model) -> Iterator[tuple[str, str]]:
+    """Yield (summary, cause) if a restore fails, is dropped or advances, or rejects a backup."""
     # A rollback is a request to restore a backup over the running cluster.
     rollback = after.rollback
     old_rollback = before.rollback
     failure_already_reported = old_rollback is not None and old_rollback.failure
     if rollback is not None and rollback.failure and not failure_already_reported:
-        yield f"the cluster was not restored from {rollback.source}: {rollback.failure}"
+        yield f"the cluster was not restored from {rollback.source}", f": {rollback.failure}"
     if before.record is after.record:
         return
     old = before.record.restore
@@ -386,20 +387,20 @@ def _restore_change_texts(before: Model, after: Model) -> Iterator[str]:
     deferred = before.record.deferred_restore
     no_restore_left = not new and not after.record.deferred_restore
     if deferred and no_restore_left and reachable_members(after):
-        yield f"the cluster was not restored from {deferred.source}: a member's data is back"
+        yield f"the cluster was not restored from {deferred.source}", ": a member's data is back"
     if new is not None:
         yield from _restore_progress_texts(old, new)
 
 
-def _restore_progress_texts(old: Restore | None, new: Restore) -> Iterator[str]:
-    """Yield a text if the restore has reached a new stage, and one per newly rejected backup."""
+def _restore_progress_texts(old: Restore | None, new: Restore) -> Iterator[tuple[str, str]]:
+    """Yield (summary, cause) for a new stage of the restore, and for each newly rejected backup."""
     if old is None or old.stage is not new.stage:
         attempt_failed = new.stage in (RestoreStage.ENDING, RestoreStage.FAILED)
         failure = f": {new.failure}" if attempt_failed else ""
         source = f"{new.source}"
         if new.point is not None and new.point.moment is not None:
             source += f" (revision {new.point.revision}, from {new.point.name})"
-        yield f"{new.stage.value}, from {source}, because {new.why}{failure}"
+        yield f"{new.stage.value}, from {source}, because {new.why}", failure
     for name, reason in new.refused.items():
         if old is None or name not in old.refused:
-            yield f"{name} {reason}"
+            yield name, f" {reason}"
