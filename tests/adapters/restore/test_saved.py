@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import os
 import shutil
 import signal
 import subprocess
@@ -83,6 +84,22 @@ def test_a_snapshot_file_or_data_directory_is_restorable_unless_damaged(
         assert fetched(fetch_command(lent), tmp_path / "sandbox").sha256 == point.sha256
     assert contents(data) == before
     _damaged(here, file, data)
+
+
+def test_a_source_that_the_schedulers_user_cannot_read_is_refused_with_a_remedy(
+    here: Scheduler, tmp_path: Path
+) -> None:
+    data = tmp_path / "saved"
+    data.mkdir(mode=0)
+    user = os.geteuid()
+    os.seteuid(user or 65534)  # root can read everything
+    try:
+        result = here.checks(Source(path=str(data)))
+    finally:
+        os.seteuid(user)
+        data.rmdir()
+    assert isinstance(result, BackupDamaged)
+    assert f"let the scheduler's user (UID {user or 65534}) read {data}" in result.reason
 
 
 def test_a_backup_in_a_local_folder_is_found_by_name_or_as_latest(
