@@ -96,19 +96,19 @@ class Client:
     def resize(self, size: int) -> Operation:
         """Add or remove members, one at a time, until the cluster has `size` members."""
         return self._start(
-            "resize", {"size": size}, outcomes.resize_outcome(size), outcomes.current_step
+            "resize", {"size": size}, outcomes.resize_outcome(size), outcomes.member_steps
         )
 
     def replace(self, member: str, *, undo: bool = False) -> Operation:
         """Add a new member and then remove `member`.  With `undo`, cancel that replacement."""
         fields = {"member": member, "undo": undo}
         outcome = None if undo else outcomes.replace_outcome(member)
-        return self._start("replace", fields, outcome, outcomes.current_step)
+        return self._start("replace", fields, outcome, outcomes.member_steps)
 
     def restart(self, member: str) -> Operation:
         """Restart a member with its data."""
         outcome = outcomes.restart_outcome(self._status_before(), member)
-        return self._start("restart", {"member": member}, outcome)
+        return self._start("restart", {"member": member}, outcome, outcomes.member_steps)
 
     def rollout(
         self,
@@ -205,7 +205,7 @@ class Client:
 
     def move_in(self) -> Operation:
         """Replace all external members with members on Mesos."""
-        return self._start("move-in", {}, outcomes.move_in_outcome, outcomes.current_step)
+        return self._start("move-in", {}, outcomes.move_in_outcome, outcomes.member_steps)
 
     def move_out(self, member: str = "") -> Operation:
         """Move the cluster off Mesos by one step: add the external member NAME=PEER_URL.

@@ -12,11 +12,19 @@ from __future__ import annotations
 import math
 import shlex
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 
 from etcdmesos.client.errors import OperationFailed
 from etcdmesos.client.status import Document
-from etcdmesos.cluster.status.entry import describe_current_step
+from etcdmesos.cluster.status.entry import describe_current_step, status_line
+from etcdmesos.cluster.status.member_requests import (
+    Result,
+    end_of_move_in,
+    end_of_replace,
+    end_of_resize,
+    end_of_restart,
+    is_healthy,
+)
 
 Outcome = Callable[[Document], str | None]
 """Takes each status, and returns the result, or None if there is none yet.  Raises
@@ -26,14 +34,53 @@ Steps = Callable[[Document], list[str]]
 
 TRANSFER_SECONDS = 30.0
 """The timeout for a transfer of leadership, which the scheduler requests three times."""
+_FAILURE_CODES = (
+    "previous_attempt_failed",
+    "previous_task_failed",
+    "etcd_refused",
+    "waiting_for_fetch",
+)
+"""These reasons report a failed attempt if they quote a cause."""
 
 
 # Progress
 
 
 def current_step(status: Document) -> list[str]:
-    """Describe the current step of whichever operation is in progress."""
-    return [] if status["under_way"] is None else [describe_current_step(status["under_way"])]
+    """Describe the failed attempts and the current step of whichever operation is in progress."""
+    step = [] if status["under_way"] is None else [describe_current_step(status["under_way"])]
+    return [*failed_attempts(status), *step]
+
+
+def member_steps(status: Document) -> list[str]:
+    """Describe the progress of a change of members, or else why the cluster is not healthy."""
+    verdict = status.get("verdict", {}).get("state", "healthy")
+    has_problem = verdict != "healthy" or status["phase"] in ("paused", "closed")
+    if has_problem and status["under_way"] is None:
+        return [status_line(status, ", ")]
+    return current_step(status)
+
+
+def failed_attempts(status: Document) -> list[str]:
+    """Describe the failures after which the scheduler tries again."""
+    restore = restore_in_progress(status) or {}
+    rejected = {**restore.get("refused", {}), **(status["reseed"] or {}).get("failures", {})}
+    lines = [f"{name} {why}" for name, why in rejected.items()]
+    if not restore.get("failure"):
+        return [*lines, *_failures_in(status["reasons"])]
+    # The number tells equal failures apart.  An attempt is counted once its task has stopped.
+    number = restore["attempts"] + (1 if restore["stage"] == "ending" else 0)
+    return [*lines, f"attempt {number} failed: {restore['failure']}"]
+
+
+def _failures_in(reasons: Iterable[Document]) -> Iterator[str]:
+    """Yield the texts of those `reasons`, and of their causes, that report a failed attempt."""
+    for reason in reasons:
+        about = reason["about"]
+        if reason["reason"] in _FAILURE_CODES and (about.get("said") or about.get("because")):
+            yield reason["text"]
+        elif isinstance(about.get("because"), list):
+            yield from _failures_in(about["because"])
 
 
 def steps_during(phase: str) -> Steps:
@@ -89,10 +136,7 @@ def resize_outcome(size: int) -> Outcome:
     """Return a status check that waits until the cluster is healthy with `size` members."""
 
     def outcome(status: Document) -> str | None:
-        if (current := status["cluster_size"]) != size:
-            raise OperationFailed(f"a later resize changed the size to {current} members")
-        done = status["phase"] == "healthy" and len(status["members"]) == size
-        return f"there are {size} members" if done else None
+        return _text_of(end_of_resize(size, status["cluster_size"], healthy=is_healthy(status)))
 
     return outcome
 
@@ -102,11 +146,7 @@ def replace_outcome(name: str) -> Outcome:
 
     def outcome(status: Document) -> str | None:
         leaving = {member["name"]: member["leaving"] for member in status["members"]}
-        # The member is still listed, but no longer marked as leaving.
-        if name in leaving and not leaving[name]:
-            raise OperationFailed(f"{name} stays in the cluster: the replacement was cancelled")
-        done = name not in leaving and status["phase"] == "healthy"
-        return f"{name} has been replaced" if done else None
+        return _text_of(end_of_replace(name, leaving, healthy=is_healthy(status)))
 
     return outcome
 
@@ -118,10 +158,14 @@ def restart_outcome(before: Document, name: str) -> Outcome:
         return next((str(m["task"]) for m in status["members"] if m["name"] == name), "")
 
     def outcome(status: Document) -> str | None:
-        if not task_of(status):
-            raise OperationFailed(f"{name} is no longer a member: it is being replaced")
-        done = status["phase"] == "healthy" and task_of(status) != task_of(before)
-        return f"{name} is serving again" if done else None
+        task = task_of(status)
+        result = end_of_restart(
+            name,
+            is_member=bool(task),
+            restarted=task != task_of(before),
+            healthy=is_healthy(status),
+        )
+        return _text_of(result)
 
     return outcome
 
@@ -270,14 +314,12 @@ def _abandon_reasons(status: Document) -> list[str]:
 def move_in_outcome(status: Document) -> str | None:
     """Return a success message once the cluster is healthy with all members on Mesos, else None."""
     migration = status["outside"]
-    if migration is not None and migration["stage"] == "out":
-        raise OperationFailed("the move-in was cancelled by etcd-mesos-ctl move-out")
-    # The stage is "" once the move has ended.
-    if status["phase"] != "healthy" or (migration is not None and migration["stage"]):
-        return None
+    stage = migration["stage"] if migration else ""  # it is "" once the move has ended
     removed = [member["name"] for member in migration["may_be_stopped"]] if migration else []
-    advice = f"; you can now stop {', '.join(removed)}" if removed else ""
-    return f"all members run on Mesos{advice}"
+    result = end_of_move_in(
+        removed, moving=bool(stage), moving_out=stage == "out", healthy=is_healthy(status)
+    )
+    return _text_of(result)
 
 
 def move_out_outcome(name: str) -> Outcome:
@@ -300,6 +342,13 @@ def move_out_outcome(name: str) -> Outcome:
 def uninstall_outcome(status: Document) -> str | None:
     """Return the scheduler's message once the cluster is uninstalled, or None until then."""
     return str(status["why"]) if status["reasons"][0]["reason"] == "uninstalled" else None
+
+
+def _text_of(result: Result | None) -> str | None:
+    """Return the text of a success, or None without a result.  Raises OperationFailed."""
+    if result is not None and result.failed:
+        raise OperationFailed(result.text)
+    return None if result is None else result.text
 
 
 def _scheduler_changed(before: Document, status: Document) -> bool:

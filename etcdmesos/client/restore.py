@@ -94,7 +94,9 @@ class Restore(Operation):
     def await_chosen_revision(self, deadline: float = math.inf) -> ChosenRevision:
         """Wait until the scheduler has chosen the revision for the requested moment."""
         if self._choice is None:
-            await_outcome(self._connection, self._read_chosen_revision, _failed_attempts, deadline)
+            await_outcome(
+                self._connection, self._read_chosen_revision, outcomes.failed_attempts, deadline
+            )
         assert self._choice is not None
         return self._choice
 
@@ -124,13 +126,6 @@ class Restore(Operation):
         texts = (restore.get(name, "") for name in ("backup", "as_of", "caveat"))
         self._choice = ChosenRevision(restore["revision"], *texts)
         return str(self._choice)
-
-
-def _failed_attempts(status: Document) -> list[str]:
-    """Return a progress line if the scheduler failed to choose a backup, and will try again."""
-    restore = status["restore"] or {}
-    retried = restore.get("stage") == "choosing" and restore.get("failure")
-    return [f"the scheduler will try again: {restore['failure']}"] if retried else []
 
 
 def start(connection: Connection, request: RestoreRequest) -> Restore:

@@ -8,7 +8,7 @@ from typing import Any
 from attrs import fields_dict, frozen
 
 from etcdmesos.client.errors import NotServing
-from etcdmesos.cluster.status.entry import overruling_verdict
+from etcdmesos.cluster.status.member_requests import is_healthy
 
 Document = Mapping[str, Any]
 """A JSON object of the admin API, as `openapi.yaml` describes it."""
@@ -72,14 +72,7 @@ class Status:
     @property
     def healthy(self) -> bool:
         """Whether the verdict is healthy, the cluster has its full size, and no operation runs."""
-        status = self.document
-        complete = len(status["members"]) == status["cluster_size"]
-        # The findings decide for an older scheduler, which reports no verdict.
-        sound = not overruling_verdict(status) and all(
-            finding["name"] not in ("corrupt", "closed", "nospace")
-            for finding in status["findings"]
-        )
-        return self.phase == HEALTHY and complete and sound and status["under_way"] is None
+        return is_healthy(self.document)
 
     @property
     def leader(self) -> str | None:

@@ -46,6 +46,7 @@ def request_entries(script: str) -> list[str]:
         ("resize_smaller", "resize (size 3): there are 3 members"),
         ("restart_leader", "restart (member etcd-1): etcd-1 is serving again"),
         ("restore_lost", "restore: 2026-11-18T11:06:47Z: restored from "),
+        ("revisions_lost_and_restored", "restore: the restore failed: 20261118T105640Z"),
         ("restore_damaged", "restore: the restore failed: "),
         ("set_back_fails", "restore (over_living): the restore failed: no candidate was left"),
         (
@@ -58,7 +59,6 @@ def request_entries(script: str) -> list[str]:
         ("rollout_undone", "rollout start: an operator stopped the rollout"),
         ("rollout_undone", "rollout undo: all members have been rolled back"),
         ("rollout_flags_taken_back", "rollout start: all members match the settings"),
-        ("removal_unheard_and_another_lost", "resize (size 3): there are 3 members"),
     ],
 )
 def test_the_result_of_each_request_is_logged(script: str, how: str) -> None:
@@ -78,3 +78,37 @@ def test_a_refused_request_is_logged_with_the_reason() -> None:
     assert refused.startswith(
         "the operator requested forget (cluster c), which was refused: Mesos has"
     )
+
+
+def test_a_resize_does_not_end_while_a_member_is_down() -> None:
+    assert "has ended" not in str(request_entries("removal_unheard_and_another_lost"))
+
+
+def test_repeated_failures_of_a_restore_are_counted_in_a_few_entries() -> None:
+    stage = StageWithHistory()
+    stage.play("given healthy backups=yes\ncatalogue 1800")
+    for port in range(10):
+        stage.play(f"set_back\noutcome failed check latest reason=reset-on-port-{port}")
+    entries = [e for e in stage.events.since(None)[0] if e.event.kind is HistoryKind.RESTORE]
+    assert [entry.count for entry in entries] == [10]
+
+
+def test_repeated_failures_of_a_reseed_are_counted_in_a_few_entries() -> None:
+    stage = StageWithHistory()
+    stage.play("given healthy\netcd etcd-3 leader=none progress=lost\nfailed etcd-1 etcd-2\ntick 3")
+    for port in range(5):
+        stage.play(f"""\
+report etcd-3 unheld snapshot=10
+tick 0.01
+report etcd-3 held commit=10 snapshot=10
+tick 0.01
+report etcd-3 held failed=seed reason=port-{port}-is-taken
+tick 0.1
+report etcd-3 held
+tick 0.1
+report etcd-3 unheld
+tick 1
+reseed""")
+    entries = [e for e in stage.events.since(None)[0] if e.event.kind is HistoryKind.RESEED]
+    assert [e.count for e in entries if e.event.text.startswith("etcd-3 ")] == [5]
+    assert len(entries) < 12

@@ -30,9 +30,10 @@ from etcdmesos.cluster.replies import (
     reply_refused,
     request_blocker,
 )
-from etcdmesos.cluster.requests.order import PendingRequest, Result, failed, has_settled, succeeded
+from etcdmesos.cluster.requests.order import PendingRequest, Result, has_settled
 from etcdmesos.cluster.state.events import MoveOutAsked
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.status.member_requests import end_of_move_in
 from etcdmesos.etcd.members import parse_etcd_url
 from etcdmesos.statemachine.context import event_of
 
@@ -60,13 +61,12 @@ def move_in_result(
 ) -> Result | None:
     """Return the result of `move-in`, or None while members outside Mesos are being replaced."""
     record = after.record
-    if record.is_moving_out:
-        return failed("the move-in was cancelled by etcd-mesos-ctl move-out")
-    if record.move is not None or not has_settled(after, now):
-        return None
-    removed = ", ".join(member.name for member in record.removed_external_members)
-    advice = f"; you can now stop {removed}" if removed else ""
-    return succeeded(f"all members run on Mesos{advice}")
+    return end_of_move_in(
+        [member.name for member in record.removed_external_members],
+        moving=record.move is not None,
+        moving_out=record.is_moving_out,
+        healthy=has_settled(after, now),
+    )
 
 
 def move_out_blocker(model: Model, new_member: str) -> Reason | None:

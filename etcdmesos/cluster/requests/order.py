@@ -10,11 +10,14 @@ from collections.abc import Callable, Mapping, Sequence
 
 from attrs import frozen
 
-from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.members import seconds_silent
+from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.reseed import CompletedReseed
 from etcdmesos.cluster.state.restore import CompletedRestore
+from etcdmesos.cluster.status import v1
+from etcdmesos.cluster.status.member_requests import Result as Result
+from etcdmesos.cluster.status.member_requests import is_healthy
+from etcdmesos.cluster.status.progress import progress_of
 
 RECORD_PRECISION_SECONDS = 1.0
 """The record stores times in whole seconds."""
@@ -67,14 +70,6 @@ class PendingRequest:
         return added_now or completed_at >= self.requested_at - RECORD_PRECISION_SECONDS
 
 
-@frozen
-class Result:
-    """How an order ended."""
-
-    text: str
-    failed: bool
-
-
 EndCondition = Callable[[PendingRequest, Model, Model, float], Result | None]
 """Takes an order, the models before and after a step, and the time.  Returns None until the order
 has ended."""
@@ -97,18 +92,8 @@ LOST_IN_FAILOVER = failed(
 
 
 def has_settled(model: Model, now: float) -> bool:
-    """Return whether a request that changed the members may now be reported as finished.
-
-    Normally the cluster must be healthy, because a script's next command expects that.  Serving is
-    enough if a member is down or missing, or the scheduler is paused: the wait might never end.
-    """
-    if model.phase == "healthy":
-        return True
-    members = model.record.members
-    member_missing = len(members) < model.record.target_size
-    member_down = any(
-        model.has_exited(member)
-        or seconds_silent(model, member, now) > model.settings.probe_patience
-        for member in members
-    )
-    return assess(model, now).serving and (member_missing or member_down or model.phase == "paused")
+    """Return whether `wait healthy` would return now."""
+    # This runs in every step of a request, and the whole status is expensive to build.
+    if model.availability.state is not State.HEALTHY or progress_of(model, now) is not None:
+        return False
+    return model.phase == "healthy" and is_healthy(v1.status(model, now))

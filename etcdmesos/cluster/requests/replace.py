@@ -5,10 +5,11 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.replies import member_blocker, reply_accepted, reply_refused, request_blocker
-from etcdmesos.cluster.requests.order import PendingRequest, Result, failed, has_settled, succeeded
+from etcdmesos.cluster.requests.order import PendingRequest, Result, has_settled
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_OPERATOR
+from etcdmesos.cluster.status.member_requests import end_of_replace
 from etcdmesos.statemachine.context import event_of
 
 
@@ -34,10 +35,5 @@ def replace_result(
     order: PendingRequest, _before: Model, after: Model, now: float
 ) -> Result | None:
     """Return the result of `replace`, or None while the replacement is in progress."""
-    name = order.arguments["member"]
-    member = after.record.member(name)
-    if member is None:
-        return succeeded(f"{name} has been replaced") if has_settled(after, now) else None
-    if not member.replace_reason:
-        return failed(f"{name} stays in the cluster: the replacement was cancelled")
-    return None
+    leaving = {member.name: member.replace_reason for member in after.record.members}
+    return end_of_replace(order.arguments["member"], leaving, healthy=has_settled(after, now))

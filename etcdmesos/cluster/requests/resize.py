@@ -5,11 +5,12 @@ from __future__ import annotations
 from etcdmesos.cluster.configuration import resized
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker
-from etcdmesos.cluster.requests.order import PendingRequest, Result, failed, has_settled, succeeded
+from etcdmesos.cluster.requests.order import PendingRequest, Result, has_settled
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.cluster_config import MAX_CLUSTER_SIZE
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Step
+from etcdmesos.cluster.status.member_requests import end_of_resize
 from etcdmesos.statemachine.context import event_of
 
 
@@ -36,11 +37,8 @@ def handle_resize(context: Context) -> Context:
 
 def resize_result(order: PendingRequest, _before: Model, after: Model, now: float) -> Result | None:
     """Return the result of `resize`, or None until the size is reached or changed again."""
-    size = after.record.target_size
-    if str(size) != order.arguments["size"]:
-        return failed(f"a later resize changed the size to {size} members")
-    done = _has_target_size(after) and has_settled(after, now)
-    return succeeded(f"there are {size} members") if done else None
+    requested = int(order.arguments["size"])
+    return end_of_resize(requested, after.record.target_size, healthy=has_settled(after, now))
 
 
 def _has_target_size(model: Model) -> bool:

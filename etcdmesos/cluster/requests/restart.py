@@ -7,13 +7,13 @@ from attrs import evolve
 from etcdmesos.cluster.membership.expiry import certificate_blocker, save_restart_consent
 from etcdmesos.cluster.membership.planned_restart import planned_restart_blocker
 from etcdmesos.cluster.queries.expiry import expired_voters
-from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.replies import member_blocker, reply_accepted, reply_refused, request_blocker
-from etcdmesos.cluster.requests.order import PendingRequest, Result, failed, has_settled, succeeded
+from etcdmesos.cluster.requests.order import PendingRequest, Result, has_settled
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.record import BY_OPERATOR
+from etcdmesos.cluster.state.record import BY_OPERATOR, Member
+from etcdmesos.cluster.status.member_requests import end_of_restart
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.context import event_of
 
@@ -54,11 +54,17 @@ def restart_result(
     """Return the result of `restart`, or None until the member serves again or is removed."""
     name = order.arguments["member"]
     member = after.record.member(name)
-    if member is None:
-        return failed(f"{name} is no longer a member: it is being replaced")
-    if member.restart_reason or member in expired_voters(after, now):
-        return None  # It has not been restarted yet.
-    status = after.tasks.get(member.tasks[-1].id) if member.tasks else None
-    running = status is not None and status.state is TaskState.RUNNING
-    done = running and name in assess(after, now).agreeing and has_settled(after, now)
-    return succeeded(f"{name} is serving again") if done else None
+    return end_of_restart(
+        name,
+        is_member=member is not None,
+        restarted=member is not None and _has_restarted(after, member, now),
+        healthy=has_settled(after, now),
+    )
+
+
+def _has_restarted(model: Model, member: Member, now: float) -> bool:
+    """Return whether the member's task is running, and needs no restart any more."""
+    if member.restart_reason or member in expired_voters(model, now):
+        return False
+    status = model.tasks.get(member.tasks[-1].id) if member.tasks else None
+    return status is not None and status.state is TaskState.RUNNING

@@ -10,6 +10,7 @@ from etcdmesos.client import outcomes
 from etcdmesos.client.errors import OperationFailed
 from etcdmesos.cluster.status import v1
 from tests.cluster.stage import Stage
+from tests.cluster.stage_history import StageWithHistory
 
 
 def status(stage: Stage, story: str) -> dict[str, Any]:
@@ -79,3 +80,38 @@ def test_the_wait_fails_if_a_scheduler_failover_drops_the_operation(waited_for: 
     outcome = waited_for(status(stage, "given healthy backups=yes\ncatalogue 1800\nset_back"))
     with pytest.raises(OperationFailed):
         outcome(status(stage, TAKEN_OVER))
+
+
+def test_replacing_a_dead_member_ends_only_once_its_replacement_votes() -> None:
+    stage, replaced = StageWithHistory(), outcomes.replace_outcome("etcd-2")
+    stage.play("given healthy\nreplace etcd-2\netcd etcd-1 etcd-3\nfailed etcd-2\ntick 5")
+    assert replaced(status(stage, "outcome done remove\ntick 5")) is None
+    assert stage.events.unfinished_orders()
+    stage.play("offers d\noutcome done add\nstarting etcd-4\nrunning etcd-4")
+    promoted = "etcd etcd-1 etcd-3 etcd-4\ntick 2\noutcome done promote\ntick 5"
+    assert replaced(status(stage, promoted))
+    assert not stage.events.unfinished_orders()
+
+
+def test_a_wait_continues_during_an_alarm_and_names_it() -> None:
+    stage = StageWithHistory()
+    alarm = "given healthy\netcd etcd-1 etcd-2 etcd-3 nospace=etcd-2\ntick 3"
+    current = status(stage, f"{alarm}\nresize 3")
+    assert outcomes.resize_outcome(3)(current) is None
+    assert stage.events.unfinished_orders()
+    assert "NOSPACE" in outcomes.member_steps(current)[0]
+
+
+def test_each_failed_attempt_of_a_restore_gets_its_own_line() -> None:
+    stage = Stage()
+    stage.play("given healthy backups=yes\nfailed etcd-1 etcd-2 etcd-3\ntick 30\nrestore")
+    for number in (1, 2):
+        failed = status(stage, "tick 11\noutcome failed check latest reason=timeout")
+        assert f"attempt {number} failed: timeout" in outcomes.current_step(failed)
+
+
+def test_waiting_for_a_replacement_reports_a_new_member_that_failed() -> None:
+    stage = Stage()
+    stage.play("given healthy\nreplace etcd-2\noffers d\noutcome done add\nfailed etcd-4")
+    for story in ("tick 1\noutcome done remove\ntick 1", "tick 20\noffers e\noutcome done add"):
+        assert "attempt failed: etcd-4" in outcomes.member_steps(status(stage, story))[0]
