@@ -15,6 +15,7 @@ from tests.simulation.scenarios.corruption import DAMAGED, cluster_with_comparis
 from tests.simulation.scenarios.migrations import a_cluster_is_moved_out
 from tests.simulation.scenarios.quorum_risks import (
     executors_by_member,
+    healthy_cluster,
     phase,
     run_until,
     saved_record,
@@ -149,3 +150,20 @@ def test_corruption_after_migrating_off_mesos_is_not_a_violation() -> None:
     damage(world.observer.damage.voters()[0])
     settle(world, 60.0)
     assert world.observer.damage.detectably_corrupt_voters()
+
+
+def test_the_alarm_stays_while_a_lagging_member_hides_newer_damage() -> None:
+    world = healthy_cluster(None, 6, 5, compare_interval=20.0, probe_interval=1.0, write_pause=0.5)
+    world.run(10.0)
+    lagging, first, second, _ = (p for p in world.etcd.processes if p.raft.leadership is None)
+    damage(first)
+    run_until(world, lambda: bool(world.scheduler.model.comparison.last_result.differing))
+    world.run(3.0)  # the next comparison comes before the lagging member counts as stuck
+    world.workload.avoided_urls = {lagging.options.client_url}
+    lagging.host.disk.stalled_until = world.clock.now + 30.0
+    run_until(world, lambda: second.raft.state.revision > lagging.raft.state.revision)
+    second.corrupt_value(next(reversed(second.raft.state.keys)))
+    first.server.raise_alarm(CORRUPT)
+    world.run(60.0)
+    settle(world, 300.0)
+    assert not with_wrong_values(world)

@@ -99,8 +99,8 @@ def _request_current_comparison(context: Context) -> Context:
     alarms_or_voters_changed_at = context.model.comparison.repair_state_changed_at
     if not majority_agrees(context.model):
         return request_comparison(context, alarms_or_voters_changed_at)
-    # A majority agrees and no member differs, so some voter returned no hash.  Keep retrying,
-    # because the CORRUPT alarm may be blocking writes.
+    # A majority agrees and no member differs, so some voter lags or returned no hash.  Keep
+    # retrying, because the CORRUPT alarm may be blocking writes.
     one_retry_ago = context.now - COMPARE_RETRY_SECONDS
     return request_comparison(context, max(alarms_or_voters_changed_at, one_retry_ago))
 

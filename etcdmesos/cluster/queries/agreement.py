@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.state.model import Model
 
 
@@ -12,7 +13,13 @@ def all_voters_agree(model: Model) -> bool:
     A majority is not enough, because a voter that sent no hash may be the corrupt member.
     """
     hashes = model.comparison.last_result.hashes
-    return majority_agrees(model) and all(voter.name in hashes for voter in voters(model.record))
+    members = voters(model.record)
+    if not majority_agrees(model) or any(voter.name not in hashes for voter in members):
+        return False
+    # Members are hashed at the revision of the slowest, and the damage may be in a later write.
+    # The alarm stops writes, so the slowest can catch up.
+    alarms, _ = model.comparison.repair_state or ((), ())
+    return not alarms or all(hashes[m.name].revision >= revision_of(model, m) for m in members)
 
 
 def majority_agrees(model: Model) -> bool:
