@@ -47,3 +47,13 @@ def test_the_load_follows_a_heavy_reader_to_another_member() -> None:
     world.run(10.0)
     busy = [process for process in (first, *world.etcd.processes) if process.server.load_delay]
     assert busy == [world.proxy.connected_member()]
+
+
+def test_a_new_scheduler_waits_for_the_answers_of_busy_members() -> None:
+    world = fault_free_cluster()
+    world.observer.harm.sees_all_faults = False
+    for process in world.etcd.processes:
+        process.server.load_delay = 2.5
+    world.restart_schedulers()
+    world.run(40.0)
+    assert world.scheduler.model.availability.writable

@@ -68,9 +68,12 @@ def measure_performance(context: Context, member: Member, probe: MemberProbed) -
 def _answers_late(view: MemberView, health: MemberHealth, now: float) -> bool:
     """Return whether the member needs more time for its probes.  That does not help a hung disk."""
     waits_idly = health.database_blocked and view.disk.cpus < BUSY_CPUS
-    if view.latest is None or health.defragmenting or waits_idly:
+    if health.defragmenting or waits_idly:
         return False
-    return is_unanswered(view.failure) or now - view.next_probe_at >= LATE_PROBE_SECONDS
+    took_long = now - view.next_probe_at >= LATE_PROBE_SECONDS
+    if view.latest is None:
+        return is_unanswered(view.failure) and took_long  # the first probe has no due time
+    return is_unanswered(view.failure) or took_long
 
 
 def _fresh_peer_views(model: Model, member: Member, now: float) -> list[MemberView]:

@@ -12,6 +12,7 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.etcd.errors import is_unanswered
 from etcdmesos.mesos.tasks import TaskState
 
 FAST_LEARNER_PROBE_SECONDS = 10.0
@@ -69,12 +70,14 @@ def _plan_member_probe(context: Context, member: Member) -> Context:
     read_fsync_metrics = context.now >= view.disk.next_read_at or (
         time_the_response and writes_fail
     )
+    # A member that was already busy when this scheduler took over would miss every short probe.
+    always_late = view.latest is None and member.step is Step.VOTER and is_unanswered(view.failure)
     return context.ask(
         ProbeMember(
             member=member.name,
             with_fsyncs=read_fsync_metrics,
             timed=time_the_response,
-            patient=may_be_late or view.answers_late,
+            patient=may_be_late or always_late or view.answers_late,
             with_followers=bool(members_in_doubt(context.model)),
             **member.connection_args,
         )
