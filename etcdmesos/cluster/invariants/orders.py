@@ -87,10 +87,12 @@ def _check_reseed_command(model: Model, command: ReseedOrder) -> None:
         raise InvariantBroken("a command does not match the record's epoch and generation")
     if reseed.generation <= model.record.generation:
         raise InvariantBroken("a reseed attempt would not use a new generation")
-    if model.record.member_of_task(command.task_id) is None:
+    member = model.record.member_of_task(command.task_id)
+    if member is None:
         raise InvariantBroken("a command names a task that is not in the record")
-    # Hold keeps etcd stopped.  Release undoes that, and is all that an abandoned reseed sends.
-    if isinstance(command, Release) != (reseed.stage is ReseedStage.RELEASING):
+    # Hold keeps etcd stopped.  An abandoned reseed undoes that, except for recalled members.
+    may_run_again = reseed.stage is ReseedStage.RELEASING and not member.is_recalled
+    if isinstance(command, Release) != may_run_again:
         raise InvariantBroken("members would be held and released at the same time")
     if isinstance(command, Hold) and reseed.stage is ReseedStage.MEASURING:
         raise InvariantBroken("a member would be held before the hold is saved")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
+from attrs import evolve
+
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
@@ -17,7 +19,11 @@ ETCD_STOPPED_STATES = (ExecutorState.HELD, ExecutorState.MEASURING)
 
 def statuses(model: Model, member: Member) -> list[TaskStatus]:
     """Return the last known status of each task of `member`."""
-    return [model.tasks[task.id] for task in member.tasks if task.id in model.tasks]
+    known = [model.tasks[task.id] for task in member.tasks if task.id in model.tasks]
+    if member.is_recalled:
+        # Its etcd is stopped, but its task still shows the health that it had before.
+        return [evolve(status, healthy=False) for status in known]
+    return known
 
 
 def last_report(model: Model, member: Member) -> Report | None:

@@ -196,7 +196,7 @@ def _describe_steps(model: Model, now: float, seed_name: str) -> list[str]:
     if former := former_survivors(model):
         names = ", ".join(leftover.name for leftover in former)
         return [
-            f"1. the former members {names} get new tasks, which hold their data",
+            f"1. the former members {names} become members again, with etcd stopped",
             f"2. a new cluster starts from revision {former[0].revision}, without later writes",
             "3. if the current members return, they are stopped and their data is kept",
         ]

@@ -11,7 +11,6 @@ from attrs import evolve
 
 from etcdmesos.cluster.leftovers.choice import leftovers_after_going_back
 from etcdmesos.cluster.membership.removal import release_tasks_and_volumes
-from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.queries.leftovers import former_survivors
 from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.safety import gate
@@ -58,9 +57,8 @@ def recall_former_members(context: Context, act: BeginReseed) -> Context:
 
 
 def _as_member(leftover: Leftover, generation: int) -> Member:
-    """Return the recalled member.  Its task counts as read-only, so that it gets a new one."""
-    launch_config = {**leftover.task.launch_config, READS_ONLY_KEY: "true"}
-    task = evolve(leftover.task, launch_config=launch_config, new_ports=leftover.member.task_ports)
+    """Return the recalled member.  It keeps its task, or else Mesos could delete its sandbox."""
+    task = evolve(leftover.task, new_ports=leftover.member.task_ports)
     return evolve(
         leftover.member,
         generation=generation,

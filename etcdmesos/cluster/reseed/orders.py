@@ -84,8 +84,9 @@ def _command_for(model: Model, member: Member, now: float) -> Order | None:
         if not needs_snapshot(model, member):
             return None
         return orders.TakeSnapshot(**fields, user_token=model.write_probe.user_token)
-    if reseed.stage is ReseedStage.RELEASING:
-        # The reseed was abandoned, so etcd may run on its old data again.
+    if reseed.stage is ReseedStage.RELEASING and not member.is_recalled:
+        # The reseed was abandoned, so etcd may run on its old data again.  A recalled member stays
+        # stopped, because it would bring back a cluster that was replaced.
         released = is_released(model, member)
         return None if released else orders.Release(**fields, in_force=model.record.generation)
     # The chosen member (`seed`) gets a snapshot, adds the change log, and starts the new cluster.

@@ -503,7 +503,7 @@ def begin_reseed(
 
     With `unproven`, it proceeds even if unreachable members could still serve.  `member` names the
     member to reseed from, or is "" for the best one.  If only former members are left, they are
-    recalled first, and the reseed begins once they have new tasks.
+    recalled first, and the reseed begins in a later step.
     """
     if former_survivors(context.model):
         context = recall_former_members(context, BeginReseed(by_operator=by_operator))

@@ -403,7 +403,9 @@ def _may_hold(model: Model, act: acts.HoldMember, _now: float) -> Verdict:
     """Grant stopping a member's etcd for a reseed, unless that member starts the new cluster."""
     reseed = model.record.reseed
     # etcd runs while the first snapshots are taken, and after the reseed is abandoned.
-    stages_without_hold = (ReseedStage.MEASURING, ReseedStage.RELEASING)
+    stages_without_hold = [ReseedStage.MEASURING]
+    if not act.member.is_recalled:  # a replaced cluster never runs again
+        stages_without_hold.append(ReseedStage.RELEASING)
     members_must_stop = reseed is not None and reseed.stage not in stages_without_hold
     return _grant_if(members_must_stop and act.member != seed_of(model.record))
 

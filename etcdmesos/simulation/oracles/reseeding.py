@@ -113,7 +113,7 @@ def _check_no_healthy_quorum(knowledge: SchedulerKnowledge, record: Record) -> I
     healthy = {
         m.name
         for m in record.members
-        if any(task.id in knowledge.healthy_tasks for task in m.tasks)
+        if not m.is_recalled and any(task.id in knowledge.healthy_tasks for task in m.tasks)
     }
     for voters in possible_voter_sets(record):
         if has_quorum(len(voters & healthy), len(voters)):
