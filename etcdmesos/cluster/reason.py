@@ -769,7 +769,8 @@ class Code(enum.Enum):
     TOO_LITTLE_OFFERED = "{hostname} does not offer what {member} needs: {lacking}"
     OUTSIDERS_VOTE = (
         "the scheduler cannot stop external members, and {members} may still be serving: either "
-        "restart them, or stop them permanently and run etcd-mesos-ctl declare-dead {arguments}"
+        "restart them, or stop them permanently and run etcd-mesos-ctl declare-dead {arguments}; "
+        "keep their data directories, which may have writes that a reseed loses"
     )
     NO_SURVIVOR = (
         "no surviving member is reachable: if they are all dead, run etcd-mesos-ctl declare-dead "
@@ -877,7 +878,7 @@ class Code(enum.Enum):
     SETTING_BACK = "rolling the cluster back to {backup} at revision {revision}"
     RESTORE_GIVEN_UP = (
         "the restore from {source} was abandoned: {said}; run etcd-mesos-ctl restore to retry or "
-        "to choose another backup"
+        "to choose another backup (with -at=end, to include its change log)"
     )
 
     # Uninstalling
@@ -891,6 +892,10 @@ class Code(enum.Enum):
     UNINSTALLED = (
         "cluster {cluster} is uninstalled; to start a new cluster, first stop all its schedulers "
         "and delete the record with -uninstall={cluster}"
+    )
+    MEMBERS_NOT_STOPPED = (
+        "{members} may still be running, out of Mesos' control: stop their executors and etcd on "
+        "{hosts} yourself"
     )
     VOLUMES_ABANDONED = (
         "volumes on absent agents were not destroyed, and may still hold data: {volumes}; if those "

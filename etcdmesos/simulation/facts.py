@@ -693,3 +693,5 @@ class Uninstalled(Fact):
     """Tasks that really run, by id."""
     reserved: tuple[str, ...]
     """Agents with a reservation or a volume that could have been released."""
+    without_agent: frozenset[str] = frozenset()
+    """Running tasks that Mesos cannot stop, because their agents have new IDs."""

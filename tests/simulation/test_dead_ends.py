@@ -14,12 +14,13 @@ from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.events import ForgetAsked
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
+from etcdmesos.simulation.facts import ClusterAnnounced
 from etcdmesos.simulation.faults import dead_ends as faults
 from etcdmesos.simulation.faults.majorities import hosts_with_executors
 from etcdmesos.simulation.faults.outages import OUTAGE_SECONDS
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.options import Options
-from etcdmesos.simulation.schedule import healthy, settle, wait_for_startup
+from etcdmesos.simulation.schedule import healthy, settle, uninstall, wait_for_startup
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.quorum_risks import saved_record
@@ -99,6 +100,69 @@ def test_former_members_become_the_cluster_when_the_reseeded_member_dies(disks):
     writes = set(world.ledger.acknowledged)
     assert world.inject(faults.ReseededMemberDies(seconds=20.0))
     wait_until(world, lambda: not world.executors.running)
+    assert_recovers(world, writes)
+
+
+def former_members_return_from_a_partition():
+    """The reseeded member dies.  The agents delete a sandbox as soon as its task has ended."""
+    world, writes = cluster_with_writes(keeps_sandboxes=False)
+    survivor, *former = world.executors.running
+    cut_off = tuple(executor.container.host.name for executor in former)
+    others = tuple(name for name in world.network.endpoints if name not in cut_off)
+    world.network.partition(cut_off, others)
+    world.when(ClusterAnnounced, 1, survivor.kill)
+    wait_until(world, lambda: not survivor.running)
+    world.network.heal_all()
+    wait_until(world, lambda: saved_record(world).members[0].is_recalled)
+    return world, writes
+
+
+def test_former_members_keep_their_tasks_until_they_are_reseeded():
+    assert_recovers(*former_members_return_from_a_partition())
+
+
+def test_an_abandoned_reseed_does_not_restart_the_cluster_of_former_members():
+    world, writes = former_members_return_from_a_partition()
+    artifacts = world.settings.artifacts
+    world.clock.run_while(lambda: not saved_record(world).reseed, world.clock.now + 60.0)
+    assert saved_record(world).reseed
+    world.restart_schedulers(artifacts=evolve(artifacts, restorer=None))
+    world.run(20.0)
+    assert not saved_record(world).reseed
+    assert not world.etcd.processes
+    world.restart_schedulers(artifacts=artifacts)
+    assert_recovers(world, writes)
+
+
+def test_an_uninstall_names_the_members_whose_agents_have_new_ids():
+    world, _ = cluster_with_writes()
+    assert world.inject(faults.AgentsGetNewIds(pick=ALL, seconds=0.0))
+    wait_until(world, lambda: "new ID" in status(world))
+    uninstall(world)
+    assert etcds_without_agent(world)
+    assert "etcd-3 may still be running" in world.ledger.exit_message
+
+
+def test_the_advice_after_a_failed_restore_includes_the_change_log():
+    world, writes = cluster_with_writes(keeps_sandboxes=False, **BACKUPS)
+    for executor in list(world.executors.running):
+        executor.kill()
+    world.run(30.0)
+    world.operator.restore(world.operator.restorable_backups()[-1].name.replace("-e1", "-e9"))
+    wait_until(world, lambda: Code.RESTORE_GIVEN_UP in world.operator.reason_codes())
+    assert "-at=end" in status(world)
+    assert_ends_healthy(world, writes)
+
+
+def test_the_operator_may_prefer_a_backup_to_the_last_learner():
+    world, writes = cluster_with_writes(agents=4, keeps_sandboxes=False, **BACKUPS)
+    first, *others = world.executors.running
+    first.kill()
+    world.clock.run_while(lambda: len(world.etcd.processes) < 3, world.clock.now + 60.0)
+    for executor in others:
+        executor.kill()
+    wait_until(world, lambda: Code.LEARNERS_NEED_CONSENT in world.operator.reason_codes())
+    world.operator.restore()
     assert_recovers(world, writes)
 
 

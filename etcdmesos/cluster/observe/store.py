@@ -28,6 +28,7 @@ from etcdmesos.cluster.state.model import (
 from etcdmesos.cluster.state.record import BY_DRAIN, Member, Origin, Pause, Record
 from etcdmesos.cluster.state.record import Step as MemberStep
 from etcdmesos.cluster.state.settings import AUTO_COMPACTION, RunMode, Settings
+from etcdmesos.cluster.tasks.stopping import unstopped_member_warnings
 from etcdmesos.cluster.volumes import save_unknown_volumes, with_abandoned_volume_warning
 from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.context import event_of
@@ -185,10 +186,10 @@ def missing_ca_error(record: Record, settings: Settings) -> str:
 
 
 def uninstalled_message(model: Model) -> str:
-    """Return the final message of an uninstall, with any volumes that could not be destroyed."""
-    return with_abandoned_volume_warning(
-        f"cluster {model.settings.cluster_name} is uninstalled", model.record
-    )
+    """Return the final message of an uninstall, with what it could not stop or destroy."""
+    done = f"cluster {model.settings.cluster_name} is uninstalled"
+    text = "; ".join([done, *map(str, unstopped_member_warnings(model))])
+    return with_abandoned_volume_warning(text, model.record)
 
 
 def handle_record_exposed(context: Context) -> Context:

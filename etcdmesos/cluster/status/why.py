@@ -67,7 +67,7 @@ from etcdmesos.cluster.status.restore import (
     restore_reasons,
 )
 from etcdmesos.cluster.status.rollout import rollout_reasons
-from etcdmesos.cluster.tasks.stopping import stray_kill_blockers
+from etcdmesos.cluster.tasks.stopping import stray_kill_blockers, unstopped_member_warnings
 from etcdmesos.cluster.uninstall import tasks_to_stop
 from etcdmesos.cluster.volumes import abandoned_volume_warnings
 from etcdmesos.mesos.tasks import TaskState
@@ -378,6 +378,7 @@ def _uninstalling_reasons(model: Model, _now: float) -> Iterator[Reason]:
         moved = record.is_moving_out and external_members(record) == record.members
         code = Code.MOVED_OUT if moved else Code.UNINSTALLED
         yield Reason(code, cluster=model.settings.cluster_name)
+        yield from unstopped_member_warnings(model)
         yield from abandoned_volume_warnings(record)
         yield from ignored_origin_flags(model)
     elif remaining_tasks:

@@ -9,12 +9,12 @@ from collections.abc import Iterable, Iterator
 
 from etcdmesos.cluster.queries.damage import is_given_up, keeps_last_copy_aside
 from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
-from etcdmesos.cluster.queries.members import down_reason
+from etcdmesos.cluster.queries.members import down_reason, is_unreachable
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.record import Member, Step
+from etcdmesos.cluster.state.record import BY_NEW_AGENT, Member, Step
 
 
 def plan_kills(context: Context) -> Context:
@@ -79,3 +79,19 @@ def stray_kill_blockers(model: Model, now: float) -> Iterator[Reason]:
     for status in model.stray_tasks().values():
         if (reason := gate.blocker(model, StopTask.of(status), now)) is not None:
             yield reason
+
+
+def unstopped_member_warnings(model: Model) -> Iterator[Reason]:
+    """Yield a warning about the members that an uninstall could not stop.
+
+    Mesos kills their tasks if their agents return, but an agent with a new ID never does.
+    """
+    members = [
+        m
+        for m in model.record.members
+        if not model.has_exited(m)
+        and (m.replace_reason == BY_NEW_AGENT or is_unreachable(model, m))
+    ]
+    if members:
+        hosts = tuple(dict.fromkeys(member.hostname for member in members))
+        yield Reason(Code.MEMBERS_NOT_STOPPED, members=tuple(m.name for m in members), hosts=hosts)

@@ -427,6 +427,11 @@ class Observer:
             reserved=tuple(
                 name for name, disk in offerable.items() if self._has_own_reservation(disk.total)
             ),
+            without_agent=frozenset(
+                container.executor_id
+                for container in (executor.container for executor in self._world.executors.running)
+                if container.agent_id != mesos.agent_id(container.host.name)
+            ),
         )
 
     def _alive_tasks(self) -> set[str]:

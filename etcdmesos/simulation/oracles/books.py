@@ -145,10 +145,14 @@ class Ledger:
     """Executors that have said that their etcd keeps failing: a new task may cure that."""
     readers: set[str] = field(factory=set)
     """Tasks that were launched to keep or read a copy, and that never start etcd on it."""
+    given_up: set[str] = field(factory=set)
+    """Tasks of learners and corrupt members, to whose data the operator has preferred a backup."""
     set_aside_data: dict[str, object] = field(factory=dict)
     """The contents of the data directories that were set aside, by "host:path"."""
     certificate_epochs: dict[str, int] = field(factory=dict)
     """The highest epoch in which each executor was sent a certificate."""
+    exit_message: str = ""
+    """The last message with which a scheduler has exited successfully."""
     data: DataLedger = field(factory=DataLedger)
     damage: DamageLedger = field(factory=DamageLedger)
     backups: BackupLedger = field(factory=BackupLedger)
@@ -193,7 +197,7 @@ class Ledger:
 
     def may_be_killed(self, task_id: str) -> bool:
         """Return whether a member's task may be killed without a saved removal or restart."""
-        return task_id in self.unconfirmed_holds | self.failing | self.readers
+        return task_id in self.unconfirmed_holds | self.failing | self.readers | self.given_up
 
     def hear(self, fact: f.Fact) -> None:
         """Update the parts of the ledger that must be current before oracles check `fact`.
@@ -205,6 +209,8 @@ class Ledger:
             learn_from_step(self.knowledge_of(fact.process), fact, self.settings)
             if isinstance(fact.event, RESTORE_EVENTS):
                 self.restores.note_event(fact.process, fact, self._last_acknowledged_revision())
+            if isinstance(fact.event, e.RestoreAsked):
+                _note_restore_request(self, fact)
             if isinstance(fact.event, e.OffersReceived):
                 self.agents |= {offer.agent_id: offer for offer in fact.event.offers}
             if any(isinstance(command, ReadCatalogue) for command in fact.step.commands):
@@ -237,6 +243,14 @@ class Ledger:
             handler(self, fact)
 
 
+def _note_restore_request(ledger: Ledger, fact: f.Stepped) -> None:
+    """Note the learners and corrupt members that an operator's restore has to stop first."""
+    answers = (command for command in fact.step.commands if isinstance(command, c.AnswerOperator))
+    if fact.before.record.quorum_lost_at and any(answer.accepted for answer in answers):
+        doubtful = (m for m in fact.before.record.members if m.role is Role.LEARNER or m.corrupt)
+        ledger.given_up |= {task.id for member in doubtful for task in member.tasks}
+
+
 def _note_step(ledger: Ledger, fact: f.Stepped) -> None:
     """Note the backups that a step finishes, the offers it uses and the kills it requests."""
     knowledge = ledger.knowledge_of(fact.process)
@@ -254,6 +268,8 @@ def _note_step(ledger: Ledger, fact: f.Stepped) -> None:
         elif isinstance(command, c.Kill):
             knowledge.last_kill_at[command.task_id] = fact.now
             knowledge.first_kill_at.setdefault(command.task_id, fact.now)
+        elif isinstance(command, c.Exit) and command.status == 0:
+            ledger.exit_message = command.reason
 
 
 def _note_command(ledger: Ledger, fact: f.CommandSent) -> None:

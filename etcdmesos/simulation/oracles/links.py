@@ -255,7 +255,7 @@ def nothing_is_asked_at_the_end(_ledger: Ledger, fact: Stepped) -> Iterator[str]
 def only_the_proven_dead_are_dead(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a task counts as dead only after a report that it has exited.
 
-    A cluster counts as lost only when all its members are dead, or their etcds keep failing.
+    A cluster counts as lost only when all its members are dead, keep failing, or were given up.
     """
     model = fact.step.model
     event = fact.event
@@ -268,7 +268,7 @@ def only_the_proven_dead_are_dead(ledger: Ledger, fact: Stepped) -> Iterator[str
         if fact.step.save is not None and task.final_state and task.id not in dead:
             yield f"{task.id} is recorded as {task.final_state}, but that was never reported"
     if model.phase == "lost" and fact.before.phase != "lost":
-        yield from _check_all_members_dead(fact, dead | ledger.failing)
+        yield from _check_all_members_dead(fact, dead | ledger.failing | ledger.given_up)
 
 
 def _check_all_members_dead(fact: Stepped, dead_tasks: set[str]) -> Iterator[str]:
@@ -439,9 +439,12 @@ def _check_reseed_command(record: Record, command: orders.ReseedOrder) -> Iterat
     if reseed is None or (command.generation, command.epoch) != (reseed.generation, record.epoch):
         yield f"{kind} is sent for generation {command.generation}, which is not in the record"
         return
-    if reseed.stage not in RESEED_STAGES_BY_COMMAND[type(command)]:
-        yield f"{kind} is sent, but the saved stage is {reseed.stage.value}"
     owner = record.member_of_task(command.task_id)
+    if owner is not None and owner.is_recalled and reseed.stage is ReseedStage.RELEASING:
+        if not isinstance(command, orders.Hold):
+            yield f"{kind} is sent to {owner.name}, whose replaced cluster must stay stopped"
+    elif reseed.stage not in RESEED_STAGES_BY_COMMAND[type(command)]:
+        yield f"{kind} is sent, but the saved stage is {reseed.stage.value}"
     seed_only = isinstance(
         command, orders.Seed | orders.MeasureCopy | orders.FetchBackup | orders.ExtendSnapshot
     )

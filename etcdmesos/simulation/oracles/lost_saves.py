@@ -22,7 +22,7 @@ PER_FRAMEWORK = (
     "launched", "generation_of", "directory_of", "with_data", "generation_of_token",
     "removed_members", "started", "seeds", "committed_reseeds", "unconfirmed_holds", "failing",
     "certificate_epochs", "renumbered", "restores", "readers", "forgotten_names",
-    "forgotten_generations",
+    "forgotten_generations", "given_up",
 )  # fmt: skip
 """The fields of `Ledger` that are keyed by member name, task ID or generation.
 
@@ -137,6 +137,7 @@ def _forget_reused_names(ledger: Ledger, record: Record) -> None:
             ledger.removed_members,
             ledger.with_data,
             ledger.readers,
+            ledger.given_up,
             ledger.forgotten_names,
         ):
             group.discard(name)

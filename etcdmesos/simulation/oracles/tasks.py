@@ -281,11 +281,14 @@ def members_have_their_own_volumes(ledger: Ledger, fact: MasterCallExecuted) -> 
 
 
 @oracle(Invariant.VOLUMES, Uninstalled)
-def nothing_is_left(_ledger: Ledger, fact: Uninstalled) -> Iterator[str]:
+def nothing_is_left(ledger: Ledger, fact: Uninstalled) -> Iterator[str]:
     """Check that an uninstall leaves no record, task, volume or reservation."""
     if fact.record_exists:
         yield "the record still exists"
     for task_id in sorted(fact.alive):
-        yield f"{task_id} still runs"
+        member = task_id.rpartition("-")[0]
+        operator_was_told = member in ledger.exit_message.replace(",", " ").split()
+        if not (task_id in fact.without_agent and operator_was_told):
+            yield f"{task_id} still runs"
     for agent in fact.reserved:
         yield f"resources are still reserved on {agent}"

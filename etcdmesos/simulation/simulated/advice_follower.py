@@ -127,6 +127,10 @@ class AdviceFollower:
         copies = world.observer.copies
         if world.healed and copies.serving_cluster()[1] is None:
             usable = (*copies.usable_directories(), *copies.usable_backups())
+            if step.name == "declare-dead" and "keep their data directories" in step.message:
+                # No scheduler can read an external member's disk, and the operator was told so.
+                kept = {f"{name}.etcd" for name in step.arguments}
+                usable = tuple(copy for copy in usable if copy.member not in kept)
             world.see(AdviceFollowed(step=str(step), usable=usable, refusal=refusal))
 
     def _finish_recovery(self) -> None:
