@@ -16,10 +16,8 @@ from etcdmesos.cluster.state.record import Member
 
 def has_new_address(model: Model, member: Member) -> bool:
     """Return whether an executor holds the member's data at a new address, or with other ports."""
-    # `address` is where the task runs now, and `host` is the address in etcd's member list.  A
-    # read-only task never starts etcd, so its address does not matter.
-    has_moved = member.address != member.host or (member.tasks and member.tasks[-1].new_ports)
-    if not has_moved or READS_ONLY_KEY in member.launch_config:
+    # A read-only task never starts etcd, so its address does not matter.
+    if not member.has_moved or READS_ONLY_KEY in member.launch_config:
         return False
     status = model.tasks.get(member.tasks[-1].id)
     return status is not None and status.state in EXECUTOR_RUNNING_STATES

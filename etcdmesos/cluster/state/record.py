@@ -96,6 +96,11 @@ class RecordedTask:
         return f"slaves/{self.agent_id}/frameworks/{executor}/runs/latest"
 
 
+def format_token(cluster_name: str, framework_id: str, generation: int) -> str:
+    """Return the token that identifies one generation of a framework's cluster."""
+    return f"{cluster_name}-{framework_id}-{generation}"
+
+
 def task_number(task_id: str) -> int:
     """Return the number at the end of a task ID.  A member's tasks are numbered from 1."""
     return int(task_id.rpartition("-")[2])
@@ -199,6 +204,11 @@ class Member:
         if self.tasks and self.tasks[-1].new_ports:
             return self.tasks[-1].new_ports
         return self.peer_port, self.client_port
+
+    @property
+    def has_moved(self) -> bool:
+        """Return whether the member's task has another address or other ports than etcd lists."""
+        return self.address != self.host or bool(self.tasks and self.tasks[-1].new_ports)
 
     @property
     def is_recalled(self) -> bool:
@@ -620,7 +630,7 @@ class Record:
 
     def cluster_token_for(self, generation: int) -> str:
         """Return etcd's `--initial-cluster-token` for `generation`.  Each has its own token."""
-        return f"{self.cluster_name}-{self.installation_id}-{generation}"
+        return format_token(self.cluster_name, self.installation_id, generation)
 
     @property
     def next_generation(self) -> int:

@@ -12,7 +12,7 @@ from typing import Self
 
 from attrs import frozen
 
-from etcdmesos.cluster.state.record import Member, Record, Role, Step
+from etcdmesos.cluster.state.record import Member, Record, Role, Step, format_token
 from etcdmesos.mesos.json_text import replace_surrogates
 
 PREFIX = "etcd-mesos/"
@@ -46,11 +46,6 @@ LEFTOVER = "leftover"
 """This label replaces "member" on a task that never starts etcd."""
 
 
-def _token(cluster_name: str, framework_id: str, generation: int) -> str:
-    """Return the label that ties a task to its current framework, which proxies check."""
-    return f"{cluster_name}-{framework_id}-{generation}"
-
-
 def labels_of(member: Member, record: Record) -> tuple[tuple[str, str], ...]:
     """Return the labels for the task of `member`, as (key, value) pairs."""
     labels = {
@@ -58,7 +53,8 @@ def labels_of(member: Member, record: Record) -> tuple[tuple[str, str], ...]:
         "member": member.name,
         "generation": str(member.generation),
         "epoch": str(record.epoch),
-        "token": _token(record.cluster_name, record.framework_id, member.generation),
+        # Unlike etcd's token, this one names the current framework, which proxies check.
+        "token": format_token(record.cluster_name, record.framework_id, member.generation),
         "initial-state": member.initial_state,
         "scheme": member.scheme,
         "host": member.host,
@@ -96,7 +92,7 @@ class Labels:
         texts = {k.removeprefix(PREFIX): v for k, v in labels.items() if k.startswith(PREFIX)}
         parsed = cls(texts=texts)
         try:
-            token = _token(cluster_name, framework_id, parsed.generation)
+            token = format_token(cluster_name, framework_id, parsed.generation)
             parsed.member()  # raises if a label is missing or invalid
         except (KeyError, ValueError, AttributeError):
             return None

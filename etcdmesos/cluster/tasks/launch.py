@@ -172,8 +172,7 @@ def server_task(
     seed = seed_of(record)  # the member that starts the new cluster of a reseed or restore
     if own_data:
         # Peers cannot reach a member at a new address, so etcd starts there only as the seed.
-        has_moved = bool(task.new_address or task.new_ports)
-        defers_etcd = has_moved and (seed is None or seed.name != member.name)
+        defers_etcd = member.has_moved and (seed is None or seed.name != member.name)
     else:
         defers_etcd = record.restore is not None
     member = member.at_task_address()
