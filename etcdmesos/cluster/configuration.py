@@ -52,7 +52,9 @@ def after_takeover(model: Model, record: Record) -> Model:
         record = evolve(
             record, used_cluster_sizes=record.used_cluster_sizes or (record.target_size,)
         )
-        if size_flag_applies(record, own, stood_by=model.leadership.stood_by):
+        if own.cluster_size_given and size_flag_applies(
+            record, own.cluster_size, stood_by=model.leadership.stood_by
+        ):
             record = _with_size_flag(record, own)
     return _with_record(model, record)
 
@@ -76,15 +78,14 @@ def resized(record: Record, size: int) -> Record:
     return evolve(record, target_size=size, config=config)
 
 
-def size_flag_applies(record: Record, own: Settings, *, stood_by: bool) -> bool:
+def size_flag_applies(record: Record, size: int, *, stood_by: bool) -> bool:
     """Return whether a scheduler's -cluster-size takes effect when that scheduler takes over.
 
     A value that has taken effect before may be left over in a file.  So it never undoes a `resize`,
-    and does not count if the scheduler was a standby, which may have missed a change.
+    and does not count if the scheduler was a standby, which may have missed a change.  In the
+    scheduler that starts first it does count, because it looks like a deliberate return to `size`.
     """
-    if not own.cluster_size_given:
-        return False
-    if own.cluster_size == record.target_size or own.cluster_size not in record.used_cluster_sizes:
+    if size == record.target_size or size not in record.used_cluster_sizes:
         return True
     resized_by_command = record.target_size != record.used_cluster_sizes[-1]
     return not (stood_by or resized_by_command)

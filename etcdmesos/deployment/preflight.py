@@ -335,6 +335,7 @@ class _Preflight:
         if warning := overridden_flags_warning(model):
             log.warning(warning)
         if not is_new(model.record):
+            self._warn_about_resize(model.record.target_size)
             return f"{config.cluster_name} exists, and this scheduler would use its record"
         if config.rebuild_record:
             return "this scheduler would rebuild the record"
@@ -365,6 +366,15 @@ class _Preflight:
             ended_origins=endings.ended_origins(notes) | self._uninstalled_origins,
         )
         return evolve(model, endings=view)
+
+    def _warn_about_resize(self, new_size: int) -> None:
+        """Warn if this scheduler's -cluster-size, which may be outdated, would take effect."""
+        if self._record is not None and (size := self._record.target_size) != new_size:
+            warning = (
+                f"this scheduler would resize the cluster from {size} to {new_size} if it started "
+                f"first: to keep the size, set -cluster-size={size}"
+            )
+            log.warning(warning)
 
     def _warn_about_earlier_backups(self) -> None:
         """Warn about backups of an earlier cluster, unless -start-empty names them.

@@ -1,5 +1,6 @@
 """The list of schedulers, and the events about them."""
 
+import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.state.contender import Contender
@@ -58,3 +59,16 @@ def test_the_scheduler_list_shows_which_flags_differ_on_a_standby():
         ["has -auto-reseed=false (active: true)", "lacks -backup-private-key-file"],
         [],
     ]
+
+
+@pytest.mark.parametrize(
+    ("growth", "shrinks"), [("start size=5\nrecord stored", True), ("resize 5", False)]
+)
+def test_the_list_warns_of_a_standby_whose_old_size_would_apply_after_a_full_stop(growth, shrinks):
+    stage = Stage()
+    stage.play(f"given healthy\n{growth}")
+    schedulers = tuple(Contender.from_bytes(published(cluster_size=size)) for size in (5, 3))
+    _, standby = scheduler_list(evolve(stage.model, schedulers=schedulers))
+    assert ("resizes the cluster" in standby["differences"][0]["text"]) == shrinks
+    stage.play("start size=3\nrecord stored")
+    assert stage.stored.target_size == (3 if shrinks else 5)

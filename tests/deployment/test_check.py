@@ -229,6 +229,12 @@ def test_a_ca_with_ip_constraints_fails_the_check(config):
     assert "name constraints on IP addresses" in lines["certificates"]
 
 
+def test_the_check_warns_of_an_old_size_that_would_resize_the_cluster(config, zookeeper):
+    grown = evolve(RECORD, served=True, target_size=3, used_cluster_sizes=(1, 3))
+    ZooKeeperStore(*zookeeper, "etcd-shop").save(grown)
+    assert "would resize the cluster from 3 to 1" in check(config)["cluster"]
+
+
 def test_risky_settings_give_warnings_instead_of_failures(config, tmp_path):
     authority = new_authority(time.time() - 3600, time.time() + 86400)
     (tmp_path / "ca.crt").write_bytes(authority.certificate)

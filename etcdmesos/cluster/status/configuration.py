@@ -103,7 +103,7 @@ def configuration_warnings(model: Model) -> Iterator[Reason]:
 def _size_warnings(model: Model) -> Iterator[Reason]:
     record, own = model.record, own_settings(model)
     if record.config is None and own.cluster_size_given and own.cluster_size != record.target_size:
-        restart_helps = size_flag_applies(record, own, stood_by=False)
+        restart_helps = size_flag_applies(record, own.cluster_size, stood_by=False)
         restart = "stop all schedulers and start this one first" if restart_helps else ""
         yield Reason(
             Code.SIZE_DIFFERS, given=own.cluster_size, size=record.target_size, said=restart

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from etcdmesos.cluster.configuration import size_flag_applies
 from etcdmesos.cluster.queries.protections import weaker_protections_warning
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS
 from etcdmesos.cluster.state.contender import Contender
@@ -44,7 +45,17 @@ def _setting_differences(scheduler: Contender, model: Model) -> Iterator[dict[st
             if value
             else f"lacks -{name}"
         )
+        if name == "cluster-size" and _would_resize(model, value):
+            text += ", which resizes the cluster if that scheduler starts first"
         yield {"setting": name, "value": value, "active_value": active_value, "text": text}
+
+
+def _would_resize(model: Model, size: str) -> bool:
+    """Return whether a standby's -cluster-size would change the size after a full stop."""
+    record = model.record
+    if not (record.served and size.isdecimal()) or int(size) == record.target_size:
+        return False
+    return size_flag_applies(record, int(size), stood_by=False)
 
 
 def scheduler_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
