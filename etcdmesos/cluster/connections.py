@@ -33,9 +33,6 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.asking import deterministic_jitter
 
-_PASSING_BLOCKERS = (Code.WAITING_FOR_MASTER_STATE, Code.WAITING_FOR_AGENTS)
-"""These blockers of a new cluster end without the operator, within minutes."""
-
 
 def plan_connections(context: Context) -> Context:
     """Take the next step that is due: load the record, subscribe to Mesos, or reconcile tasks.
@@ -106,10 +103,11 @@ def poll_master_state(context: Context, *, needed: bool = False) -> Context:
     settings = context.model.settings
     members_without_config = awaiting_launch_config(context.model)
     blocker = new_cluster_blocker(context.model)
+    state_is_incomplete = mesos.master_state is None or mesos.master_state.outstanding_agents > 0
     urgent = (
         needed
         or context.model.store.rebuilding
-        or (blocker is not None and blocker.code in _PASSING_BLOCKERS)
+        or (blocker is not None and state_is_incomplete)
         or _may_have_been_replaced(context.model)
         or _agent_list_needed(context.model)
         or _agents_may_be_deactivated(context.model, context.now)

@@ -39,7 +39,7 @@ def record_data_not_found(context: Context, member: Member) -> Context:
     still_member = model.record.member(member.name) is not None
     max_retry_delay = model.settings.retry_most
     max_pause = max_retry_delay if still_member else FORMER_MEMBER_MAX_PAUSE_SECONDS
-    pause = max(MIN_SEARCH_GAP_SECONDS, min((now - missing_since) / 4, max_pause))
+    pause = search_pause(now - missing_since, max_pause)
     searches = {
         other.name: data_search_of(model, other) for other in _members_with_missing_data(model)
     }
@@ -52,6 +52,11 @@ def record_data_not_found(context: Context, member: Member) -> Context:
     for name, search in searches.items():
         context = context.update_member_view(name, data_search=search)
     return context
+
+
+def search_pause(waited: float, max_pause: float = FORMER_MEMBER_MAX_PAUSE_SECONDS) -> float:
+    """Return the pause before the next task on data that was unavailable for `waited` seconds."""
+    return max(MIN_SEARCH_GAP_SECONDS, min(waited / 4, max_pause))
 
 
 def _renewed_searches(

@@ -92,8 +92,9 @@ class Code(enum.Enum):
         "schedulers with -start-empty={backups} to give it up and use the flag again"
     )
     CHECKING_FOR_BACKUPS = (
-        "it is unknown whether an earlier cluster has backups: waiting up to {seconds:g} s for the "
-        "backup target before starting a new cluster[ ({said})]"
+        "it is unknown whether an earlier cluster has backups: waiting[ up to {seconds:g} s] for "
+        "the backup target before starting a new cluster[ ({said})][; if it stays unreadable, "
+        "repair it, or start empty by running the scheduler without {flag} until it is repaired]"
     )
     TARGET_NOT_CHECKED = (
         "starting a new cluster without knowing whether an earlier cluster has backups, because "
@@ -248,9 +249,12 @@ class Code(enum.Enum):
     TASKS_NOT_LISTED = "none of {tasks} is on etcd's member list"
     MORE_MEMBERS_THAN_WANTED = (
         "etcd lists {count} members of this cluster, more than -cluster-size={size}: "
-        "set -cluster-size={count}"
+        "restart the scheduler with -cluster-size={count}, and keep -rebuild-record"
     )
-    MEMBERS_SHARE_AGENT = "two members run on one agent: set -single-instance-per-slave=false"
+    MEMBERS_SHARE_AGENT = (
+        "two members run on one agent: set -single-instance-per-slave=false"
+        "[, and restart the scheduler, keeping {flag}]"
+    )
     SAVING_RECORD = "about to save the record"
 
     # Starting a cluster

@@ -9,6 +9,7 @@ from etcdmesos.backups.manifest import Branch
 from etcdmesos.cluster.queries.revisions import REVISION_BUMP
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.status.why import why
 from tests.cluster import backed_up, make
 from tests.cluster.stage import Stage
 
@@ -86,11 +87,16 @@ def test_starting_empty_despite_backups_requires_naming_the_newest_backup(newest
     assert marked(stage) == ({EARLIER} if newest == NAME else set())
 
 
-def test_unreadable_backup_storage_delays_the_bootstrap_for_a_minute():
+@pytest.mark.parametrize("read", ["outcome failed backed", "tick 1"], ids=["fails", "hangs"])
+@pytest.mark.parametrize("remedy", ["catalogue", f"start size=3\n{RECONNECT}"])
+def test_no_empty_cluster_starts_until_the_backup_target_is_read_or_turned_off(read, remedy):
     stage = staged()
-    assert "checking_for_backups" in stage.play("outcome failed backed\ntick 59")
+    assert "checking_for_backups" in stage.play(f"{read}\ntick 1000")
+    assert "without -backup-url" in why(stage.model, stage.now)
     assert not launches(stage)
-    stage.play("tick 1")
+    stage.play("tick 30")
+    assert not stage.model.offers
+    stage.play(remedy)
     assert launches(stage)
 
 

@@ -59,6 +59,25 @@ def test_a_trace_blocks_an_empty_start_until_the_operator_gives_the_cluster_up(t
     assert not stage.stored.earlier_origins
 
 
+@pytest.mark.parametrize("trace", [volume, completed_task, note])
+def test_the_status_advises_a_rebuild_although_an_agent_is_missing(trace):
+    stage = staged("given connected")
+    trace(stage)
+    show_state(stage, evolve(stage.model.mesos.master_state, outstanding_agents=1))
+    assert "-rebuild-record" in status(stage)
+    stage.play(f"start {GIVE_UP}\n{RECONNECT} outstanding=1")
+    assert not launches(stage)
+
+
+def test_a_rebuild_with_too_small_a_size_advises_a_restart_that_works():
+    find_members = "state fw-1=etcd-1-1,etcd-2-1,etcd-3-1\ntick 1"
+    stage = staged("given healthy\nwiped\nstart size=1 run_mode=rebuild\nrecord none")
+    stage.play(find_members)
+    assert "restart the scheduler with -cluster-size=3" in status(stage)
+    stage.play(f"start size=3 run_mode=rebuild\nrecord stored\n{find_members}")
+    assert len(stage.stored.members) == 3
+
+
 def test_the_next_scheduler_knows_of_volumes_whose_agents_have_gone_away():
     stage = staged("given connected")
     volume(stage)

@@ -68,7 +68,7 @@ def test_stats_list_member_volumes_after_the_scheduler_loses_its_state() -> None
     kept = [("etcd-1", "kept"), ("etcd-2", "kept"), ("etcd-3", "kept")]
     world = only_the_volumes_are_left()
     world.restart_schedulers()
-    world.run(60.0)
+    run_until(world, lambda: world.scheduler.model and len(listed()) == len(kept))
     assert listed() == kept
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     run_until(world, lambda: world.scheduler.model and world.scheduler.model.record.leftovers)
@@ -99,6 +99,26 @@ def test_next_scheduler_finishes_rebuilding_lost_state_even_without_the_rebuild_
     assert "to read the data of etcd-3" in status(world)
     world.restart_schedulers(run_mode=RunMode.RUN)
     run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))
+    assert_restarted_with_every_write(world)
+
+
+@pytest.mark.parametrize("restart", [True, False])
+def test_a_rebuild_retries_unreadable_data_less_and_less_often(restart: bool) -> None:
+    world = cluster_on_volumes(cluster_size=1, agents=1)
+    [host] = member_hosts(world)
+    world.mesos.fail_next_launch(host, 1000)
+    lose_power_and_record(world, [host], [host])
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    world.run(600.0)
+    world.mesos.fail_next_launch(host, 1000)
+    world.run(600.0)
+    assert "to read the data of etcd-1" in status(world)
+    assert 0 < 1000 - world.mesos.disks[host].launches_to_fail <= 12
+    world.mesos.fail_next_launch(host, 0)
+    if restart:
+        world.restart_schedulers()
+    world.run(60.0 if restart else 360.0)
+    assert saved_record(world).members
     assert_restarted_with_every_write(world)
 
 
@@ -406,3 +426,16 @@ def test_the_members_of_a_removed_framework_restart_with_their_data(volume_size:
     assert_restarted_with_every_write(world)
     assert saved_record(world).first_framework_id == removed
     uninstall(world)
+
+
+def test_a_lost_site_does_not_start_empty_while_its_backup_target_fails() -> None:
+    world = cluster_on_volumes(volume_size=0.0, backup_interval=1800.0)
+    world.mesos.remove_framework(saved_record(world).framework_id)
+    world.run(5.0)
+    world.storage.refusing = True
+    world.records.restore(None)
+    world.restart_schedulers()
+    world.run(120.0)
+    assert "for the backup target before starting a new cluster (" in status(world)
+    world.storage.refusing = False
+    run_until(world, lambda: bool(saved_record(world).unended_backups))

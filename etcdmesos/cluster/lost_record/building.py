@@ -234,7 +234,7 @@ def _flags_blocker(record: Record, settings: Settings) -> Reason | None:
         wanted = settings.cluster_size
         return Reason(Code.MORE_MEMBERS_THAN_WANTED, count=size, size=wanted)
     if settings.single_instance_per_agent and share_an_agent(record.members):
-        return Reason(Code.MEMBERS_SHARE_AGENT)
+        return Reason(Code.MEMBERS_SHARE_AGENT, flag="-rebuild-record")
     return None
 
 

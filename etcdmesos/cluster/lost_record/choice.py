@@ -52,17 +52,22 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
         unread += ("the backup target",)
     if unread and protections.proven_reseed:
         return Wait(Reason(Code.UNREAD_COPIES_NEED_CONSENT, members=unread))
-    last_copy_read_at = model.operator_task.members_read_at
-    deadline = max(last_copy_read_at, model.mesos.subscribed_at) + reseed_timeout(model)
+    deadline = reading_deadline(model)
     if unread and now < deadline:
         return Wait(Reason(Code.READING_COPIES, members=unread, left=deadline - now), deadline)
     return MemberList(cluster_id=newest.cluster_id, members=newest.members)
 
 
+def reading_deadline(model: Model) -> float:
+    """Return the earliest time at which a rebuild may continue without the unread copies."""
+    last_copy_read_at = model.operator_task.members_read_at
+    return max(last_copy_read_at, model.mesos.subscribed_at) + reseed_timeout(model)
+
+
 def _no_member_list_reason(model: Model, unread: tuple[str, ...], now: float) -> Reason:
-    """Return why no data directory has given a member list: none is readable, or none read yet."""
+    """Return why no data directory has given a member list: none was found, or none read yet."""
     directories = model.record.leftovers  # a rebuild saves every data directory that it finds here
-    if all(directory.member.data_gone or directory.failure for directory in directories):
+    if all(directory.member.data_gone for directory in directories):
         # Nothing is left to rebuild from, just as if Mesos listed no tasks or volumes at all.
         return Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=model.settings.cluster_name)
     # Suggest -restore-from=latest only if there is a backup that was taken with a quorum.

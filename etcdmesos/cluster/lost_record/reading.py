@@ -10,8 +10,13 @@ from attrs import evolve
 
 from etcdmesos.cluster.leftovers.tasks import MAX_LAUNCHES, launch_leftover_task
 from etcdmesos.cluster.lost_record.building import unused_member_number
-from etcdmesos.cluster.lost_record.choice import copy_reports, members_with_unread_data
+from etcdmesos.cluster.lost_record.choice import (
+    copy_reports,
+    members_with_unread_data,
+    reading_deadline,
+)
 from etcdmesos.cluster.lost_record.remains import MesosInventory, possible_data_copies
+from etcdmesos.cluster.missing_data import search_pause
 from etcdmesos.cluster.queries.leftovers import accepts_commands, is_running, leftover_view_of
 from etcdmesos.cluster.state.model import Context, with_leftovers
 from etcdmesos.cluster.state.observations import MAX_DESCRIBE_REQUESTS, DescribeRequests
@@ -19,9 +24,6 @@ from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.protocol.orders import DescribeCopy
-
-RETRY_SECONDS = 30.0
-"""A needed copy whose tasks keep failing is tried again after this many seconds."""
 
 
 def save_found_copies(context: Context, inventory: MesosInventory) -> Context:
@@ -83,8 +85,13 @@ def reset_timeout_on_progress(context: Context) -> Context:
 
 
 def _allow_more_launches(context: Context, copy: Leftover) -> Context:
-    """After a delay, allow new tasks on a member's data (`copy`) whose tasks kept failing."""
-    due_at = leftover_view_of(context.model, copy).ended_at + RETRY_SECONDS
+    """After a delay, allow new tasks on a member's data (`copy`) whose tasks kept failing.
+
+    Each task fills a sandbox with programs, so the delay grows once the rebuild waits only for the
+    operator.  Until then it stays short, or a repaired copy could miss the deadline.
+    """
+    failed_at = leftover_view_of(context.model, copy).ended_at
+    due_at = failed_at + search_pause(failed_at - reading_deadline(context.model))
     if context.now < due_at:
         return context.wake_by(due_at)
     return with_leftovers(context, evolve(copy, launches=0))

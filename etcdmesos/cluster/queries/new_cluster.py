@@ -124,9 +124,6 @@ def new_cluster_blocker(model: Model) -> Reason | None:
     # If the master hides even our own framework, it may also hide another one with this name.
     if model.mesos.subscribed and record.framework_id not in listed:
         return Reason(Code.FRAMEWORKS_HIDDEN, framework=record.framework_id)
-    # An agent that has yet to register again may run the tasks of such a framework.
-    if master_state.outstanding_agents:
-        return Reason(Code.WAITING_FOR_AGENTS, count=master_state.outstanding_agents)
     if (name_conflict := name_conflict_blocker(model)) is not None:
         return name_conflict
     # Even a new record notes this, after -rebuild-record or an earlier name conflict.
@@ -135,9 +132,13 @@ def new_cluster_blocker(model: Model) -> Reason | None:
     if frameworks := frameworks_with_volumes(model):
         origins = _start_empty_value(model)
         return Reason(Code.EARLIER_CLUSTER_HAS_VOLUMES, frameworks=frameworks, origins=origins)
-    # Exited tasks block only an empty start: Mesos lists them long after their data is gone.
-    has_exited_tasks = record.origin is Origin.EMPTY and origins_seen_in_mesos(model)
-    return earlier_cluster_blocker(model) if has_exited_tasks else None
+    # Other traces block only an empty start: they remain long after the data is gone.
+    trace = earlier_cluster_blocker(model) if record.origin is Origin.EMPTY else None
+    if master_state.outstanding_agents:
+        # An agent that has yet to register again may run an earlier cluster's tasks.  A known trace
+        # comes first, because it needs the operator whether or not that agent returns.
+        return trace or Reason(Code.WAITING_FOR_AGENTS, count=master_state.outstanding_agents)
+    return trace if origins_seen_in_mesos(model) else None
 
 
 def name_conflict_blocker(model: Model) -> Reason | None:

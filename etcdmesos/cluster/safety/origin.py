@@ -10,13 +10,14 @@
    No agent has the volumes of such a framework, even of a removed one.
 4. The backup target has no timeline of this framework name that never ended, except those that the
    operator has abandoned.  The record lists them, so a scheduler that cannot see them waits too.
-   A target that cannot be read delays the bootstrap only for a limited time.
+   A target that cannot be read may have such a timeline, so no timeout ends the wait for it.
 5. No earlier cluster has left another trace: exited tasks, volumes that were seen before, or a note
    beside the record or in a state folder.  Only the operator ends this wait.
 
 The third condition also applies to a new cluster that is restored or adopted.  So does the fourth,
 for the timelines that have used the same flag: a flag that stays in the configuration must not
-replace a cluster with the data that it once began with.
+replace a cluster with the data that it once began with.  These flags name the data to use, so an
+unreadable target delays them only for a limited time.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ from etcdmesos.cluster.state.settings import RunMode, Settings
 from etcdmesos.cluster.state.target_notes import backup_notes_of, with_backup_notes
 
 FAILING_TARGET_SECONDS, SLOW_TARGET_SECONDS = 60.0, 300.0
-"""A bootstrap waits this many seconds for the list of backups.
+"""-restore-from and -adopt wait this many seconds for the list of backups.
 
 The first value applies after a read has failed, and the second while the first read is in progress.
 """
@@ -195,11 +196,13 @@ def wait_for_backup_list(model: Model, now: float) -> Wait | None:
     """Return a Wait while a new cluster must wait for the backups to be listed, or None.
 
     The list shows whether earlier clusters with this name have ended, which `model.endings` tracks.
-    The wait is shorter once a read has failed, and its reason then quotes the error (`said`).
+    An empty cluster waits without a limit.  The reason quotes the last error (`said`).
     """
     view, since = model.backups, model.endings.reading_since
     if model.settings.backups is None or view.catalogue is not None:
         return None
+    if model.record.origin is Origin.EMPTY:
+        return Wait(Reason(Code.CHECKING_FOR_BACKUPS, said=view.failure, flag="-backup-url"))
     timeout = FAILING_TARGET_SECONDS if view.failures else SLOW_TARGET_SECONDS
     until = (now if since is None else since) + timeout
     reason = Reason(Code.CHECKING_FOR_BACKUPS, seconds=timeout, said=view.failure)

@@ -41,7 +41,8 @@ reasons:
   earlier_cluster_has_backups, origin_flag_used, beside_earlier_cluster: >-
     [Restore that cluster, or give it up](guide/runbooks.md#an-earlier-cluster-has-backups).  Neither deletes its backups
   checking_for_backups, target_not_checked: >-
-    Repair the backup target.  If you expect existing data, restart the schedulers with `-restore-from=latest`
+    Repair the backup target.  Until it can be read, [no empty cluster
+    starts](reference/scheduler.md#the-check-for-an-earlier-cluster).  Then the status names any earlier cluster's backups
   data_needs_room, disks_full: >-
     No data is lost yet, so the scheduler does not reseed.  Free resources or disk space on these agents.  `etcd-mesos-ctl
     reseed` accepts the loss instead
@@ -85,7 +86,9 @@ reasons:
     says so, delete the present record first.  If it runs another cluster, choose a different name
   frameworks_hidden: >-
     Allow the scheduler's principal to view all frameworks in the [Mesos ACLs](guide/mesos.md#access-control-lists)
-  waiting_for_agents: Usually no action is needed.  Agents register again after the master starts
+  waiting_for_agents: >-
+    Start the missing agents.  The master waits for them for at most its `--agent_reregister_timeout`.  If this cluster has
+    run before, [rebuild its record](guide/runbooks.md#the-record-is-lost)
   members_missing: The scheduler restarts a missing member with its data, or replaces it after `-member-timeout`
   foreign_members: A member was added manually.  Remove it with `etcdctl member remove`
   foreign_voter_missing: >-
@@ -151,7 +154,8 @@ reasons:
     Check `-cluster-name` and `-mesos-role`, and that the members' agents are running and reachable.  If no member's data
     can return, restart the scheduler with [`-restore-from=latest`](guide/restoring.md) instead of `-rebuild-record`
   reading_copies: >-
-    Start the members' agents and mount their disks.  If no member's data can return, restart the scheduler with
+    Start the members' agents and mount their disks.  Restart the scheduler to retry unreadable data now.
+    If no member's data can return, restart the scheduler with
     `-restore-from=latest` instead of [`-rebuild-record`](guide/runbooks.md#the-record-is-lost).  If there is no backup
     either, run it once with `-uninstall`, and then start empty
   unread_copies_need_consent, copies_outdated: >-

@@ -69,15 +69,14 @@ def timeline_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
 def _new_warnings(before: Model, after: Model) -> Iterator[Reason]:
     """Yield the warnings about earlier clusters that first apply after this step.
 
-    Also warn if a cluster is being started although the backup target could not be read.
+    Also warn if a restore or adoption begins although the backup target could not be read.
     """
     if after.endings is before.endings and after.record is before.record:
         return
     old_warnings = tuple(earlier_cluster_warnings(before))
     yield from (reason for reason in earlier_cluster_warnings(after) if reason not in old_warnings)
-    launched = after.phase == "bootstrapping" and after.record.members and not before.record.members
     restore_or_adoption_began = origin_flag_pending(before) and not origin_flag_pending(after)
     tried_to_read_target = after.endings.reading_since is not None
     target_unread = tried_to_read_target and after.backups.catalogue is None
-    if (launched or restore_or_adoption_began) and target_unread:
+    if restore_or_adoption_began and target_unread:
         yield Reason(Code.TARGET_NOT_CHECKED, said=after.backups.failure)

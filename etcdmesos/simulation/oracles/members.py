@@ -332,7 +332,7 @@ def looks_around_before_a_bootstrap(ledger: Ledger, fact: Stepped) -> Iterator[s
 
 
 TARGET_WAIT_SECONDS = 60.0
-"""A new cluster waits at least this many seconds for a target that gives no list."""
+"""-restore-from waits at least this many seconds for a target that gives no list."""
 
 
 @oracle(Invariant.BOOTSTRAP, Stepped)
@@ -347,15 +347,16 @@ def no_bootstrap_beside_backups(ledger: Ledger, fact: Stepped) -> Iterator[str]:
         return
     knowledge = ledger.knowledge_of(fact.process)
     framework_name = fact.before.settings.framework_name
+    starts_empty = fact.step.model.record.restore is None
     if knowledge.catalogue is not None:
         backups = knowledge.catalogue.backups
         ended_origins = set(knowledge.catalogue.uninstalled)
-    elif fact.now < knowledge.catalogue_requested_at + TARGET_WAIT_SECONDS:
+    elif starts_empty or fact.now < knowledge.catalogue_requested_at + TARGET_WAIT_SECONDS:
         # The scheduler should still be waiting for the list, so judge it by what really exists.
         backups = tuple(ledger.restores.verified_backups.values())
         ended_origins = set()
     else:
-        return  # the scheduler has waited long enough for the list of backups
+        return  # the restore has waited long enough for the list of backups
     own_backups = [backup for backup in backups if backup.framework == framework_name]
     superseded = (
         *fact.before.settings.start_empty,
