@@ -158,10 +158,9 @@ def test_the_alarm_stays_while_a_lagging_member_hides_newer_damage() -> None:
     lagging, first, second, _ = (p for p in world.etcd.processes if p.raft.leadership is None)
     damage(first)
     run_until(world, lambda: bool(world.scheduler.model.comparison.last_result.differing))
-    world.run(3.0)  # the next comparison comes before the lagging member counts as stuck
     world.workload.avoided_urls = {lagging.options.client_url}
     lagging.host.disk.stalled_until = world.clock.now + 30.0
-    run_until(world, lambda: second.raft.state.revision > lagging.raft.state.revision)
+    world.run(2.0)  # probes show the lag, but the member does not count as stuck yet
     second.corrupt_value(next(reversed(second.raft.state.keys)))
     first.server.raise_alarm(CORRUPT)
     world.run(60.0)
