@@ -229,8 +229,8 @@ class Code(enum.Enum):
     READING_COPIES = (
         "waiting[ up to {left:.0f} s] to read the data of {members}, which may be the newest"
         "[: if no data can return, replace -rebuild-record with -restore-from={source}]"
-        "[: no backup is known, so if no data can return, replace -rebuild-record once with "
-        "-uninstall={cluster}, and then start empty]"
+        "[: no backup is known, so look for the data on the agents' disks; if no data can return, "
+        "replace -rebuild-record once with -uninstall={cluster}, and then start empty]"
     )
     UNREAD_COPIES_NEED_CONSENT = (
         "the data of {members} cannot be read, and may be the newest: make it reachable, or "

@@ -155,6 +155,7 @@ reasons:
     can return, restart the scheduler with [`-restore-from=latest`](guide/restoring.md) instead of `-rebuild-record`
   reading_copies: >-
     Start the members' agents and mount their disks.  Restart the scheduler to retry unreadable data now.
+    If the agents have forgotten their volumes, [copy the data yourself](guide/runbooks.md#the-record-is-lost).
     If no member's data can return, restart the scheduler with
     `-restore-from=latest` instead of [`-rebuild-record`](guide/runbooks.md#the-record-is-lost).  If there is no backup
     either, run it once with `-uninstall`, and then start empty
