@@ -84,6 +84,8 @@ class Etcd:
         if isinstance(command, c.ProbeMember | c.ProbeProgress) and command.member in missed:
             return e.CommandFailed(command=command, reason=STARVED)
         if isinstance(command, c.ProbeProgress):
+            if self.options.get("progress") == "tls":
+                return e.CommandFailed(command=command, reason="TLS: unsupported CA certificate")
             # `progress=slow`: a write takes longer than the usual timeout.
             waits_long_enough = command.patient and self.options.get("progress") == "slow"
             if "progress" in self.options and not waits_long_enough:

@@ -40,7 +40,7 @@ from etcdmesos.cluster.queries.mixed_versions import mixed_versions_warning
 from etcdmesos.cluster.queries.open_files import open_file_warnings
 from etcdmesos.cluster.queries.own_data import missing_etcd_blocker, volume_role_blocker
 from etcdmesos.cluster.queries.protections import weaker_protections_warning
-from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.queries.replication import has_joined_unseen, is_catching_up, serves_unseen
@@ -467,10 +467,22 @@ def _corruption_findings(model: Model) -> Iterator[Finding]:
         yield _finding(FindingKind.NOT_COMPARED, Reason(Code.NOT_COMPARED, said=failure))
 
 
+def tls_blocks_test_writes(model: Model, health: Assessment) -> bool:
+    """Return whether a quorum has a leader, but the test write fails in its TLS handshake.
+
+    The write uses gRPC, whose TLS is stricter than that of the other probes and of most clients.
+    """
+    has_leader = has_quorum(len(health.agreeing), health.voters)
+    return has_leader and is_certificate_error(model.write_probe.failure)
+
+
 def _raft_progress_findings(model: Model, health: Assessment, now: float) -> Iterator[Finding]:
     """Yield a finding if the cluster commits nothing, or else one for each member that lags."""
     if health.agreeing and not progressing(model, now):
-        if not health_unknown(model, health, now):
+        if tls_blocks_test_writes(model, health):
+            reason = Reason(Code.MEMBER_DISTRUSTS, member="etcd", said=model.write_probe.failure)
+            yield _finding(FindingKind.NO_ACCESS, reason)
+        elif not health_unknown(model, health, now):
             failure = model.write_probe.failure or "not tried yet"
             yield _finding(FindingKind.STUCK_COMMIT_INDEX, Reason(Code.NO_PROGRESS, said=failure))
         return

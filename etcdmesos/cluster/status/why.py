@@ -50,7 +50,7 @@ from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.backups import newest_backup_reason
 from etcdmesos.cluster.status.certificates import expiry_recovery_reason
 from etcdmesos.cluster.status.closing import closure_reason
-from etcdmesos.cluster.status.findings import FindingKind, findings
+from etcdmesos.cluster.status.findings import FindingKind, findings, tls_blocks_test_writes
 from etcdmesos.cluster.status.ignored_flags import ignored_origin_flags
 from etcdmesos.cluster.status.leftovers import kept_data_reasons
 from etcdmesos.cluster.status.migration import adoption_reasons, move_reasons
@@ -329,6 +329,8 @@ def _serving_unknown_reason(model: Model, health: Assessment, now: float) -> Rea
     refusing = sum(refuses_status(model, member) for member in voters(model.record))
     if refusing and has_quorum(len(health.agreeing) + refusing, health.voters):
         return Reason(Code.SERVING_UNKNOWN, refusing=refusing, voters=health.voters)
+    if tls_blocks_test_writes(model, health):
+        return Reason(Code.SERVING_UNKNOWN, refusing=len(health.agreeing), voters=health.voters)
     hidden = voters_hidden_from_scheduler(model, now)
     if hidden and has_quorum(len(health.agreeing) + len(hidden), health.voters):
         return Reason(Code.MEMBERS_UNSEEN, members=hidden)
