@@ -83,7 +83,7 @@ def schedule_restart(context: Context) -> Context:
         crashes=crashes,
         outage=outage,
         had_data=context.model.had_data or holds_data(context),
-        log_message=f"{cause}; restart {crashes.count} in {pause:.3g} s",
+        log_message=f"{cause}; restart {crashes.count} after a pause of {pause:.3g} s",
     )
 
 

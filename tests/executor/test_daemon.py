@@ -195,7 +195,7 @@ def test_a_killed_etcd_comes_back_with_its_data(make: Callable[..., Daemon], ver
     os.kill(pid, signal.SIGKILL)
     unwell = daemon.agent.next_update(healthy=False)
     assert unwell["state"] == "TASK_RUNNING"
-    assert "signal 9; restart 1 in 1 s" in unwell["message"]
+    assert "signal 9; restart 1 after a pause of 1 s" in unwell["message"]
     assert daemon.running() != pid
     assert daemon.has("kept")
 
