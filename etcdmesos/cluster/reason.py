@@ -208,6 +208,10 @@ class Code(enum.Enum):
     )
     MEMBERS_RECALLED = "only the data of an earlier cluster is left, on {members}"
     LEFTOVER_KEPT = "{member} is kept, because it may have writes that the cluster lacks"
+    VOLUME_DOUBTFUL = (
+        "the volume of {member} is not destroyed, because {disk} on {hostname} may hold another "
+        "owner's data: check what is mounted there"
+    )
     DATA_TAKES_ROOM = (
         "{kept}: to make room, delete that data with etcd-mesos-ctl release {arguments}"
     )

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
+from etcdmesos.cluster.doubtful_volumes import doubtful_volume_warnings, without_freed_disks
 from etcdmesos.cluster.queries.stale_record import is_newer_than_record
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
@@ -111,7 +112,9 @@ def save_unknown_volumes(context: Context, offers: Sequence[Offer]) -> Context:
     model = context.model
     unix_now = model.unix_time(context.now)
     record = model.record
-    updated = with_unknown_volumes(record, offers, unix_now, model.settings.keep_for)
+    # If the operator has destroyed a doubtful volume, its reservation is found like an unknown one.
+    updated = without_freed_disks(record, offers)
+    updated = with_unknown_volumes(updated, offers, unix_now, model.settings.keep_for)
     if updated is record:
         return context
     newer_members = {
@@ -328,14 +331,19 @@ def _presumed_gone_at(model: Model, volume: FormerMemberVolume) -> float | None:
 
 def abandoned_volume_warnings(record: Record) -> Iterator[Reason]:
     """Yield a warning about the volumes on absent agents that an uninstall could not destroy."""
-    volumes = tuple(_describe_volume(record, volume) for volume in record.former_volumes)
+    volumes = tuple(
+        _describe_volume(record, volume)
+        for volume in record.former_volumes
+        if record.doubtful_volume(volume.member) is None
+    )
     if volumes:
         yield Reason(Code.VOLUMES_ABANDONED, volumes=volumes)
 
 
 def with_abandoned_volume_warning(text: str, record: Record) -> str:
     """Return the uninstall message `text`, followed by any warning about abandoned volumes."""
-    return "; ".join([text, *map(str, abandoned_volume_warnings(record))])
+    warnings = (*abandoned_volume_warnings(record), *doubtful_volume_warnings(record))
+    return "; ".join([text, *map(str, warnings)])
 
 
 def volumes_lost_with_agents(before: Record, after: Model) -> Iterator[Reason]:

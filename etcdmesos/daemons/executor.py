@@ -9,13 +9,15 @@ from contextlib import ExitStack
 from pathlib import Path
 from signal import Signals
 
+from attrs import evolve
+
 from etcdmesos.adapters.backups.upload import BackupUpload
 from etcdmesos.adapters.mesos.executor import MesosExecutor
 from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess, MemberProbe
 from etcdmesos.adapters.sandbox.lock import lock_sandbox
 from etcdmesos.adapters.sandbox.log_meter import LogMeter
 from etcdmesos.adapters.sandbox.member_identity import MemberIdentity
-from etcdmesos.adapters.sandbox.own_data import attach_volume
+from etcdmesos.adapters.sandbox.own_data import attach_volume, volume_content
 from etcdmesos.adapters.sandbox.record import SandboxRecord
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.config.executor import ExecutorConfig, read_settings
@@ -61,10 +63,13 @@ class Executor(Daemon):
 
     def _start(self, resources: ExitStack) -> Runtime[Model, ExecutorRecord]:
         self._lock_sandbox(resources)
+        volume = self._config.volume
+        content = volume_content(self.sandbox / volume) if volume else ""
+        settings = evolve(self._settings, volume_content=content)
         controller, store = Controller(), SandboxRecord(self.sandbox)
         runtime: Runtime[Model, ExecutorRecord] = Runtime(
             step=controller.step,
-            model=controller.start(self._settings, time.monotonic(), store.load()),
+            model=controller.start(settings, time.monotonic(), store.load()),
             store=store,
             clock=time.monotonic,
             on_step=log_step,

@@ -23,7 +23,7 @@ from etcdmesos.executor.settings import (
     UPDATE_RESEND_SECONDS,
     Settings,
 )
-from etcdmesos.protocol.member_spec import DOWN, DRAINING, LOADING
+from etcdmesos.protocol.member_spec import DOWN, DRAINING, LOADING, VOLUME
 from etcdmesos.statemachine.asking import exponential_backoff
 
 
@@ -265,6 +265,7 @@ def _member_facts_json(model: Model, *, data_is_gone: bool) -> str:
         "pid": str(model.etcd.pid or ""),
         "ended": "for good" if data_is_gone else "",
         DRAINING: "yes" if model.draining else "",
+        VOLUME: model.settings.volume_content,
         DOWN: _down_cause(model),
         LOADING: "yes" if _is_loading(model) else "",
     }

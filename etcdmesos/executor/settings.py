@@ -17,6 +17,8 @@ class Settings:
     """Identifies this executor uniquely, by its framework, executor and container ids."""
     sandbox: str
     """The sandbox's path on the agent's host, where an operator finds the data."""
+    volume_content: str = ""
+    """The `VolumeContent` at the start, or "" without a persistent volume."""
     checkpoint: bool = False
     """Whether a restarted agent expects this executor to be still running."""
     recovery_timeout: float = 900.0

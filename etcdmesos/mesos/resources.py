@@ -309,6 +309,17 @@ def volume_id(resource: Resource) -> str:
     return str(persistence.get("id", ""))
 
 
+def disk_type(disk: Resource) -> str:
+    """Return "root", "path" or "mount", for the kind of the agent's disk that `disk` is on."""
+    return str(disk.tags.get("disk", {}).get("source", {}).get("type", "root")).lower()
+
+
+def disk_root(disk: Resource) -> str:
+    """Return the folder of a PATH or MOUNT disk, or "" for the agent's root disk."""
+    source = disk.tags.get("disk", {}).get("source", {})
+    return str(source.get(disk_type(disk), {}).get("root", ""))
+
+
 def as_volume(disk: Resource, claim: Claim, principal: str) -> Resource:
     """Return the reserved `disk`, marked as the persistent volume of the member in `claim`."""
     principal_field = {"principal": principal} if principal else {}
@@ -366,7 +377,7 @@ def _index_to_merge_into(candidates: list[Resource], resource: Resource) -> int 
     """
     if resource.ranges:
         return None  # not a scalar
-    if resource.tags.get("disk", {}).get("source", {}).get("type") == "MOUNT":
+    if disk_type(resource) == "mount":
         return None  # such a disk can only be used whole
     for index, other in enumerate(candidates):
         if (other.name, other.tags) == (resource.name, resource.tags):

@@ -160,6 +160,15 @@ LOADING = "loading"
 responded yet.  It may be loading its data."""
 DOWN = "down"
 """A key in the data of a status update, with a value of `Down`.  The message has the details."""
+VOLUME = "volume"
+"""A key in the data of a status update of a task with a volume, with a value of `VolumeContent`."""
+
+
+class VolumeContent(enum.StrEnum):
+    """What was on a persistent volume when the task's executor started."""
+
+    EMPTY = "empty"
+    FILES = "files"
 
 
 class Down(enum.StrEnum):

@@ -118,6 +118,17 @@ class MasterCallExecuted(Fact):
 
 
 @frozen(kw_only=True)
+class MountDiskUsed(Fact):
+    """A volume is created or destroyed on a MOUNT disk."""
+
+    disk: str
+    has_neighbours_data: bool
+    emptied: bool = False
+    guessed: bool = False
+    """Whether the volume is for an existing member that never had this mount point."""
+
+
+@frozen(kw_only=True)
 class Erased(Fact):
     """A scheduler has deleted the record."""
 

@@ -124,7 +124,8 @@ class Invariant(enum.Enum):
         """A persistent volume belongs to one member, and is used by one task at a time. A removed
         member's volume is never reused. Unless an operator accepts the loss, a volume is kept while
         it holds a listed member's data, or the last copy of acknowledged writes that the
-        cluster lacks. An uninstall leaves no volume and no reservation.""",
+        cluster lacks. Another owner's disk is never emptied. An uninstall leaves no other volume
+        and no reservation.""",
     )
     DRAINED = (
         "17",

@@ -153,6 +153,8 @@ class Options(FaultPlan):
     """`-constraints`.  The agents are `agent-1` and so on, in `zone-0` and so on."""
     volume_size: float = _setting(0.0)
     """`-volume-size`, in MiB."""
+    mount_disks: int = _setting(0)
+    """Each agent's MOUNT disks for `-volume-type=mount`.  One more has another framework's data."""
     elected: bool = _setting(True)
     """Whether two schedulers run, and ZooKeeper elects the active one."""
     session_timeout: float = _setting(4.0)
@@ -233,6 +235,9 @@ class Options(FaultPlan):
             spec = AgentSpec(region="region", zone=zone, attributes=(("half", "ab"[number % 2]),))
         else:
             spec = AgentSpec()
+        if self.mount_disks:
+            roots = (f"/volumes/agent-{number + 1}-disk-{n}" for n in range(self.mount_disks + 1))
+            return evolve(spec, mount_roots=tuple(roots))
         if self.one_volume_per_agent and settings.volumes:
             # Make the disk just too small for a second volume.
             return evolve(spec, disk=2 * settings.volumes.size - 1.0)
@@ -293,6 +298,7 @@ def _test_settings(options: Options, settings: Settings) -> Settings:
     config = evolve(
         settings.config,
         constraints=(options.constraints,),  # they may name simulated agents
+        volume_type="mount" if options.mount_disks else settings.config.volume_type,
         reseed_timeout=options.reseed_timeout,
         backup_interval=options.backup_interval,
         failover_timeout_seconds=0.0,  # here, it would only extend the certificates' lifetime

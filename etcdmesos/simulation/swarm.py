@@ -70,6 +70,8 @@ MAINTENANCE_SHARE = 0.1
 VOLUME_SHARE = 0.15
 VOLUME_SIZES_MIB = (1024.0, 4096.0)
 """With one member per agent, an agent has space for only one volume of the larger size."""
+MOUNT_DISKS = 8
+"""Each agent has this many in half of the worlds whose agents forget their volumes."""
 RECORD_LOSS_SHARE = 0.1
 """Worlds in which the record is lost or rolled back."""
 OUTAGE_SHARE = 0.12
@@ -276,6 +278,8 @@ def _with_dead_end(options: Options, fault_names: list[str]) -> Options:
     kind = registered()[name]
     if kind in dead_ends.NEED_VOLUMES and not options.volume_size:
         options = evolve(options, volume_size=max(VOLUME_SIZES_MIB))
+    if kind is dead_ends.VolumesForgotten and options.seed % 2:
+        options = evolve(options, mount_disks=MOUNT_DISKS)
     if kind is dead_ends.PortsTakenAfterPowerCut:
         options = evolve(options, volume_size=0.0)  # ports are reserved together with a volume
     if kind in dead_ends.NEED_BACKUPS:

@@ -31,6 +31,7 @@ from etcdmesos.simulation.simulated.executor.host import ExecutorHosts
 from etcdmesos.simulation.simulated.external_members import ExternalMembers
 from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo, MesosOptions
 from etcdmesos.simulation.simulated.mesos.world import SimulatedMesos
+from etcdmesos.simulation.simulated.mount_disks import DiskNeighbour
 from etcdmesos.simulation.simulated.operator import Operator, SameNameFramework, Workload
 from etcdmesos.simulation.simulated.proxy.heavy_reader import HeavyReader
 from etcdmesos.simulation.simulated.proxy.host import ProxyHost
@@ -132,6 +133,7 @@ class World(VirtualWorld):
         self.schedulers[1].supervised = self.settings.elected
         self.workload = Workload(self, options.write_pause)
         self.neighbour = SameNameFramework(self) if options.neighbour else None
+        self.disk_neighbour = DiskNeighbour(self) if options.mount_disks else None
         self.outsiders = ExternalMembers(self, options.outsiders) if options.outsiders else None
         self.proxy = ProxyHost(self) if options.proxy else None
 

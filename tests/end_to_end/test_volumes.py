@@ -191,6 +191,15 @@ def test_a_volume_on_a_path_or_mount_disk_is_used_and_released(
             assert reserved(real) == {}
             assert not list(folder.rglob("member"))
 
+            # The next cluster gets the disk with another owner's file on it.
+            (folder / "orders.db").write_text("paid")
+            scheduler = here.scheduler(*flags)
+            healthy(scheduler)
+            scheduler.kill()
+            assert here.scheduler(*flags, "-uninstall=mycluster").ended() == 0
+            assert (folder / "orders.db").read_text() == "paid"
+            assert bool(reserved(real)) == (kind == "mount")
+
 
 def _task(stats: dict[str, object], name: str) -> str:
     members = stats["members"]

@@ -10,7 +10,7 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Artifacts, Settings, VolumeSettings, VolumeType
 from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import Claim, Resource, claim_of, volume_id
+from etcdmesos.mesos.resources import Claim, Resource, claim_of, disk_root, volume_id
 
 OF_ROLE = {"allocation_info": {"role": "etcd"}, "role": "*"}
 ROOT = {"source": {"type": "MOUNT", "mount": {"root": "/mnt/one"}}}
@@ -96,6 +96,33 @@ def test_placement_requires_a_disk_of_the_volumes_type_in_addition_to_sandbox_di
     volumes = evolve(SETTINGS.volumes, type=kind)
     places = choose_placements([free(*disks)], 1, evolve(SETTINGS, volumes=volumes))
     assert [one.volume.amount for one in places if one.volume] == ([] if size is None else [size])
+
+
+@pytest.mark.parametrize(
+    ("kind", "saved", "offered", "chosen"),
+    [
+        ("mount", True, ["/other", "/own"], "/own"),
+        ("mount", True, ["/other"], None),
+        ("path", True, ["/other", "/own"], "/own"),
+        ("mount", False, ["/own"], None),
+        ("path", False, ["/own"], "/own"),
+        ("path", False, ["/other", "/own"], None),
+    ],
+)
+def test_a_forgotten_volume_is_created_only_on_its_former_disk(kind, saved, offered, chosen):
+    def with_disks(*roots):
+        sources = ({"type": kind.upper(), kind: {"root": root}} for root in roots)
+        disks = (scalar("disk", 1024.0, disk={"source": source}) for source in sources)
+        return [free(scalar("disk", 256.0), *disks)]
+
+    settings = evolve(SETTINGS, volumes=evolve(SETTINGS.volumes, type=VolumeType(kind)))
+    (first,) = choose_placements(with_disks("/own"), 1, settings)
+    member = new_member(first, 1, 1, settings)
+    if not saved:
+        member = evolve(member, tasks=(evolve(member.tasks[0], launch_config={}),))
+    claim = RECORD.claim_of("etcd-1")
+    place = restart_placement(with_disks(*offered), member, settings, claim, recreates_volume=True)
+    assert (place and disk_root(place.volume)) == chosen
 
 
 def test_the_member_that_owns_a_reservation_is_identified_by_its_labels_alone() -> None:

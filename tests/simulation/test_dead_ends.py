@@ -224,6 +224,28 @@ def test_the_cluster_recovers_when_another_framework_takes_its_ports(pick):
     assert_recovers(world)
 
 
+@pytest.mark.parametrize(
+    ("options", "seconds"), [({"auto_reseed": False}, 400.0), ({"reseed_timeout": 240.0}, 70.0)]
+)
+def test_members_restart_with_their_data_when_their_ports_are_free_again(options, seconds):
+    world, _ = cluster_with_writes(**options)
+    assert world.inject(faults.PortsTakenAfterPowerCut(pick=ALL, seconds=2.0))
+    world.run(seconds)
+    assert "port 31000 is unavailable" in status(world)
+    world.mesos.free_taken_ports()
+    assert_recovers(world)
+    assert not saved_record(world).recoveries
+
+
+@all_or_all_but_one
+def test_the_advice_for_taken_ports_loses_nothing_while_reseeds_are_manual(pick):
+    world, writes = cluster_with_writes(auto_reseed=False, **BACKUPS)
+    assert world.inject(faults.PortsTakenAfterPowerCut(pick=pick))
+    world.run(60.0)
+    assert_ends_healthy(world, writes)
+    assert not saved_record(world).recoveries
+
+
 def test_members_on_other_ports_are_reseeded_after_the_record_is_lost():
     world, _ = cluster_with_writes()
     assert world.inject(faults.PortsTakenAfterPowerCut(pick=ALL))

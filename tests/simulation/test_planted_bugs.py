@@ -31,6 +31,7 @@ from tests.simulation.scenarios import (
 )
 from tests.simulation.scenarios.address_changes import the_newest_copies_are_readdressed
 from tests.simulation.scenarios.disk_outages import all_disks_are_full, etcds_crash_in_turn
+from tests.simulation.scenarios.forgotten_volumes import the_neighbours_disk_is_offered_first
 from tests.simulation.scenarios.last_copies import (
     a_reseed_needs_the_operator,
     mesos_deletes_the_sandboxes_of_former_agents,
@@ -100,6 +101,7 @@ SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "discards_a_seed_that_serves": data_losses.the_master_is_away_while_a_seed_serves,
     "knows_machines_only_by_address": the_newest_copies_are_readdressed,
     "prefers_its_own_file": a_successor_lacks_the_applied_option,
+    "takes_the_first_free_disk": the_neighbours_disk_is_offered_first,
     "leftovers_keep_serving": a_partition_heals,
     "bootstraps_again_when_all_are_dead": data_losses.a_successor_finds_all_members_dead,
     "bootstraps_beside_its_backups": data_losses.the_site_is_lost,

@@ -6,6 +6,7 @@ The real code passes them, the same seed gives the same trace, and an impossible
 from __future__ import annotations
 
 import os
+import random
 import subprocess
 import sys
 from collections.abc import Callable
@@ -28,9 +29,11 @@ from etcdmesos.statemachine.step import Event, Step
 
 SEEDS = range(12)
 QUICK_SEEDS = SEEDS[:4]
-COVERING_SEEDS = (13, 25, 52, 135)
+COVERING_SEEDS = (13, 25, 35, 52, 135)
 """Seeds that run the oracles that SEEDS miss.  If they no longer do, more seeds are tried."""
 MAX_SEEDS = 300
+NEW_SEEDS = 50
+"""The slow tier draws this many seeds, because the code was fixed until the usual ones held."""
 
 
 @pytest.fixture(scope="module")
@@ -46,6 +49,14 @@ def outcome_of() -> Callable[[int], Outcome]:
 def test_random_fault_sequences_break_no_invariant(
     seed: int, outcome_of: Callable[[int], Outcome]
 ) -> None:
+    assert outcome_of(seed).violation == ""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("_run", range(NEW_SEEDS))
+def test_a_new_seed_breaks_no_invariant(_run, outcome_of):
+    seed = random.SystemRandom().randrange(1000, 9_000_000)
+    print(f"replay: etcd-mesos-sim -seed={seed}")
     assert outcome_of(seed).violation == ""
 
 

@@ -27,7 +27,7 @@ from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_log_end
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import OwnData
 from etcdmesos.executor.holding import SNAPSHOT_FOLDER
-from etcdmesos.protocol.member_spec import generation_of
+from etcdmesos.protocol.member_spec import VolumeContent, generation_of
 from etcdmesos.protocol.sandbox import ASIDE, DATA, MOVED_FILE
 from etcdmesos.statemachine.file_sync import make_folder, sync_tree
 
@@ -274,6 +274,21 @@ def attach_volume(sandbox: Path, volume: Path) -> BufferedWriter:
         if not (sandbox / name).is_symlink():
             (sandbox / name).symlink_to(Path(volume.name) / name)
     return lock
+
+
+def volume_content(volume: Path) -> VolumeContent:
+    """Return whether the volume has any data.  A folder that cannot be read may have some."""
+    try:
+        entries = (path for path in volume.iterdir() if path.name != "lost+found")
+        return VolumeContent.FILES if any(map(_has_data, entries)) else VolumeContent.EMPTY
+    except OSError:
+        return VolumeContent.FILES
+
+
+def _has_data(path: Path) -> bool:
+    if path.is_dir() and not path.is_symlink():
+        return any(map(_has_data, path.iterdir()))
+    return path.lstat().st_size > 0
 
 
 def _lock_volume(volume: Path) -> BufferedWriter:

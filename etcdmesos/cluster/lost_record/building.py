@@ -94,6 +94,7 @@ def empty_record(model: Model, inventory: MesosInventory) -> Record:
         starts_from=Origin.ESTABLISHED,
         next_member=unused_member_number(model, inventory),
         auto_compaction=settings.auto_compaction or earlier_compaction,
+        doubtful_volumes=model.record.doubtful_volumes,
         config=model.record.config,  # settings that were applied since the record was lost
     )
     if is_half_rebuilt(model.record):

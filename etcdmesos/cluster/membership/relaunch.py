@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.cluster.doubtful_volumes import with_doubtful_volume
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.absence import reset_absence_timer
 from etcdmesos.cluster.membership.planned_restart import without_restart_mark
@@ -56,8 +57,9 @@ from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.observations import NEVER_PROBED, RestartView
 from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import BY_DRAIN, Member, Step
-from etcdmesos.cluster.state.settings import Settings
+from etcdmesos.cluster.state.settings import Settings, VolumeType
 from etcdmesos.cluster.tasks.launch import server_task, with_task
+from etcdmesos.mesos.resources import disk_type
 from etcdmesos.statemachine.asking import exponential_backoff
 
 
@@ -209,6 +211,8 @@ def _relaunch(context: Context, restart: RestartPlan) -> Context:
             record = evolve(record, reseed=evolve(record.reseed, restarted=True))
     else:
         task = server_task(member, placement, record, settings, own_data=True)
+    if VolumeType.MOUNT.value in map(disk_type, task.create):
+        record = with_doubtful_volume(record, member)  # until the task shows what the disk holds
     counters = model.counters
     planned = bool(restart.member.restart_reason)
     view = RestartView(tries=tries, restarted_at=context.now, retry_at=retry_at, planned=planned)

@@ -15,7 +15,7 @@ from etcdmesos.cluster.placement.places import (
     restart_placement,
 )
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config, foreign_volume_role
-from etcdmesos.cluster.queries.members import all_members_exited, seconds_silent, statuses
+from etcdmesos.cluster.queries.members import all_members_exited, seconds_silent
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.missing_data import data_search_of
 from etcdmesos.cluster.queries.own_data import (
@@ -25,7 +25,7 @@ from etcdmesos.cluster.queries.own_data import (
     lacks_usable_quorum,
     restarts_in_place,
 )
-from etcdmesos.cluster.queries.protections import reseed_timeout
+from etcdmesos.cluster.queries.protections import effective_protections, reseed_timeout
 from etcdmesos.cluster.queries.readiness import readiness_blocker
 from etcdmesos.cluster.queries.recovery_attempt import active_restore, seed_of
 from etcdmesos.cluster.queries.restart_config import (
@@ -41,11 +41,6 @@ from etcdmesos.cluster.state.record import BY_ROLLOUT, Member
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.tasks import REFUSED
-
-TAKEN_PORTS_SECONDS = 30.0
-"""A member waits at most this long for its ports.  They may only be on offer to another framework.
-"""
 
 
 @memoised
@@ -240,7 +235,7 @@ def _restart_plan(
             settings,
             claim,
             any_ports=any_ports,
-            recreates_volume=no_quorum and _volume_may_be_forgotten(model, member, candidates),
+            recreates_volume=no_quorum and _may_recreate_volume(model, member, now),
         )
         if place is None:
             continue
@@ -257,25 +252,37 @@ def as_listed(model: Model, member: Member) -> Member:
 
 
 def _may_use_other_ports(model: Model, member: Member, now: float) -> bool:
-    """Return whether to stop waiting for the member's ports, and hold its data for a reseed."""
+    """Return whether to stop waiting for the member's ports, and hold its data for a reseed.
+
+    A task on other ports never returns to the member's own, so a reseed must be able to follow.
+    """
     if member == seed_of(model.record) or is_closed_to_writes(model):
         return False
-    if member.is_recalled or member.tasks[-1].new_ports:
+    if member.is_recalled:
         return True
+    if effective_protections(model).manual_reseed or model.settings.artifacts.restorer is None:
+        return False
+    return bool(member.tasks[-1].new_ports) or _is_shortage_lasting(model, member, now)
+
+
+def _is_shortage_lasting(model: Model, member: Member, now: float) -> bool:
+    """Return whether the member's agent has lacked something for half of -reseed-timeout.
+
+    The other half is left for a task to start, before a reseed stops waiting for the member.
+    """
     shortage = model.member_view(member.name).restart_shortage
-    timeout = min(TAKEN_PORTS_SECONDS, reseed_timeout(model))
-    return shortage is not None and now >= shortage.since + timeout
+    return shortage is not None and now >= shortage.since + reseed_timeout(model) / 2
 
 
-def _volume_may_be_forgotten(model: Model, member: Member, offers: Iterable[Offer]) -> bool:
-    """Return whether the member's machine may have lost its record of the member's volume.
+def _may_recreate_volume(model: Model, member: Member, now: float) -> bool:
+    """Return whether to create the member's volume again if its machine does not offer it.
 
-    Such an agent has a new ID.  A task that was launched there may have failed to create it.
+    Its ports were reserved with the volume, so an offer with only the ports shows that Mesos has
+    forgotten both.  A member that has left its ports has no such proof, and waits for more offers.
     """
     if foreign_volume_role(member, model.settings):
         return False
-    launch_failed = any(status.state in REFUSED for status in statuses(model, member))
-    return launch_failed or any(offer.agent_id != member.agent_id for offer in offers)
+    return not member.tasks[-1].new_ports or _is_shortage_lasting(model, member, now)
 
 
 def seed_address_problem(model: Model, member: Member, offer: Offer) -> Shortage | None:

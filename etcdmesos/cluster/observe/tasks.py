@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.cluster.doubtful_volumes import with_volume_report
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.absence import reset_absence_timer
 from etcdmesos.cluster.missing_data import record_data_not_found, record_data_reappeared
@@ -82,6 +83,7 @@ def _apply_status(context: Context, status: TaskStatus) -> Context:
     context = _match_unrecorded_task(context, status)
     context = _track_reachability(context, status)
     context = _track_etcd_down(context, status)
+    context = context.update(record=with_volume_report(context.model.record, status))
     member = context.model.record.member_of_task(status.task_id)
     if member is None:
         return _handle_stray_update(context, status)

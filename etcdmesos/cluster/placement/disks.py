@@ -1,4 +1,4 @@
-"""This module chooses the disk of an agent on which a new member's volume is created."""
+"""This module chooses the disk of an agent on which a member's volume is created."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from attrs import evolve
 
 from etcdmesos.cluster.state.settings import Settings, VolumeSettings, VolumeType
-from etcdmesos.mesos.resources import Resource, claim_of
+from etcdmesos.mesos.resources import Resource, claim_of, disk_root, disk_type, volume_id
 
 
 def volume_capacity(resources: Iterable[Resource], settings: Settings) -> int:
@@ -49,6 +49,18 @@ def take_volume_disk(
     raise ValueError(f"no {volume_settings.type.value} disk has {volume_settings.size:g} MiB")
 
 
+def without_other_disks(resources: tuple[Resource, ...], own_root: str) -> tuple[Resource, ...]:
+    """Return `resources` without the PATH and MOUNT disks, except the one at `own_root`.
+
+    Earlier versions did not save that folder.  A single PATH disk is then kept, because a volume
+    there has a folder of its own.  A MOUNT disk could be another framework's.
+    """
+    path_roots = {disk_root(r) for r in resources if disk_type(r) == VolumeType.PATH.value}
+    if not own_root and len(path_roots) == 1:
+        (own_root,) = path_roots
+    return tuple(resource for resource in resources if disk_root(resource) in ("", own_root))
+
+
 def _can_hold_volume(disk: Resource, volume_settings: VolumeSettings) -> bool:
     """Return whether a volume can be created on `disk`, and no member has reserved it."""
     # `tags` has the other fields of Mesos' Resource message.  A claim is a member's reservation.
@@ -56,10 +68,8 @@ def _can_hold_volume(disk: Resource, volume_settings: VolumeSettings) -> bool:
         return False
     if "provider_id" in disk.tags:
         return False  # managed by a CSI plugin: Mesos creates volumes there in another way
-    disk_info = disk.tags.get("disk", {})
-    kind = str(disk_info.get("source", {}).get("type", VolumeType.ROOT.value)).lower()
     return (
-        "persistence" not in disk_info
-        and kind == volume_settings.type.value
+        not volume_id(disk)
+        and disk_type(disk) == volume_settings.type.value
         and disk.amount >= volume_settings.size
     )

@@ -11,8 +11,9 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from attrs import define, evolve
 
-from etcdmesos.cluster.placement.disks import take_volume_disk, volume_capacity
+from etcdmesos.cluster.placement.disks import take_volume_disk, volume_capacity, without_other_disks
 from etcdmesos.cluster.placement.selection import Candidate, Placed, select
+from etcdmesos.cluster.queries.launch_config import VOLUME_DISK_KEY
 from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.placement import Placement, Shortage, ShortageKind
 from etcdmesos.cluster.state.record import Member, Record
@@ -24,6 +25,7 @@ from etcdmesos.mesos.resources import (
     ResourceTotals,
     claim_of,
     claimed_resources,
+    disk_root,
     lowest_ports,
     port_ranges,
     resource_totals,
@@ -105,7 +107,7 @@ def restart_placement(
 
     `offers` must be those of the member's machine, whose agent may have a new ID by now.  `claim`
     is the label of the resources that are reserved for the member.  `any_ports` allows other ports
-    if its own are taken.  `recreates_volume` allows free disk space if Mesos forgot the volume.
+    if its own are taken.  `recreates_volume` allows its former disk if Mesos forgot the volume.
     """
     for pool in _pools_by_agent(offers).values():
         volumes = [r for r in pool.resources if volume_id(r) == claim.volume_id]
@@ -116,6 +118,8 @@ def restart_placement(
                 continue
             # The volume's folder outlives the agent's state.  A volume with the same ID gets it.
             capped = evolve(capped, volumes=evolve(settings.volumes, size=member.volume_size))
+            own_root = member.launch_config.get(VOLUME_DISK_KEY, "")
+            pool.resources = without_other_disks(pool.resources, own_root)
         pool.resources = with_claim_usable(pool.resources, claim)
         # The reservation is enough, but use the full amounts if the agent has them.
         full_memory = evolve(capped, memory=settings.memory)
@@ -178,11 +182,20 @@ def restart_shortage(
     problems = [f"port {port} is unavailable" for port in taken_ports]
     if member.volume_size and claim.volume_id not in map(volume_id, resources):
         kind = ShortageKind.VOLUME
-        problems.append("its volume is missing")
+        problems.append(_describe_missing_volume(member, resources))
     else:
         kind = ShortageKind.CAPACITY
         problems += shortages_by_agent([offer], settings).values()
     return Shortage(kind, " and ".join(problems)) if problems else None
+
+
+def _describe_missing_volume(member: Member, resources: Iterable[Resource]) -> str:
+    """Say that the member's volume is not among `resources`, and on which disk it was."""
+    if root := member.launch_config.get(VOLUME_DISK_KEY):
+        return f"its volume on {root} is missing"
+    if any(map(disk_root, resources)):
+        return "its volume is missing, and it is unknown which disk had it"
+    return "its volume is missing"
 
 
 def offers_of_members_machine(

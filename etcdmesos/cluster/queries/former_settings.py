@@ -19,6 +19,7 @@ from etcdmesos.cluster.queries.configured import configured_settings
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import (
     NEW_HOSTNAME_KEY,
+    VOLUME_DISK_KEY,
     _launch_config,
     current_launch_config,
     etcd_options,
@@ -50,10 +51,10 @@ NOT_UNDOABLE = ("volume", "tls", "authority")
 def most_common_launch_config(record: Record) -> Mapping[str, str]:
     """Return the most common launch config among the voters, or an empty one if none is known."""
     launch_configs = [m.launch_config for m in voters(record) if m.launch_config]
-    # A dict cannot be counted, so count its sorted items.  Omit the new hostname of a renamed
-    # machine, which concerns only one member.
+    # A dict cannot be counted, so count its sorted items.  Omit what concerns only one member.
     counts = Counter(
-        tuple(sorted(without(config, NEW_HOSTNAME_KEY).items())) for config in launch_configs
+        tuple(sorted(without(config, NEW_HOSTNAME_KEY, VOLUME_DISK_KEY).items()))
+        for config in launch_configs
     )
     if not counts:
         return {}

@@ -27,6 +27,9 @@ def names_blocking_placement(model: Model, now: float) -> tuple[str, ...]:
     on_full_agents = _former_members_on_full_agents(model, now)
     already_freed = {leftover.name for leftover in model.record.leftovers if leftover.released}
     names_with_data = kept_data_hosts(model).keys() - already_freed
+    # Of a member with a doubtful volume, only a running task can be released.
+    doubtful = {volume.member for volume in model.record.doubtful_volumes}
+    names_with_data -= doubtful - {name for name, _ in running_leftovers(model)}
     # Freeing an agent that already runs a member would not help.
     occupied = _agents_of_members(model)
     names_in_the_way = {name for name, agent in on_full_agents if agent not in occupied}

@@ -26,6 +26,10 @@ VOLUME_ROLE_KEY = "role"
 """This entry of a launch config names the role for which the member's volume is reserved."""
 
 
+VOLUME_DISK_KEY = "volume-disk"
+"""This entry holds the folder of the PATH or MOUNT disk that has the member's volume."""
+
+
 NEW_HOSTNAME_KEY = "machine"
 """This entry holds the new hostname if a member restarts on a machine that was renamed.
 

@@ -66,7 +66,10 @@ def handle_release(context: Context) -> Context:
             for lost in record.lost_members
         )
     )
-    return reply_accepted(context, f"released the data of {', '.join(names)}: it will be deleted")
+    answer = f"released the data of {', '.join(names)}: it will be deleted"
+    if doubtful := ", ".join(filter(record.doubtful_volume, names)):
+        answer += f", except the volume of {doubtful}, which may hold another owner's data"
+    return reply_accepted(context, answer)
 
 
 def dry_run_of_release(model: Model, now: float, names: Sequence[str]) -> dict[str, Any]:
@@ -80,7 +83,9 @@ def dry_run_of_release(model: Model, now: float, names: Sequence[str]) -> dict[s
 def _describe_deletion(model: Model, name: str, now: float) -> Iterator[str]:
     """Yield lines about the data of the former member `name`, and the writes that would be lost."""
     leftover = model.record.leftover(name)
-    if leftover is None or not leftover.released:  # once `released`, only a backup is left
+    if model.record.doubtful_volume(name) is not None:
+        yield f"the volume of {name} would stay, because it may hold another owner's data"
+    elif leftover is None or not leftover.released:  # once `released`, only a backup is left
         yield f"{describe_kept_data(model, name, now)}, and would be deleted now"
     if leftover is not None and leftover.removed_as_corrupt:
         yield f"{name} was removed as corrupt, and has no writes that the cluster lacks"

@@ -50,6 +50,7 @@ When is a copy discarded?
   that.  It is released if a quorum serves with all its writes.  Once the backup target has its
   snapshot, it is released a day after its return, or when a new member needs the room.  If the new
   cluster has neither a survivor nor a backup, a reseed uses the leftovers.
+- A volume whose disk may hold another owner's data is never destroyed (`doubtful_volumes.py`).
 - A volume that the record does not know becomes a leftover, so it is read first.
 - Data that was not found is looked for again before a seed is chosen, a backup is restored
   automatically, or a restore takes the room of its volume (`missing_data.py`).  After a reseed or
@@ -424,6 +425,8 @@ def _may_destroy_volume(model: Model, act: acts.DestroyVolume, now: float) -> Ve
     volume = act.volume
     record = model.record
     unix_now = model.unix_time(now)
+    if record.doubtful_volume(volume.member) is not None:
+        return _deny()
     if record.uninstalling:
         return Granted()
     if any(

@@ -123,10 +123,9 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.EXPIRED_BEFORE_RESEED, members=tuple(m.name for m in expired)))
     if former_survivors(model):
         return _may_recall_former_members(model, quorum_loss.waiting_since, now)
-    if _needs_operator(model):
-        return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     blocker = (
         _intact_data_blocker(model, now, "reseed")
+        or (Reason(Code.AUTO_RESEED_DISABLED) if _needs_operator(model) else None)
         or _disk_or_crash_blocker(model, now)
         or _unreadable_copy_blocker(model)
         or _unknown_policy_blocker(model)

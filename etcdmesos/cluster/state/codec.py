@@ -75,6 +75,7 @@ _OPTIONAL_FIELDS: Mapping[type, tuple[str, ...]] = {
         "earlier_origins",
         "first_framework_id",
         "leftovers",
+        "doubtful_volumes",
         "deferred_restore",
         "corrupt_removed",
         "suspect_logs",

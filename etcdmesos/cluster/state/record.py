@@ -304,6 +304,19 @@ class FormerMemberVolume:
 
 
 @frozen(kw_only=True)
+class DoubtfulVolume:
+    """A volume whose MOUNT disk may hold another owner's data.  The scheduler never destroys it."""
+
+    member: str
+    hostname: str
+    disk: str
+    """The disk's mount point."""
+    shared: bool = False
+    """Whether the disk had files before the member's first start.  Otherwise the volume was created
+    to look for the member's data, and finding that data ends the doubt."""
+
+
+@frozen(kw_only=True)
 class Leftover:
     """A former member whose data is kept.
 
@@ -490,6 +503,7 @@ class Record:
     """The last successful restores, oldest first."""
     former_volumes: tuple[FormerMemberVolume, ...] = ()
     """The volumes of former members, in the order in which the members left."""
+    doubtful_volumes: tuple[DoubtfulVolume, ...] = ()
     leftovers: tuple[Leftover, ...] = ()
     """The former members whose data is kept, oldest first."""
     corrupt_removed: str = ""
@@ -576,6 +590,10 @@ class Record:
                 if task.id == task_id:
                     return member
         return None
+
+    def doubtful_volume(self, name: str) -> DoubtfulVolume | None:
+        """Return the volume of the current or former member `name` if it is doubtful, or None."""
+        return next((volume for volume in self.doubtful_volumes if volume.member == name), None)
 
     def leftover(self, name: str) -> Leftover | None:
         """Return the former member of this name whose data is kept, or None."""

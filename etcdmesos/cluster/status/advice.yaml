@@ -72,6 +72,9 @@ reasons:
   seed_has_writes, seed_may_have_writes: >-
     The scheduler cannot verify the new cluster.  Repair the network or the agent.  During a reseed, `etcd-mesos-ctl
     reseed` discards the seed member and its writes, and tries the next member
+  volume_doubtful: >-
+    Mesos would empty the whole disk.  Correct the mounts, or save the files and [destroy the volume
+    yourself](guide/runbooks.md#a-disk-has-another-owners-data)
   data_takes_room: >-
     Add an agent, or wait until the time in the message.  If you do not need [the writes that it may
     contain](reference/reseeding.md#when-old-data-blocks-a-new-member), run `etcd-mesos-ctl release` with the names in the
@@ -106,7 +109,7 @@ reasons:
     (`REACTIVATE_AGENT`), or free resources on them
   too_little_offered: >-
     Free the missing resource, lower `-sandbox-*-limit`, or remount the disk that holds the volume.  The member then
-    restarts with its data.  Without a quorum, taken ports count as [a changed address](reference/members.md#when-an-address-changes)
+    restarts with its data.  Without a quorum, taken ports can count as [a changed address](reference/members.md#when-an-address-changes)
   waiting_for_restarted: Usually no action is needed.  If the members do not start, `etcd-mesos-ctl logs` shows why
   address_changed: >-
     Its data is intact.  The scheduler [replaces the member, or reseeds](reference/members.md#when-an-address-changes) if

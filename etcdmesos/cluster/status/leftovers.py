@@ -233,6 +233,8 @@ def describe_kept_data(model: Model, name: str, now: float) -> str:
 
 def describe_kept_until(model: Model, name: str, now: float) -> str:
     """Return the end of the sentence "The former member's data is kept until ..."."""
+    if model.record.doubtful_volume(name) is not None:
+        return "you destroy it"
     leftover = model.record.leftover(name)
     if leftover is not None and not (can_expire(leftover) or leftover.member.data_gone):
         return "you release it"  # the data may be the last copy of a write, so it never expires

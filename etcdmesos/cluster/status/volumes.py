@@ -36,7 +36,8 @@ def _recorded_volumes(model: Model, now: float) -> Iterator[dict[str, Any]]:
     # `kept_hosts` maps each former member whose data is kept to its host.
     kept_hosts = kept_data_hosts(model)
     for volume in record.former_volumes:
-        if volume.member in kept_hosts and not gate.allows(model, DestroyVolume(volume), now):
+        may_be_kept = volume.member in kept_hosts or record.doubtful_volume(volume.member)
+        if may_be_kept and not gate.allows(model, DestroyVolume(volume), now):
             until = describe_kept_until(model, volume.member, now)
             yield _volume_json(volume.member, volume.hostname, volume.size, "kept", until)
         else:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from etcdmesos.cluster.defrag.running import current_defrag_step
+from etcdmesos.cluster.doubtful_volumes import doubtful_volume_warnings
 from etcdmesos.cluster.health.availability import (
     availability,
     voters_hidden_from_scheduler,
@@ -82,8 +83,8 @@ def why(model: Model, now: float) -> str:
 def reasons(model: Model, now: float) -> tuple[Reason, ...]:
     """Return the reasons why the scheduler is in its current phase.
 
-    Two problems are added in any phase: expired certificates, and former members' data that leaves
-    no room for a new member.
+    Three problems are added in any phase: expired certificates, former members' data that leaves
+    no room for a new member, and volumes that may hold another owner's data.
     """
     phase_reasons = tuple(_REASONS_BY_PHASE[model.phase](model, now))
     if not phase_reasons:
@@ -91,7 +92,7 @@ def reasons(model: Model, now: float) -> tuple[Reason, ...]:
     recovery = expiry_recovery_reason(model, now)
     if recovery is not None and recovery not in phase_reasons:
         phase_reasons += (recovery,)
-    return (*phase_reasons, *kept_data_reasons(model, now))
+    return (*phase_reasons, *kept_data_reasons(model, now), *doubtful_volume_warnings(model.record))
 
 
 def describe_standby(model: Model) -> str:

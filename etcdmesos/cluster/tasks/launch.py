@@ -10,6 +10,7 @@ from etcdmesos.certificates.contents import members_name
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries.launch_config import (
     NEW_HOSTNAME_KEY,
+    VOLUME_DISK_KEY,
     VOLUME_ROLE_KEY,
     _has_external_tls_peer,
     etcd_options,
@@ -34,6 +35,7 @@ from etcdmesos.mesos.resources import (
     Resource,
     as_reserved,
     as_volume,
+    disk_root,
     volume_id,
     with_mount_point,
 )
@@ -110,7 +112,7 @@ def with_task(
     number = task_number(member.tasks[-1].id) + 1 if member.tasks else 1
     task_id = f"{member.name}-{number}"
     new_hostname = {NEW_HOSTNAME_KEY: place.hostname} if place.hostname != member.hostname else {}
-    launch_config = {**(launched_with or {}), **_volume_role_entry(place), **new_hostname}
+    launch_config = {**(launched_with or {}), **_volume_entries(place), **new_hostname}
     address_changed = bool(member.tasks) and place.address != member.host
     ports = (place.peer_port, place.client_port)
     ports_changed = bool(member.tasks) and ports != (member.peer_port, member.client_port)
@@ -127,8 +129,8 @@ def with_task(
     return evolve(member, tasks=(*(old for old in member.tasks if not old.final_state), task))
 
 
-def _volume_role_entry(place: Placement) -> dict[str, str]:
-    """Return the launch config entry that names the volume's Mesos role, or {} without a volume."""
+def _volume_entries(place: Placement) -> dict[str, str]:
+    """Return the launch config entries for the volume's role and disk, or {} without a volume."""
     if place.volume is None:
         return {}
     mesos_fields = place.volume.tags
@@ -136,7 +138,8 @@ def _volume_role_entry(place: Placement) -> dict[str, str]:
     if role == "*":
         # The disk is not reserved yet.  It will be, for the role that it was offered to.
         role = mesos_fields.get("allocation_info", {}).get("role", "")
-    return {VOLUME_ROLE_KEY: role}
+    root = disk_root(place.volume)
+    return {VOLUME_ROLE_KEY: role, VOLUME_DISK_KEY: root} if root else {VOLUME_ROLE_KEY: role}
 
 
 def initial_cluster(members: Iterable[Member], listing: MemberList | None = None) -> str:

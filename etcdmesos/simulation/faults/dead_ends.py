@@ -121,8 +121,9 @@ class AgentsGetNewIds(Fault):
 
 @frozen(kw_only=True)
 class PortsTakenAfterPowerCut(Fault):
-    """The members' machines lose power.  Another framework then takes the ports of all members for
-    good, or of all but one with an odd `pick`.  It cannot take reserved ports."""
+    """The members' machines lose power.  Another framework then takes the ports of all members, or
+    of all but one with an odd `pick`, until an operator frees them.  It cannot take reserved ports.
+    """
 
     group = "dead_ends"
 
@@ -155,6 +156,8 @@ class VolumesForgotten(Fault):
         _reboot(world, hosts_with_executors(world), self.seconds)
         for host in victims:
             world.mesos.delete_meta(host)
+            if world.disk_neighbour is not None:
+                world.disk_neighbour.forget_disk(host, self.seconds)
 
 
 @frozen(kw_only=True)

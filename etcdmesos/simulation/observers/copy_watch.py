@@ -20,7 +20,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status import report
-from etcdmesos.mesos.resources import volume_id
+from etcdmesos.mesos.resources import Resource, disk_root, volume_id
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation import facts as f
@@ -253,7 +253,9 @@ class CopyWatch:
     def on_master_call(self, command: Command) -> None:
         """Note the volumes and sandboxes that a scheduler gives up with this call to the master."""
         if isinstance(command, c.DestroyVolumes):
-            self._released_volumes |= {volume_id(volume) for volume in command.volumes}
+            self._released_volumes |= set(map(_folder_name, command.volumes))
+        elif isinstance(command, c.Launch):
+            self._released_volumes -= {_folder_name(v) for t in command.tasks for v in t.create}
         elif isinstance(command, c.Kill | c.Shutdown):
             # A member's executor has the id of its task.
             target = command.task_id if isinstance(command, c.Kill) else command.executor_id
@@ -626,3 +628,8 @@ class CopyWatch:
                 if agreed and self.reachability.can_work_together(hosts):
                     return hosts
         return ()
+
+
+def _folder_name(volume: Resource) -> str:
+    """Return the last part of the path of a volume's folder."""
+    return disk_root(volume).rpartition("/")[2] or volume_id(volume)

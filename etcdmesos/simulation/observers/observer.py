@@ -20,7 +20,7 @@ from etcdmesos.executor.events import KillAsked, MemberProbed, MessageReceived, 
 from etcdmesos.executor.model import ExecutorRecord, Model
 from etcdmesos.executor.settings import Settings
 from etcdmesos.local_mesos.model.resources import Resources, render
-from etcdmesos.mesos.resources import Resource, claim_of
+from etcdmesos.mesos.resources import Resource, claim_of, disk_root
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import DOWN, Down
 from etcdmesos.simulation import facts as f
@@ -448,10 +448,13 @@ class Observer:
     def _has_own_reservation(self, total: Resources) -> bool:
         """Return whether an agent's resources have a reservation that an uninstall must free.
 
-        Reservations of an earlier framework, whose record was lost, are exempt.
+        Reservations of an earlier framework, whose record was lost, are exempt.  So are MOUNT disks
+        that the scheduler leaves to the operator, because they may have another owner's data.
         """
-        reserved = render(total - total.unreserved)
-        claims = (claim_of(Resource.from_json(resource)) for resource in reserved)
+        neighbour = self._world.disk_neighbour
+        exempt = neighbour.disks_left_to_operator if neighbour else set()
+        reserved = map(Resource.from_json, render(total - total.unreserved))
+        claims = (claim_of(resource) for resource in reserved if disk_root(resource) not in exempt)
         lost = self._world.ledger.other_frameworks
         return any(claim is None or claim.framework_id not in lost for claim in claims)
 

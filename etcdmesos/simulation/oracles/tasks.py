@@ -16,6 +16,7 @@ from etcdmesos.simulation.facts import (
     CommandSent,
     EtcdStarted,
     MasterCallExecuted,
+    MountDiskUsed,
     Settled,
     Stepped,
     Stored,
@@ -261,6 +262,15 @@ def one_task_per_volume(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     for executor, running in ledger.running_etcds.items():
         if fact.volume and running.volume == fact.volume and executor != fact.executor:
             yield f"{fact.executor} and {executor} both run on {fact.volume}"
+
+
+@oracle(Invariant.VOLUMES, MountDiskUsed)
+def neighbours_keep_their_disks(_ledger: Ledger, fact: MountDiskUsed) -> Iterator[str]:
+    """Check that another framework's disk is never emptied, or taken for a member's by a guess."""
+    if fact.has_neighbours_data and fact.emptied:
+        yield f"the neighbour's data on {fact.disk} is destroyed"
+    if fact.has_neighbours_data and fact.guessed:
+        yield f"a member's data is sought on {fact.disk}, which is the neighbour's"
 
 
 @oracle(Invariant.VOLUMES, MasterCallExecuted)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from etcdmesos.cluster.membership import new_agents
+from etcdmesos.cluster.placement import disks
 from etcdmesos.cluster.queries import health
 from etcdmesos.cluster.replies import refuse
 from etcdmesos.cluster.requests.reseed import handle_reseed
@@ -44,3 +45,11 @@ def drops_former_members_while_down() -> Cores:
 def overlooks_new_agent_ids() -> Cores:
     """Plant a bug: members whose agents have new IDs stay until Mesos deletes their sandboxes."""
     return with_patched_module(scheduler_with(), new_agents, has_new_agent=lambda *_: False)
+
+
+@planted("neighbours_keep_their_disks")
+def takes_the_first_free_disk() -> Cores:
+    """Plant a bug: a forgotten volume is created again on any disk that fits."""
+    return with_patched_module(
+        scheduler_with(), disks, without_other_disks=lambda offered, _: offered
+    )

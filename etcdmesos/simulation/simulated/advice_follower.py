@@ -33,7 +33,7 @@ STATUS_POLL_SECONDS = 20.0
 """The interval at which the operator reads the scheduler's status."""
 LAST_RESORT_SECONDS = 120.0
 """How long the status must keep advising a last resort before the operator takes it."""
-_LOSSLESS = ("REACTIVATE_AGENT", "restore -cancel")
+_LOSSLESS = ("REACTIVATE_AGENT", "restore -cancel", "free resources")
 """The operator prefers these steps, and never waits before taking them."""
 _ONLY_WHEN_DOWN = ("restore", "reseed", "acknowledge protection")
 
@@ -161,6 +161,7 @@ class AdviceFollower:
             "-reseed-policy": self._set_reseed_policy,
             "-cluster-size": self._raise_cluster_size,
             "REACTIVATE_AGENT": self._reactivate_agents,
+            "free resources": self._free_ports,
             "etcdctl member remove": lambda _: operator.remove_unwanted_member,
         }
         model = self._world.scheduler.model
@@ -255,6 +256,12 @@ class AdviceFollower:
         size = int(step.arguments[0])
         restart = partial(self._world.operator.restart_with_size, size)
         return restart if size > self._world.settings.cluster_size else None
+
+    def _free_ports(self, _step: AdvisedStep) -> _Action:
+        """Stop the tasks of another framework that have taken the members' ports."""
+        mesos = self._world.mesos
+        is_needed = any(used.ranges for used in mesos.registry.used_elsewhere.values())
+        return mesos.free_taken_ports if is_needed else None
 
     def _reactivate_agents(self, step: AdvisedStep) -> _Action:
         """Reactivate the deactivated agents that the message names, or all if it names none."""

@@ -9,6 +9,7 @@ from functools import cache
 from attrs import field, frozen
 
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.advice import read_advice
 from etcdmesos.cluster.status.why import reasons
@@ -20,7 +21,7 @@ _FLAGS = "-rebuild-record|-restore-from|-forget-cluster|-reseed-policy(?==)|-clu
 _STEP = re.compile(
     rf"etcd-mesos-ctl ({_COMMANDS})((?: (?:{_ARGUMENT}))*)"
     rf"|(?:with|and|or|set) ({_FLAGS})(?:=([\w-]+))?"
-    r"|(REACTIVATE_AGENT|etcdctl member remove)"
+    r"|(REACTIVATE_AGENT|etcdctl member remove|free resources)"
 )
 _CONDITION = re.compile(
     r"\b(if (they|no)|(?<!name it, )or (accept|run|replace|continue|stop|name|etcd))\b"
@@ -56,13 +57,18 @@ def steps_in(message: str, explanation: str = "") -> Iterator[AdvisedStep]:
         yield AdvisedStep(name, arguments, last_resort, message)
 
 
+def _counts_down(reason: Reason) -> bool:
+    """Return whether `reason` shows a deadline of the scheduler.  A quoted message has none."""
+    return bool({"left", "seconds"} & reason.about.keys() and _COUNTDOWN.search(str(reason)))
+
+
 def advised_steps(model: Model, now: float) -> list[AdvisedStep]:
     """Return the steps that the status advises, in the order in which it shows them.
 
     Last resorts are left out while the cluster serves, or the status counts down to something.
     """
     shown = reasons(model, now)
-    can_wait = assess(model, now).serving or any(_COUNTDOWN.search(str(r)) for r in shown)
+    can_wait = assess(model, now).serving or any(map(_counts_down, shown))
     return [
         step
         for reason in shown

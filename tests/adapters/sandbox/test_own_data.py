@@ -390,3 +390,13 @@ def test_an_unusable_file_on_a_volume_is_named_with_its_path_there(tmp_path):
     command = Prepare(data_directory=DATA, host="127.0.0.1", ports=(), room_bytes=1, own_data=own)
     with pytest.raises(CannotStart, match=f"taken over: Is a directory: {database}$"):
         prepare(command, sandbox)
+
+
+def test_a_volume_counts_as_empty_until_a_file_outside_lost_and_found_has_data(tmp_path):
+    volume = tmp_path / "volume"
+    (volume / "lost+found").mkdir(parents=True)
+    (volume / "lost+found/#12").write_text("recovered")
+    with own_data.attach_volume(tmp_path, volume):
+        assert own_data.volume_content(volume) == "empty"
+        (volume / "data/orders.db").write_text("paid")
+        assert own_data.volume_content(volume) == "files"

@@ -42,6 +42,11 @@ CASES = {
         (make.stored(make.THREE), launched_on(4)),
         "etcd-1-1 is launched on the volume etcd-4.fw",
     ),
+    "neighbours_keep_their_disks": (
+        (f.MountDiskUsed(disk="/d1", has_neighbours_data=False, emptied=True),),
+        (f.MountDiskUsed(disk="/d1", has_neighbours_data=True, emptied=True),),
+        "the neighbour's data on /d1 is destroyed",
+    ),
     "nothing_is_left": (
         (GONE,),
         (evolve(GONE, reserved=("agent-1",)),),

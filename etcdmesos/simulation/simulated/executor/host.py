@@ -30,7 +30,7 @@ from etcdmesos.executor.events import (
 )
 from etcdmesos.executor.model import ExecutorRecord, Model
 from etcdmesos.executor.settings import PROBE_INTERVAL, Settings
-from etcdmesos.protocol.member_spec import SERVE_WHEN_DRAINED, generation_of
+from etcdmesos.protocol.member_spec import SERVE_WHEN_DRAINED, VolumeContent, generation_of
 from etcdmesos.simulation.engine.core_host import CoreHost
 from etcdmesos.simulation.engine.hosts import Disk, Host
 from etcdmesos.simulation.simulated.backups.storage import Storage
@@ -250,6 +250,11 @@ class _EtcdPort:
             process.terminate()
 
 
+def _volume_content(container: Container) -> VolumeContent:
+    has_files = any(path.startswith(f"{container.volume}/") for path in container.host.disk.paths)
+    return VolumeContent.FILES if has_files else VolumeContent.EMPTY
+
+
 def find_data(disk: Disk, own: OwnData, data_directory: str, volume: str = "") -> str:
     """Return the path of the data that a member's earlier task left, or "" if it is gone.
 
@@ -353,6 +358,7 @@ class ExecutorHost:
         settings = Settings(
             identity=f"{container.framework_id}/{container.executor_id}/{container.sandbox}",
             sandbox=container.sandbox,
+            volume_content=_volume_content(container) if container.volume else "",
             checkpoint=True,
             recovery_timeout=container.recovery_timeout,
             backoff_max=container.backoff_max,

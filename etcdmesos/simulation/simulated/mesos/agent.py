@@ -334,4 +334,6 @@ def _volume_folder(kind: str) -> str:
     if not volume_id_of(kind):
         return ""
     assert isinstance(kind, TaggedKind)
+    if mount := kind.tags["disk"].get("source", {}).get("mount"):
+        return str(mount["root"])  # the volume is the whole disk, whatever its ID
     return f"{WORK_DIR}/volumes/roles/{kind.tags['role']}/{volume_id_of(kind)}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import field, frozen
 
 from etcdmesos.local_mesos.model.process import AgentSettings, Json, MasterSettings
-from etcdmesos.local_mesos.model.resources import UNRESERVED_ROLE, Resources
+from etcdmesos.local_mesos.model.resources import UNRESERVED_ROLE, Resources, TaggedKind
 from etcdmesos.local_mesos.options import domain_info, render_attributes
 
 __all__ = ["AgentSpec", "FrameworkInfo", "MesosOptions", "zone_name"]
@@ -28,13 +28,22 @@ class AgentSpec:
     attributes: tuple[tuple[str, str], ...] = ()
     region: str = ""
     zone: str = ""
+    mount_roots: tuple[str, ...] = ()
+    """The mount points of its MOUNT disks, each as large as `disk`."""
 
     def total(self) -> Resources:
         """Return all of the agent's resources."""
         amounts = {"cpus": self.cpus, "mem": self.memory, "disk": self.disk}
         # Scalar resources are counted in thousandths, as in Mesos.
         scalars = {name: round(amount * 1000) for name, amount in amounts.items()}
-        return Resources(scalars, {"ports": (self.ports,)})
+        return sum(
+            map(self.mount_disk, self.mount_roots), Resources(scalars, {"ports": (self.ports,)})
+        )
+
+    def mount_disk(self, root: str) -> Resources:
+        """Return the MOUNT disk at `root`."""
+        tags = {"disk": {"source": {"type": "MOUNT", "mount": {"root": root}}}}
+        return Resources({TaggedKind.of("disk", tags): round(self.disk * 1000)})
 
     def info(self, host: str, port: int) -> Json:
         """Return the AgentInfo."""

@@ -292,9 +292,19 @@ class SimulatedMesos:
         self.disks[agent].total = self.disks[agent].spec.total()
 
     def take_ports(self, agent: str, ports: Resources) -> None:
-        """Give these ports to an unrelated framework for good."""
+        """Give these ports to an unrelated framework."""
         used = self.registry.used_elsewhere
         used[agent] = used.get(agent, resources.NONE) + ports
+
+    def free_taken_ports(self) -> None:
+        """Stop the unrelated framework's tasks, so that their ports are closed and offered."""
+        for agent, used in self.registry.used_elsewhere.items():
+            host = self.disks[agent].host
+            for first, last in used.ranges.get("ports", ()):
+                for port in range(first, last + 1):
+                    if listener := host.network.listener(host.address, port):
+                        host.network.unlisten(host.address, port, listener)
+            self.registry.used_elsewhere[agent] = Resources(used.scalars)
 
     def is_port_taken(self, agent: str, port: int) -> bool:
         """Return whether an unrelated framework has this port."""
