@@ -337,3 +337,12 @@ def test_a_restore_stops_no_task_until_it_has_read_its_source(policy, source):
     if source == "unreachable":
         world.storage.heal()
         assert_recovers(world, writes)
+
+
+def test_a_rebuild_sends_the_operator_to_the_disks_of_forgotten_volumes():
+    world, _ = cluster_with_writes(**VOLUMES)
+    assert world.inject(faults.VolumesForgotten(pick=ALL))
+    assert world.inject(RecordLost())
+    wait_until(world, lambda: "look for the data on the agents' disks" in status(world))
+    settle(world, 300.0)
+    assert served_keys(world) is None

@@ -20,6 +20,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status import report
+from etcdmesos.local_mesos.model.resources import render
 from etcdmesos.mesos.resources import Resource, disk_root, volume_id
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import MemberSpec
@@ -476,19 +477,24 @@ class CopyWatch:
 
         A fault may replace the record with an older one, which lacks the data created since.  Until
         the cluster is healthy again, such a sandbox is known only through the executor that runs in
-        it.  Mesos always shows a volume.
+        it.  Mesos shows a volume, unless its agent has forgotten it.
         """
         if stored.destroyed:
             return True  # etcd-mesos itself deleted it, which must not excuse a loss
         if self._created_at.get(stored.data, 0.0) < self._record_cutoff_time:
             return True
         folder = sandbox_of(stored.path)
-        if "volumes/" in folder:
+        if "volumes/" in folder and self._agent_knows_volume(stored.host, folder):
             return True
         held = any(
             folder == executor.container.sandbox for executor in self._world.executors.running
         )
         return held and not self.reachability.outage(stored.host.name).ongoing
+
+    def _agent_knows_volume(self, host: Host, folder: str) -> bool:
+        """Return whether the agent's resources include the volume in `folder`."""
+        resources = map(Resource.from_json, render(self._world.mesos.disks[host.name].total))
+        return folder.rpartition("/")[2] in map(_folder_name, filter(volume_id, resources))
 
     def _is_intact(self, data: DataDirectory) -> bool:
         """Return whether a data directory is non-empty, undamaged and usable for a recovery.
