@@ -20,7 +20,7 @@ def status(stage: Stage) -> str:
 def first_member_behind_a_firewall(leader: str = "etcd-1") -> Stage:
     stage = Stage()
     stage.play("given started join_limit=10 member_timeout=20")
-    stage.play("running etcd-1 etcd-2 etcd-3 healthy=true")
+    stage.play("running etcd-1 etcd-2 etcd-3 healthy=true sandbox=/1")
     stage.play(f"etcd etcd-1 etcd-2 replicated=etcd-3 leader={leader}\ntick 5")
     assert f"etcd-3 does not answer at {THIRD}" in status(stage)
     stage.play("tick 40")
@@ -48,8 +48,25 @@ def test_the_operator_can_remove_an_unreachable_first_member_without_a_spare_age
     assert "remove etcd-3" in first_member_behind_a_firewall().play("replace etcd-3")
 
 
-def test_an_unreachable_first_member_stays_while_it_leads() -> None:
-    assert "decline d-1" in first_member_behind_a_firewall(leader="etcd-3").play("offers d")
+@pytest.mark.parametrize("next_leader", ["etcd-1", "etcd-3"])
+def test_an_unreachable_first_leader_is_restarted_once_and_replaced_as_a_follower(
+    next_leader: str,
+) -> None:
+    stage = first_member_behind_a_firewall(leader="etcd-3")
+    assert "kill etcd-3-1" in stage.play("outcome failed transfer\ntick 2\n" * 3)
+    assert "launch etcd-3-2" in stage.play("killed etcd-3\netcd etcd-1 etcd-2\ntick 3\noffers c")
+    stage.play(f"etcd etcd-1 etcd-2 replicated=etcd-3 leader={next_leader}")
+    output = stage.play("running etcd-3-2 healthy=true\ntick 40\noffers d")
+    assert "to restart" not in output
+    assert ("add learner etcd-4" in output) is (next_leader == "etcd-1")
+
+
+def test_an_unreachable_voter_is_restarted_only_while_all_others_are_seen_serving() -> None:
+    stage = Stage()
+    stage.play("given healthy size=5\nrunning etcd-4 sandbox=/4")
+    stage.play("etcd etcd-1 etcd-2 etcd-3 replicated=etcd-4\ntick 10")
+    assert "kill" not in stage.play("restart etcd-4\ntick 10")
+    assert "kill etcd-4" in stage.play("etcd etcd-1 etcd-2 etcd-3 etcd-5 replicated=etcd-4\ntick 5")
 
 
 @pytest.mark.parametrize("has_joined", [True, False])

@@ -27,7 +27,11 @@ from etcdmesos.cluster.membership.next_change import (
     next_change,
     should_add_learner,
 )
-from etcdmesos.cluster.membership.planned_restart import next_member_to_stop, stop_for_restart
+from etcdmesos.cluster.membership.planned_restart import (
+    next_member_to_stop,
+    planned_restart_blocker,
+    stop_for_restart,
+)
 from etcdmesos.cluster.membership.planned_work import wait_for_handover
 from etcdmesos.cluster.membership.removal import remove_from_record
 from etcdmesos.cluster.membership.replacement import Repair, unlisted_member_removal
@@ -40,7 +44,7 @@ from etcdmesos.cluster.queries.health import (
     is_serving_or_leader,
     progressing,
 )
-from etcdmesos.cluster.queries.members import leader_ended, refuses_status, seconds_silent
+from etcdmesos.cluster.queries.members import leader_ended, refuses_status, seconds_silent, statuses
 from etcdmesos.cluster.queries.quorum import learner, voters
 from etcdmesos.cluster.queries.replication import serves_unseen
 from etcdmesos.cluster.queries.tls_mode import with_launch_tls
@@ -48,7 +52,14 @@ from etcdmesos.cluster.state.commands import OfMembership
 from etcdmesos.cluster.state.migration import Invitation
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.placement import Placement
-from etcdmesos.cluster.state.record import BY_NO_ANSWER, ChangeKind, Member, MembershipChange, Step
+from etcdmesos.cluster.state.record import (
+    BY_NO_ANSWER,
+    ChangeKind,
+    Member,
+    MembershipChange,
+    Step,
+    task_number,
+)
 from etcdmesos.cluster.tasks.launch import new_learner
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
@@ -121,11 +132,26 @@ def _mark_unreachable_first_members(context: Context, state: Assessment) -> Cont
     for member in voters(model.record):
         if member.replace_reason == BY_NO_ANSWER and member.name in state.agreeing:
             context = context.update_member(evolve(member, replace_reason=""))
-        elif member.step is Step.JOINING and not member.replace_reason:
-            absent_for = model.member_view(member.name).disconnected_for(now)
-            if absent_for >= model.settings.member_timeout and serves_unseen(model, member, now):
-                context = context.update_member(evolve(member, replace_reason=BY_NO_ANSWER))
+        if member.replace_reason or member.restart_reason or not _stays_hidden(model, member, now):
+            continue
+        if member.id != state.leader:
+            context = context.update_member(evolve(member, replace_reason=BY_NO_ANSWER))
+        elif task_number(member.tasks[-1].id) == 1 and not planned_restart_blocker(
+            model.record, member
+        ):
+            # Promotions and leader transfers need a connection to the leader.  So restart it once:
+            # etcd hands over the leadership when it stops.
+            context = context.update_member(evolve(member, restart_reason=BY_NO_ANSWER))
     return context
+
+
+def _stays_hidden(model: Model, member: Member, now: float) -> bool:
+    """Return whether a voter that was never seen serving works, but is silent for too long."""
+    if member.step is not Step.JOINING or not assess(model, now).serving:
+        return False
+    timed_out = seconds_silent(model, member, now) >= model.settings.member_timeout
+    is_healthy = any(status.healthy for status in statuses(model, member) if not status.dead)
+    return timed_out and is_healthy and serves_unseen(model, member, now)
 
 
 def _plan_membership_step(context: Context, state: Assessment) -> Context:

@@ -20,7 +20,7 @@ from etcdmesos.cluster.queries.versions import (
     version_blocker,
 )
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import BY_EXPIRY, BY_ROLLOUT, Member
+from etcdmesos.cluster.state.record import BY_EXPIRY, BY_NO_ANSWER, BY_ROLLOUT, Member
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.etcd.versions import parse_version
 
@@ -30,8 +30,8 @@ OUT_OF_MEMORY = "REASON_CONTAINER_LIMITATION_MEMORY"
 
 def restart_requested(member: Member) -> bool:
     """Return whether the operator or a rollout wants `member` restarted with the current flags."""
-    # An expired certificate is not a request.
-    return member.restart_reason not in ("", BY_EXPIRY)
+    # The restarts that the scheduler decides on are not requests.
+    return member.restart_reason not in ("", BY_EXPIRY, BY_NO_ANSWER)
 
 
 def artifacts_with_quorum(model: Model, member: Member) -> Artifacts | None:

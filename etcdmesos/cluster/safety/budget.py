@@ -9,6 +9,7 @@ from etcdmesos.cluster.queries.busy_members import is_being_defragmented
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import down_reason
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
+from etcdmesos.cluster.queries.replication import serves_unseen
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
@@ -48,7 +49,7 @@ def unavailable_voters(model: Model, now: float) -> UnavailableVoters:
 def disruption_blocker(model: Model, now: float, name: str = "") -> Reason | None:
     """Return why no further voter may be taken out of service, or None.
 
-    `name` is that voter, if it is known.  Its own slowness is no blocker.
+    `name` is that voter, if it is known.  It may itself be slow, or be hidden from the scheduler.
     """
     out_of_service = unavailable_voters(model, now)
     if out_of_service.defragmenting:
@@ -58,7 +59,10 @@ def disruption_blocker(model: Model, now: float, name: str = "") -> Reason | Non
     suspected = any(CORRUPT in alarm_kinds(model, member, now) for member in voters(model.record))
     # A voter whose disk has just begun to hang still counts as serving for a few seconds.
     lagging = any(other != name for other in assess(model, now).performance.lagging)
-    if out_of_service.down or out_of_service.stopping or suspected or lagging:
+    member = model.record.member(name)
+    is_hidden = member is not None and not member.corrupt and serves_unseen(model, member, now)
+    any_down = any(other != name or not is_hidden for other in out_of_service.down)
+    if any_down or out_of_service.stopping or suspected or lagging:
         return Reason(Code.NOT_ALL_HEALTHY, size=len(voters(model.record)))
     return None
 

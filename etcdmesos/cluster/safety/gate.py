@@ -11,6 +11,7 @@ What may stop a member?
 - A restart that the operator or a rollout asked for, a defragmentation, or the removal of a voter
   that serves: only while all voters serve (`budget.py`) and no more urgent operation is in progress
   (`operations.py`).  Such a voter is removed only if more serve than are wanted.
+- One such restart of a first leader that the scheduler has never reached, to end its leadership.
 - The removal of a failed or corrupt voter, if the voters that serve are a quorum of those that
   remain.
 - An etcd that keeps failing, in order to restart or replace it: while a quorum serves, if a new
