@@ -49,3 +49,13 @@ def test_the_cluster_is_recreated_if_its_failed_members_hosts_go_down(
         if member.tasks[-1].final_state:
             world.hosts[member.host].power_off()
     run_until(world, lambda: saved_record(world).generation > 1)
+
+
+def test_the_backoff_from_an_earlier_outage_does_not_cause_a_reseed():
+    world = ports_are_taken(3)
+    settle(world, 300.0)
+    for executor in world.executors.running[:2]:
+        executor.kill()
+    world.run(60.0)
+    settle(world, 300.0)
+    assert saved_record(world).generation == 1

@@ -163,7 +163,12 @@ def earliest_restart_time(model: Model, member: Member) -> float:
     if member.data_gone:
         return data_search_of(model, member).due_at  # its data was not found: retry when due
     restart = model.member_view(member.name).restart
-    return -math.inf if restart is None else restart.retry_at
+    if restart is None:
+        return -math.inf
+    if restart.quorum_served:
+        # The backoff is from an earlier outage, and must end before a reseed stops waiting.
+        return min(restart.retry_at, restart.restarted_at + reseed_timeout(model) / 2)
+    return restart.retry_at
 
 
 @frozen
