@@ -197,6 +197,8 @@ class World(VirtualWorld):
         self.ledger.settings = evolve(
             self.ledger.settings, reseed_policy=self.settings.reseed_policy
         )
+        if flags.get("single_instance_per_agent") is False:
+            self.ledger.settings = evolve(self.ledger.settings, single_instance_per_agent=False)
         if self.settings.restore.source is not None:
             self.ledger.restores.later_restore_sources.add(self.settings.restore.source)
         for scheduler in self.schedulers:

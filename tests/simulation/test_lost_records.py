@@ -8,6 +8,8 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.backups.source import Source
+from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.state.events import ReplaceAsked
 from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
 from etcdmesos.cluster.status.report import stats
 from etcdmesos.cluster.status.why import why
@@ -58,6 +60,18 @@ def test_rebuilding_lost_scheduler_state_restarts_the_members_from_their_volumes
         *range(1, world.options.cluster_size + 1)
     ]
     uninstall(world)
+
+
+def test_a_record_is_rebuilt_while_the_largest_cluster_has_an_eighth_member():
+    world = cluster_on_volumes(cluster_size=7, agents=8)
+    world.operator.send(ReplaceAsked, member="etcd-1")
+    world.clock.run_while(lambda: len(voters(saved_record(world))) < 8, world.clock.now + 60.0)
+    hosts = member_hosts(world)
+    assert len(hosts) == 8
+    lose_power_and_record(world, hosts, hosts)
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    assert_restarted_with_every_write(world)
+    assert world.settings.cluster_size == len(saved_record(world).members) == 7
 
 
 def test_stats_list_member_volumes_after_the_scheduler_loses_its_state() -> None:

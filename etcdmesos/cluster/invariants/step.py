@@ -290,7 +290,8 @@ def _check_member_limits(before: Model, step: Step[Model, Record]) -> None:
     max_members = _member_limit(record)
     # An abandoned restore puts back the members that it was going to replace.
     previous_members = before.record.members or before.record.lost_members
-    if before.store.loaded and len(record.members) > max(max_members, len(previous_members)):
+    knew_members = before.store.loaded and not before.store.rebuilding
+    if knew_members and len(record.members) > max(max_members, len(previous_members)):
         raise InvariantBroken("the number of members would exceed the cluster size")
     agents = [member.agent_id for member in record.members if not member.is_external]
     if settings.single_instance_per_agent and len(set(agents)) < len(agents):

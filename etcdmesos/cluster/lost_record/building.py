@@ -27,6 +27,7 @@ from etcdmesos.cluster.queries.stale_record import member_name, reported_generat
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Wait
+from etcdmesos.cluster.state.cluster_config import MAX_CLUSTER_SIZE
 from etcdmesos.cluster.state.migration import Move, MoveStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import (
@@ -230,7 +231,8 @@ def _leftovers_to_keep(
 
 def _flags_blocker(record: Record, settings: Settings) -> Reason | None:
     """Return why the scheduler's flags do not allow the members of `record`, or None."""
-    size = len(record.members)
+    # The largest cluster has one more member during a replacement, which no flag can allow.
+    size = min(len(record.members), MAX_CLUSTER_SIZE)
     if size > settings.cluster_size:
         wanted = settings.cluster_size
         return Reason(Code.MORE_MEMBERS_THAN_WANTED, count=size, size=wanted)

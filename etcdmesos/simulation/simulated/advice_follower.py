@@ -160,6 +160,7 @@ class AdviceFollower:
             "-restore-from": self._restore_from,
             "-reseed-policy": self._set_reseed_policy,
             "-cluster-size": self._raise_cluster_size,
+            "-single-instance-per-slave": self._allow_shared_agents,
             "REACTIVATE_AGENT": self._reactivate_agents,
             "free resources": self._free_ports,
             "etcdctl member remove": lambda _: operator.remove_unwanted_member,
@@ -256,6 +257,10 @@ class AdviceFollower:
         size = int(step.arguments[0])
         restart = partial(self._world.operator.restart_with_size, size)
         return restart if size > self._world.settings.cluster_size else None
+
+    def _allow_shared_agents(self, _step: AdvisedStep) -> _Action:
+        restart = partial(self._world.restart_schedulers, single_instance_per_agent=False)
+        return restart if self._world.settings.single_instance_per_agent else None
 
     def _free_ports(self, _step: AdvisedStep) -> _Action:
         """Stop the tasks of another framework that have taken the members' ports."""

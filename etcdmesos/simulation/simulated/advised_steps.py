@@ -16,7 +16,10 @@ from etcdmesos.cluster.status.why import reasons
 
 _COMMANDS = "reseed|restore -cancel|restore|declare-dead|release|forget|acknowledge protection"
 _ARGUMENT = r"-[\w=-]+|latest|BACKUP|[\w-]*\d[\w-]*"
-_FLAGS = "-rebuild-record|-restore-from|-forget-cluster|-reseed-policy(?==)|-cluster-size(?==)"
+_FLAGS = (
+    "-rebuild-record|-restore-from|-forget-cluster|-reseed-policy(?==)|-cluster-size(?==)"
+    "|-single-instance-per-slave(?==false)"
+)
 """Flags that give up all data, such as -start-empty, are left out."""
 _STEP = re.compile(
     rf"etcd-mesos-ctl ({_COMMANDS})((?: (?:{_ARGUMENT}))*)"
