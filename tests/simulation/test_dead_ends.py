@@ -290,6 +290,15 @@ def test_the_status_advises_to_reactivate_drained_agents_after_a_reboot():
     assert not saved_record(world).recoveries
 
 
+def test_reactivating_agents_is_advised_before_a_manual_reseed():
+    world, writes = cluster_with_writes(auto_reseed=False)
+    assert world.inject(faults.DrainedAgentsReboot(pick=ALL_BUT_ONE))
+    wait_until(world, lambda: "ctl reseed" in status(world))
+    assert "REACTIVATE_AGENT" in status(world).partition("ctl reseed")[0]
+    assert_ends_healthy(world, writes)
+    assert not saved_record(world).recoveries
+
+
 def test_no_empty_cluster_starts_after_a_lost_record_while_the_target_is_unreadable():
     world, writes = cluster_with_writes(**BACKUPS)
     assert world.inject(faults.RecordLostWithoutTarget())

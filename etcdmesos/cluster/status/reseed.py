@@ -17,6 +17,7 @@ from etcdmesos.cluster.health.availability import (
 )
 from etcdmesos.cluster.queries.health import writes_stopped_at
 from etcdmesos.cluster.queries.members import last_report, seconds_silent, statuses
+from etcdmesos.cluster.queries.own_data import deactivated_agents_blocker
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.recovery_attempt import (
     members_needing_snapshot,
@@ -59,6 +60,8 @@ def quorum_loss_reasons(model: Model, now: float) -> tuple[Reason, ...]:
     reasons = [Reason(Code.QUORUM_LOST, since=since, seconds=_seconds_without_quorum(model, now))]
     if not isinstance(verdict, Wait):
         reasons.append(Reason(Code.RESEEDING_SOON))
+    elif (harmless := deactivated_agents_blocker(model)) and harmless != verdict.reason:
+        reasons.append(harmless)  # it goes before any advice to reseed
     if verdict.reason is not None:
         reasons.append(verdict.reason)
     return tuple(reasons)
