@@ -231,4 +231,5 @@ def file_url_path(path: str) -> Path:
     It is percent-decoded only if the literal path is missing and the decoded one's folder exists.
     """
     literal, decoded = Path(path), Path(unquote(path))
-    return decoded if not literal.exists() and decoded.parent.exists() else literal
+    # Unlike Path.exists, these calls raise no error for a folder that may not be entered.
+    return decoded if not os.path.exists(literal) and os.path.exists(decoded.parent) else literal
