@@ -139,7 +139,7 @@ class Code(enum.Enum):
     )
     REVISIONS_LOST = (
         "the cluster has fallen below revision {revision}, which it had reached, so backups have "
-        "stopped: run etcd-mesos-ctl restore, or accept the loss with etcd-mesos-ctl reseed "
+        "stopped: [run etcd-mesos-ctl {command}, or ]accept the loss with etcd-mesos-ctl reseed "
         "-member={member}"
     )
     COPY_NEWER = (
@@ -489,7 +489,7 @@ class Code(enum.Enum):
     )
     ONLY_CORRUPT_LEFT = (
         "only corrupt members are left ({members}): accept their data with etcd-mesos-ctl reseed "
-        "-member, or run etcd-mesos-ctl restore"
+        "-member[, or run etcd-mesos-ctl {command}]"
     )
 
     # Certificates

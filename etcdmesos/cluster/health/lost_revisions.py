@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.queries.copies import backups_with_quorum
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.known_backups import restore_advice
 from etcdmesos.cluster.queries.quorum import quorum, voters
 from etcdmesos.cluster.queries.revisions import newest_visible_revision, revision_of
 from etcdmesos.cluster.reason import Code, Reason
@@ -65,4 +66,9 @@ def lost_revision_warning(model: Model) -> Reason | None:
     if not model.record.lost_revision or not members:
         return None
     newest = max(members, key=lambda member: revision_of(model, member))
-    return Reason(Code.REVISIONS_LOST, revision=model.record.lost_revision, member=newest.name)
+    return Reason(
+        Code.REVISIONS_LOST,
+        revision=model.record.lost_revision,
+        member=newest.name,
+        **restore_advice(model),
+    )

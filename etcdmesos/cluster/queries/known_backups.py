@@ -48,6 +48,11 @@ def has_no_backup(model: Model) -> bool:
     return is_listed and not backups(model) and not lineage_backups(model)
 
 
+def restore_advice(model: Model) -> dict[str, str]:
+    """Return the detail with which a `Reason` advises a restore, or {} if there is no backup."""
+    return {} if has_no_backup(model) else {"command": "restore"}
+
+
 def newest_quorum_backup(model: Model) -> str:
     """Return the name of the newest listed backup that was taken with a quorum, or "" if none."""
     # `survivor` marks a backup that was taken from a member without a quorum.

@@ -15,6 +15,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.missing_data import search_for_data_if_awaited
+from etcdmesos.cluster.queries.known_backups import restore_advice
 from etcdmesos.cluster.queries.leftovers import former_survivors
 from etcdmesos.cluster.queries.members import (
     ETCD_STOPPED_STATES,
@@ -326,7 +327,9 @@ def _choose_best_survivor(
     if best is None:
         corrupt = tuple(member.name for member in reachable_members(model) if member.corrupt)
         if corrupt and not reseed.failures:
-            return d.Abandoned(why=str(Reason(Code.ONLY_CORRUPT_LEFT, members=corrupt)))
+            return d.Abandoned(
+                why=str(Reason(Code.ONLY_CORRUPT_LEFT, members=corrupt, **restore_advice(model)))
+            )
         return d.Abandoned(why=_no_candidate_reason(reseed))
     if all(candidate.learner for candidate in ranked_candidates(model)) and not reseed.by_operator:
         return d.Abandoned(why=str(only_learners_reason([best.member])))

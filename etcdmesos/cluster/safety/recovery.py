@@ -14,7 +14,11 @@ from etcdmesos.cluster.queries.damage import (
 )
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, writes_stopped_at
-from etcdmesos.cluster.queries.known_backups import describe_missing_backup, has_no_backup
+from etcdmesos.cluster.queries.known_backups import (
+    describe_missing_backup,
+    has_no_backup,
+    restore_advice,
+)
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.leftovers import former_survivors
 from etcdmesos.cluster.queries.members import (
@@ -175,7 +179,7 @@ def _unsuitable_survivors_blocker(model: Model) -> Reason | None:
             Code.LEARNERS_NEED_CONSENT, members=names, said=model.record.last_reseed_failure
         )
     if all(member.corrupt for member in reachable):
-        return Reason(Code.ONLY_CORRUPT_LEFT, members=names)
+        return Reason(Code.ONLY_CORRUPT_LEFT, members=names, **restore_advice(model))
     return None
 
 

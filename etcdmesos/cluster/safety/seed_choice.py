@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.queries import copies
-from etcdmesos.cluster.queries.known_backups import describe_missing_backup
+from etcdmesos.cluster.queries.known_backups import describe_missing_backup, restore_advice
 from etcdmesos.cluster.queries.members import ETCD_STOPPED_STATES, last_report, reachable_members
 from etcdmesos.cluster.queries.own_data import exited_with_data
 from etcdmesos.cluster.queries.protections import (
@@ -46,7 +46,9 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     named_by_operator = bool(reseed.requested_seed)
     restores_backup = reseed.restore_point is not None
     if act.member.corrupt and not named_by_operator and not restores_backup:
-        return Wait(Reason(Code.ONLY_CORRUPT_LEFT, members=(act.member.name,)))
+        return Wait(
+            Reason(Code.ONLY_CORRUPT_LEFT, members=(act.member.name,), **restore_advice(model))
+        )
     log_verdict = _grant_unless_log_is_newer(model, act, now)
     if isinstance(log_verdict, Wait) or named_by_operator:
         return log_verdict
