@@ -398,8 +398,6 @@ findings:
 
 # How readers see a detail of a message, if its key under `about` is unclear.  CODE.KEY applies to one reason.
 placeholders:
-  only_corrupt_left.command: restore
-  revisions_lost.command: restore
   answer: probe error
   arguments: names
   at: time
