@@ -560,7 +560,8 @@ def _count_agreeing_members(
     votes: Counter[tuple[str, str]] = Counter()
     for member in model.record.members:
         probe = knowledge.last_probes.get(member.name)
-        dead = any(task.id in knowledge.proven_dead for task in member.tasks)
+        # A restart may have failed because the member's earlier task still runs.
+        dead = member.tasks and all(task.id in knowledge.proven_dead for task in member.tasks)
         if probe is None or dead or not probe.health.is_serving_voter:
             continue
         # A member cannot answer while it is hashed, so its last probe does not age meanwhile.
