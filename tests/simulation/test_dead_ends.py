@@ -134,10 +134,11 @@ def test_an_abandoned_reseed_does_not_restart_the_cluster_of_former_members():
     assert_recovers(world, writes)
 
 
-def test_an_uninstall_names_the_members_whose_agents_have_new_ids():
+@pytest.mark.parametrize("noticed", [True, False])
+def test_an_uninstall_names_the_members_whose_agents_have_new_ids(noticed):
     world, _ = cluster_with_writes()
     assert world.inject(faults.AgentsGetNewIds(pick=ALL, seconds=0.0))
-    wait_until(world, lambda: "new ID" in status(world))
+    wait_until(world, lambda: not noticed or "new ID" in status(world))
     uninstall(world)
     assert etcds_without_agent(world)
     assert "etcd-3 may still be running" in world.ledger.exit_message

@@ -9,12 +9,12 @@ from collections.abc import Iterable, Iterator
 
 from etcdmesos.cluster.queries.damage import is_given_up, keeps_last_copy_aside
 from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
-from etcdmesos.cluster.queries.members import down_reason, is_unreachable
+from etcdmesos.cluster.queries.members import down_reason, statuses
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.record import BY_NEW_AGENT, Member, Step
+from etcdmesos.cluster.state.record import Member, Step
 
 
 def plan_kills(context: Context) -> Context:
@@ -89,8 +89,7 @@ def unstopped_member_warnings(model: Model) -> Iterator[Reason]:
     members = [
         m
         for m in model.record.members
-        if not model.has_exited(m)
-        and (m.replace_reason == BY_NEW_AGENT or is_unreachable(model, m))
+        if any(status.unreachable and not status.dead for status in statuses(model, m))
     ]
     if members:
         hosts = tuple(dict.fromkeys(member.hostname for member in members))
