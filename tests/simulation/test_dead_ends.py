@@ -356,3 +356,14 @@ def test_a_rebuild_sends_the_operator_to_the_disks_of_forgotten_volumes():
     wait_until(world, lambda: "look for the data on the agents' disks" in status(world))
     settle(world, 300.0)
     assert served_keys(world) is None
+
+
+def test_members_of_agents_with_new_ids_are_replaced_after_their_restarts_have_failed():
+    world, _ = cluster_with_writes(agents=4, reseed_timeout=240.0)
+    for etcd in world.etcd.processes:
+        etcd.pause()
+        world.undo_after(20.0, etcd.resume)
+    assert world.inject(faults.AgentsGetNewIds(pick=ALL, seconds=0.0))
+    wait_until(world, lambda: all(len(m.tasks) > 1 for m in saved_record(world).members), 20.0)
+    wait_until(world, lambda: not etcds_without_agent(world), faults.GC_DELAY_SECONDS - 21.0)
+    assert_recovers(world)

@@ -26,7 +26,7 @@ def mark_members_of_new_agents(context: Context) -> Context:
     model = context.model
     offers = [held.offer for held in model.offers.values()]
     for member in members_serving_without_agent(model, context.now) if offers else ():
-        if has_new_agent(model, member, offers):
+        if has_new_agent(model, _before_failed_restarts(model, member), offers):
             context = context.update_member(evolve(member, replace_reason=BY_NEW_AGENT))
     return context
 
@@ -44,8 +44,19 @@ def members_serving_without_agent(model: Model, now: float) -> list[Member]:
 
 def _has_answered_since_lost(model: Model, member: Member) -> bool:
     """Return whether `member` has answered a probe since Mesos lost sight of its task."""
-    since = model.last_task_view(member).unreachable_since
+    since = model.last_task_view(_before_failed_restarts(model, member)).unreachable_since
     return since is not None and model.member_view(member.name).latest_at > since
+
+
+def _before_failed_restarts(model: Model, member: Member) -> Member:
+    """Return `member` with the task and the agent that it had before any failed restarts.
+
+    A member that was silent for a while is restarted on its new agent, which fails if it runs.
+    """
+    tasks = tuple(task for task in member.tasks if not model.known_dead(task.id))
+    if not tasks or tasks == member.tasks:
+        return member
+    return evolve(member, tasks=tasks, agent_id=tasks[-1].agent_id)
 
 
 def has_new_agent(model: Model, member: Member, offers: Sequence[Offer]) -> bool:
