@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from etcdmesos.simulation.faults.machines import PowerCut
 from etcdmesos.simulation.faults.records import RecordLost, RecordLostInPowerCut
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
@@ -68,8 +69,11 @@ def only_the_volumes_are_left(cores: Cores | None = None, **options: Any) -> Wor
 
 def the_operator_waits_for_advice(cores: Cores | None = None) -> World:
     """A scheduler without the flag runs until the master has given up the agents' former IDs."""
-    world = only_the_volumes_are_left(cores)
-    world.run(600.0)
+    world = cluster_on_volumes(cores, agents=6)
+    world.inject(PowerCut(pick=15, seconds=10.0))
+    world.records.restore(None)
+    world.run(620.0)
+    world.operator.rebuild_when_asked()
     return world
 
 
