@@ -30,6 +30,7 @@ from etcdmesos.cluster.observe.mesos import mark_framework_removed, schedule_res
 from etcdmesos.cluster.observe.store import uninstalled_message
 from etcdmesos.cluster.observe.tasks import confirm_death_if_silent, explain_task_exit
 from etcdmesos.cluster.queries.alarms import NOSPACE
+from etcdmesos.cluster.queries.replication import UNHEALTHY_CLUSTER_ERROR
 from etcdmesos.cluster.reseed.newer import handle_log_search_failure
 from etcdmesos.cluster.reseed.quorum_watch import reset_quorum_loss_timer
 from etcdmesos.cluster.restore.observe import handle_restore_command_failure
@@ -274,11 +275,6 @@ def _handle_member_list_failure(context: Context, _command: c.Command) -> Contex
         context.model.membership, next_request_at=retry_at, failure=_error_message(context)
     )
     return context.update(membership=view)
-
-
-UNHEALTHY_CLUSTER_ERROR = "unhealthy cluster"
-"""etcd rejects a membership change with this error until its members have been connected for long
-enough.  The error goes away without intervention."""
 
 
 def _rejected_as_too_early(context: Context) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from etcdmesos.cluster.state.commands import AddLearner
 from etcdmesos.cluster.status.why import why
 from tests.cluster.stage import Stage
 
@@ -56,7 +57,8 @@ def test_an_unreachable_first_leader_is_restarted_once_and_replaced_as_a_followe
     assert "kill etcd-3-1" in stage.play("outcome failed transfer\ntick 2\n" * 3)
     assert "launch etcd-3-2" in stage.play("killed etcd-3\netcd etcd-1 etcd-2\ntick 3\noffers c")
     stage.play(f"etcd etcd-1 etcd-2 replicated=etcd-3 leader={next_leader}")
-    output = stage.play("running etcd-3-2 healthy=true\ntick 40\noffers d")
+    assert "scheduler_path_broken" in stage.play("running etcd-3-2 healthy=true\ntick 12")
+    output = stage.play("tick 30\noffers d")
     assert "to restart" not in output
     assert ("add learner etcd-4" in output) is (next_leader == "etcd-1")
 
@@ -95,3 +97,31 @@ def test_a_member_is_added_beside_a_silent_voter_only_if_its_peers_show_that_it_
     stage.play(f"given healthy size=5\netcd etcd-1 etcd-2 etcd-3 {evidence}")
     stage.play("failed etcd-5\noutcome done remove etcd-5\ntick 20")
     assert ("add learner etcd-6" in stage.play("offers f")) is adds
+
+
+def refuse_addition(stage: Stage) -> str:
+    """Answer as etcd does while it cannot connect to a voter, until the scheduler gives up."""
+    output = stage.play("offers d")
+    assert "add learner etcd-4" in output
+    while stage.model.record.member("etcd-4") is not None:
+        if stage.model.under_way(AddLearner):
+            output += stage.play(
+                "outcome failed add learner reason='etcdserver: unhealthy cluster'"
+            )
+        output += stage.play("tick 0.5")
+    return output + stage.play("tick 2")
+
+
+def test_a_first_member_leaves_first_if_its_peers_cannot_connect_to_it_either() -> None:
+    stage = first_member_behind_a_firewall()
+    assert "remove etcd-3" in refuse_addition(stage)
+    assert "etcd-5=adding@d" in stage.play("outcome done remove\nkilled etcd-3\noffers c d\ntick 5")
+
+
+def test_an_addition_that_etcd_refuses_beside_an_unreachable_voter_is_not_repeated() -> None:
+    stage = Stage()
+    stage.play("given healthy\netcd etcd-1 etcd-2 replicated=etcd-3\ntick 70\nreplace etcd-2")
+    assert "remove" not in refuse_addition(stage)
+    assert "add learner" not in stage.play("tick 30\noffers d\ntick 12")
+    assert "unhealthy cluster" in status(stage)
+    assert "add learner" in stage.play("etcd etcd-1 etcd-2 etcd-3\ntick 5\noffers d\ntick 12")

@@ -304,6 +304,8 @@ def is_up(model: Model, member: Member, now: float) -> bool:
 
 def is_absent_as_planned(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` was taken out of service on purpose, and is not overdue."""
+    if member.step is Step.JOINING:
+        return False  # it was never seen in service
     is_leaving = member.name == member_in_planned_removal(model.record)
     is_defragmenting = is_being_defragmented(model, member) and not model.has_exited(member)
     return (

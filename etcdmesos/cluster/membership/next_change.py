@@ -26,7 +26,7 @@ from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.members import leader_ended
 from etcdmesos.cluster.queries.own_data import describe_restart_wait, members_expected_back
 from etcdmesos.cluster.queries.quorum import learner
-from etcdmesos.cluster.queries.replication import serves_unseen
+from etcdmesos.cluster.queries.replication import peers_cannot_connect, serves_unseen
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.constraints import describe_exclusions
 from etcdmesos.cluster.state.migration import Invitation
@@ -180,8 +180,10 @@ def _not_serving(model: Model, state: Assessment, now: float) -> tuple[str, ...]
     """Return the names of the members that neither probes nor a quorum of peers show to serve."""
 
     def works_with_quorum(member: Member) -> bool:
+        if not state.serving or peers_cannot_connect(model):
+            return False
         has_failed = model.has_exited(member) or reason_to_replace(model, member, now)
-        return state.serving and not has_failed and serves_unseen(model, member, now)
+        return not has_failed and serves_unseen(model, member, now)
 
     unconfirmed = (m for m in model.record.members if m.name not in state.agreeing)
     return tuple(member.name for member in unconfirmed if not works_with_quorum(member))

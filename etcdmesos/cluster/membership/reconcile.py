@@ -126,7 +126,7 @@ def _mark_unreachable_first_members(context: Context, state: Assessment) -> Cont
     """Mark a voter for replacement while it works with its peers, but has never answered a probe.
 
     A first member is a voter without being promoted, so this happens if its agent has a firewall.
-    Its vote counts, so it stays until its replacement serves.
+    Its vote counts, so it stays while no agent has room for its replacement.
     """
     model, now = context.model, context.now
     for member in voters(model.record):

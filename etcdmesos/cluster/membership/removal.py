@@ -8,11 +8,12 @@ from etcdmesos.cluster.leftovers.choice import leftovers_after_corruption
 from etcdmesos.cluster.migration.failures import count_failed_learner
 from etcdmesos.cluster.placement.selection import back_off_from
 from etcdmesos.cluster.queries.members import probe_failure_details, statuses
+from etcdmesos.cluster.queries.replication import peers_cannot_connect
 from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.state.migration import RemovedExternalMember
 from etcdmesos.cluster.state.model import Context, Model, with_leftovers
 from etcdmesos.cluster.state.placement import Failure
-from etcdmesos.cluster.state.record import BY_SLOWNESS, Member, Role
+from etcdmesos.cluster.state.record import BY_NO_ANSWER, BY_SLOWNESS, Member, Role
 from etcdmesos.cluster.volumes import retire_volumes
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 
@@ -84,6 +85,8 @@ def _back_off_after_failure(context: Context, member: Member) -> Context:
     """
     model = context.model
     failure = _failure_kind(member)
+    if failure is Failure.ADDITION and peers_cannot_connect(model):
+        return context  # etcd would have refused a member on any agent
     # Another program may be using the member's ports, so avoid them too, unless no task tried them.
     ports = frozenset[int]() if failure is Failure.ADDITION else member.ports
     agent_failures = back_off_from(
@@ -129,4 +132,5 @@ def _failure_kind(member: Member) -> Failure:
     """Return how far `member` got before it failed: its addition, its launch, or serving."""
     if not member.tasks:
         return Failure.ADDITION
-    return Failure.LAUNCH if member.role is Role.LEARNER else Failure.MEMBER
+    never_served = member.role is Role.LEARNER or member.replace_reason == BY_NO_ANSWER
+    return Failure.LAUNCH if never_served else Failure.MEMBER

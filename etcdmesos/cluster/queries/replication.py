@@ -11,10 +11,15 @@ import math
 from etcdmesos.cluster.queries.busy_members import copy_seconds
 from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, detection_seconds
 from etcdmesos.cluster.queries.members import seconds_silent, statuses
+from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import BY_OPERATOR, Member, Role
+from etcdmesos.cluster.state.record import BY_NO_ANSWER, BY_OPERATOR, Member, Role
 from etcdmesos.cluster.state.replication import MAX_SNAPSHOTS
 from etcdmesos.mesos.tasks import TaskState
+
+UNHEALTHY_CLUSTER_ERROR = "unhealthy cluster"
+"""etcd rejects a membership change with this error until its members have been connected for long
+enough."""
 
 
 def kept_until(model: Model, member: Member, now: float) -> float:
@@ -31,11 +36,23 @@ def kept_until(model: Model, member: Member, now: float) -> float:
 
 
 def is_dispensable(model: Model, member: Member, now: float) -> bool:
-    """Return whether the operator wants `member` replaced, or its replacement already serves."""
+    """Return whether `member` is to be replaced, and need not wait for that any longer."""
     if member.replace_reason == BY_OPERATOR:
         return True
     serving_others = sum(name != member.name for name in assess(model, now).agreeing)
+    if member.replace_reason == BY_NO_ANSWER and peers_cannot_connect(model):
+        # A spare agent was found, but etcd adds no member until this one has left.
+        return serving_others == len(voters(model.record)) - 1
     return member.leaves_individually and serving_others >= model.record.target_size
+
+
+def peers_cannot_connect(model: Model) -> bool:
+    """Return whether etcd kept refusing the last change, because it cannot connect to a voter.
+
+    A voter behind a firewall still follows the leader, over the connections that it opens itself.
+    """
+    view = model.membership
+    return view.failures > 0 and UNHEALTHY_CLUSTER_ERROR in view.failure
 
 
 def is_catching_up(model: Model, member: Member, now: float) -> bool:
