@@ -678,6 +678,8 @@ class Settled(Fact):
     """Whether an operator responds when the scheduler waits for one."""
     restorable: bool = False
     """Whether an intact backup can be read."""
+    target_refuses: bool = False
+    """Whether the backup target rejects requests permanently."""
     restored_on_demand: bool = False
     """Whether the operator requests a restore when the scheduler waits for that."""
     leaders: int = 1

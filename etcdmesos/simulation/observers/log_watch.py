@@ -206,10 +206,14 @@ class LogWatch:
             for manifest, snapshot in backups
             if manifest.cluster_id in self._first_revision and not manifest.leftover
         ]
-        # Each pair is (manifest, snapshot).
+        # Each pair is (manifest, snapshot).  A change of users raises only the applied index.
         return max(
             candidates,
-            key=lambda pair: (start_order(pair[0].cluster_id), pair[1].revision),
+            key=lambda pair: (
+                start_order(pair[0].cluster_id),
+                pair[1].revision,
+                pair[1].state.applied,
+            ),
             default=None,
         )
 

@@ -480,6 +480,7 @@ class Observer:
             lost_majority=lost_majority,
             # Whether another framework has the same name.
             namesake=world.neighbour is not None,
+            target_refuses=world.storage is not None and world.storage.refusing,
             rebuildable=any(self.copies.usable_directories()),
             commits=self._any_cluster_has_leader(),
             voters=sum(not member.learner for member in listed) if listed else None,

@@ -251,6 +251,19 @@ def _note_restore_request(ledger: Ledger, fact: f.Stepped) -> None:
         ledger.given_up |= {task.id for member in doubtful for task in member.tasks}
 
 
+def _note_cluster(ledger: Ledger, fact: f.ClusterBegan) -> None:
+    """Note a new cluster.  After a lost record, only backups show which revisions were issued."""
+    data, record = ledger.data, ledger.saved_record
+    data.note_cluster(fact)
+    if ledger.record_replaced and record is not None and not record.served:
+        backed_up = {backup.cluster_id for backup in ledger.restores.verified_backups.values()}
+        data.write_by_revision = {
+            revision: write
+            for revision, write in data.write_by_revision.items()
+            if write.cluster in backed_up or record.installation_id in write.token
+        }
+
+
 def _note_step(ledger: Ledger, fact: f.Stepped) -> None:
     """Note the backups that a step finishes, the offers it uses and the kills it requests."""
     knowledge = ledger.knowledge_of(fact.process)
@@ -503,7 +516,7 @@ _FACT_HANDLERS: dict[type[f.Fact], Callable[[Ledger, Any], None]] = {
     f.UpdateSent: _note_status_update,
     f.LearnerCaughtUp: _note_learner_caught_up,
     f.WriteAcknowledged: _note_acknowledged_write,
-    f.ClusterBegan: lambda ledger, fact: ledger.data.note_cluster(fact),
+    f.ClusterBegan: _note_cluster,
     f.ClusterAnnounced: lambda ledger, fact: ledger.data.note_announcement(fact),
     f.DamageChanged: lambda ledger, fact: ledger.damage.note_damage(fact),
     f.ProxyServed: lambda ledger, fact: ledger.proxy.note_write(fact),

@@ -21,6 +21,7 @@ from etcdmesos.simulation.facts import (
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Ledger, oracle
 from etcdmesos.simulation.oracles.knowledge import CORRUPT
+from etcdmesos.simulation.oracles.writes import blocked_by_data_mismatch
 
 MANUAL_DISARM_CODES = (Code.ALARM_UNCONFIRMED, Code.ALARM_NEEDS_OPERATOR)
 
@@ -105,6 +106,8 @@ def corruption_problem(fact: Settled, model: Model) -> str:
         return ""  # the scheduler no longer manages the cluster
     if fact.damaged:
         return f"{', '.join(fact.damaged)} still votes with a wrong value"
+    if blocked_by_data_mismatch(fact, model):
+        return ""  # the alarm must stay while the voters differ
     if fact.corrupt_alarm and model.phase == "healthy" and not _asks_to_disarm(model, fact.now):
         return "CORRUPT is still raised"
     return ""

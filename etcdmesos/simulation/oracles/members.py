@@ -313,8 +313,8 @@ def _launches_without_data(fact: Stepped) -> bool:
 def looks_around_before_a_bootstrap(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that the master's state rules out an existing cluster before a bootstrap.
 
-    All agents must have re-registered, and no framework of the same name may have tasks.  The state
-    must show the scheduler's own framework, because otherwise it hides the others too.
+    All agents must have re-registered, and no framework of the same name may have live tasks.  The
+    state must show the scheduler's own framework, because otherwise it hides the others too.
     """
     state = ledger.knowledge_of(fact.process).master_state
     recorded_members = (*fact.before.record.members, *fact.before.record.lost_members)
@@ -327,7 +327,7 @@ def looks_around_before_a_bootstrap(ledger: Ledger, fact: Stepped) -> Iterator[s
     if own_id not in {framework.id for framework in state.frameworks}:
         yield f"a bootstrap starts although the master hides the scheduler's own framework {own_id}"
     for framework in state.frameworks:
-        if framework.tasks and framework.id != own_id:
+        if framework.live_tasks and framework.id != own_id:
             yield f"a bootstrap starts although framework {framework.id} has tasks"
 
 

@@ -123,12 +123,14 @@ def _waits_for_absent_operator(fact: Settled, model: Model) -> bool:
 
 def _healthy_cluster_problem(fact: Settled, model: Model) -> str:
     """Describe what is wrong with a run that ends in the phase "healthy", or return ""."""
+    if blocked_by_data_mismatch(fact, model):
+        return ""  # no member may be added or removed
     record = model.record
     listed = (fact.voters, fact.listed)
     expected = record.target_size + _allowed_extra_members(record)
     if None not in listed and listed != (expected, expected):
         return f"reported healthy while etcd lists {fact.voters} voters, {fact.listed} members"
-    return "" if _blocked_by_data_mismatch(fact, model) else _adoption_problem(record)
+    return _adoption_problem(record)
 
 
 def _has_reason_to_wait(fact: Settled, model: Model) -> bool:
@@ -136,8 +138,10 @@ def _has_reason_to_wait(fact: Settled, model: Model) -> bool:
     other_framework_has_same_name = fact.namesake
     if other_framework_has_same_name and Code.CLUSTER_EXISTED in _reason_codes(fact, model):
         return True  # only the operator knows whose data the other framework had
-    if _blocked_by_volumes(fact, model) or _blocked_by_data_mismatch(fact, model):
+    if _blocked_by_volumes(fact, model) or blocked_by_data_mismatch(fact, model):
         return True
+    if fact.target_refuses and Code.CHECKING_FOR_BACKUPS in _reason_codes(fact, model):
+        return True  # the target may have an earlier cluster's backups
     # The scheduler refuses to start beside an earlier cluster's backups, even if none is usable.
     needs_restore = {Code.EARLIER_CLUSTER_HAS_BACKUPS, Code.ORIGIN_FLAG_USED}
     return not fact.commits and bool(needs_restore & _reason_codes(fact, model))
@@ -200,7 +204,7 @@ def _blames_other_framework(fact: Settled, model: Model) -> bool:
     return "has reserved" in why(model, fact.now)
 
 
-def _blocked_by_data_mismatch(fact: Settled, model: Model) -> bool:
+def blocked_by_data_mismatch(fact: Settled, model: Model) -> bool:
     """Return whether the voters' data differs, the status says so, and no operator steps in."""
     return (
         fact.split and not fact.operator and Code.NO_MAJORITY_AGREES in _reason_codes(fact, model)
