@@ -206,7 +206,9 @@ def _belongs_to(data: Path, member_id: str) -> bool:
         return False
     try:
         return read_log_end(data).member_id == member_id or not member_id
-    except UnreadableLog:
+    except UnreadableLog as error:
+        if isinstance(error.__cause__, PermissionError):
+            raise error.__cause__ from None  # nor as damage
         return False
 
 

@@ -400,3 +400,18 @@ def test_a_volume_counts_as_empty_until_a_file_outside_lost_and_found_has_data(t
         assert own_data.volume_content(volume) == "empty"
         (volume / "data/orders.db").write_text("paid")
         assert own_data.volume_content(volume) == "files"
+
+
+def test_a_log_that_may_not_be_read_does_not_count_as_damaged():
+    user = os.geteuid()
+    with tempfile.TemporaryDirectory() as folder:
+        sandbox = Path(folder)
+        sandbox.chmod(0o755)
+        write_log(sandbox / DATA, [state(1, 0)])
+        next(sandbox.rglob("*.wal")).chmod(0)
+        os.seteuid(user or 65534)  # root may read every file
+        try:
+            with pytest.raises(PermissionError):
+                own_data.take_over(OwnData(sandbox=folder, member_id=""), sandbox, sandbox / DATA)
+        finally:
+            os.seteuid(user)
