@@ -213,6 +213,9 @@ def _finish_migration(world: World) -> None:
 
 def uninstall(world: World) -> None:
     """Uninstall the cluster, and require that nothing is left.  Raises Violation."""
+    # A deactivated agent offers no volumes, so the scheduler could only name them.
+    for agent in filter(world.mesos.is_deactivated, world.mesos.agents):
+        world.mesos.reactivate_agent(agent)
     world.restart_schedulers(run_mode=RunMode.UNINSTALL)
     until = world.clock.now + UNINSTALL_TIMEOUT_SECONDS
     world.clock.run_while(lambda: world.ledger.saved_record is not None, until)

@@ -78,6 +78,9 @@ def _note_record_rebuilt(ledger: Ledger, record: Record) -> None:
         return
     # If it describes a cluster that had been replaced, that cluster's members are current again.
     ledger.removed_members -= ledger.members_of_replaced_cluster.pop(record.cluster_id, set())
+    if not ledger.running_etcds:
+        # The member list is from a disk, and a removed member's may be the only one left.
+        ledger.removed_members -= {member.name for member in record.members}
     # Oracles know a cluster by the generation in which it began, so map the new one back to that.
     original_generation = ledger.generation_of_cluster.get(record.cluster_id, record.generation)
     ledger.renumbered[record.generation] = original_generation

@@ -100,8 +100,9 @@ def liveness_problem(fact: Settled, model: Model) -> str:
     if model.phase == "lost" or abandoned_restore_reason(model):
         if problem := _missed_restore_problem(fact, model):
             return problem
-        if Code.DATA_DAMAGED in _reason_codes(fact, model) and not fact.rebuildable:
-            return ""  # tasks run, but none has usable data
+        cannot_recover = not fact.rebuildable or _waits_for_absent_operator(fact, model)
+        if Code.DATA_DAMAGED in _reason_codes(fact, model) and cannot_recover:
+            return ""  # tasks run, but none can start etcd on its data
         if not record.members:
             return ""  # a new cluster has failed to restore its backup, and reports why
     return _lost_members_problem(fact, model)
