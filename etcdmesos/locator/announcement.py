@@ -85,7 +85,8 @@ def parse_announcement(stats: Any, cluster_name: str, asked_at: float = 0.0) -> 
             knows_cluster=bool(stats.get("knows_cluster", True)),
             # In the phase "recovering", the scheduler has yet to compare its record with Mesos.
             confirmed=serves and stats["phase"] != "recovering",
-            client_urls=tuple(str(member["clientURL"]) for member in stats["members"]),
+            # An external member has no client URL until it has started.
+            client_urls=tuple(str(m["clientURL"]) for m in stats["members"] if m["clientURL"]),
             client_url_by_id={
                 str(member["id"]): str(member["clientURL"])
                 for member in stats["members"]

@@ -130,6 +130,10 @@ def test_the_cluster_id_and_client_urls_are_parsed_from_the_active_schedulers_st
         assert seeding.reseeding
 
 
+def test_a_member_without_a_client_url_is_not_asked():
+    assert parse_announcement(stats(members=[{"clientURL": ""}]), "c").client_urls == ()
+
+
 def test_the_phase_names_that_the_locator_relies_on_exist_in_the_cluster_statechart() -> None:
     """This catches a state that is renamed only in the chart."""
     assert set(SEEDING_PHASES) <= set(read("cluster").states)
