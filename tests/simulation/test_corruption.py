@@ -166,3 +166,15 @@ def test_the_alarm_stays_while_a_lagging_member_hides_newer_damage() -> None:
     world.run(60.0)
     settle(world, 300.0)
     assert not with_wrong_values(world)
+
+
+def test_a_former_members_volume_is_kept_while_the_others_disagree():
+    world = cluster_with_comparisons(None, agents=3, volume_size=1024.0)
+    host = etcd_of(world, "etcd-3").host.name
+    world.mesos.power_off(host)
+    run_until(world, lambda: saved_record(world).member("etcd-3") is None)
+    damage(etcd_of(world, DAMAGED))
+    world.run(40.0)
+    world.mesos.power_on(host)
+    world.run(60.0)
+    assert world.mesos.disks[host].total.volume_ids()

@@ -170,18 +170,6 @@ def may_be_corrupt(model: Model, member: Member) -> bool:
     return member.corrupt or member.name in model.comparison.last_result.differing
 
 
-def members_disagree(model: Model) -> bool:
-    """Return whether two current members had different data in the last comparison.
-
-    No member may be added then.  It could receive a wrong value with the leader's snapshot, and the
-    two would outvote an intact member.
-    """
-    return any(
-        all(model.record.member(name) is not None for name in pair)
-        for pair in model.comparison.last_result.conflicts
-    )
-
-
 def why_not_compared(model: Model) -> str:
     """Return why some voters' hashes have not been compared for a while, or "" if all have."""
     view = model.comparison

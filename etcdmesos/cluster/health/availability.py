@@ -7,8 +7,8 @@ reported, and no decision depends on it.
 
 from __future__ import annotations
 
-from etcdmesos.cluster.corruption.comparing import members_disagree
 from etcdmesos.cluster.membership.departure import member_in_planned_removal
+from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.busy_members import is_being_defragmented
 from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.health import (

@@ -9,7 +9,6 @@ from __future__ import annotations
 from attrs import frozen
 
 from etcdmesos.cluster.backups.before_changes import removal_backup_blocker
-from etcdmesos.cluster.corruption.comparing import members_disagree
 from etcdmesos.cluster.membership.client_drain import drain_blocker
 from etcdmesos.cluster.membership.departure import max_members
 from etcdmesos.cluster.membership.replacement import Repair, foreign_entries, next_repair
@@ -20,6 +19,7 @@ from etcdmesos.cluster.placement.offered import (
     usable_offers,
 )
 from etcdmesos.cluster.placement.selection import avoided_at
+from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.failures import reason_to_replace, reasons_to_replace
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker

@@ -11,7 +11,6 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.backups.before_changes import reset_backup_wait, wait_for_backup
-from etcdmesos.cluster.corruption.comparing import members_disagree
 from etcdmesos.cluster.corruption.schedule import compare_before_adding
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.absence import start_join_timer
@@ -36,6 +35,7 @@ from etcdmesos.cluster.membership.planned_work import wait_for_handover
 from etcdmesos.cluster.membership.removal import remove_from_record
 from etcdmesos.cluster.membership.replacement import Repair, unlisted_member_removal
 from etcdmesos.cluster.migration.members import new_external_member
+from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.health import (
     Assessment,
     assess,

@@ -32,3 +32,15 @@ def majority_agrees(model: Model) -> bool:
     is_recent = view.last_result_started_at >= view.repair_state_changed_at
     current_member_differs = any(model.record.member(name) for name in view.last_result.differing)
     return is_recent and view.last_result.majority_hash is not None and not current_member_differs
+
+
+def members_disagree(model: Model) -> bool:
+    """Return whether two current members had different data in the last comparison.
+
+    No member may be added then.  It could receive a wrong value with the leader's snapshot, and the
+    two would outvote an intact member.
+    """
+    return any(
+        all(model.record.member(name) is not None for name in pair)
+        for pair in model.comparison.last_result.conflicts
+    )

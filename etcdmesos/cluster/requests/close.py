@@ -11,8 +11,9 @@ from typing import Any
 from etcdmesos.change_log.controller import new_backup_reason, require_fresh_users_read
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.closing.decisions import CLOSURE, CloseAccepted, ReopenAccepted, ReopenForced
-from etcdmesos.cluster.corruption.comparing import may_be_corrupt, members_disagree
+from etcdmesos.cluster.corruption.comparing import may_be_corrupt
 from etcdmesos.cluster.decisions import decide
+from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quota import quota_of

@@ -44,8 +44,9 @@ When is a copy discarded?
 - A backup is restored automatically only if no reachable agent has the data of a member.  It is
   restored over a running cluster only after a new backup that undoes the restore.  The stopped
   members then add the last writes to that undo, unless their data cannot be copied.
-- A former member's volume is destroyed only while a quorum serves, and a day after a reseed or
-  restore at the earliest.  That does not apply to an empty one, or during an uninstall.
+- A former member's volume is destroyed only while a quorum serves and no members disagree, and a
+  day after a reseed or restore at the earliest.  That does not apply to an empty one, or during an
+  uninstall.
 - A former member that may be newer than the new cluster (a leftover) is kept without a deadline
   (`leftovers.py`).  When it returns, its etcd is stopped; its task is killed if it does not confirm
   that.  It is released if a quorum serves with all its writes.  Once the backup target has its
@@ -85,7 +86,7 @@ from attrs import evolve
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
 from etcdmesos.backups.retention import Retention, expired_backup_names
 from etcdmesos.cluster.queries import copies
-from etcdmesos.cluster.queries.agreement import all_voters_agree
+from etcdmesos.cluster.queries.agreement import all_voters_agree, members_disagree
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing_alarm
 from etcdmesos.cluster.queries.damage import has_damaged_data, is_given_up, keeps_last_copy_aside
@@ -440,7 +441,9 @@ def _may_destroy_volume(model: Model, act: acts.DestroyVolume, now: float) -> Ve
         kept_until = now + volume.keep_until - unix_now
         return Wait(Reason(Code.VOLUME_KEPT, member=volume.member), kept_until)
     # If the cluster has served clients and has no quorum now, the volume may have the last copy.
-    if volume.disposable or not record.served or serves_every_write(model, now):
+    # If the members' data differs, it may have the last correct one.
+    is_spare = serves_every_write(model, now) and not members_disagree(model)
+    if volume.disposable or not record.served or is_spare:
         return Granted()
     return Wait(Reason(Code.VOLUME_MAY_BE_NEEDED, member=volume.member))
 

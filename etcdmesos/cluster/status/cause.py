@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.corruption.comparing import members_disagree
 from etcdmesos.cluster.health.availability import failed_voters, is_absent_as_planned
 from etcdmesos.cluster.membership.departure import member_in_planned_removal
+from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.busy_members import is_being_defragmented
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import seconds_silent

@@ -11,6 +11,7 @@ from typing import Any
 
 from attrs import evolve
 
+from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.copies import leftover_backup_name
 from etcdmesos.cluster.queries.kept_data import (
     data_location,
@@ -245,4 +246,6 @@ def describe_kept_until(model: Model, name: str, now: float) -> str:
         return "a day after the restore"  # the member belongs to the cluster that is being restored
     if kept_data.keep_until > model.unix_time(now):
         return iso(kept_data.keep_until)
+    if leftover is None and members_disagree(model):
+        return "the members' data is equal"
     return "the cluster has quorum"  # the time is up, but without quorum the data may be needed

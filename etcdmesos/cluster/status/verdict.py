@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from etcdmesos.cluster.corruption.comparing import members_disagree
 from etcdmesos.cluster.health.availability import (
     availability,
     is_up,
@@ -13,6 +12,7 @@ from etcdmesos.cluster.health.availability import (
     voters_hidden_from_scheduler,
     voters_missed_by_scheduler,
 )
+from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.health import assess, fresh_view
 from etcdmesos.cluster.queries.members import refuses_status, seconds_silent
