@@ -26,13 +26,17 @@ def check_revision(context: Context) -> Context:
         return context
     views = [model.member_view(name) for name in health.agreeing]
     reached = _reached_revision(model)
-    if all(_has_settled_below(view, reached) for view in views):
+    # Other members may have reported that revision, so only later answers can contradict it.
+    are_later = all(view.latest_at > model.quorum_revision_at for view in views)
+    if are_later and all(_has_settled_below(view, reached) for view in views):
         return context.update_record(lost_revision=reached)
     revisions = sorted(view.latest.revision for view in views if view.latest is not None)
     revision = revisions[-quorum(health.voters)]  # one corrupt member cannot raise it
     if revision < reached or revision == model.quorum_revision.get(record.cluster_id):
         return context
-    return context.update(quorum_revision={record.cluster_id: revision})
+    return context.update(
+        quorum_revision={record.cluster_id: revision}, quorum_revision_at=context.now
+    )
 
 
 def _reached_revision(model: Model) -> int:

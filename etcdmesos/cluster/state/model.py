@@ -424,6 +424,8 @@ class Model(Stateful):
     """When `record.highest_revision` was last saved."""
     quorum_revision: Mapping[str, int] = {}
     """The highest revision that a quorum of the current cluster has reported, by its ID."""
+    quorum_revision_at: float = -math.inf
+    """When that revision was first seen."""
     operator_task: OperatorTask = OperatorTask()
     adoption: AdoptionView = field(factory=AdoptionView)
     backups: BackupView = field(factory=BackupView)

@@ -1,0 +1,27 @@
+"""An answer that is older than a revision does not show that the cluster has lost it."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.cluster.health.lost_revisions import check_revision
+from etcdmesos.cluster.state.model import Context, WriteProbeView
+from etcdmesos.cluster.state.observations import MemberView
+from etcdmesos.statemachine.step import TimerFired
+from tests.cluster import make
+from tests.cluster.test_volumes import in_charge, record
+
+
+def after_answers(model, revision, answered_at, now):
+    views = {}
+    for member in model.record.members:
+        health = evolve(make.health(member.name), revision=revision)
+        views[member.name] = MemberView(latest=health, previous=health, latest_at=answered_at)
+    model = evolve(model, member_views=views, write_probe=WriteProbeView(committed_at=now))
+    return check_revision(Context(model=model, event=TimerFired(), now=now)).model
+
+
+def test_only_later_answers_show_that_revisions_are_lost():
+    model = after_answers(in_charge(record(1, 2, 3)), 13, answered_at=10.0, now=10.0)
+    assert after_answers(model, 12, answered_at=9.9, now=10.1).record.lost_revision == 0
+    assert after_answers(model, 12, answered_at=10.1, now=10.1).record.lost_revision == 13
