@@ -178,3 +178,11 @@ def test_a_former_members_volume_is_kept_while_the_others_disagree():
     world.mesos.power_on(host)
     world.run(60.0)
     assert world.mesos.disks[host].total.volume_ids()
+
+
+def test_a_cluster_does_not_shrink_while_its_members_disagree():
+    world = scenarios.a_value_changes(cluster_size=2)
+    world.operator.resize(1)
+    world.run(60.0)
+    assert saved_record(world).target_size == 1
+    assert len(saved_record(world).members) == 2

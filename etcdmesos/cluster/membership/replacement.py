@@ -25,6 +25,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from etcdmesos.cluster.membership.departure import departure_reason, max_members, next_to_leave
+from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.busy_members import copy_seconds
 from etcdmesos.cluster.queries.failures import reason_to_replace, reasons_to_replace
 from etcdmesos.cluster.queries.health import Assessment
@@ -220,6 +221,8 @@ def _surplus_voter_removal(
     """Return the removal of a healthy voter if there are more than the target size, or None."""
     if learner(model.record) is not None:
         return None
+    if members_disagree(model):
+        return None  # the member that would leave may have the correct data
     member = next_to_leave(model, state)
     entry = entry_of(member, listing) if member is not None else None
     if member is None or entry is None or member.name not in state.agreeing:

@@ -158,6 +158,7 @@ reasons:
     can return, restart the scheduler with [`-restore-from=latest`](guide/restoring.md) instead of `-rebuild-record`
   reading_copies: >-
     Start the members' agents and mount their disks.  Restart the scheduler to retry unreadable data now.
+    Reactivate drained agents with the Mesos operator API's `REACTIVATE_AGENT`.
     If the agents have forgotten their volumes, [copy the data yourself](guide/runbooks.md#the-record-is-lost).
     If no member's data can return, restart the scheduler with
     `-restore-from=latest` instead of [`-rebuild-record`](guide/runbooks.md#the-record-is-lost).  If there is no backup

@@ -354,7 +354,7 @@ def address_of(url: str) -> tuple[str, int]:
     address = _address_cache.get(url)
     if address is None:
         parts = urlsplit(url)
-        if parts.scheme not in ("http", "https") or not parts.hostname or not parts.port:
+        if parts.scheme not in ("http", "https") or not parts.hostname or parts.port is None:
             raise ValueError(f"not a URL with host and port: {url!r}")
         address = _address_cache[url] = (parts.hostname, parts.port)
     return address
