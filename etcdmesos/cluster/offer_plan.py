@@ -17,7 +17,7 @@ from etcdmesos.cluster.membership.bootstrap import wants_offers_for_new_cluster
 from etcdmesos.cluster.membership.departure import leaving_voters, max_members
 from etcdmesos.cluster.membership.new_agents import members_serving_without_agent
 from etcdmesos.cluster.membership.reconcile import wants_offers_for_new_member
-from etcdmesos.cluster.membership.restartable import members_due_for_restart
+from etcdmesos.cluster.membership.restartable import members_due_for_restart, next_restart
 from etcdmesos.cluster.placement import places as placement
 from etcdmesos.cluster.placement.offered import (
     MAINTENANCE,
@@ -211,6 +211,8 @@ def _decline_offers(
     ]
     later_retries = without(model.offers_to_decline, *due_retries)
     wanted = model.reserved_offers().union(chosen)
+    if restart_hosts and (restart := next_restart(model, context.now)) is not None:
+        wanted |= set(restart.placement.offer_ids)  # its machine may have a new address
     unneeded = [
         offer_id
         for offer_id, held in model.offers.items()

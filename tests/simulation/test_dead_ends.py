@@ -16,6 +16,7 @@ from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.facts import ClusterAnnounced
 from etcdmesos.simulation.faults import dead_ends as faults
+from etcdmesos.simulation.faults.addresses import AddressesChanged
 from etcdmesos.simulation.faults.majorities import hosts_with_executors
 from etcdmesos.simulation.faults.outages import OUTAGE_SECONDS
 from etcdmesos.simulation.faults.records import RecordLost
@@ -367,3 +368,12 @@ def test_members_of_agents_with_new_ids_are_replaced_after_their_restarts_have_f
     wait_until(world, lambda: all(len(m.tasks) > 1 for m in saved_record(world).members), 20.0)
     wait_until(world, lambda: not etcds_without_agent(world), faults.GC_DELAY_SECONDS - 21.0)
     assert_recovers(world)
+
+
+def test_a_new_scheduler_uses_the_data_at_a_new_address_instead_of_a_backup():
+    options = {"cluster_size": 1, "restore_automatic": True, "reseed_timeout": 10.0}
+    world, writes = cluster_with_writes(**options, **VOLUMES, **BACKUPS)
+    assert world.inject(AddressesChanged(pick=52222, seconds=3.0))
+    world.scheduler.kill(downtime=8.0)
+    assert_recovers(world, writes)
+    assert not saved_record(world).restores

@@ -202,6 +202,12 @@ def next_restart(model: Model, now: float) -> RestartPlan | None:
     return None
 
 
+def has_untried_restart(model: Model, now: float) -> bool:
+    """Return whether an offer allows the restart of a member that has not been restarted yet."""
+    restart = next_restart(model, now)
+    return restart is not None and model.member_view(restart.member.name).restart is None
+
+
 def _awaits_more_resources(model: Model, plan: RestartPlan, now: float) -> bool:
     """Return whether a rollout's restart waits a moment, because `plan` has too few resources.
 

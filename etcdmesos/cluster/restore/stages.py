@@ -13,7 +13,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.membership.bootstrap import all_tasks_dead_or_unreachable
-from etcdmesos.cluster.membership.restartable import next_restart
+from etcdmesos.cluster.membership.restartable import has_untried_restart
 from etcdmesos.cluster.placement.offered import placements_for, usable_offers
 from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.kept_data import names_blocking_placement, names_with_returned_data
@@ -109,8 +109,7 @@ def _data_returned(context: Context) -> bool:
         return True  # the data of these unknown tasks is examined before the next restore
     # Check whether a member could be restarted if the restore were reverted.
     model_without_restore = evolve(d.revert_restore(context).model, phase="lost")
-    restart = next_restart(model_without_restore, context.now)
-    return restart is not None and model.member_view(restart.member.name).restart is None
+    return has_untried_restart(model_without_restore, context.now)
 
 
 def _update_stage_timer(context: Context) -> Context:

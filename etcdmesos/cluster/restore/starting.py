@@ -13,6 +13,7 @@ from attrs import evolve
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.decisions import decide
+from etcdmesos.cluster.membership.restartable import has_untried_restart
 from etcdmesos.cluster.missing_data import search_for_data_if_awaited
 from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
@@ -150,7 +151,7 @@ def restore_if_lost(context: Context) -> Context:
         return context if verdict.until is None else context.wake_by(verdict.until)
     if (deferred := context.model.record.deferred_restore) is not None:
         return _resume_deferred(context, deferred)
-    if context.model.restore_view.pending is not None:
+    if context.model.restore_view.pending or has_untried_restart(context.model, context.now):
         return context
     allow_older = context.model.settings.restore.older  # in case the newest backup is damaged
     return request_restore(context, Source(), "-restore-policy=auto is set", older=allow_older)
