@@ -16,7 +16,7 @@ import os
 import struct
 from array import array
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -235,7 +235,31 @@ def record_offsets(log: Content, *, is_newest: bool) -> Sequence[int]:
         intact = _first_torn(log, offsets, 1)
         if intact == len(offsets) and not _is_followed_by_torn_frame(log, offsets):
             raise
+        if _has_synced_writes_after(log, offsets[:intact]):
+            raise
         return offsets[:intact]
+
+
+def _has_synced_writes_after(log: Content, offsets: Sequence[int]) -> bool:
+    """Return whether the garbage after these records is in the middle of the log, and no tail.
+
+    etcd would cut off committed entries there, and then stall.  The proof is a later hard state
+    that commits such entries, followed by an entry, which etcd writes only after a sync.
+    """
+    entries = (record_at(log, o) for o in reversed(offsets) if kind_at(log, o) == ENTRY)
+    last_index = next((parse_entry(entry).raft_index for entry in entries), 0)
+    offset = offsets[-1]
+    while (offset := log.find(bytes((0x08, STATE)), offset + 1)) != -1:
+        if _record_extent(log, offset)[1] + _LENGTH.size >= len(log):
+            continue
+        with suppress(StreamFailed, IndexError):  # the bytes only resemble a record
+            state = record_at(log, offset)
+            following = state.end + _LENGTH.size
+            commits_more = Message(state.data).get_int(_STATE_COMMIT) > last_index
+            is_entry = kind_at(log, following) == ENTRY
+            if commits_more and is_entry and _has_valid_crc(log, following, offset):
+                return True
+    return False
 
 
 def _start_of_last_batch(log: Content, offsets: Sequence[int]) -> int:

@@ -12,7 +12,7 @@ from etcdmesos.adapters.etcd_files.protobuf import encode_message
 from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.own_data import log_damage
 from tests.adapters.etcd.peers import post
-from tests.adapters.sandbox.test_log_end import entry, state
+from tests.adapters.sandbox.test_log_end import entry, state, write_log
 from tests.support.real_etcd import VERSIONS, etcd_cluster, wait_until_idle
 from tests.support.waiting import until
 
@@ -131,3 +131,15 @@ def test_etcd_starts_on_the_generated_writes_without_a_fault(member):
     [path] = wal.log_files(data)
     path.write_bytes(path.read_bytes() + more_writes(data, random.Random(0)))
     assert etcd_starts(member)
+
+
+@pytest.mark.parametrize(("later_writes", "damaged"), [(0, False), (3, True)])
+def test_garbage_counts_as_damage_if_synced_writes_follow_it(tmp_path, later_writes, damaged):
+    indexes = range(1, 4 + later_writes)
+    write_log(tmp_path, [record for n in indexes for record in (entry(1, n), state(1, n))])
+    [path] = wal.log_files(tmp_path)
+    log = bytearray(path.read_bytes())
+    third = [offset for kind, offset in wal.frames(log) if kind == wal.ENTRY][2]
+    log[third - 8 : third + 8] = b"x" * 16
+    path.write_bytes(log)
+    assert bool(log_damage(tmp_path)) == damaged
