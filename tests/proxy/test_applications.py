@@ -16,7 +16,7 @@ import pytest
 
 from etcdmesos.adapters.etcd.client import etcd3, grpc
 from etcdmesos.adapters.proxy.member_checks import MemberChecks
-from etcdmesos.proxy.model import CheckMember
+from etcdmesos.proxy.model import CheckMember, MemberDisconnected
 from etcdmesos.proxy.routing import Condition, Endpoint
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.adapters.locator.servers import master
@@ -220,7 +220,11 @@ def reaches():
         until(checked, f"{url} is {condition.value}")
         return results
 
-    with closing(MemberChecks(events.put, None)) as checks:
+    def keep_result(event):
+        if not isinstance(event, MemberDisconnected):  # it may arrive between two checks
+            events.put(event)
+
+    with closing(MemberChecks(keep_result, None)) as checks:
         yield wait
 
 
