@@ -10,7 +10,7 @@ from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.commands import PrepareUpload
 from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Member, Record, Role, Step
+from etcdmesos.cluster.state.record import Member, Origin, Record, Role, Step
 from etcdmesos.cluster.status.restore import abandoned_restore_reason
 from etcdmesos.cluster.status.why import reasons, why
 from etcdmesos.protocol import orders
@@ -141,7 +141,8 @@ def _has_reason_to_wait(fact: Settled, model: Model) -> bool:
         return True  # only the operator knows whose data the other framework had
     if _blocked_by_volumes(fact, model) or blocked_by_data_mismatch(fact, model):
         return True
-    if fact.target_refuses and Code.CHECKING_FOR_BACKUPS in _reason_codes(fact, model):
+    cannot_start_empty = fact.target_refuses and model.record.origin is Origin.EMPTY
+    if cannot_start_empty and Code.CHECKING_FOR_BACKUPS in _reason_codes(fact, model):
         return True  # the target may have an earlier cluster's backups
     # The scheduler refuses to start beside an earlier cluster's backups, even if none is usable.
     needs_restore = {Code.EARLIER_CLUSTER_HAS_BACKUPS, Code.ORIGIN_FLAG_USED}
