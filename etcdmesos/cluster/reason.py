@@ -206,6 +206,10 @@ class Code(enum.Enum):
         "only the former members {members} are left, with revision {revision} of an earlier "
         "cluster: if no current member can return, run etcd-mesos-ctl reseed"
     )
+    FORMER_AGENTS_DEACTIVATED = (
+        "the former members {members} may have an earlier cluster's data, but Mesos offers nothing "
+        "on {hosts}: reactivate those agents with REACTIVATE_AGENT"
+    )
     MEMBERS_RECALLED = "only the data of an earlier cluster is left, on {members}"
     LEFTOVER_KEPT = "{member} is kept, because it may have writes that the cluster lacks"
     VOLUME_DOUBTFUL = (

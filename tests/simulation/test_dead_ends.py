@@ -17,6 +17,7 @@ from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.facts import ClusterAnnounced
 from etcdmesos.simulation.faults import dead_ends as faults
 from etcdmesos.simulation.faults.addresses import AddressesChanged
+from etcdmesos.simulation.faults.machines import VolumeDestroyed
 from etcdmesos.simulation.faults.majorities import hosts_with_executors
 from etcdmesos.simulation.faults.outages import OUTAGE_SECONDS
 from etcdmesos.simulation.faults.records import RecordLost
@@ -156,7 +157,8 @@ def test_the_advice_after_a_failed_restore_includes_the_change_log():
     assert_ends_healthy(world, writes)
 
 
-def test_the_operator_may_prefer_a_backup_to_the_last_learner():
+@pytest.mark.parametrize("over_living", [False, True])
+def test_the_operator_may_prefer_a_backup_to_the_last_learner(over_living):
     world, writes = cluster_with_writes(agents=4, keeps_sandboxes=False, **BACKUPS)
     first, *others = world.executors.running
     first.kill()
@@ -164,7 +166,7 @@ def test_the_operator_may_prefer_a_backup_to_the_last_learner():
     for executor in others:
         executor.kill()
     wait_until(world, lambda: Code.LEARNERS_NEED_CONSENT in world.operator.reason_codes())
-    world.operator.restore()
+    world.operator.restore(over_living=over_living)
     assert_recovers(world, writes)
 
 
@@ -299,6 +301,15 @@ def test_reactivating_agents_is_advised_before_a_manual_reseed():
     assert "REACTIVATE_AGENT" in status(world).partition("ctl reseed")[0]
     assert_ends_healthy(world, writes)
     assert not saved_record(world).recoveries
+
+
+def test_a_lost_cluster_names_the_deactivated_agents_of_its_former_members():
+    world, writes = cluster_with_writes(**VOLUMES)
+    assert world.inject(faults.DrainedAgentsReboot(pick=ALL_BUT_ONE))
+    wait_until(world, lambda: saved_record(world).reseeds)
+    assert world.inject(VolumeDestroyed())
+    wait_until(world, lambda: Code.FORMER_AGENTS_DEACTIVATED in world.operator.reason_codes())
+    assert_ends_healthy(world, writes)
 
 
 def test_no_empty_cluster_starts_after_a_lost_record_while_the_target_is_unreadable():

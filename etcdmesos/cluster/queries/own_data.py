@@ -269,18 +269,18 @@ def restart_shortage_kind(model: Model, member: Member) -> ShortageKind | None:
     return shortage.kind if shortage is not None and exited_with_data(model, member) else None
 
 
-def deactivated_agents_blocker(model: Model) -> Reason | None:
-    """Return a blocker if exited members have their data on deactivated agents, or None.
-
-    A drained agent stays deactivated, even after a reboot, and makes no offers.
-    """
+def is_agent_deactivated(model: Model, member: Member) -> bool:
+    """Return whether the member's agent is deactivated, as after a drain, and makes no offers."""
     state = model.mesos.master_state
+    return state is not None and state.withheld.get(member.agent_id) == DEACTIVATION
+
+
+def deactivated_agents_blocker(model: Model) -> Reason | None:
+    """Return a blocker if exited members have their data on deactivated agents, or None."""
     members = [
         member
         for member in model.record.members
-        if state is not None
-        and state.withheld.get(member.agent_id) == DEACTIVATION
-        and exited_with_data(model, member)
+        if is_agent_deactivated(model, member) and exited_with_data(model, member)
     ]
     if not members:
         return None

@@ -57,7 +57,7 @@ reasons:
   agents_deactivated: >-
     A drained agent [stays deactivated](guide/runbooks.md#agents-have-lost-their-state), even after a reboot.  Its member restarts
     as soon as you reactivate it
-  only_former_members_left, members_recalled: >-
+  only_former_members_left, former_agents_deactivated, members_recalled: >-
     The cluster has neither a survivor nor a backup, so a reseed [uses its former
     members](reference/reseeding.md#when-only-former-members-are-left)
   copy_newer, copy_may_be_newer: >-

@@ -19,7 +19,9 @@ from etcdmesos.cluster.queries.kept_data import (
     names_blocking_placement,
     names_with_returned_data,
 )
+from etcdmesos.cluster.queries.known_backups import has_no_backup
 from etcdmesos.cluster.queries.leftovers import is_running, leftover_view_of, snapshot_of
+from etcdmesos.cluster.queries.own_data import is_agent_deactivated
 from etcdmesos.cluster.queries.revisions import REVISION_BUMP
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.leftovers import can_expire
@@ -197,6 +199,22 @@ def kept_data_reasons(model: Model, now: float) -> Iterator[Reason]:
     if names:
         kept = tuple(describe_kept_data(model, name, now) for name in names)
         yield Reason(Code.DATA_TAKES_ROOM, members=names, kept=kept, arguments=" ".join(names))
+
+
+def deactivated_leftover_reasons(model: Model) -> Iterator[Reason]:
+    """Yield the former members that could replace a lost cluster, if their agents made offers."""
+    members = [
+        leftover.member
+        for leftover in model.record.leftovers
+        if not (leftover.released or leftover.member.data_gone or is_running(model, leftover))
+        and is_agent_deactivated(model, leftover.member)
+    ]
+    if members and has_no_backup(model):
+        yield Reason(
+            Code.FORMER_AGENTS_DEACTIVATED,
+            members=tuple(member.name for member in members),
+            hosts=tuple(dict.fromkeys(member.hostname for member in members)),
+        )
 
 
 def _will_be_released_soon(model: Model, name: str) -> bool:

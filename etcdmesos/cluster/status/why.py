@@ -53,7 +53,7 @@ from etcdmesos.cluster.status.certificates import expiry_recovery_reason
 from etcdmesos.cluster.status.closing import closure_reason
 from etcdmesos.cluster.status.findings import FindingKind, findings, tls_blocks_test_writes
 from etcdmesos.cluster.status.ignored_flags import ignored_origin_flags
-from etcdmesos.cluster.status.leftovers import kept_data_reasons
+from etcdmesos.cluster.status.leftovers import deactivated_leftover_reasons, kept_data_reasons
 from etcdmesos.cluster.status.migration import adoption_reasons, move_reasons
 from etcdmesos.cluster.status.reseed import (
     quorum_loss_reasons,
@@ -434,6 +434,7 @@ def _lost_reasons(model: Model, now: float) -> Iterator[Reason]:
         yield (
             Reason(Code.DATA_DAMAGED, members=damaged) if damaged else Reason(Code.ALL_MEMBERS_GONE)
         )
+        yield from deactivated_leftover_reasons(model)
         blocker = gate.blocker(model, RestoreLost(), now) or Reason(Code.RESTORING_SOON)
         if reading_source := pending_restore_reasons(model, now):
             yield from reading_source
