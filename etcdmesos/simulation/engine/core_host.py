@@ -134,6 +134,11 @@ class CoreHost(Generic[M, R]):
     def paused(self) -> bool:
         return self._paused
 
+    @property
+    def awaits_store(self) -> bool:
+        """Whether a read or save is unanswered, so that no event is processed."""
+        return self._awaiting_store
+
     def attach(self, port: CommandPort[Command]) -> None:
         """Route the commands that `port` handles to it.  Raises ValueError if ports overlap."""
         self._ports.attach(port)

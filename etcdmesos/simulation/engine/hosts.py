@@ -294,6 +294,10 @@ class Supervised(Generic[M, R]):
         return self._core is not None and self._core.running and self._core.paused
 
     @property
+    def awaits_store(self) -> bool:
+        return self._core is not None and self._core.awaits_store
+
+    @property
     def model(self) -> M | None:
         """The running process's model, or None if no process runs."""
         return self._core.model if self._core is not None and self._core.running else None

@@ -71,7 +71,7 @@ class ClientWatch:
                     headline=headline,
                     writable=writable,
                     lasted=lasted,
-                    can_probe=can_probe,
+                    can_probe=can_probe and not scheduler.awaits_store,
                     record_outdated=bool(newer_than_record(model)),
                 )
             )

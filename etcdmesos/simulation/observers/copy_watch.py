@@ -122,9 +122,7 @@ class CopyWatch:
             command for command in fact.step.commands if isinstance(command, c.AnswerOperator)
         )
         if any(answer.accepted for answer in answers):
-            self._on_request_accepted(
-                fact.event, serving=fact.before.phase not in ("bootstrapping", "lost")
-            )
+            self._on_request_accepted(fact.event, serving=_may_roll_back(fact))
         if any(isinstance(command, c.SendMessage) for command in fact.step.commands):
             reseed = fact.step.model.record.reseed
             # A message may start a new cluster, and `on_command_sent` then needs the undo backup.
@@ -634,6 +632,13 @@ class CopyWatch:
                 if agreed and self.reachability.can_work_together(hosts):
                     return hosts
         return ()
+
+
+def _may_roll_back(fact: f.Stepped) -> bool:
+    """Return whether a cluster runs, so that `restore -over-living` must take an undo backup."""
+    if fact.before.record.quorum_lost_at:
+        return fact.step.model.pending_rollback() is not None
+    return fact.before.phase not in ("bootstrapping", "lost")
 
 
 def _folder_name(volume: Resource) -> str:

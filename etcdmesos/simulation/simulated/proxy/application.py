@@ -126,6 +126,8 @@ class Application:
         model = scheduler.model
         if model is None or scheduler.paused or self._proxy.firewalls:
             return False
+        if model.record.uninstalling and not self._world.options.proxy_has_admin_urls:
+            return False  # only its framework, which is removed, tells where the scheduler is
         up_to_date = model.record.cluster_id == cluster and not newer_than_record(model)
         return up_to_date and model.may_change_record and model.phase != "recovering"
 
