@@ -852,10 +852,7 @@ class Code(enum.Enum):
     DATA_DAMAGED = "the data of {members} is damaged, so etcd cannot start"
     DATA_GONE = "the data of {members} was not found"
     LOOKING_FOR_DATA = "looking again for the data of {members}"
-    DATA_MAY_TURN_UP = (
-        "waiting for the data of {members}, because another member's data has turned up "
-        "({left:.0f} s left)"
-    )
+    DATA_MAY_TURN_UP = "waiting for the data of {members}, which may turn up ({left:.0f} s left)"
     DATA_IS_BACK = (
         "the data of {members} is back, and may be newer than the backup: to restart the cluster "
         "with it, run etcd-mesos-ctl restore -cancel"

@@ -53,6 +53,20 @@ def test_members_declared_dead_restart_with_their_data_when_their_hosts_come_bac
     assert_restarted(world)
 
 
+def test_a_new_scheduler_waits_for_the_offers_of_declared_dead_members_before_it_reseeds() -> None:
+    world = scenarios.declared_dead()
+    first, *others = (member.hostname for member in saved_record(world).members)
+    world.mesos.power_on(first)
+    run_until(world, lambda: bool(world.etcd.processes))
+    world.run(2.0)
+    world.scheduler.pause()
+    for host in others:
+        world.mesos.power_on(host)
+    world.run(10.0)
+    world.scheduler.kill()
+    assert_restarted(world)
+
+
 @pytest.mark.parametrize("mounted", [True, False])
 def test_scheduler_checks_again_for_missing_member_data_before_it_reseeds(mounted: bool) -> None:
     world, late = scenarios.a_majority_is_not_found(auto_reseed=False)

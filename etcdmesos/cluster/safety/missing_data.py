@@ -62,8 +62,12 @@ def wait_for_remaining_disks(model: Model, now: float) -> Wait | None:
     An operator mounts the disks one by one.  A reseed from the first disk would replace a cluster
     that is about to be intact again.
     """
-    until = model.member_returned_at + reseed_timeout(model)
+    timeout = reseed_timeout(model)
+    until = model.member_returned_at + timeout
     members = model.record.members
+    if any(data_may_reappear(model, m) and not m.data_gone for m in members):
+        # Only its first offers tell a new scheduler that a member that was declared dead is back.
+        until = max(until, model.mesos.subscribed_at + min(model.settings.elsewhere, timeout))
     names = tuple(
         m.name for m in members if data_may_reappear(model, m) or is_searching_for_data(model, m)
     )
