@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.simulation.faults.majorities import hosts_with_executors
 from etcdmesos.simulation.faults.returning_data import mount_data_disk
 from etcdmesos.simulation.schedule import settle
@@ -64,6 +65,21 @@ def test_a_new_scheduler_waits_for_the_offers_of_declared_dead_members_before_it
         world.mesos.power_on(host)
     world.run(10.0)
     world.scheduler.kill()
+    assert_restarted(world)
+
+
+def test_a_majority_that_returns_during_a_reseed_is_restarted_when_the_seed_fails() -> None:
+    world = scenarios.cluster_with_writes(size=5, write_pause=1000.0)
+    majority = hosts_with_executors(world)[2:]
+    for host in majority:
+        world.mesos.power_off(host)
+    run_until(world, lambda: seed_of(saved_record(world)) is not None)
+    seed_host = seed_of(saved_record(world)).hostname
+    world.mesos.power_off(seed_host)
+    for host in majority:
+        world.mesos.power_on(host)
+    run_until(world, lambda: saved_record(world).reseed is None)
+    world.mesos.power_on(seed_host)
     assert_restarted(world)
 
 

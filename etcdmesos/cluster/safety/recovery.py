@@ -463,7 +463,15 @@ def _majority_to_restart(model: Model) -> tuple[str, ...]:
 
 
 def _can_restart_intact(model: Model, member: Member) -> bool:
-    """Return whether a stopped member has a readable raft log, no failure and its old address."""
+    """Return whether a stopped member has a readable raft log, no failure and its old address.
+
+    A member also counts if its agent has reported its exit since the reseed began, because it has
+    had no chance to restart.
+    """
+    reseed, lost_at = model.record.reseed, model.member_view(member.name).lost_at
+    is_new = reseed is not None and lost_at is not None and model.unix_time(lost_at) > reseed.began
+    if is_new and exited_with_data(model, member) and not member.corrupt:
+        return True
     report = recovery_report(model, member)
     if report is None or not report.commit_index:
         return False  # its raft log has not been read
