@@ -426,7 +426,16 @@ class CopyWatch:
         if not leaders:
             return "", None
         newest = max(leaders, key=lambda p: (self._clusters.index(p.cluster_id), p.raft.term))
-        return hex_id(newest.cluster_id), frozenset(newest.raft.state.keys)
+        # A follower may acknowledge a committed write while the leader's database is locked.
+        states = [
+            p.raft.state
+            for p in self._world.etcd.processes
+            if p.serving_peers
+            and p.cluster_id == newest.cluster_id
+            and newest.raft.state.applied < p.raft.state.applied <= newest.raft.commit
+        ]
+        latest = max(states, key=lambda state: state.applied, default=newest.raft.state)
+        return hex_id(newest.cluster_id), frozenset(latest.keys)
 
     def readable_key_sets(self) -> Iterator[frozenset[str]]:
         """Yield the keys in each data directory or backup that an operator could read now."""

@@ -353,12 +353,15 @@ def machines_are_left_in_time(ledger: Ledger, fact: Stepped) -> Iterator[str]:
 def the_way_back_leads_back(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that members get their previous resources while a settings rollout is being undone.
 
-    After the rollout has stopped, no member may be launched with its new settings.
+    After the rollout has stopped, no member may be launched with its new settings, unless a rebuilt
+    record does not know the previous ones.
     """
     record = ledger.record_of(fact.process)
     if not isinstance(fact.command, Launch) or record is None or record.rollout is None:
         return
     rollout = record.rollout
+    if ledger.record_replaced and not rollout.former_config.get("executor"):
+        return
     for task in fact.command.tasks:
         member = record.member_of_task(task.id)
         if member is None or not _resources_differ(member, rollout.former_config):
