@@ -253,21 +253,9 @@ def no_effect_warnings(
     ]
     if ignored:
         warnings.append(f"{', '.join(ignored)}: ignored; the log goes to stderr and to -log_dir")
-    warnings.extend(_missing_prerequisite_warnings(flags, values))
+    warnings.extend(text for _name, text in f.missing_prerequisites(flags, values))
     warnings.extend(_unknown_variable_warnings(flags, environment))
     return warnings
-
-
-def _missing_prerequisite_warnings(
-    flags: Sequence[Flag], values: Mapping[str, Any]
-) -> Iterator[str]:
-    """Yield a warning for each flag that is set without another flag that it needs."""
-    set_names = {flag.name for flag in flags if values[flag.key] != flag.default}
-    for flag in flags:
-        if flag.needs and flag.name in set_names:
-            alternatives = flag.needs.split(" or -")  # as in "a or -b"
-            if set_names.isdisjoint(alternatives):
-                yield f"-{flag.name} has no effect without -{flag.needs}"
 
 
 def _unknown_variable_warnings(

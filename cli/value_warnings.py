@@ -52,6 +52,8 @@ def about_values(
         setting = values.settings.get(flag.name)
         if setting is None or flag.name in _FREE_TEXT:
             continue
+        if flag.name == "constraints" and not setting.texts:
+            continue  # an empty list is deliberate, and config export writes one
         if not setting.text and flag.name in if_empty:
             yield f"{setting.origin()} is empty, so {if_empty[flag.name]}: set it, or remove it"
         elif setting.shell_syntax_hint:
@@ -78,10 +80,13 @@ def _duration_warnings(setting: Setting, usual_minimum: float) -> Iterator[str]:
 def about_retention(values: FlagValues) -> Iterator[str]:
     """Warn if -backup-keep was probably meant in days or months, and covers less than a day."""
     setting = values.settings.get("backup-keep")
-    if setting is None or not values["backup_url"]:
-        return
+    if setting is not None and values["backup_url"]:
+        yield from about_backup_keep(setting, values["backup_interval"])
+
+
+def about_backup_keep(setting: Setting, interval: float) -> Iterator[str]:
+    """Do the same for a cluster that is known to take a backup every `interval` seconds."""
     text = setting.text
-    interval = values["backup_interval"]
     if not text.isdecimal():
         yield from _duration_warnings(setting, _DAY)
     elif int(text) < _DAY / interval:

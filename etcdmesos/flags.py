@@ -6,7 +6,7 @@ A setting is a field of a config class that declares its own flag, with `setting
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from typing import Any, Literal, TypeVar, get_args, get_origin, get_type_hints
 
@@ -216,6 +216,32 @@ def group(title: str, *flags: Flag) -> tuple[Flag, ...]:
 def variable(name: str) -> str:
     """Return the name of the environment variable for the flag `name`."""
     return ENVIRONMENT_PREFIX + name.replace("-", "_").upper()
+
+
+def value_text(flag: Flag, value: object) -> str:
+    """Return a value of `flag` as an operator would write it, or "none" if it is empty."""
+    match value:
+        case bool():
+            return str(value).lower()
+        case float() | int() if flag.kind is duration:
+            return units.exact_duration(value)
+        case float() | int():
+            return f"{value:.15g}MB" if flag.kind is mebibytes else f"{value:.15g}"
+        case tuple():
+            return " ".join(value) or "none"
+        case _:
+            return str(value) or "none"
+
+
+def missing_prerequisites(
+    flags: Iterable[Flag], values: Mapping[str, Any]
+) -> Iterator[tuple[str, str]]:
+    """Yield the name of each flag that is set without a flag that it needs, and a warning."""
+    set_flags = {flag.name: flag for flag in flags if values[flag.key] != flag.default}
+    for name, flag in set_flags.items():
+        alternatives = flag.needs.split(" or -")  # as in "a or -b"
+        if flag.needs and set_flags.keys().isdisjoint(alternatives):
+            yield name, f"-{name} has no effect without -{flag.needs}"
 
 
 # Settings

@@ -8,10 +8,14 @@ from __future__ import annotations
 
 import copy
 import logging
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Any
 
 from etcdmesos.untrusted_text import printable
+
+_collected: ContextVar[list[str] | None] = ContextVar("collected", default=None)
 
 
 class _Message(str):
@@ -35,6 +39,12 @@ class _Message(str):
 class _DetailedLogger(logging.LoggerAdapter[logging.Logger]):
     def log(self, level: int, msg: object, *args: object, **kwargs: Any) -> None:
         """Log `msg` so that any formatter also prints the fields in `extra`."""
+        if level >= logging.WARNING and (warnings := _collected.get()) is not None:
+            reason = kwargs.get("extra", {}).get("reason")
+            warnings.append(
+                (str(msg) % args if args else str(msg)) + (f": {reason}" if reason else "")
+            )
+            return
         if not self.isEnabledFor(level):
             return
         if details := kwargs.get("extra"):
@@ -52,6 +62,17 @@ class _DetailedLogger(logging.LoggerAdapter[logging.Logger]):
 def get_logger(name: str) -> logging.LoggerAdapter[logging.Logger]:
     """Return the logger `name`, adapted so that its messages include the fields of `extra`."""
     return _DetailedLogger(logging.getLogger(name))  # noqa: TID251
+
+
+@contextmanager
+def collect_warnings() -> Iterator[list[str]]:
+    """Yield a list that gets this thread's warnings instead of the log, for a report."""
+    warnings: list[str] = []
+    token = _collected.set(warnings)
+    try:
+        yield warnings
+    finally:
+        _collected.reset(token)
 
 
 def with_summary_only(record: logging.LogRecord) -> logging.LogRecord:

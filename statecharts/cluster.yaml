@@ -101,6 +101,8 @@ events:
   release_asked: The operator asks to delete the data of former members.
   acknowledge_asked: The operator acknowledges a possible loss of writes, or weaker protections.
   apply_config_asked: The operator stores settings in the record, which outrank the schedulers' own.
+  set_config_asked: The operator changes some of the settings.
+  unset_config_asked: The operator returns some of the settings to the scheduler's own.
   reset_config_asked: The operator removes the applied settings.
   forget_asked: The operator asks to set the record aside, because Mesos has removed the framework.
 
@@ -162,7 +164,7 @@ transitions:
   - {trigger: forget_asked, source: '*', before: handle_forget, why: Mesos can remove the framework in any phase}
   - {trigger: declare_dead_asked, source: '*', before: handle_declare_dead, why: unreachable members can block any phase}
   - {trigger: acknowledge_asked, source: '*', before: handle_acknowledge, why: it changes no member}
-  - {trigger: apply_config_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: handle_apply_config, why: a setting may be what keeps the cluster down}
+  - {trigger: [apply_config_asked, set_config_asked, unset_config_asked], source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: handle_apply_config, why: a setting may be what keeps the cluster down}
   - {trigger: reset_config_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: handle_reset_config, why: a setting may be what keeps the cluster down}
   - {trigger: release_asked, source: '*', before: handle_release, why: a restore or a new member may need the resources that the data occupies}
   - {trigger: cancel_restore_asked, source: '*', before: handle_cancel_restore, why: the lost members may have returned with their data}
@@ -191,7 +193,7 @@ transitions:
   - {trigger: pause_asked, source: bootstrapping, before: refuse, why: the cluster has not started serving yet}
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked], source: [bootstrapping, reseeding, restoring, lost], before: refuse, why: changing members requires a working quorum}
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, defrag_asked, reseed_asked, restore_asked, close_asked, reopen_asked], source: paused, before: refuse, why: "changes are blocked: run etcd-mesos-ctl resume first"}
-  - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, pause_asked, backup_asked, restore_keys_asked, defrag_asked, reseed_asked, restore_asked, close_asked, reopen_asked, apply_config_asked, reset_config_asked], source: uninstalling, before: refuse, why: the cluster is being uninstalled}
+  - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, pause_asked, backup_asked, restore_keys_asked, defrag_asked, reseed_asked, restore_asked, close_asked, reopen_asked, apply_config_asked, set_config_asked, unset_config_asked, reset_config_asked], source: uninstalling, before: refuse, why: the cluster is being uninstalled}
   - {trigger: move_leader_asked, source: [recovering, bootstrapping, reseeding, restoring, lost], before: refuse, why: the scheduler cannot confirm that the cluster has a leader and a quorum}
   - {trigger: defrag_asked, source: [recovering, bootstrapping, reseeding, restoring, lost], before: refuse, why: "all members must be serving first, because each stops responding while it is defragmented"}
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, reseed_asked], source: recovering, before: refuse, why: the scheduler does not know yet which members are running}

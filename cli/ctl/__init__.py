@@ -170,10 +170,12 @@ _INVESTIGATE = (
 
 _MAINTAIN = (
     Command("config", _CONFIGURATION, "show or change the cluster's settings",
-            ("action", "file?"), (DRY_RUN, YES), get_choices=lambda module: module.ACTIONS,
-            details="ACTION is show, apply or reset.  apply stores the settings in FILE, a "
-            "scheduler.yaml.  They take effect without a restart, and outrank the schedulers' own "
-            "until you run reset.", example="apply scheduler.yaml -dry-run"),
+            ("action", "argument...?"), (DRY_RUN, YES), get_choices=lambda module: module.ACTIONS,
+            details="ACTION is show, set NAME=VALUE..., unset NAME..., export, apply FILE or "
+            "reset.  set and unset change only the named settings or etcd options.  apply "
+            "replaces all settings with those in FILE, which is a scheduler.yaml or an export.  "
+            "Changes need no restart, and outrank the schedulers' own settings until you run "
+            "reset.", example="set backup-keep=7d member-timeout=90s"),
     Command("replace", _OPERATIONS, "replace a member with a new one", ("name",),
             (f.Flag("undo", f.boolean, False, "cancel the replacement and keep the member"), WAIT),
             listed_by="members",

@@ -127,7 +127,7 @@ def check(_client: Client, values: FlagValues, output: Output) -> None:
         raise BadUsage("-timeout must be more than 0")
     _switch_to_owner(values)
     # Keep the log off stderr.
-    logging.getLogger("etcdmesos").addHandler(logging.NullHandler())  # noqa: TID251
+    logging.getLogger().addHandler(logging.NullHandler())  # noqa: TID251
     run = _proxy_results if _is_proxy(values) else _scheduler_results
     results = []
     for result in run(values):

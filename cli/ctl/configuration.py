@@ -1,57 +1,76 @@
-"""etcd-mesos-ctl config: shows, applies and resets the settings of a cluster."""
+"""etcd-mesos-ctl config: shows, exports and changes the settings of a cluster."""
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from etcdmesos import flags as f
 from etcdmesos.cli import scheduler_flags, value_warnings
 from etcdmesos.cli.flags import parse_settings
-from etcdmesos.cli.logs import YELLOW, print_stderr
+from etcdmesos.cli.logs import YELLOW, print_line, print_stderr
 from etcdmesos.cli.settings import FlagValues
 from etcdmesos.cli.table import table
 from etcdmesos.client.admin import Client
-from etcdmesos.client.errors import InvalidRequest
+from etcdmesos.client.dry_runs import DryRun
+from etcdmesos.client.errors import InvalidRequest, Refused
+from etcdmesos.client.settings import SettingsChange
+from etcdmesos.client.status import Document
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS
-from etcdmesos.config.applied_settings import check_size
+from etcdmesos.config.applied_settings import check_size, scheduler_flag_texts
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import BadUsage
 
+from . import setting_texts
+from .confirmation import confirm, must_confirm
 from .named_cluster import require_names
-from .operations import should_proceed, show_operation
 from .output import Line, Output, Values
 
-ACTIONS = ("show", "apply", "reset")
+ACTIONS = ("show", "set", "unset", "export", "apply", "reset")
+_MISSING_ARGUMENT = {
+    "set": "NAME=VALUE is missing: config show lists the names",
+    "unset": "NAME is missing: config show lists the names",
+    "apply": "FILE is missing: name the cluster's scheduler.yaml",
+}
 _COLUMNS = {"SETTING": "name", "SOURCE": "source", "VALUE": "value"}
+_OUTRANKS = "These settings will outrank the files and flags of all schedulers."
 
 
 def config(client: Client, values: Values, output: Output) -> None:
-    """Show, apply or reset the cluster's settings."""
-    action, path = values["action"], values["file"]
-    if action not in ACTIONS:
-        raise BadUsage(f"config {action}: must be one of {', '.join(ACTIONS)}")
-    if action == "apply":
-        if not path:
-            raise BadUsage("config apply: FILE is missing: name the cluster's scheduler.yaml")
-        file = _read(path)
-        with file.errors_with_location():
-            _apply(client, values, output, file)
-    elif path:
-        raise BadUsage(f"config {action}: takes no file")
-    elif action == "show":
+    """Show, export or change the cluster's settings."""
+    action, arguments = values["action"], values["argument"]
+    _check_usage(action, arguments)
+    change = partial(_change, client, values, output)
+    if action == "show":
         _show(client, output)
+    elif action == "export":
+        _export(client, output)
+    elif action == "set":
+        settings = _checked(client, setting_texts.parse_assignments(arguments))
+        change(partial(client.dry_run.set_config, settings), partial(client.set_config, settings))
+    elif action == "unset":
+        names = setting_texts.parse_names(arguments)
+        change(partial(client.dry_run.unset_config, *names), partial(client.unset_config, *names))
+    elif action == "apply":
+        file = _read(arguments[0])
+        with file.errors_with_location():
+            settings = _file_settings(client, arguments[0], file)
+            preview = partial(client.dry_run.apply_config, settings)
+            change(preview, partial(client.apply_config, settings), file=file)
     else:
         effect = "Each scheduler will use the settings that it was started with."
-        if should_proceed(client, values, output, client.dry_run.reset_config, effect):
-            show_operation(client.reset_config(), output)
+        change(client.dry_run.reset_config, client.reset_config, effect=effect)
 
 
-def _read(path: str) -> FlagValues:
-    """Parse a scheduler's file.  Raises BadUsage."""
-    try:
-        return parse_settings(scheduler_flags.FLAGS, scheduler_flags.read_config_file(path))
-    except BadUsage as error:  # the file was not named with that flag
-        raise BadUsage(str(error).removeprefix("-config=")) from None
+def _check_usage(action: str, arguments: Sequence[str]) -> None:
+    if action not in ACTIONS:
+        raise BadUsage(f"config {action}: must be one of {', '.join(ACTIONS)}")
+    if action not in _MISSING_ARGUMENT and arguments:
+        raise BadUsage(f"config {action}: takes no argument")
+    if action in _MISSING_ARGUMENT and not any(arguments):
+        raise BadUsage(f"config {action}: {_MISSING_ARGUMENT[action]}")
+    if action == "apply" and len(arguments) > 1:
+        raise BadUsage("config apply: takes only one file")
 
 
 def _show(client: Client, output: Output) -> None:
@@ -71,31 +90,124 @@ def _show(client: Client, output: Output) -> None:
     output.show(body, lines)
 
 
-def _apply(client: Client, values: Values, output: Output, file: FlagValues) -> None:
-    """Send the cluster's settings in `file`, and nothing else from it.  Raises BadUsage."""
-    settings = {
-        name: file[flag.key] for name, flag in CLUSTER_FLAGS.items() if name in file.settings
-    }
-    if not settings:
-        raise BadUsage(f"{values['file']}: has none of the settings that config show lists")
-    check_size(settings)
+def _export(client: Client, output: Output) -> None:
+    """Print a file for `config apply`, which also accepts it as JSON."""
+    settings = client.export_config()
+    entries = {"cluster-name": output.cluster_name, **setting_texts.file_entries(settings)}
+    if output.form == "json":
+        output.show(entries, [])
+        return
+    for line in setting_texts.to_yaml(entries).splitlines():
+        print_line(line)
+
+
+def _read(path: str) -> FlagValues:
+    """Parse a scheduler's file.  Raises BadUsage."""
+    try:
+        return parse_settings(scheduler_flags.FLAGS, scheduler_flags.read_config_file(path))
+    except BadUsage as error:  # the file was not named with that flag
+        raise BadUsage(str(error).removeprefix("-config=")) from None
+
+
+def _file_settings(client: Client, path: str, file: FlagValues) -> Document:
+    """Return the cluster's settings in `file`, and nothing else from it.  Raises BadUsage."""
+    if CLUSTER_FLAGS.keys().isdisjoint(file.settings):
+        raise BadUsage(f"{path}: has none of the settings that config show lists")
     if file["master"]:  # otherwise the file relies on flags that only the scheduler knows
         f.to_config(SchedulerConfig, file)
-    names = {
-        name.replace("-", "_"): file.settings[name]
-        for name in ("cluster-name", "framework-name")
-        if name in file.settings
+    return _checked(client, file)
+
+
+def _checked(client: Client, given: FlagValues) -> Document:
+    """Return the cluster's settings in `given`, and warn of likely mistakes in how they are typed.
+
+    Raises BadUsage if they are too large, or are meant for another cluster.
+    """
+    settings = {
+        name: given[flag.key] for name, flag in CLUSTER_FLAGS.items() if name in given.settings
     }
-    require_names(names, client.get("status"))
-    about_values = value_warnings.about_values(scheduler_flags.FLAGS, file)
-    for warning in (*about_values, *value_warnings.about_retention(file)):
+    check_size(settings)
+    names = {
+        name.replace("-", "_"): given.settings[name]
+        for name in ("cluster-name", "framework-name")
+        if name in given.settings
+    }
+    status = client.get("status")
+    require_names(names, status)
+    warnings = list(value_warnings.about_values(scheduler_flags.FLAGS, given))
+    if "backup-keep" in settings and status["backups"] is not None:
+        interval = settings.get("backup-interval") or _backup_interval(client)
+        warnings += value_warnings.about_backup_keep(given.settings["backup-keep"], interval)
+    for warning in warnings:
         print_stderr(f"warning: {warning}")
-    if others := ", ".join(name for name in file.settings if name not in settings):
-        print_stderr(f"each scheduler reads these from its own file when it starts: {others}")
-    dry_run = partial(client.dry_run.apply_config, settings)
-    effect = "These settings will outrank the files and flags of all schedulers."
+    return settings
+
+
+def _backup_interval(client: Client) -> float:
+    rows = client.get("config")["settings"]
+    return next(f.duration(row["value"]) for row in rows if row["name"] == "backup-interval")
+
+
+def _change(
+    client: Client,
+    values: Values,
+    output: Output,
+    dry_run: Callable[[], DryRun],
+    request: Callable[..., SettingsChange],
+    *,
+    effect: str = _OUTRANKS,
+    file: FlagValues | None = None,
+) -> None:
+    """Show the difference and ask, if that is wanted, and then make only that difference."""
     try:
-        if should_proceed(client, values, output, dry_run, effect):
-            show_operation(client.apply_config(settings), output)
+        if values["dry_run"]:
+            preview = dry_run()
+            lines = (*preview.lines, *_warning_lines(_file_warnings(file, preview.document)))
+            output.show_result(_result(preview.document, file), map(Line, lines))
+            return
+        if must_confirm(values):
+            client.connection.require_token()
+            preview = dry_run()
+            if preview.refused:
+                raise Refused(preview.refused)
+            lines = (*preview.lines, *_warning_lines(_file_warnings(file, preview.document)))
+            confirm(client, effect, lines)
+            change = request(version=preview.version)
+        else:
+            change = request()
+            for line in _warning_lines(_result(change.document, file)["warnings"]):
+                print_stderr(line)
     except InvalidRequest as error:
         raise BadUsage(str(error)) from None
+    result = {**_result(change.document, file), "changed": change.changed}
+    output.show_result(result, [Line(change.message)])
+
+
+def _result(response: Document, file: FlagValues | None) -> Document:
+    """Return the JSON result: the scheduler's response, with the warnings about `file`."""
+    result = {key: value for key, value in response.items() if key != "scheduler_flags"}
+    return result | {"warnings": [*response.get("warnings", ()), *_file_warnings(file, response)]}
+
+
+def _file_warnings(file: FlagValues | None, response: Document) -> list[str]:
+    """Name the keys that are not applied, if `file` differs from the active scheduler in them."""
+    if file is None:
+        return []
+    texts = scheduler_flag_texts(file)
+    if "scheduler_flags" not in response:  # the scheduler is older, or its answer was lost
+        names = ", ".join(name for name in file.settings if name in texts)
+        return [f"each scheduler reads these from its own file: {names}"] if names else []
+    is_whole_file = bool(file["master"])
+    names = ", ".join(
+        row["name"]
+        for row in response["scheduler_flags"]
+        if row["name"] in file.settings or (is_whole_file and row["from_file"])
+        if row["value"] != texts.get(row["name"], row["value"])
+    )
+    remedy = "change them in every scheduler's file, and restart the schedulers"
+    problem = f"these keys differ from the active scheduler's, but are not applied: {names}"
+    return [f"{problem}; {remedy}"] if names else []
+
+
+def _warning_lines(warnings: Sequence[str]) -> Iterator[str]:
+    return (f"warning: {warning}" for warning in warnings)

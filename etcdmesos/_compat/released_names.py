@@ -314,6 +314,7 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.cluster.why": "etcdmesos.cluster.status.why",
     "etcdmesos.config.etcd_options": "etcdmesos.etcd.options",
     "etcdmesos.config.member_disk": "etcdmesos.etcd.member_disk",
+    "etcdmesos.deployment.room": "etcdmesos.config.room",
     "etcdmesos.draft": "etcdmesos.statemachine.context",
     "etcdmesos.embedded": "etcdmesos.local_mesos.embedded",
     "etcdmesos.embedded.agent": "etcdmesos.local_mesos.embedded.agent_endpoints",

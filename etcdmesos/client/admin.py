@@ -16,6 +16,7 @@ from etcdmesos.client.connection import NO_TOKEN, Connection, Schedulers, Token,
 from etcdmesos.client.dry_runs import DryRuns
 from etcdmesos.client.operation import Operation, await_healthy, await_outcome
 from etcdmesos.client.reporter import Reporter
+from etcdmesos.client.settings import SettingsChange, change_settings
 from etcdmesos.client.status import Document, Status
 from etcdmesos.config.secrets import masked_repr
 from etcdmesos.config.tls import tls_files
@@ -125,14 +126,6 @@ class Client:
         by_action = {"start": finished, "resume": finished, "undo": outcomes.rollout_undo_outcome}
         return self._start("rollout", fields, by_action.get(action), outcomes.rollout_steps)
 
-    def apply_config(self, settings: Document) -> Operation:
-        """Store the cluster's settings, by flag name.  Times are in seconds, and sizes in MiB."""
-        return self._start("apply-config", {"settings": settings})
-
-    def reset_config(self) -> Operation:
-        """Remove the applied settings, so that the schedulers' own apply again."""
-        return self._start("reset-config", {})
-
     def move_leader(self, member: str = "") -> Operation:
         """Transfer etcd's leadership, by default to the member with the newest data."""
         return self._start(
@@ -153,6 +146,28 @@ class Client:
     def resume(self) -> Operation:
         """End a pause, or continue the stopped takeover of an external cluster (-adopt)."""
         return self._start("resume", {})
+
+    # Settings.  A change with the `version` of its dry run makes only the difference shown there.
+
+    def set_config(self, settings: Document, *, version: str = "") -> SettingsChange:
+        """Change these settings, by flag name, and no others.  Values are as for `apply_config`."""
+        return change_settings(self.connection, "set-config", {"settings": settings}, version)
+
+    def unset_config(self, *names: str, version: str = "") -> SettingsChange:
+        """Return these settings to the active scheduler's own values, or else to their defaults."""
+        return change_settings(self.connection, "unset-config", {"names": names}, version)
+
+    def export_config(self) -> Document:
+        """Return the settings in effect, as `apply_config` takes them."""
+        return dict(self.get("config/export")["settings"])
+
+    def apply_config(self, settings: Document, *, version: str = "") -> SettingsChange:
+        """Replace all the settings, by flag name.  Times are in seconds, and sizes in MiB."""
+        return change_settings(self.connection, "apply-config", {"settings": settings}, version)
+
+    def reset_config(self, *, version: str = "") -> SettingsChange:
+        """Remove the applied settings, so that the schedulers' own apply again."""
+        return change_settings(self.connection, "reset-config", {}, version)
 
     # Recovery
 

@@ -24,7 +24,7 @@ from etcdmesos.adapters.http.client import (
     open_connection,
     request,
 )
-from etcdmesos.client.errors import InvalidRequest, NoAnswer, Refused
+from etcdmesos.client.errors import AnswerLost, InvalidRequest, NoAnswer, Refused
 from etcdmesos.client.reporter import Reporter
 from etcdmesos.client.status import LEADER, Document
 from etcdmesos.errors import BadUsage
@@ -92,6 +92,8 @@ class Accepted:
     message: str
     request_id: str = ""
     """The request's ID in the history.  Older schedulers return none."""
+    document: Document = field(default={}, repr=False, eq=False)
+    """The whole response."""
 
 
 @frozen
@@ -152,10 +154,12 @@ class Connection:
         response = self._request(address, path, headers=headers, seconds=seconds)
         return self._decode(address, path, *response)
 
-    def dry_run(self, operation: str, fields: Document, *, with_token: bool = False) -> Document:
+    def dry_run(
+        self, operation: str, fields: Document, *, with_token: bool = False, seconds: float = 0.0
+    ) -> Document:
         """Return what the scheduler would do.  It ignores fields that it does not know."""
         path = f"operations/{operation}/dry-run?{query_string(fields)}"
-        return dict(self.get(path, with_token=with_token))
+        return dict(self.get(path, with_token=with_token, seconds=seconds))
 
     def supports_field(self, operation: str, field_name: str) -> bool:
         """Return whether the scheduler knows this field of an operation."""
@@ -200,7 +204,7 @@ class Connection:
         """Request an operation, as `submit` does, but return only the response's message."""
         return self.submit(operation, fields).message
 
-    def submit(self, operation: str, fields: Document) -> Accepted:
+    def submit(self, operation: str, fields: Document, seconds: float = 0.0) -> Accepted:
         """Request an operation, and return the response.  Raises BadUsage without a token."""
         self.require_token()
         address, stats = self._find_scheduler()
@@ -208,9 +212,12 @@ class Connection:
             raise Refused(f"{address} is not the active scheduler: {stats['why']}")
         headers = {**self._token.headers(), "Content-Type": "application/json"}
         path = f"/v1/operations/{operation}"
-        response = self._request(address, path, fields, headers)
-        body = self._decode(address, path, *response)
-        return Accepted(str(body["text"]), body.get("order", ""))
+        try:
+            response = self._request(address, path, fields, headers, seconds)
+            body = self._decode(address, path, *response)
+        except NoAnswer as error:
+            raise AnswerLost(str(error)) from None
+        return Accepted(str(body["text"]), body.get("order", ""), body)
 
     def follow(self, only: str = "", deadline: float = math.inf) -> Iterator[Message]:
         """Yield statuses and events, or `only` one kind, until the monotonic time `deadline`.

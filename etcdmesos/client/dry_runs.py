@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING
 
 from attrs import frozen
 
 from etcdmesos.client.connection import Connection
+from etcdmesos.client.settings import preview_settings
 from etcdmesos.client.status import Document
 
 if TYPE_CHECKING:
@@ -29,6 +29,11 @@ class DryRun:
     def lines(self) -> tuple[str, ...]:
         return tuple(self.document["lines"])
 
+    @property
+    def version(self) -> str:
+        """For a change of settings, the version of those that it starts from.  Otherwise ""."""
+        return str(self.document.get("version", ""))
+
 
 class DryRuns:
     """Each method is the dry run of the `Client` method with the same name, and changes nothing."""
@@ -40,11 +45,17 @@ class DryRuns:
         """Describe how the members would be updated to the settings."""
         return self._get("rollout", action="start")
 
+    def set_config(self, settings: Document) -> DryRun:
+        """Test the settings, and describe what they would change.  This needs the token."""
+        return DryRun(preview_settings(self._connection, "set-config", {"settings": settings}))
+
+    def unset_config(self, *names: str) -> DryRun:
+        """Describe what unsetting these settings would change.  This needs the token."""
+        return DryRun(preview_settings(self._connection, "unset-config", {"names": names}))
+
     def apply_config(self, settings: Document) -> DryRun:
         """Test the settings, and describe what they would change.  This needs the token."""
-        self._connection.require_token()
-        fields = {"settings": json.dumps(settings)}
-        return DryRun(self._connection.dry_run("apply-config", fields, with_token=True))
+        return DryRun(preview_settings(self._connection, "apply-config", {"settings": settings}))
 
     def reset_config(self) -> DryRun:
         """Describe what a return to the active scheduler's own settings would change."""

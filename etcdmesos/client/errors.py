@@ -20,6 +20,10 @@ class NoAnswer(_Uncertain):
     """No scheduler gave a valid response.  The request may still have been accepted."""
 
 
+class AnswerLost(NoAnswer):
+    """The active scheduler was sent a request, but its answer did not arrive."""
+
+
 class Refused(EtcdMesosError):
     """A scheduler rejected the request.  The message says why."""
 

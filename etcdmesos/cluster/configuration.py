@@ -5,11 +5,13 @@
 3. The members' former settings, after a rollout has failed or was undone.
 
 The record also holds what must outlast a change of those layers: the size, the auto-compaction, and
-the protections until an operator accepts weaker ones.  A takeover, `config apply`, `config reset`
-and `resize` all change them here.
+the protections until an operator accepts weaker ones.  A takeover, the `config` commands and
+`resize` all change them here.
 """
 
 from __future__ import annotations
+
+from collections.abc import Collection
 
 from attrs import evolve
 
@@ -17,10 +19,13 @@ from etcdmesos.cluster.queries.configured import configured_settings, own_settin
 from etcdmesos.cluster.queries.former_settings import former_settings
 from etcdmesos.cluster.queries.protections import with_protections
 from etcdmesos.cluster.state.cluster_config import ClusterConfig
-from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RunMode, Settings
 from etcdmesos.statemachine.context import with_fields
+
+_SET_BY_COMMAND = "set_by_command"
+"""The key in the record's `extensions` for `set_by_command`."""
 
 
 def select_settings(context: Context) -> Context:
@@ -78,6 +83,24 @@ def resized(record: Record, size: int) -> Record:
     return evolve(record, target_size=size, config=config)
 
 
+def set_by_command(record: Record) -> frozenset[str]:
+    """Return the settings that `resize`, `config set` or `config unset` has changed.
+
+    A setting counts until a file has it.  This only serves to point out when a file undoes them.
+    """
+    if record.config is None:
+        return frozenset({"cluster-size"} if _was_resized(record) else ())
+    return frozenset(record.extensions.get(_SET_BY_COMMAND, ()))
+
+
+def with_set_by_command(record: Record, names: Collection[str]) -> Record:
+    """Return `record` with `names` as the result of `set_by_command`, if settings are applied."""
+    extensions = without(record.extensions, _SET_BY_COMMAND)
+    if names and record.config is not None:
+        extensions = {**extensions, _SET_BY_COMMAND: sorted(names)}
+    return record if extensions == record.extensions else evolve(record, extensions=extensions)
+
+
 def size_flag_applies(record: Record, size: int, *, stood_by: bool) -> bool:
     """Return whether a scheduler's -cluster-size takes effect when that scheduler takes over.
 
@@ -87,8 +110,12 @@ def size_flag_applies(record: Record, size: int, *, stood_by: bool) -> bool:
     """
     if size == record.target_size or size not in record.used_cluster_sizes:
         return True
-    resized_by_command = record.target_size != record.used_cluster_sizes[-1]
-    return not (stood_by or resized_by_command)
+    return not (stood_by or _was_resized(record))
+
+
+def _was_resized(record: Record) -> bool:
+    """Return whether a command has changed the size since a -cluster-size last took effect."""
+    return bool(record.used_cluster_sizes) and record.target_size != record.used_cluster_sizes[-1]
 
 
 def _with_size_flag(record: Record, own: Settings) -> Record:

@@ -640,8 +640,12 @@ class Code(enum.Enum):
     MEMBER_MISPLACED = "{member} violates {said}: run etcd-mesos-ctl replace {member}"
     SIZE_DIFFERS = (
         "-cluster-size={given} is not in effect: to keep the size, put cluster-size: {size} in the "
-        "file and run etcd-mesos-ctl config apply; to change it, run etcd-mesos-ctl resize {given}"
+        "schedulers' files and restart them; to change it, run etcd-mesos-ctl resize {given}"
         "[, or {said}]"
+    )
+    SAFER_VALUE_OVERRIDDEN = (
+        "the applied settings override safer ones of this scheduler: run etcd-mesos-ctl config set "
+        "{flags}, or update the schedulers' files and restart them"
     )
     UP_TO_DATE = "no member differs from the current flags"
     ROLLOUT_PAUSED = "the rollout is paused: run etcd-mesos-ctl rollout resume to continue"

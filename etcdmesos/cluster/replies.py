@@ -19,10 +19,10 @@ REFUSE = "refuse"
 """The name of the chart's action in the transitions that refuse a request."""
 
 
-def reply_accepted(context: Context, text: str) -> Context:
+def reply_accepted(context: Context, text: str, **details: Any) -> Context:
     """Answer that the request is accepted.  The answer is sent after the record is saved."""
     number = event_of(context, OperatorAsked).number
-    return context.emit(AnswerOperator(number=number, accepted=True, text=text))
+    return context.emit(AnswerOperator(number=number, accepted=True, text=text, details=details))
 
 
 def reply_refused(context: Context, blocker: Reason) -> Context:

@@ -5,25 +5,43 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
+from attrs import asdict
+
 from etcdmesos import units
 from etcdmesos.cluster.queries.health import FRESH_INTERVALS
-from etcdmesos.cluster.state.cluster_config import etcd_options, reseed_timeout
+from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, etcd_options, reseed_timeout
 from etcdmesos.config.master import zookeeper_url
 from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, failover_timeout
 from etcdmesos.config.secrets import permission_warnings
 from etcdmesos.etcd.options import PING_SECONDS
+from etcdmesos.flags import flags_of, missing_prerequisites
 
 
 def warnings(config: SchedulerConfig, *, custom_store: bool = False) -> list[str]:
     """Return the warnings that follow from `config` alone."""
     return [
+        *cluster_warnings(config),
+        *permission_warnings(config),
+        *(() if custom_store else _record_warnings(config)),
+    ]
+
+
+def cluster_warnings(config: SchedulerConfig) -> list[str]:
+    """Return the warnings about the settings that can be applied."""
+    return [
         *_even_size_warnings(config.cluster_size),
         *_raised_value_warnings(config),
         *etcd_options(config).quota.warnings(),
         *_keepalive_warnings(config),
-        *permission_warnings(config),
-        *(() if custom_store else _record_warnings(config)),
     ]
+
+
+def ignored_setting_warnings(config: SchedulerConfig) -> list[str]:
+    """Return a warning for each of those settings that lacks a flag which it needs."""
+    missing = missing_prerequisites(
+        flags_of(SchedulerConfig).values(), asdict(config, recurse=False)
+    )
+    return [warning for name, warning in missing if name in CLUSTER_FLAGS]
 
 
 def _even_size_warnings(size: int | None) -> Iterator[str]:

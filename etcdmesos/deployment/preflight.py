@@ -6,7 +6,7 @@ No check subscribes to Mesos, joins the election or saves the record, so a clust
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -18,13 +18,7 @@ from etcdmesos.adapters.backups.targets.trial_write import try_writing
 from etcdmesos.adapters.etcd.grpc_tls import IP_CONSTRAINTS
 from etcdmesos.adapters.mesos.http import MasterAddress, try_credentials
 from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
-from etcdmesos.adapters.mesos.master_reading import (
-    AGENTS_PATHS,
-    FLAGS_PATHS,
-    SCHEDULE_PATHS,
-    MasterReader,
-    Unreadable,
-)
+from etcdmesos.adapters.mesos.master_reading import MasterReader, Unreadable
 from etcdmesos.adapters.stores import endings
 from etcdmesos.adapters.stores.file import FileStore, directory_of
 from etcdmesos.adapters.stores.history import FileHistory, HistoryStore, ZooKeeperHistory
@@ -47,27 +41,32 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Origin, Record
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.status.certificates import CA_WARNING_LIFETIMES
-from etcdmesos.cluster.status.configuration import overridden_flags_warning
+from etcdmesos.cluster.status.configuration import (
+    overridden_flags_warning,
+    overridden_safer_warning,
+)
+from etcdmesos.config import room
 from etcdmesos.config.addresses import choose_addresses
+from etcdmesos.config.applied_settings import in_effect
 from etcdmesos.config.backups import BackupSetup
 from etcdmesos.config.certificates import Certificates
 from etcdmesos.config.master import MasterAccess, zookeeper_url
 from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime
 from etcdmesos.config.scheduler_setup import SchedulerSetup, settings_without_files
-from etcdmesos.config.scheduler_warnings import warnings
+from etcdmesos.config.scheduler_warnings import ignored_setting_warnings, warnings
 from etcdmesos.config.target import target_access
-from etcdmesos.deployment import machine_checks, room, systemd
+from etcdmesos.deployment import machine_checks, systemd
 from etcdmesos.deployment.results import Check, Outcome, Problem, Result, run_checks
 from etcdmesos.errors import BadUsage, RecordUnreadable, StoreForbidden
-from etcdmesos.loggers import get_logger
+from etcdmesos.loggers import collect_warnings, get_logger
 from etcdmesos.mesos.master_state import MasterState
-from etcdmesos.mesos.offers import MachineWindow, ScheduleParser
-from etcdmesos.mesos.possible_offers import MasterPolicy, OffersParser, PolicyParser
+from etcdmesos.mesos.possible_offers import MasterPolicy
 from etcdmesos.units import iso
 
 log = get_logger(__name__)
 
 _REMOTE_CHECKS = ("master", "record", "agents", "backups", "cluster")
+_CHECKS_OF_APPLIED_SETTINGS = ("settings", "etcd", "disks")
 _FIX_SETTING = "correct the setting"
 _FIX_FILE = "correct the file, and make it readable for the scheduler's user"
 _REMEDIES = {
@@ -155,9 +154,9 @@ class _Preflight:
         def check(name: str, run: Callable[[], str], *needs: str, after: str = "") -> Check:
             """Define a check that waits for `after`, and is skipped if any of `needs` fails."""
             waits_for = (after,) if after else ()
-            return Check(
-                name, run, _REMEDIES[name], needs, waits_for, local=name not in _REMOTE_CHECKS
-            )
+            local = name not in _REMOTE_CHECKS
+            uses = ("record",) if name in _CHECKS_OF_APPLIED_SETTINGS else ()
+            return Check(name, run, _REMEDIES[name], needs, waits_for, local, uses)
 
         # With invalid disk sizes, the agents' capacity cannot be judged.
         sizes = ("disks",) if self._size_error else ()
@@ -177,10 +176,22 @@ class _Preflight:
             check("cluster", lambda: self._check_cluster(folder), "master", "record", "backups"),
         ]
 
+    def _config_in_effect(self) -> SchedulerConfig:
+        """Return the config with what the record overrides, if the record could be read."""
+        if self._record is None:
+            return self._config
+        model = Controller().start(settings_without_files(self._config))
+        try:
+            return in_effect(self._config, after_takeover(model, self._record))
+        except BadUsage as error:  # a scheduler starts nevertheless, and ignores that setting
+            log.warning("the applied settings do not fit this file: %s", error)
+            return self._config
+
     def _check_settings(self) -> str:
         """Log the warnings about the flags, except those that the check of the disks reports."""
-        about_disks = etcd_options(self._config).quota.warnings()
-        for warning in (*self._flag_warnings, *warnings(self._config)):
+        config = self._config_in_effect()
+        about_disks = etcd_options(config).quota.warnings()
+        for warning in (*self._flag_warnings, *ignored_setting_warnings(config), *warnings(config)):
             if warning not in about_disks:
                 log.warning(warning)
         # If a warning was logged, the report shows it instead of this message.
@@ -204,12 +215,21 @@ class _Preflight:
         return machine_checks.check_client_certificates(folder, self._certificates, self._now)
 
     def _check_programs(self) -> str:
-        return machine_checks.check_programs(self._config, self._certificates)
+        """Try etcd with the file's options, as a start does, and with the applied ones."""
+        if self._record is None or self._record.config is None:
+            return machine_checks.check_programs(self._config, self._certificates)
+        with collect_warnings():  # they are about options that are not in effect
+            machine_checks.check_programs(self._config, self._certificates)
+        try:
+            return machine_checks.check_programs(self._config_in_effect(), self._certificates)
+        except (BadUsage, Problem) as error:
+            remedy = "use another -etcd-bin, or change the setting with etcd-mesos-ctl config set"
+            raise Problem(f"with the applied settings, {error}", remedy) from None
 
     def _check_disks(self) -> str:
         if self._size_error:
             raise Problem(self._size_error)
-        return machine_checks.check_disks(self._config, self._log_dir)
+        return machine_checks.check_disks(self._config_in_effect(), self._log_dir)
 
     def _check_credentials(self) -> str:
         """Read the logins for Mesos and ZooKeeper, and create the clients that later checks use."""
@@ -238,8 +258,7 @@ class _Preflight:
             raise Unreadable(detector.no_leader_reason())
         self._state: MasterState = self._reader.state(config.framework, config.mesos_role)
         try_credentials(MasterAddress.parse(leader), master.credentials, master.tls_identity)
-        with suppress(Unreadable):  # the scheduler needs no permission to read the flags
-            self._policy = self._reader.read(FLAGS_PATHS, PolicyParser())
+        self._policy = room.read_policy(self._reader)
         if not self._policy.allows(config.mesos_role):
             message = f"-mesos-role={config.mesos_role} is not among the master's --roles"
             raise Problem(message, "add it there, or choose another role")
@@ -279,12 +298,11 @@ class _Preflight:
 
     def _check_agents(self) -> str:
         """Check that the Mesos agents have enough free resources for all members."""
-        agents = self._reader.read(AGENTS_PATHS, OffersParser(self._config.mesos_role))
-        schedule: Sequence[MachineWindow] = ()
-        with suppress(Unreadable):  # the scheduler also works without it
-            schedule = self._reader.read(SCHEDULE_PATHS, ScheduleParser())
         model = self._model(settings_without_files(self._config))
-        return room.check_capacity(model, agents, self._policy, schedule, self._now)
+        try:
+            return room.check_agents(model, self._reader, self._policy, self._now)
+        except room.NoRoom as error:
+            raise Problem(str(error), error.remedy) from None
 
     def _check_ports(self) -> str:
         addresses = choose_addresses(self._config, self._detector)
@@ -334,6 +352,8 @@ class _Preflight:
             log.warning(reason)
         if warning := overridden_flags_warning(model):
             log.warning(warning)
+        if reason := overridden_safer_warning(model):
+            log.warning(reason)
         if not is_new(model.record):
             self._warn_about_resize(model.record.target_size)
             return f"{config.cluster_name} exists, and this scheduler would use its record"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -14,7 +13,7 @@ from attrs import frozen
 
 from etcdmesos.adapters.background import run_in_thread
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.loggers import with_summary_only
+from etcdmesos.loggers import collect_warnings
 
 LOCAL_SECONDS = 60.0
 
@@ -59,19 +58,8 @@ class Check:
     """Earlier checks that must have ended."""
     local: bool = False
     """It uses only this machine, and gets more time so that it can delete its temporary files."""
-
-
-class _Warnings(logging.Handler):
-    """Collects the warnings of each thread, which a starting scheduler would write to its log."""
-
-    def __init__(self) -> None:
-        super().__init__(logging.WARNING)
-        self.by_thread: dict[threading.Thread, list[str]] = {}
-
-    def emit(self, record: logging.LogRecord) -> None:
-        summary = with_summary_only(record).getMessage()
-        text = ": ".join(filter(None, (summary, getattr(record, "reason", ""))))
-        self.by_thread.setdefault(threading.current_thread(), []).append(text)
+    uses: tuple[str, ...] = ()
+    """Checks that it waits for until they time out, and can do without."""
 
 
 def run_checks(checks: Sequence[Check], seconds: float) -> Iterator[Result]:
@@ -79,31 +67,33 @@ def run_checks(checks: Sequence[Check], seconds: float) -> Iterator[Result]:
 
     They time out after `seconds`.
     """
-    start, warnings = time.monotonic(), _Warnings()
+    deadline = time.monotonic() + seconds
     futures: dict[str, Future[Result]] = {}
     timed_out: set[str] = set()
-    logging.getLogger().addHandler(warnings)  # noqa: TID251
-    try:
-        for check in checks:
-            futures[check.name] = run_in_thread(partial(_run, check, futures, warnings), "check")
-        for check in checks:
-            # A check of this machine gets enough time to delete its temporary files.
-            limit = max(seconds, LOCAL_SECONDS) if check.local else seconds
-            try:
-                yield futures[check.name].result(max(0.0, start + limit - time.monotonic()))
-            except TimeoutError:
-                # A check that was waiting for one that has timed out is skipped, not failed.
-                if blockers := timed_out.intersection((*check.needs, *check.after)):
-                    yield _skipped(check, min(blockers))
-                else:
-                    message = f"no answer within {limit:g} s (-timeout)"
-                    yield Result(check.name, Outcome.FAILED, message, check.remedy)
-                timed_out.add(check.name)
-    finally:
-        logging.getLogger().removeHandler(warnings)  # noqa: TID251
+    all_started = threading.Event()
+
+    def run(check: Check) -> Result:
+        all_started.wait()  # it may use the result of a later check
+        return _run(check, futures, deadline)
+
+    for check in checks:
+        futures[check.name] = run_in_thread(partial(run, check), "check")
+    all_started.set()
+    for check in checks:
+        extra = LOCAL_SECONDS if check.local else 0.0
+        try:
+            yield futures[check.name].result(max(0.0, deadline + extra - time.monotonic()))
+        except TimeoutError:
+            # A check that was waiting for one that has timed out is skipped, not failed.
+            if blockers := timed_out.intersection((*check.needs, *check.after)):
+                yield _skipped(check, min(blockers))
+            else:
+                message = f"no answer within {seconds + extra:g} s (-timeout)"
+                yield Result(check.name, Outcome.FAILED, message, check.remedy)
+            timed_out.add(check.name)
 
 
-def _run(check: Check, futures: Mapping[str, Future[Result]], warnings: _Warnings) -> Result:
+def _run(check: Check, futures: Mapping[str, Future[Result]], deadline: float) -> Result:
     """Wait for the checks that `check` depends on, run it, and return its result.
 
     If it has logged warnings, they replace its success message.
@@ -112,13 +102,15 @@ def _run(check: Check, futures: Mapping[str, Future[Result]], warnings: _Warning
         if futures[name].result().outcome in (Outcome.FAILED, Outcome.SKIPPED):
             return _skipped(check, name)
     wait([futures[name] for name in check.after])
+    wait([futures[name] for name in check.uses], max(0.0, deadline - time.monotonic()))
     try:
-        message = check.run()
+        with collect_warnings() as warnings:
+            message = check.run()
     except (EtcdMesosError, OSError) as error:
         remedy = error.remedy if isinstance(error, Problem) else check.remedy
         return Result(check.name, Outcome.FAILED, str(error), remedy)
-    if lines := warnings.by_thread.get(threading.current_thread()):
-        return Result(check.name, Outcome.WARNING, "; ".join(dict.fromkeys(lines)))
+    if warnings:
+        return Result(check.name, Outcome.WARNING, "; ".join(dict.fromkeys(warnings)))
     return Result(check.name, Outcome.OK, message)
 
 

@@ -60,6 +60,16 @@ def parse_options(
     )
 
 
+def option_name(option: str) -> str:
+    """Return the name of an option, which may be written with dashes in front."""
+    return option.lstrip("-").partition("=")[0]
+
+
+def compaction_option(options: Sequence[str]) -> str:
+    """Return the first of `options` that configures the auto-compaction, or ""."""
+    return next((text for text in options if option_name(text).startswith("auto-compaction-")), "")
+
+
 def _split_option(option: str) -> tuple[str, str]:
     """Return the name and value of an -etcd-option.  Raises BadUsage if malformed or reserved."""
     name, equals, value = option.lstrip("-").partition("=")
@@ -76,7 +86,7 @@ def _split_option(option: str) -> tuple[str, str]:
 
 def _auto_compaction(retention: str, arguments: Sequence[str]) -> str:
     """Return `retention`, or "0" if `arguments` configure the compaction themselves."""
-    option = next((text for text in arguments if text.startswith("--auto-compaction-")), "")
+    option = compaction_option(arguments)
     if option and retention:
         raise BadUsage(
             f"-auto-compaction-retention={retention} and -etcd-option={option[2:]}: set only one"

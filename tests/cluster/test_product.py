@@ -352,6 +352,10 @@ def events_of(model: Model) -> Iterator[Event]:
         yield e.RolloutAsked(number=1, action=action)
     yield e.ApplyConfigAsked(number=1, settings=ClusterConfig(cluster_size=1, compare_interval=0.0))
     yield e.ApplyConfigAsked(number=1, settings=ClusterConfig(cluster_size=5, sandbox_cpu_limit=2))
+    yield e.SetConfigAsked(number=1, settings=ClusterConfig(member_timeout=90.0))
+    yield e.UnsetConfigAsked(
+        number=1, names=("volume-size",), settings=ClusterConfig(), version="0"
+    )
     yield e.ResetConfigAsked(number=1)
     for size in (1, 3, 5, 8):
         yield e.ResizeAsked(number=1, size=size)

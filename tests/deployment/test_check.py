@@ -22,6 +22,7 @@ from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.certificates.contents import DAY, client_contents
+from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.record import Origin, Record
 from tests.adapters.etcd.test_tls_limits import IP_CONSTRAINTS, make_certificate
 from tests.cli.scheduler_setups import setup_of
@@ -233,6 +234,19 @@ def test_the_check_warns_of_an_old_size_that_would_resize_the_cluster(config, zo
     grown = evolve(RECORD, served=True, target_size=3, used_cluster_sizes=(1, 3))
     ZooKeeperStore(*zookeeper, "etcd-shop").save(grown)
     assert "would resize the cluster from 3 to 1" in check(config)["cluster"]
+
+
+def test_the_check_judges_the_applied_settings_instead_of_the_overridden_ones(config, zookeeper):
+    applied = ClusterConfig(failover_timeout_seconds=30, etcd_option=("removed-option=1",))
+    record = evolve(RECORD, served=True, target_size=2, config=applied)
+    ZooKeeperStore(*zookeeper, "etcd-shop").save(record)
+    lines = check(config, "-probe-interval-seconds=1m", "-auto-reseed=false")
+    assert "-cluster-size=2 is even" in lines["settings"]
+    assert "Mesos would kill the cluster" in lines["settings"]
+    assert "-member-timeout" not in lines["settings"]
+    assert checks_with("FAILED", lines) == ["etcd"]
+    assert "with the applied settings, -etcd-option" in lines["etcd"]
+    assert "config set auto-reseed=false" in lines["cluster"]
 
 
 def test_risky_settings_give_warnings_instead_of_failures(config, tmp_path):

@@ -6,10 +6,9 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.controller import Controller
+from etcdmesos.config.room import NoRoom, check_capacity
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_setup import settings_without_files
-from etcdmesos.deployment.results import Problem
-from etcdmesos.deployment.room import check_capacity
 from etcdmesos.mesos.master_state import StateParser
 from etcdmesos.mesos.offers import MachineWindow, Unavailability
 from etcdmesos.mesos.possible_offers import OffersParser, PolicyParser
@@ -90,7 +89,7 @@ DOWN = MachineWindow(ip="10.0.0.1", window=Unavailability(start=0, end=200))
     ],
 )
 def test_the_check_gives_a_cause_and_a_remedy_if_the_members_do_not_fit_on_the_agents(case, cause):
-    with pytest.raises(Problem, match=cause) as raised:
+    with pytest.raises(NoRoom, match=cause) as raised:
         room(**case)
     assert raised.value.remedy
 

@@ -145,6 +145,12 @@ def test_an_applied_option_survives_a_failover_and_a_replacement(tmp_path: Path)
         assert failover_timeout() == 2 * 86400
         assert "etcd-option none -> max-request-bytes=5000000" in second.ctl("events")
 
+        too_large = second.ctl("config", "set", "sandbox-mem-limit=900GB", "-dry-run")
+        assert "no agent has room to update the members (etcd-2 needs mem" in too_large
+        assert "no agent has room" not in second.ctl("config", "set", "member-timeout=2m")
+        assert "set-config: applied the settings: member-timeout" in second.ctl("events")
+        assert failover_timeout() == 2 * 86400
+
 
 @pytest.mark.long
 def test_exactly_one_of_two_standbys_takes_over(tmp_path: Path) -> None:

@@ -98,12 +98,23 @@ def test_a_change_stops_a_rollout_which_can_then_be_undone():
     apply(world, sandbox_cpu_limit=REDUCED_CPUS)
     world.operator.send(RolloutAsked, action="start")
     run_until(world, lambda: REDUCED_CPUS in cpus(world) and phase(world) == "healthy")
-    apply(world, sandbox_cpu_limit=REDUCED_CPUS, auto_defrag=True)
+    assert "rollout" not in apply(world, sandbox_cpu_limit=REDUCED_CPUS, auto_defrag=True)
     assert saved_record(world).rollout.stop_reason == ""
-    apply(world, sandbox_cpu_limit=0.5)
+    assert "this stops the rollout in progress" in apply(world, sandbox_cpu_limit=0.5)
     assert saved_record(world).rollout.stop_reason == "the settings were changed"
     world.operator.undo_rollout()
     run_until(world, lambda: cpus(world) == [1.0] * 3)
+
+
+@pytest.mark.parametrize("applied_before", [False, True])
+def test_a_file_that_undoes_a_resize_is_pointed_out_once(applied_before):
+    world = cluster(size=1)
+    if applied_before:
+        apply(world, cluster_size=1)
+    world.operator.send(ResizeAsked, size=3)
+    run_until(world, lambda: len(saved_record(world).members) == 3 and phase(world) == "healthy")
+    assert "config unset: cluster-size 3 -> 1" in apply(world, cluster_size=1)
+    assert "applied the settings: cluster-size 1 -> 3" in apply(world, cluster_size=3)
 
 
 def test_a_size_that_is_set_back_takes_effect_but_does_not_undo_the_resize_command():

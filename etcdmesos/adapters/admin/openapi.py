@@ -6,7 +6,7 @@ import pkgutil
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from etcdmesos.adapters.admin.operations import OPERATIONS, Operation
+from etcdmesos.adapters.admin.operations import OPERATIONS, Operation, has_new_settings
 from etcdmesos.statemachine.strict_yaml import load
 
 PROBLEMS = {
@@ -57,7 +57,7 @@ def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
     )
     if operation.dry_run is None:
         return
-    needs_token = "settings" in parameters["properties"]
+    needs_token = has_new_settings(operation.event_type)
     problems = ("400", "401", "403") if needs_token else ("400",)
     query_parameters = [
         {
@@ -104,6 +104,7 @@ _ACCEPTED = {
         "order": {"type": "string", "description": "The command's ID, for /v1/orders/{id}"},
     },
     "required": ["text"],
+    "allOf": [{"$ref": "#/components/schemas/SettingsChange"}],
 }
 
 

@@ -135,6 +135,7 @@ paths:
                 properties:
                   cluster_name: {type: string}
                   applied: {type: boolean, description: Whether the settings come from the record}
+                  version: {type: string, description: Changes whenever the settings do}
                   settings:
                     type: array
                     items:
@@ -148,6 +149,21 @@ paths:
                       required: [name, value, source, overrides, needs_rollout]
                   differences: {type: array, items: {type: string}, description: What is not in effect}
                 required: [cluster_name, applied, settings, differences]
+  /v1/config/export:
+    get:
+      summary: The settings in effect, as `apply-config` takes them
+      operationId: config-export
+      responses:
+        "200":
+          description: A request for `apply-config` that changes no value
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  settings: {type: object, description: The values by flag name}
+                required: [settings]
+        "409": {$ref: "#/components/responses/Problem"}
   /v1/findings:
     get:
       summary: What is wrong
@@ -988,7 +1004,37 @@ components:
         lines: {type: array, items: {type: string}, description: What would be done}
         already_restored: {type: string, description: "A warning if this restore repeats an earlier one; also in `lines`"}
         over_living: {type: boolean, description: Whether this restore would replace a running cluster}
+        version: {type: string, description: "For a change of settings: pass it on, so that only this difference is made"}
       required: [refused, lines]
+      allOf: [{$ref: "#/components/schemas/SettingsChange"}]
+    SettingsChange:
+      type: object
+      description: The fields that the operations on settings, and their dry runs, add to the response
+      properties:
+        changed: {type: boolean, description: "Whether a value changes, or settings begin or cease to be applied"}
+        changes:
+          type: array
+          items:
+            type: object
+            properties:
+              name: {type: string}
+              old: {type: string}
+              new: {type: string}
+              needs_rollout: {type: boolean}
+              omitted: {type: boolean, description: Whether it is reset because `apply-config` lacks it}
+              undoes_command: {type: boolean, description: "Whether `resize`, `set-config` or `unset-config` gave it the old value"}
+            required: [name, old, new, needs_rollout, omitted, undoes_command]
+        warnings: {type: array, items: {type: string}, description: A dry run also has them in `lines`}
+        scheduler_flags:
+          type: array
+          description: The active scheduler's flags that cannot be applied, for comparing a file with them
+          items:
+            type: object
+            properties:
+              name: {type: string}
+              value: {type: string, description: In Python's notation and without passwords}
+              from_file: {type: boolean}
+            required: [name, value, from_file]
     KeyNames:
       type: object
       properties:

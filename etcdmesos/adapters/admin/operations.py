@@ -11,9 +11,9 @@ import threading
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from datetime import UTC
-from typing import Any
+from typing import Any, TypeGuard
 
-from attrs import NOTHING, Attribute, fields, frozen, resolve_types
+from attrs import NOTHING, Attribute, evolve, fields, frozen, resolve_types
 
 from etcdmesos.adapters import moments
 from etcdmesos.backups.moment import Moment
@@ -29,12 +29,14 @@ from etcdmesos.cluster.requests.rollout import dry_run_of_rollout as rollout_dry
 from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.commands import AnswerOperator, Command
 from etcdmesos.cluster.state.events import (
+    DERIVED,
     AcknowledgeAsked,
     ApplyConfigAsked,
     BackupAsked,
     CancelRestoreAsked,
     CloseAsked,
     CommandDone,
+    ConfigAsked,
     DeclareDeadAsked,
     DefragAsked,
     Event,
@@ -55,7 +57,9 @@ from etcdmesos.cluster.state.events import (
     RestoreKeysAsked,
     ResumeAsked,
     RolloutAsked,
+    SetConfigAsked,
     UninstallAsked,
+    UnsetConfigAsked,
 )
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.errors import BadUsage
@@ -100,8 +104,13 @@ def parameter_fields(kind: type[OperatorAsked]) -> dict[str, Attribute[Any]]:
     return {
         field.name: field
         for field in fields(resolve_types(kind))
-        if not hasattr(base_fields, field.name)
+        if not hasattr(base_fields, field.name) and DERIVED not in field.metadata
     }
+
+
+def has_new_settings(kind: type[OperatorAsked]) -> TypeGuard[type[ConfigAsked]]:
+    """Return whether a request must be tested with an etcd, so that its dry run needs the token."""
+    return hasattr(fields(kind), "settings")
 
 
 def _json_default(default: object) -> object:
@@ -136,6 +145,20 @@ _SCHEMAS: Mapping[str, Mapping[str, Any]] = {
     str(int): {"type": "integer"},
     str(tuple[str, ...]): {"type": "array", "items": {"type": "string"}},
 }
+
+
+def _config_operation(
+    name: str, kind: type[ConfigAsked], summary: str, **descriptions: str
+) -> Operation:
+    """Return an operation that changes the settings.  Its dry run takes the event's fields."""
+    return Operation(
+        name=name,
+        event_type=kind,
+        summary=summary,
+        descriptions={**descriptions, "version": "refuse unless the settings have this version"},
+        dry_run=lambda model, now, params: dry_run_of_config(model, now, kind(number=0, **params)),
+    )
+
 
 OPERATIONS = (
     Operation(name="backup", event_type=BackupAsked, summary="Take a backup now"),
@@ -177,21 +200,30 @@ OPERATIONS = (
         summary="Add or remove members, one by one",
         descriptions={"size": "the desired number of members, 1 to 7"},
     ),
-    Operation(
-        name="apply-config",
-        event_type=ApplyConfigAsked,
-        summary="Store the cluster's settings, which then outrank the schedulers' own",
-        descriptions={
-            "settings": "the values by flag name, with times in seconds and sizes in MiB; a dry "
-            "run takes them as JSON text, and needs the token"
-        },
-        dry_run=lambda model, now, params: dry_run_of_config(model, now, params["settings"]),
+    _config_operation(
+        "set-config",
+        SetConfigAsked,
+        "Change some of the cluster's settings, and keep the others",
+        settings="the values to change, as for `apply-config`; an `etcd-option` replaces only the "
+        "option with its name",
     ),
-    Operation(
-        name="reset-config",
-        event_type=ResetConfigAsked,
-        summary="Remove the applied settings, and use the schedulers' own again",
-        dry_run=lambda model, now, _params: dry_run_of_config(model, now, None),
+    _config_operation(
+        "unset-config",
+        UnsetConfigAsked,
+        "Return some of the settings to the active scheduler's own values, or else the defaults",
+        names="their names, or `etcd-option=NAME` to remove one option",
+    ),
+    _config_operation(
+        "apply-config",
+        ApplyConfigAsked,
+        "Store the cluster's settings, which then outrank the schedulers' own",
+        settings="the values by flag name, with times in seconds and sizes in MiB; a dry run takes "
+        "them as JSON text",
+    ),
+    _config_operation(
+        "reset-config",
+        ResetConfigAsked,
+        "Remove the applied settings, and use the schedulers' own again",
     ),
     Operation(
         name="move-leader",
@@ -322,11 +354,21 @@ ANSWER_SECONDS = 10.0
 """The timeout for an answer.  It exceeds any save of the record, which precedes the answer."""
 
 
-CheckSettings = Callable[[Mapping[str, Any]], ClusterConfig]
-"""Completes and tests the settings of `config apply`.  It may be slow, and raises BadUsage."""
+@frozen
+class CheckedSettings:
+    """A request for other settings, after the scheduler has completed and tested them."""
+
+    fields: Mapping[str, Any]
+    """The fields of its event."""
+    report: Mapping[str, Any]
+    """What the response adds to the controller's answer, such as warnings."""
 
 
-def _reject_settings(_values: Mapping[str, Any]) -> ClusterConfig:
+CheckSettings = Callable[[type[ConfigAsked], Mapping[str, Any]], CheckedSettings]
+"""Takes a request's event class and parameters.  It may be slow, and raises BadUsage."""
+
+
+def _reject_settings(_kind: type[ConfigAsked], _params: Mapping[str, Any]) -> CheckedSettings:
     raise BadUsage("this scheduler cannot check settings")
 
 
@@ -343,6 +385,7 @@ class Operator:
         self.check_settings = check_settings
         self._post = post
         self._lock = threading.Lock()
+        self._settings_lock = threading.Lock()
         self._numbers = itertools.count(1)
         self._waiting: dict[int, Future[AnswerOperator]] = {}
         self._closed = False
@@ -353,18 +396,29 @@ class Operator:
         """Send an operator's request to the controller, and wait for the answer.
 
         `kind` is the request's event class, and `by` the operator's name.  Raises BadUsage if
-        `params` are invalid.  Raises TimeoutError after ANSWER_SECONDS, although the operation may
-        have started.
+        `params` are invalid.  Raises TimeoutError after ANSWER_SECONDS or at a shutdown, although
+        the operation may have started.
         """
         number = next(self._numbers)
         try:
-            event = kind(number=number, by=by, **_parse_fields(kind, params, self.check_settings))
+            values = _parse_fields(kind, params)
         except InvalidMoment as error:
             return AnswerOperator(number=number, accepted=False, text=str(error))
+        if not has_new_settings(kind):
+            return self._send(kind(number=number, by=by, **values))
+        with self._settings_lock:  # each change builds on the one before it
+            checked = self.check_settings(kind, values)
+            answer = self._send(kind(number=number, by=by, **checked.fields))
+        return evolve(answer, details={**answer.details, **checked.report})
+
+    def _send(self, event: OperatorAsked) -> AnswerOperator:
+        """Post `event`, and wait for its answer.  Raises TimeoutError."""
+        number = event.number
         answer: Future[AnswerOperator] = Future()
         with self._lock:
             if self._closed:
-                return _shutdown_answer(number)
+                text = "this scheduler is shutting down"
+                return AnswerOperator(number=number, accepted=False, text=text)
             self._waiting[number] = answer
         self._post(event)
         try:
@@ -376,32 +430,23 @@ class Operator:
     def submit(self, command: Command) -> None:
         """Deliver an answer to the thread that waits for it, if there still is one."""
         assert isinstance(command, AnswerOperator)
-        self._deliver(command)
+        with self._lock:
+            waiting = self._waiting.pop(command.number, None)
+        if waiting is not None:
+            waiting.set_result(command)
         self._post(CommandDone(command=command))
 
     def close(self) -> None:
-        """Reject all waiting and future requests, without blocking."""
+        """Reject all future requests, and end the waiting ones, without blocking."""
         with self._lock:
             self._closed = True
-            pending = list(self._waiting)
-        for number in pending:
-            self._deliver(_shutdown_answer(number))
-
-    def _deliver(self, answer: AnswerOperator) -> None:
-        """Wake the thread that waits for `answer`, unless it has timed out."""
-        with self._lock:
-            waiting = self._waiting.pop(answer.number, None)
-        if waiting is not None:
-            waiting.set_result(answer)
+            waiting, self._waiting = self._waiting, {}
+        for answer in waiting.values():
+            # This is no refusal: the record may have been saved, although the store did not say so.
+            answer.set_exception(TimeoutError("this scheduler shut down before it could answer"))
 
 
-def _shutdown_answer(number: int) -> AnswerOperator:
-    return AnswerOperator(number=number, accepted=False, text="this scheduler is shutting down")
-
-
-def _parse_fields(
-    kind: type[OperatorAsked], params: Mapping[str, Any], check_settings: CheckSettings
-) -> dict[str, Any]:
+def _parse_fields(kind: type[OperatorAsked], params: Mapping[str, Any]) -> dict[str, Any]:
     """Validate a request's JSON parameters, and return its event's fields.  Raises BadUsage."""
     event_fields = parameter_fields(kind)
     if unknown := params.keys() - event_fields.keys():
@@ -416,8 +461,6 @@ def _parse_fields(
     for name, value in params.items():
         if event_fields[name].type == _MOMENT:
             values[name] = parse_moment(value)
-        elif event_fields[name].type is ClusterConfig:
-            values[name] = check_settings(value)
         elif type(value) is list:
             values[name] = tuple(value)
     return values

@@ -96,9 +96,9 @@ async def submit_request(
         answer = await run_in_threadpool(operator.ask, kind, params, name)
     except BadUsage as error:
         raise Refused(400, str(error)) from None
-    except TimeoutError:
-        message = f"no answer within {ANSWER_SECONDS:g} s: check /stats for the result"
-        raise Refused(504, message) from None
+    except TimeoutError as error:
+        problem = str(error) or f"no answer within {ANSWER_SECONDS:g} s"
+        raise Refused(504, f"{problem}: check /stats for the result") from None
     if "source" in params:
         # The source may contain a password, which must not be logged.
         params = {**params, "source": redact_source(str(params["source"]))}

@@ -25,7 +25,13 @@ from etcdmesos.adapters.admin.leased_keys import LeasedKeys
 from etcdmesos.adapters.admin.leftovers import snapshot_response
 from etcdmesos.adapters.admin.member_logs import MemberLogs
 from etcdmesos.adapters.admin.openapi import document
-from etcdmesos.adapters.admin.operations import OPERATIONS, InvalidMoment, Operation, Operator
+from etcdmesos.adapters.admin.operations import (
+    OPERATIONS,
+    InvalidMoment,
+    Operation,
+    Operator,
+    has_new_settings,
+)
 from etcdmesos.adapters.admin.posts import (
     Refused,
     Snapshot,
@@ -36,6 +42,8 @@ from etcdmesos.adapters.admin.posts import (
 )
 from etcdmesos.adapters.admin.watch import MAX_STREAMS, Watch
 from etcdmesos.adapters.http.server import Json
+from etcdmesos.cluster.queries.setting_values import exported_values
+from etcdmesos.cluster.replies import request_blocker
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.status import v1
 from etcdmesos.cluster.status.configuration import settings_report
@@ -132,6 +140,13 @@ def v1_app(
         authenticate(request, tokens, "the record is not shown")
         return Json(v1.record(*snapshot()))
 
+    def get_export(_: Request) -> Response:
+        """Serve the settings in effect.  Without the record, they might be the wrong ones."""
+        model, _now = snapshot()
+        if blocker := request_blocker(model):
+            raise Refused(409, str(blocker))
+        return Json({"settings": exported_values(model)})
+
     watch = Watch(status, events)
     openapi_document = cache(lambda: document(phases))
     return Starlette(
@@ -141,6 +156,7 @@ def v1_app(
             Route("/findings", lambda _: Json(v1.findings(*snapshot(), proxies()))),
             Route("/backups", json_handler(v1.backups)),
             Route("/config", json_handler(settings_report)),
+            Route("/config/export", get_export),
             Route("/logs", get_logs),
             Route("/leftovers/snapshot", get_leftover_snapshot),
             Route("/events", get_events),
@@ -205,11 +221,15 @@ def _operation_routes(
             assert operation.dry_run is not None
             params = _query_parameters(request, operation)
             try:
-                if "settings" in params:
+                if has_new_settings(operation.event_type):
                     # The check runs an etcd on this machine, with options from the request.
                     authenticate(request, tokens, "settings cannot be tested")
-                    values = json_object(params["settings"], "'settings'")
-                    params["settings"] = operator.check_settings(values)
+                    if "settings" in params:
+                        params["settings"] = json_object(params["settings"], "'settings'")
+                    checked = operator.check_settings(operation.event_type, params)
+                    body = {**operation.dry_run(*snapshot(), checked.fields), **checked.report}
+                    body["lines"] += [f"warning: {warning}" for warning in body["warnings"]]
+                    return Json(body)
                 return Json(operation.dry_run(*snapshot(), params))
             except InvalidMoment as error:
                 return Json({"refused": str(error), "lines": [f"nothing would be done: {error}"]})
@@ -233,7 +253,8 @@ def _operation_routes(
 def _accepted_response(answer: AnswerOperator, events: EventLog) -> Response:
     """Return the response to an accepted request, with its ID once the history has it."""
     order_id = events.await_order_id(answer.number, LOG_SECONDS)
-    return Json({"text": answer.text, **({"order": order_id} if order_id else {})}, status_code=202)
+    order = {"order": order_id} if order_id else {}
+    return Json({"text": answer.text, **order, **answer.details}, status_code=202)
 
 
 def _order_response(request: Request, events: EventLog, snapshot: Snapshot) -> Response:

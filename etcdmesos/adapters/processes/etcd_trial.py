@@ -31,7 +31,7 @@ from etcdmesos.certificates.contents import DAY, client_contents, member_content
 from etcdmesos.cluster.queries.launch_config import compaction_options
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.errors import is_certificate_error, last_error_in_log
-from etcdmesos.etcd.options import int_option
+from etcdmesos.etcd.options import int_option, option_name
 from etcdmesos.etcd.versions import format_version
 from etcdmesos.executor.certificates import CA_FILE, CERTIFICATE_FILE
 from etcdmesos.executor.plans import command_line
@@ -173,7 +173,17 @@ def check_member(
     authority: Authority | None,
 ) -> None:
     """Raise BadUsage if a member would start but not serve with these options or this CA."""
-    testable = [option for option in options if not _needs_agent_files(option)]
+    testable = []
+    for option in options:
+        if file := _missing_file(option):
+            log.warning(
+                "-etcd-option=%s was not tested, because %s is missing on this machine: members "
+                "need that file on every agent",
+                option_name(option),
+                file,
+            )
+        else:
+            testable.append(option)
     if not (testable or authority):
         return
     member = _TrialMember(etcd, version, settings, testable, authority)
@@ -191,11 +201,11 @@ def check_member(
     log.warning("could not test etcd on this machine", extra={"reason": problem})
 
 
-def _needs_agent_files(option: str) -> bool:
-    """Return whether `option` names a file that is missing here, but may exist on agents."""
+def _missing_file(option: str) -> str:
+    """Return a file that `option` names and that is missing here, but may exist on agents."""
     value = option.partition("=")[2]
     files = [part.rpartition("=")[2] for part in value.split(",")]
-    return any(file.startswith("/") and not Path(file).exists() for file in files)
+    return next((file for file in files if file.startswith("/") and not os.path.exists(file)), "")
 
 
 def _serving_error(trial: _TrialMember) -> str:

@@ -1,4 +1,4 @@
-"""The commands `config apply` and `config reset`, which change the cluster's settings."""
+"""The commands `config set`, `unset`, `apply` and `reset`, which change the cluster's settings."""
 
 from __future__ import annotations
 
@@ -7,12 +7,18 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.configuration import after_applying, select_settings
+from etcdmesos.cluster.configuration import (
+    after_applying,
+    select_settings,
+    set_by_command,
+    with_set_by_command,
+)
 from etcdmesos.cluster.queries.configured import own_settings
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import share_an_agent
 from etcdmesos.cluster.queries.protections import missing_flags, weaker_protections_warning
 from etcdmesos.cluster.queries.quota import quota_blocker
+from etcdmesos.cluster.queries.setting_values import settings_version
 from etcdmesos.cluster.reason import Code, Reason, refusal
 from etcdmesos.cluster.replies import (
     phase_blocker,
@@ -21,53 +27,86 @@ from etcdmesos.cluster.replies import (
     reply_refused,
     request_blocker,
 )
-from etcdmesos.cluster.rollout.running import outdated_voters, stop_rollout_of_other_settings
-from etcdmesos.cluster.state.cluster_config import NEED_ROLLOUT, ClusterConfig
-from etcdmesos.cluster.state.events import ApplyConfigAsked
+from etcdmesos.cluster.requests.config_difference import Difference
+from etcdmesos.cluster.rollout.running import (
+    has_rollout_of_other_settings,
+    outdated_voters,
+    stop_rollout_of_other_settings,
+)
+from etcdmesos.cluster.state.events import (
+    ApplyConfigAsked,
+    ConfigAsked,
+    ResetConfigAsked,
+    SetConfigAsked,
+    UnsetConfigAsked,
+)
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.placement import AddAttempts
 from etcdmesos.cluster.state.settings import RollingUpdate
-from etcdmesos.cluster.status.configuration import configured_values
+from etcdmesos.cluster.status.configuration import overridden_safer_warning
 from etcdmesos.statemachine.context import event_of
+
+_CHANGED_MEANWHILE = refusal(
+    "the settings have changed in the meantime, so nothing was done: run the command again"
+)
 
 
 def handle_apply_config(context: Context) -> Context:
     """Save the settings in the record, and put them into effect."""
-    return _change_settings(context, event_of(context, ApplyConfigAsked).settings)
+    return _change_settings(context, event_of(context, ConfigAsked))
 
 
 def handle_reset_config(context: Context) -> Context:
     """Remove the applied settings from the record, and put this scheduler's own into effect."""
-    return _change_settings(context, None)
+    return _change_settings(context, event_of(context, ResetConfigAsked))
 
 
-def dry_run_of_config(model: Model, now: float, config: ClusterConfig | None) -> dict[str, Any]:
-    """Describe what applying `config` would change.  None stands for `config reset`."""
-    after = after_applying(model, config)
-    changes = _changes(model, after)
-    if blocker := phase_blocker(model.phase, ApplyConfigAsked) or _blocker(model, after, now):
-        return refused_dry_run(blocker, *changes)
-    return {"refused": "", "lines": [*changes, *_consequences(after)]}
+def dry_run_of_config(model: Model, now: float, request: ConfigAsked) -> dict[str, Any]:
+    """Describe what `request` would change."""
+    after, difference = _result(model, request)
+    fields = {**difference.to_json(), "version": settings_version(model)}
+    if blocker := phase_blocker(model.phase, type(request)) or _blocker(model, after, request, now):
+        return refused_dry_run(blocker, *difference.lines()) | fields | {"changed": False}
+    return {"refused": "", "lines": [*difference.lines(), *_consequences(after)], **fields}
 
 
-def _change_settings(context: Context, config: ClusterConfig | None) -> Context:
+def _result(before: Model, request: ConfigAsked) -> tuple[Model, Difference]:
+    """Return the model after `request`, and the difference in its settings."""
+    commanded = set_by_command(before.record)
+    if isinstance(request, SetConfigAsked | UnsetConfigAsked):
+        after = after_applying(before, request.settings)
+        difference = Difference.between(before, after, (), ())
+        commanded |= difference.names
+    else:
+        file = request if isinstance(request, ApplyConfigAsked) else None
+        after = after_applying(before, file.settings if file else None)
+        omitted = file.omitted if file else ()
+        difference = Difference.between(before, after, omitted, commanded)
+        commanded = commanded.intersection(omitted) - difference.names
+    return evolve(after, record=with_set_by_command(after.record, commanded)), difference
+
+
+def _change_settings(context: Context, request: ConfigAsked) -> Context:
     before = context.model
-    after = after_applying(before, config)
-    if blocker := _blocker(before, after, context.now):
+    after, difference = _result(before, request)
+    if blocker := _blocker(before, after, request, context.now):
         return reply_refused(context, blocker)
     context = select_settings(context.update(record=after.record))
     if after.settings != before.settings:
         context = select_settings(stop_rollout_of_other_settings(context))
         context = _reschedule(_place_again(context), before)
-    done = "returned to the schedulers' own settings" if config is None else "applied the settings"
-    details = "; ".join([*_changes(before, after), *_consequences(after)])
-    return reply_accepted(context, f"{done}: {details}")
+    is_reset = after.record.config is None
+    done = "returned to the schedulers' own settings" if is_reset else "applied the settings"
+    details = "; ".join([*difference.phrases(), *_consequences(after)])
+    return reply_accepted(context, f"{done}: {details}", **difference.to_json())
 
 
-def _blocker(before: Model, after: Model, now: float) -> Reason | None:
+def _blocker(before: Model, after: Model, request: ConfigAsked, now: float) -> Reason | None:
     """Return why the cluster cannot change to the settings of the model `after`, or None."""
     if blocker := request_blocker(before):
         return blocker
+    if request.version not in ("", settings_version(before)):
+        return _CHANGED_MEANWHILE
     record, old, new = before.record, before.settings, after.settings
     shared = share_an_agent(record.members) or share_an_agent(record.lost_members)
     if shared and new.single_instance_per_agent:
@@ -82,20 +121,14 @@ def _blocker(before: Model, after: Model, now: float) -> Reason | None:
     return quota_blocker(after) if new.quota_bytes < old.quota_bytes else None
 
 
-def _changes(before: Model, after: Model) -> list[str]:
-    """Return a line for each value that changes."""
-    old = configured_values(before)
-    changes = [
-        f"{name} {old[name]} -> {value}{' (needs a rollout)' if name in NEED_ROLLOUT else ''}"
-        for name, value in configured_values(after).items()
-        if value != old[name]
-    ]
-    return changes or ["no value changes"]
-
-
 def _consequences(after: Model) -> Iterator[str]:
     """Yield what the operator has to do, or to know, once the settings have changed."""
-    if members := ", ".join(outdated_voters(after)):
+    rollout = after.record.rollout
+    rollout_continues = rollout is not None and not rollout.stop_reason
+    if has_rollout_of_other_settings(after):
+        rollout_continues = False
+        yield "this stops the rollout in progress"
+    if not rollout_continues and (members := ", ".join(outdated_voters(after))):
         yield {
             RollingUpdate.MANUAL: f"to update {members}, run etcd-mesos-ctl rollout start",
             RollingUpdate.AUTO: f"-rolling-update=auto will update {members}",
@@ -103,6 +136,8 @@ def _consequences(after: Model) -> Iterator[str]:
         }[after.settings.rolling_update]
     if warning := weaker_protections_warning(after):
         yield str(warning)
+    if overridden := overridden_safer_warning(after):
+        yield str(overridden)
     # Only the backups' manifests carry protections through a loss of the record.
     flags = " ".join(missing_flags(evolve(after, settings=own_settings(after))))
     if flags and not warning and after.settings.backups is None:

@@ -20,6 +20,9 @@ from etcdmesos.statemachine.step import Event, Step
 from etcdmesos.statemachine.triggers import event_name
 from etcdmesos.untrusted_text import printable, truncate_text
 
+_NOT_ARGUMENTS = ("number", "by", "settings", "omitted", "version")
+"""The fields that an entry leaves out.  The answer to `config` lists the settings that change."""
+
 
 def request_entries(event: Event, step: Step[Model, Record]) -> Iterator[HistoryEntry]:
     """Yield the history entry for an operator's request and its answer, if `event` is a request."""
@@ -87,8 +90,7 @@ def _arguments(event: OperatorAsked) -> dict[str, str]:
     arguments = {}
     for field in fields(type(event)):
         value = getattr(event, field.name)
-        # The answer to `config apply` lists the settings that change.
-        if field.name not in ("number", "by", "settings") and value != field.default:
+        if field.name not in _NOT_ARGUMENTS and value != field.default:
             text = ", ".join(value) if isinstance(value, tuple) else str(value)
             if field.name == "source":
                 text = redact_source(text)  # A URL may contain a password.

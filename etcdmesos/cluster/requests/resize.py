@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.configuration import resized
+from etcdmesos.cluster.configuration import resized, set_by_command, with_set_by_command
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker
 from etcdmesos.cluster.requests.order import PendingRequest, Result, has_settled
@@ -32,7 +32,9 @@ def handle_resize(context: Context) -> Context:
         return reply_accepted(context, f"nothing to do: the cluster {state} {size} members")
     change = "adding" if size > model.record.target_size else "removing"
     answer = f"{change} members one by one, until there are {size}"
-    return reply_accepted(context.update(record=resized(model.record, size)), answer)
+    commanded = set_by_command(model.record) | {"cluster-size"}
+    record = with_set_by_command(resized(model.record, size), commanded)
+    return reply_accepted(context.update(record=record), answer)
 
 
 def resize_result(order: PendingRequest, _before: Model, after: Model, now: float) -> Result | None:

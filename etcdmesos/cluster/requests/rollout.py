@@ -110,7 +110,7 @@ def _start(context: Context, *, without_backup: bool) -> Context:
         if blocker.code is Code.UP_TO_DATE:
             return reply_accepted(remove_rollout(context), f"nothing to do: {blocker}")
         return reply_refused(context, blocker)
-    names = ", ".join(outdated_voters(model))
+    names = ", ".join(outdated_voters(model)) or "the last member"
     rollout = model.record.rollout
     if rollout is None or rollout.stop_reason:
         context = start_rollout(context, without_backup=without_backup)

@@ -143,9 +143,15 @@ def plan_rollout(context: Context) -> Context:
 def stop_rollout_of_other_settings(context: Context) -> Context:
     """Stop a rollout that would now give members other settings than it was started for."""
     rollout = context.model.record.rollout
-    if rollout is None or rollout.stop_reason or not _goal_has_changed(context.model, rollout):
+    if rollout is None or not has_rollout_of_other_settings(context.model):
         return context
     return _stop_rollout(context, rollout, "the settings were changed")
+
+
+def has_rollout_of_other_settings(model: Model) -> bool:
+    """Return whether a rollout is in progress that was started for other settings."""
+    rollout = model.record.rollout
+    return rollout is not None and not rollout.stop_reason and _goal_has_changed(model, rollout)
 
 
 def _goal_has_changed(model: Model, rollout: Rollout) -> bool:

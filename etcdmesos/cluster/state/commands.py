@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import enum
 import math
+from collections.abc import Mapping
+from typing import Any
 
 from attrs import field, frozen
 
@@ -629,6 +631,8 @@ class AnswerOperator(Command):
     number: int
     accepted: bool
     text: str
+    details: Mapping[str, Any] = field(default={}, hash=False, repr=False)
+    """Further fields for the response of the HTTP API."""
 
 
 MESOS_CALLS = (

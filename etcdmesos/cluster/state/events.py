@@ -518,15 +518,44 @@ class AcknowledgeAsked(OperatorAsked):
     finding: str = "data_loss"
 
 
+DERIVED = "derived"
+"""The key in the metadata of a field that is no parameter, because the admin interface fills it."""
+
+
 @frozen(kw_only=True)
-class ApplyConfigAsked(OperatorAsked):
-    """Store these settings in the record.  The admin interface has checked them."""
+class ConfigAsked(OperatorAsked):
+    """The base class of the requests that change the cluster's settings."""
+
+    version: str = ""
+    """If set, the request is refused unless the settings still have this version."""
+
+
+@frozen(kw_only=True)
+class ApplyConfigAsked(ConfigAsked):
+    """Store these settings in the record.  The admin interface has completed and checked them."""
+
+    settings: ClusterConfig
+    omitted: tuple[str, ...] = field(default=(), metadata={DERIVED: True})
+    """The settings that the operator's file lacks."""
+
+
+@frozen(kw_only=True)
+class SetConfigAsked(ConfigAsked):
+    """Store these settings, which the admin interface has made from those in effect."""
 
     settings: ClusterConfig
 
 
 @frozen(kw_only=True)
-class ResetConfigAsked(OperatorAsked):
+class UnsetConfigAsked(ConfigAsked):
+    """Store `settings`, in which the admin interface has unset `names`."""
+
+    names: tuple[str, ...]
+    settings: ClusterConfig = field(metadata={DERIVED: True})
+
+
+@frozen(kw_only=True)
+class ResetConfigAsked(ConfigAsked):
     """Remove the applied settings, so that the active scheduler's own apply again."""
 
 

@@ -216,12 +216,12 @@ findings:
       [Set the flags](guide/operating.md#change-settings) that the message names.  If the change is intended, run
       `etcd-mesos-ctl acknowledge protection`.  See [protections](guide/operating.md#protections)
   configuration:
-    reasons: members_outdated, member_misplaced, size_differs
+    reasons: members_outdated, member_misplaced, size_differs, safer_value_overridden
     means: What runs differs from what is configured
     do: >-
       Read `etcd-mesos-ctl config show`.  If the settings are right, run the command in the message.  If they are
-      wrong, as after a takeover by a standby with an old file, [apply the right
-      file](guide/operating.md#change-settings)
+      wrong, as after a takeover by a standby with an old file, [set the right
+      values](guide/operating.md#change-settings)
   no_quorum:
     means: A majority of the members is lost.  etcd accepts no writes, and no member can be replaced
     do: See [a majority is lost](guide/runbooks.md#a-majority-is-lost)

@@ -2,29 +2,37 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from typing import Any
 
 from etcdmesos.cluster.configuration import size_flag_applies
 from etcdmesos.cluster.queries.configured import own_settings
 from etcdmesos.cluster.queries.protections import weaker_protections_warning
+from etcdmesos.cluster.queries.setting_values import (
+    as_texts,
+    overridden_safer_values,
+    own_values,
+    settings_version,
+    values_in_effect,
+)
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.rollout.running import outdated_voters, rollout_blocker
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, NEED_ROLLOUT
 from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import RollingUpdate
-from etcdmesos.flags import Flag, duration, mebibytes
-from etcdmesos.units import exact_duration
+from etcdmesos.flags import value_text
 
 
 def settings_report(model: Model, _now: float) -> dict[str, Any]:
     """Return the body of /v1/config."""
-    own, values = _own_values(model), configured_values(model)
+    own, values = as_texts(own_values(model)), as_texts(values_in_effect(model))
     warnings = (*configuration_warnings(model), weaker_protections_warning(model))
     return {
         "cluster_name": model.record.cluster_name,
         "applied": model.record.config is not None,
+        "version": settings_version(model),
         "settings": [
             {
                 "name": name,
@@ -39,33 +47,24 @@ def settings_report(model: Model, _now: float) -> dict[str, Any]:
     }
 
 
-def configured_values(model: Model) -> dict[str, str]:
-    """Return the cluster's settings by flag name, as an operator would write them."""
-    config, record = model.settings.config, model.record
-    values = {name: getattr(config, flag.key) for name, flag in CLUSTER_FLAGS.items()}
-    values["cluster-size"] = record.target_size
-    values["auto-compaction-retention"] = record.auto_compaction or "0"
-    return {name: _flag_text(CLUSTER_FLAGS[name], value) for name, value in values.items()}
-
-
 def overridden_flags_warning(model: Model) -> str:
     """Name this scheduler's flags that the applied settings override, or return ""."""
     if model.record.config is None:
         return ""
-    values = configured_values(model)
-    flags = ", ".join(f"-{name}" for name, own in _own_values(model).items() if own != values[name])
-    remedy = "to change them, run etcd-mesos-ctl config apply"
+    own, values = as_texts(own_values(model)), as_texts(values_in_effect(model))
+    flags = ", ".join(f"-{name}" for name in own if own[name] != values[name])
+    remedy = "to change them, run etcd-mesos-ctl config set"
     return flags and f"the applied settings override this scheduler's {flags}: {remedy}"
 
 
-def _own_values(model: Model) -> dict[str, str]:
-    """Return the cluster's flags that this scheduler was started with, without the unset ones."""
-    own = own_settings(model)
-    return {
-        name: _flag_text(flag, getattr(own.config, flag.key))
-        for name, flag in CLUSTER_FLAGS.items()
-        if name in own.from_file or getattr(own.config, flag.key) != flag.default
-    }
+def overridden_safer_warning(model: Model) -> Reason | None:
+    """Return a warning if this scheduler was started with safer values than the applied ones."""
+    arguments = [
+        f"{name}={value_text(CLUSTER_FLAGS[name], item)}"
+        for name, value in overridden_safer_values(model).items()
+        for item in (value if isinstance(value, tuple) else [value])
+    ]
+    return Reason(Code.SAFER_VALUE_OVERRIDDEN, flags=shlex.join(arguments)) if arguments else None
 
 
 def _source(model: Model, name: str, *, is_own: bool) -> str:
@@ -77,24 +76,12 @@ def _source(model: Model, name: str, *, is_own: bool) -> str:
     return "record" if name in ("cluster-size", "auto-compaction-retention") else "default"
 
 
-def _flag_text(flag: Flag, value: object) -> str:
-    match value:
-        case bool():
-            return str(value).lower()
-        case float() | int() if flag.kind is duration:
-            return exact_duration(value)
-        case float() | int():
-            return f"{value:.15g}MB" if flag.kind is mebibytes else f"{value:.15g}"
-        case tuple():
-            return " ".join(value) or "none"
-        case _:
-            return str(value) or "none"
-
-
 def configuration_warnings(model: Model) -> Iterator[Reason]:
     """Yield each difference between the settings and the cluster that needs an operator."""
     if model.record.served and not model.store.rebuilding:
         yield from _size_warnings(model)
+    if warning := overridden_safer_warning(model):
+        yield warning
     if model.availability.commits:  # members cannot be changed during an outage
         yield from _outdated_member_warnings(model)
         yield from _spread_warnings(model)

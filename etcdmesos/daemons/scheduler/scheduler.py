@@ -23,7 +23,6 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Artifacts, RunMode
 from etcdmesos.config.addresses import choose_addresses
-from etcdmesos.config.applied_settings import check_settings
 from etcdmesos.config.backups import OpenTarget
 from etcdmesos.config.programs import find_programs
 from etcdmesos.config.scheduler import SchedulerConfig
@@ -103,6 +102,7 @@ class Scheduler(Daemon):
             from etcdmesos.cluster.controller import Controller
             from etcdmesos.daemons.scheduler.admin import AdminInterface
             from etcdmesos.daemons.scheduler.backup_ports import BackupServices
+            from etcdmesos.daemons.scheduler.settings_check import SettingsCheck
 
             controller = Controller()
             artifact_port = opening.result()
@@ -126,7 +126,7 @@ class Scheduler(Daemon):
             phases=tuple(controller.chart.definition.states),
             sandboxes=sandboxes,
             snapshots=backups.snapshots,
-            check_settings=partial(check_settings, setup, programs, self._from_file),
+            check_settings=SettingsCheck(setup, programs, detector, lambda: runtime.model),
         )
         settings = runtime.model.settings
         # These "ports" are command handlers.  `attach` lets a custom adapter, if there is one, take

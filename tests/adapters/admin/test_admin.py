@@ -293,7 +293,7 @@ def test_a_password_in_the_address_of_a_backup_is_not_logged(
     assert "s3cr3t" not in said + "".join(logged)
 
 
-def test_shutdown_refuses_pending_and_new_requests() -> None:
+def test_shutdown_leaves_a_pending_request_unknown_and_refuses_new_ones() -> None:
     heard: list[Event] = []
 
     def post(event: Event) -> None:
@@ -301,9 +301,10 @@ def test_shutdown_refuses_pending_and_new_requests() -> None:
         operator.close()
 
     operator = Operator(post)
-    for _ in range(2):
-        answer = operator.ask(UninstallAsked, {"cluster": "c"})
-        assert (answer.accepted, answer.text) == (False, "this scheduler is shutting down")
+    with pytest.raises(TimeoutError, match="shut down before it could answer"):
+        operator.ask(UninstallAsked, {"cluster": "c"})
+    answer = operator.ask(UninstallAsked, {"cluster": "c"})
+    assert (answer.accepted, answer.text) == (False, "this scheduler is shutting down")
     assert heard == [UninstallAsked(number=1, cluster="c")]
 
 

@@ -35,7 +35,7 @@ def test_responses_conform_to_the_openapi_document(leader, mode):
         @given(case=operation.as_strategy(generation_mode=mode))
         def holds(case):
             # No schema can say which settings etcd accepts, so they may get a 400.
-            excluded = [positive_data_acceptance] if "apply-config" in case.path else []
+            excluded = [positive_data_acceptance] if "-config" in case.path else []
             headers = {"Authorization": f"Bearer {TOKEN}"}
             case.call_and_validate(headers=headers, excluded_checks=excluded)
 

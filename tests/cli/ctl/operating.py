@@ -7,7 +7,7 @@ import pty
 import re
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 
 from etcdmesos.adapters.admin.operations import Operator
@@ -66,6 +66,7 @@ def on_a_terminal(
     command: str,
     answer: bytes = b"n\n",
     shell: Sequence[str] = (),
+    before_answer: Callable[[], object] = lambda: None,
     **streams: int,
 ) -> tuple[int, str]:
     """Run etcd-mesos-ctl on a pseudo-terminal, and return its exit status and output.
@@ -86,6 +87,7 @@ def on_a_terminal(
                 while block := os.read(master_fd, 65536):
                     screen += block
                     if screen.endswith(QUESTION.encode()):
+                        before_answer()
                         os.write(master_fd, answer)
             return process.wait(), screen.decode(errors="replace")
         finally:

@@ -128,7 +128,7 @@ HANDLED_BY_CTL = {
     "close": "-retry-for",
     "clusters": "DIR -machine -master -mesos-authentication-principal "
     "-mesos-authentication-secret-file -mesos-ca-file -mesos-cert-file -mesos-key-file",
-    "config": "FILE",
+    "config": "ARGUMENT",
     "events": "-follow -since -type -member",
     "explain": "WORD",
     "incidents": "ID",
@@ -218,7 +218,12 @@ def test_every_argument_has_a_case_or_is_handled_by_the_program_itself():
 
 def test_every_field_of_every_request_has_a_case():
     tested = {e.RestoreKeysAsked: {"without_backup", "result"}.union(*KEY_RESTORES.values())}
-    tested[e.ApplyConfigAsked] = {"settings"}  # in test_configuration.py
+    tested |= {  # in test_configuration.py
+        e.ApplyConfigAsked: {"settings", "version"},
+        e.SetConfigAsked: {"settings", "version"},
+        e.UnsetConfigAsked: {"names", "version"},
+        e.ResetConfigAsked: {"version"},
+    }
     for kind, fields in REQUESTS.values():
         tested.setdefault(kind, set()).update(fields)
     kinds = [operation.event_type for operation in OPERATIONS]

@@ -109,7 +109,7 @@ export function restore({ status, acts }, redraw, { source = "latest", at = "" }
 /** The commands for the whole cluster. */
 export function actions({ status, acts }, redraw) {
   if (!acts || known.value === null) return null; // a standby accepts no commands
-  const elsewhere = [...OF_A_MEMBER, ...DANGEROUS, "acknowledge", "apply-config", "backup", "reset-config", "restore-keys", "resume"];
+  const elsewhere = [...OF_A_MEMBER, ...DANGEROUS, "acknowledge", "apply-config", "backup", "reset-config", "restore-keys", "resume", "set-config", "unset-config"];
   if (["paused", "closed"].includes(status.phase)) elsewhere.push("pause");
   if (!changeable(status)) elsewhere.push("rollout", "resize", "move-out");
   if (!cancellable(status.restore)) elsewhere.push("cancel-restore");

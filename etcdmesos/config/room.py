@@ -3,22 +3,55 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
+from etcdmesos.adapters.mesos.master_reading import (
+    AGENTS_PATHS,
+    FLAGS_PATHS,
+    SCHEDULE_PATHS,
+    MasterReader,
+    Unreadable,
+)
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import MAINTENANCE, maintenance_is_near
 from etcdmesos.cluster.placement.selection import Placed
-from etcdmesos.cluster.state.constraints import describe_exclusions, is_region_aware
+from etcdmesos.cluster.queries.launch_config import lacking_resources
+from etcdmesos.cluster.state.constraints import describe_exclusions, first_violated, is_region_aware
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.deployment.results import Problem
+from etcdmesos.errors import EtcdMesosError
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.master_state import GPUS, MasterState
-from etcdmesos.mesos.offers import MachineWindow, Offer
-from etcdmesos.mesos.possible_offers import MasterPolicy
+from etcdmesos.mesos.offers import MachineWindow, Offer, ScheduleParser
+from etcdmesos.mesos.possible_offers import MasterPolicy, OffersParser, PolicyParser
 from etcdmesos.mesos.resources import scalar_total
 
 log = get_logger(__name__)
 
 REMEDY = "add agents, lower the -sandbox-…-limit flags or -volume-size, or relax -constraints"
+
+
+class NoRoom(EtcdMesosError):
+    """The agents cannot host all members."""
+
+    def __init__(self, message: str, remedy: str) -> None:
+        super().__init__(message)
+        self.remedy = remedy
+
+
+def read_policy(reader: MasterReader) -> MasterPolicy:
+    """Read the master's flags, or assume their defaults.  A scheduler need not be allowed to."""
+    with suppress(Unreadable):
+        return reader.read(FLAGS_PATHS, PolicyParser())
+    return MasterPolicy()
+
+
+def check_agents(model: Model, reader: MasterReader, policy: MasterPolicy, unix_time: float) -> str:
+    """Read the agents' free resources for `check_capacity`.  Raises NoRoom and Unreadable."""
+    agents = reader.read(AGENTS_PATHS, OffersParser(model.settings.role))
+    schedule: Sequence[MachineWindow] = ()
+    with suppress(Unreadable):  # the scheduler also works without it
+        schedule = reader.read(SCHEDULE_PATHS, ScheduleParser())
+    return check_capacity(model, agents, policy, schedule, unix_time)
 
 
 def check_capacity(
@@ -30,7 +63,7 @@ def check_capacity(
 ) -> str:
     """Check that the agents can host all members that have no agent yet, and return a summary.
 
-    Raises Problem if they cannot, and warns if there is no capacity for one spare member.
+    Raises NoRoom if they cannot, and warns if there is no capacity for one spare member.
     """
     settings, size, state = model.settings, model.record.target_size, model.mesos.master_state
     assert state is not None
@@ -58,12 +91,36 @@ def check_capacity(
         details += f"; {describe_exclusions(unusable)}"
     if free_slots < missing:
         capacity = len(placed) + free_slots
-        raise Problem(f"room for only {capacity} of {size} members ({details})", REMEDY)
+        raise NoRoom(f"room for only {capacity} of {size} members ({details})", REMEDY)
     _check_quota(model, state.quota_left, offers, missing, bootstrap=not placed)
     fits = f"room for {size} of {size} members"
-    if free_slots == missing:
+    if free_slots == missing and (misfits := _misfits(model, agents)):
+        problems = "; ".join(misfits)
+        log.warning("no agent has room to update the members (%s): %s", problems, REMEDY)
+    elif free_slots == missing:
         log.warning("%s, but none for a spare (%s): add an agent", fits, details)
     return f"{fits}, and for a spare ({details})"
+
+
+def _misfits(model: Model, agents: Sequence[Offer]) -> list[str]:
+    """Describe each member whose own agent cannot give it the resources or the constraints."""
+    settings, by_id = model.settings, {agent.agent_id: agent for agent in agents}
+    wanted = {"cpus": f"{settings.cpus}", "mem": f"{settings.memory}", "disk": f"{settings.disk}"}
+    misfits = []
+    for member in model.record.members:
+        if member.agent_id not in by_id or not member.tasks:
+            continue
+        free = by_id[member.agent_id].resources
+        problems = [
+            f"needs {name} {amount:g} more"
+            for name, amount in lacking_resources(model, member, wanted).items()
+            if round(amount - scalar_total(free, name), 3) > 0
+        ]
+        if violated := first_violated(settings.constraints, member, (), more_to_come=True):
+            problems.append(f"violates {violated}")
+        if problems:
+            misfits.append(f"{member.name} {' and '.join(problems)}")
+    return misfits
 
 
 def _withheld_agents(state: MasterState, policy: MasterPolicy) -> dict[str, str]:
@@ -105,7 +162,7 @@ def _check_quota(
     *,
     bootstrap: bool,
 ) -> None:
-    """Raise Problem unless the role's remaining Mesos quota allows `count` more members."""
+    """Raise NoRoom unless the role's remaining Mesos quota allows `count` more members."""
     settings = model.settings
     disk = settings.disk + (settings.volumes.size if settings.volumes else 0.0)
     fitting = [offer for offer in offers if places.member_fits_offer(offer, settings)]
@@ -114,7 +171,7 @@ def _check_quota(
             continue
         quota_text = f"role {settings.role} has {name} {quota_left[name]:g} left in its quota"
         if round(quota_left[name] - count * per_member, 3) < 0:
-            raise Problem(
+            raise NoRoom(
                 f"{quota_text}, but the members need {count * per_member:g}", "raise the quota"
             )
         # To bootstrap, the scheduler holds an offer for every member at once.  Each offer has all

@@ -1,0 +1,78 @@
+"""Reads the arguments of `config set` and `unset`, and writes the file of `config export`."""
+
+from __future__ import annotations
+
+import difflib
+import math
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import yaml
+
+from etcdmesos import flags as f
+from etcdmesos.cli import scheduler_flags
+from etcdmesos.cli.flags import parse_settings
+from etcdmesos.cli.settings import FlagValues, Setting
+from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS
+from etcdmesos.config.applied_settings import ETCD_OPTION
+from etcdmesos.errors import BadUsage
+
+
+def parse_assignments(arguments: Iterable[str]) -> FlagValues:
+    """Parse arguments of the form NAME=VALUE.  Raises BadUsage."""
+    texts: dict[str, list[str]] = {}
+    for argument in arguments:
+        key, equals, text = argument.partition("=")
+        flag = _flag("set", key)
+        if not equals:
+            raise BadUsage(f"config set: {flag.name} has no value: write {flag.name}=VALUE")
+        if flag.name in texts and not flag.repeatable:
+            raise BadUsage(f"config set: {flag.name} is given twice: remove one of them")
+        texts.setdefault(flag.name, []).append(text.strip())
+    if texts.get("constraints") == [""]:
+        texts["constraints"] = []
+    settings = {name: Setting(name, tuple(values)) for name, values in texts.items()}
+    return parse_settings(scheduler_flags.FLAGS, settings)
+
+
+def parse_names(arguments: Iterable[str]) -> list[str]:
+    """Parse the names of settings, or etcd-option=NAME for one option.  Raises BadUsage."""
+    names = []
+    for argument in arguments:
+        key, equals, option = argument.partition("=")
+        name = _flag("unset", key).name
+        if equals and not (name == ETCD_OPTION and option):
+            raise BadUsage(f"config unset: {name} takes no value: write only its name")
+        names.append(f"{name}{equals}{option}")
+    return names
+
+
+def _flag(action: str, key: str) -> f.Flag:
+    """Return the cluster's flag that `key` names.  Raises BadUsage."""
+    name = key.replace("_", "-")
+    if name in CLUSTER_FLAGS:
+        return CLUSTER_FLAGS[name]
+    if any(flag.name == key or flag.name == name for flag in scheduler_flags.FLAGS):
+        raise BadUsage(
+            f"config {action}: {name} cannot be applied: change it in every scheduler's file, and "
+            "restart the schedulers"
+        )
+    nearest = difflib.get_close_matches(name[:100], CLUSTER_FLAGS, n=1)
+    advice = f"did you mean {nearest[0]}?" if nearest else "config show lists the names"
+    raise BadUsage(f"config {action}: unknown setting '{key:.50}': {advice}")
+
+
+def file_entries(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert the values of the HTTP API to those of a file, which have units."""
+    entries = dict(settings)
+    for name, value in settings.items():
+        if (flag := CLUSTER_FLAGS.get(name)) and flag.kind in (f.duration, f.mebibytes):
+            text = f.value_text(flag, value)
+            # A plain number is exact in the rare case that the text is rounded.
+            entries[name] = text if flag.kind(text) == value else value
+    return entries
+
+
+def to_yaml(entries: Mapping[str, Any]) -> str:
+    """Return the text of a file, with each value on one line."""
+    return yaml.safe_dump(dict(entries), sort_keys=False, width=math.inf)

@@ -1,0 +1,133 @@
+"""For any settings, `config set` changes no other value, and applying an export changes none."""
+
+import tempfile
+from pathlib import Path
+
+from attrs import evolve
+from hypothesis import given, reject
+from hypothesis import strategies as st
+
+from etcdmesos.cli import scheduler_flags
+from etcdmesos.cli.ctl import setting_texts
+from etcdmesos.cli.flags import parse_settings
+from etcdmesos.cluster.queries.setting_values import exported_values, values_in_effect
+from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, ClusterConfig, cluster_values
+from etcdmesos.cluster.state.commands import AnswerOperator
+from etcdmesos.config.applied_settings import with_new_file, with_values
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.errors import BadUsage
+from etcdmesos.flags import OneOf, boolean, duration, mebibytes
+from tests.cluster.stage import Stage
+
+LONG_OPTION = "cors=" + ", ".join(["http://host"] * 20)
+TEXTS = {
+    "cluster-size": st.sampled_from("1357"),
+    "constraints": st.sampled_from(["", "@zone:GROUP_BY:3", '[["rack", "LIKE", "é #1: .*"]]']),
+    "container-image": st.sampled_from(["", "debian:12"]),
+    "sandbox-cpu-limit": st.floats(0.2, 64).map(str),
+    "etcd-option": st.sampled_from(["log-level=warn", "log-level=info", LONG_OPTION]),
+    "auto-compaction-retention": st.sampled_from(["0", "12", "90m", "7d"]),
+    "backup-keep": st.sampled_from(["48", "010", "7d", "48,daily=7"]),
+}
+
+
+def texts_of(flag):
+    if flag.name in TEXTS:
+        return TEXTS[flag.name]
+    if isinstance(flag.kind, OneOf):
+        return st.sampled_from(flag.kind.words)
+    return {
+        boolean: st.sampled_from(["true", "off"]),
+        duration: st.builds("{}{}".format, st.decimals(60, 999, places=2), st.sampled_from("smhd")),
+        mebibytes: st.builds("{}B".format, st.integers(2**30, 2**36)),
+    }[flag.kind]
+
+
+def parsed(file):
+    return {name: file[CLUSTER_FLAGS[name].key] for name in file.settings}
+
+
+def as_json(values):
+    return {name: list(v) if isinstance(v, tuple) else v for name, v in values.items()}
+
+
+assignments = st.lists(
+    st.sampled_from(list(CLUSTER_FLAGS.values())).flatmap(
+        lambda flag: texts_of(flag).map(lambda text: f"{flag.name}={text}")
+    ),
+    min_size=1,
+    max_size=6,
+    unique_by=lambda argument: argument.partition("=")[0],
+).map(lambda arguments: as_json(parsed(setting_texts.parse_assignments(arguments))))
+
+
+class Cluster:
+    """A healthy cluster of three, whose scheduler has the flags `own` from its file or not."""
+
+    def __init__(self, own, from_file):
+        self.from_file = frozenset(own if from_file else ())
+        self.own = with_values(SchedulerConfig(master="m:5050", mesos_role="etcd"), None, own)
+        self.stage = stage = Stage()
+        stage.play("given healthy")
+        settings = evolve(stage.model.settings.with_config(self.own), from_file=self.from_file)
+        stage.model = evolve(stage.model, settings=settings)
+        if retention := settings.auto_compaction:  # a takeover saves it
+            record = evolve(stage.model.record, auto_compaction=retention)
+            stage.model = evolve(stage.model, record=record)
+
+    @property
+    def values(self):
+        return values_in_effect(self.stage.model)
+
+    def ask(self, kind, **fields):
+        self.stage.feed(kind(number=1, **fields))
+        *_, answer = (sent for sent in self.stage.asked if isinstance(sent, AnswerOperator))
+        assert answer.accepted, answer.text
+        return answer
+
+    def store(self, kind, config):
+        return self.ask(kind, settings=ClusterConfig(**cluster_values(config)))
+
+    def set(self, values):
+        try:
+            config = with_values(self.own, self.stage.model.record.config, values)
+        except BadUsage:
+            reject()
+        return self.store(e.SetConfigAsked, config)
+
+
+@given(assignments, st.booleans(), st.lists(assignments, min_size=1, max_size=3), st.integers(1, 7))
+def test_set_changes_no_other_value(own, from_file, commands, size):
+    cluster = Cluster(own, from_file)
+    for values in commands:
+        cluster.ask(e.ResizeAsked, size=size)
+        before = cluster.values
+        answer = cluster.set(values)
+        after = as_json(cluster.values)
+        assert {change["name"] for change in answer.details["changes"]} <= values.keys()
+        for name, old in as_json(before).items():
+            if name == "etcd-option" and name in values:
+                [new] = values[name]
+                others = [option for option in old if option[:4] != new[:4]]
+                assert sorted(after[name]) == sorted([*others, new])
+            else:
+                assert after[name] == values.get(name, old)
+
+
+@given(assignments, st.booleans(), st.lists(assignments, max_size=2), st.integers(1, 7))
+def test_applying_an_export_changes_no_value(own, from_file, commands, size):
+    cluster = Cluster(own, from_file)
+    for values in commands:
+        cluster.set(values)
+    cluster.ask(e.ResizeAsked, size=size)
+    before = cluster.values
+    entries = setting_texts.file_entries(as_json(exported_values(cluster.stage.model)))
+    with tempfile.TemporaryDirectory() as folder:
+        path = Path(folder) / "settings.yaml"
+        path.write_text(setting_texts.to_yaml(entries))
+        file = parse_settings(scheduler_flags.FLAGS, scheduler_flags.read_config_file(str(path)))
+    config = with_new_file(cluster.own, cluster.from_file, as_json(parsed(file)))
+    answer = cluster.store(e.ApplyConfigAsked, config)
+    assert cluster.values == before
+    assert (answer.details["changes"], answer.details["changed"]) == ([], not commands)
