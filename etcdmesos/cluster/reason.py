@@ -255,9 +255,15 @@ class Code(enum.Enum):
         "-restore-from or -adopt; to give it up, add -start-empty={origins}"
     )
     TASKS_NOT_LISTED = "none of {tasks} is on etcd's member list"
-    MORE_MEMBERS_THAN_WANTED = (
-        "etcd lists {count} members of this cluster, more than -cluster-size={size}: "
-        "restart the scheduler with -cluster-size={count}, and keep -rebuild-record"
+    RECORD_REBUILT = (
+        "rebuilt the record with a cluster size of {size}; any applied settings were lost, and "
+        "this scheduler's own are in effect: if you had applied settings, run etcd-mesos-ctl "
+        "config apply with the file from config export"
+    )
+    RECORD_REBUILT_WITH_SETTINGS = (
+        "rebuilt the record with a cluster size of {size}; the applied settings come from the "
+        "record that was replaced, and may be outdated: run etcd-mesos-ctl config apply with the "
+        "latest file from config export"
     )
     MEMBERS_SHARE_AGENT = (
         "two members run on one agent: set -single-instance-per-slave=false"

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
+from etcdmesos.cluster.configuration import resized
 from etcdmesos.cluster.lost_record.choice import copy_reports
 from etcdmesos.cluster.lost_record.remains import (
     MesosInventory,
@@ -41,7 +42,6 @@ from etcdmesos.cluster.state.record import (
     Role,
     task_number,
 )
-from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.labels import Labels
 from etcdmesos.cluster.unknown_data import member_from_volume, placeholder_task
 from etcdmesos.etcd.members import (
@@ -150,8 +150,14 @@ def build_record(
         next_member=unused_member_number(model, inventory, members),
         move=move,
     )
-    if (blocker := _flags_blocker(record, model.settings)) is not None:
-        return Wait(blocker)
+    if model.settings.single_instance_per_agent and share_an_agent(record.members):
+        return Wait(Reason(Code.MEMBERS_SHARE_AGENT, flag="-rebuild-record"))
+    # A larger size may have been lost with the record.  Keep it as if `resize` had set it, so that
+    # the -cluster-size in the schedulers' files does not shrink the cluster later either.  The
+    # largest cluster has one member more than any size during a replacement.
+    listed_size = min(len(members), MAX_CLUSTER_SIZE)
+    if listed_size > record.target_size:
+        record = resized(record, listed_size)
     unlisted = (copy for name, copy in data_by_member.items() if record.member(name) is None)
     record = record.with_leftovers(*_leftovers_to_keep(model, inventory, unlisted, record))
     # Where a member's TLS is optional, use it only if this scheduler has certificates.
@@ -227,18 +233,6 @@ def _leftovers_to_keep(
             # in the record with a placeholder, so that it belongs to no member and is killed.
             member = evolve(member, tasks=(placeholder_task(member, record),))
         yield evolve(copy, member=member, launches=0)
-
-
-def _flags_blocker(record: Record, settings: Settings) -> Reason | None:
-    """Return why the scheduler's flags do not allow the members of `record`, or None."""
-    # The largest cluster has one more member during a replacement, which no flag can allow.
-    size = min(len(record.members), MAX_CLUSTER_SIZE)
-    if size > settings.cluster_size:
-        wanted = settings.cluster_size
-        return Reason(Code.MORE_MEMBERS_THAN_WANTED, count=size, size=wanted)
-    if settings.single_instance_per_agent and share_an_agent(record.members):
-        return Reason(Code.MEMBERS_SHARE_AGENT, flag="-rebuild-record")
-    return None
 
 
 def _member_from_tasks(

@@ -16,7 +16,7 @@ from etcdmesos.cluster.health.availability import is_starting_after_restart
 from etcdmesos.cluster.membership.departure import member_in_planned_removal
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
-from etcdmesos.cluster.reason import Code, join_reasons
+from etcdmesos.cluster.reason import Code, Reason, join_reasons
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.commands import (
     Kill,
@@ -109,6 +109,7 @@ def history_of(
         *_certificate_refusal_history(event, before),
         *_repair_history(before, step.model),
         *_record_history(baseline.record, step.model.record),
+        *_rebuild_history(baseline, step.model),
         *corruption_history(baseline, step.model),
         *leftover_history(baseline.record, step.model),
         *_lost_volume_history(baseline, step.model),
@@ -142,6 +143,19 @@ def _repair_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     if reason is not None and reason != before.membership.repair_reason:
         text = join_reasons([reason])
         yield HistoryEntry(kind=HistoryKind.MEMBER, text=text, reason=str(reason.code))
+
+
+def _rebuild_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield a warning about the settings when a lost record has been rebuilt.
+
+    Nothing shows whether the lost record had applied settings, so every rebuild warns.
+    """
+    record = after.record
+    has_ended = before.store.rebuilding and not after.store.rebuilding
+    if has_ended and record.served and record.generation > before.record.generation:
+        code = Code.RECORD_REBUILT if record.config is None else Code.RECORD_REBUILT_WITH_SETTINGS
+        text = str(Reason(code, size=record.target_size))
+        yield HistoryEntry(kind=HistoryKind.RECORD, text=text, warning=True, reason=str(code))
 
 
 def _lost_volume_history(before: Model, after: Model) -> Iterator[HistoryEntry]:

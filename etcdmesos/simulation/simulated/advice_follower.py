@@ -58,7 +58,7 @@ class AdviceFollower:
     def expect(self, names: Iterable[str]) -> None:
         """From now on, take the steps with these names as soon as the status asks for them."""
         if self._next_poll is None:
-            self._world.listeners.append(self._read_answer)
+            self._world.listeners.extend((self._read_answer, self._check_size_after_rebuild))
             self._next_poll = self._world.clock.call_after(0.0, self._poll)
         self._expected.update(names)
 
@@ -121,6 +121,14 @@ class AdviceFollower:
                 if "try again" not in answer.text or self._attempts[step] > 1:
                     self._report(step, answer.text)
 
+    def _check_size_after_rebuild(self, fact: Fact) -> None:
+        """Resize the cluster if a rebuild has kept more members than -cluster-size."""
+        if isinstance(fact, Stepped) and fact.before.store.rebuilding:
+            model = fact.step.model
+            is_larger = model.record.target_size > fact.before.settings.cluster_size
+            if is_larger and not model.store.rebuilding:
+                self._world.operator.return_to_wanted_size()
+
     def _report(self, step: AdvisedStep, refusal: str = "") -> None:
         """Tell the oracles of a step, if faults have stopped and no cluster serves."""
         world = self._world
@@ -159,7 +167,6 @@ class AdviceFollower:
             "-rebuild-record": self._rebuild_record,
             "-restore-from": self._restore_from,
             "-reseed-policy": self._set_reseed_policy,
-            "-cluster-size": self._raise_cluster_size,
             "-single-instance-per-slave": self._allow_shared_agents,
             "REACTIVATE_AGENT": self._reactivate_agents,
             "free resources": self._free_ports,
@@ -252,11 +259,6 @@ class AdviceFollower:
         policy = ReseedPolicy(step.arguments[0])
         restart = partial(world.restart_schedulers, reseed_policy=policy)
         return None if world.settings.reseed_policy is policy else restart
-
-    def _raise_cluster_size(self, step: AdvisedStep) -> _Action:
-        size = int(step.arguments[0])
-        restart = partial(self._world.operator.restart_with_size, size)
-        return restart if size > self._world.settings.cluster_size else None
 
     def _allow_shared_agents(self, _step: AdvisedStep) -> _Action:
         restart = partial(self._world.restart_schedulers, single_instance_per_agent=False)

@@ -17,7 +17,7 @@ from etcdmesos.cluster.status.why import reasons
 _COMMANDS = "reseed|restore -cancel|restore|declare-dead|release|forget|acknowledge protection"
 _ARGUMENT = r"-[\w=-]+|latest|BACKUP|[\w-]*\d[\w-]*"
 _FLAGS = (
-    "-rebuild-record|-restore-from|-forget-cluster|-reseed-policy(?==)|-cluster-size(?==)"
+    "-rebuild-record|-restore-from|-forget-cluster|-reseed-policy(?==)"
     "|-single-instance-per-slave(?==false)"
 )
 """Flags that give up all data, such as -start-empty, are left out."""

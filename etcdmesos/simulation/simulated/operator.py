@@ -279,12 +279,11 @@ class Operator:
 
         That is usually a restart with -rebuild-record, or a restore if only backups are left.
         """
-        flags = ("-rebuild-record", "-restore-from", "-cluster-size")
+        flags = ("-rebuild-record", "-restore-from")
         self._follower.expect((*flags, "restore -cancel", "etcdctl member remove"))
 
-    def restart_with_size(self, size: int) -> None:
-        """Restart the schedulers with this -cluster-size, and later resize the cluster back."""
-        self._world.restart_schedulers(cluster_size=size)
+    def return_to_wanted_size(self) -> None:
+        """Resize the cluster to the size that was last requested, or else to the initial one."""
         self.resize(self._wanted_size or self._world.initial_settings.cluster_size)
 
     def acknowledge_protection(self) -> None:
