@@ -15,7 +15,7 @@ from etcdmesos.cli.settings import FlagValues, Setting
 from etcdmesos.client.admin import Client
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.deployment.account import Account
-from etcdmesos.deployment.config_text import FlagTexts
+from etcdmesos.deployment.config_text import RESEED_POLICIES, FlagTexts
 from etcdmesos.deployment.folder import ClusterFolder, create
 from etcdmesos.deployment.plan import file_name
 from etcdmesos.errors import BadUsage
@@ -26,7 +26,9 @@ from .check import optional_scheduler_flags
 from .output import Line, Output
 
 FLAGS = (
-    *optional_scheduler_flags(shown=("master", "cluster-name", "backup-url", "mesos-role")),
+    *optional_scheduler_flags(
+        shown=("master", "cluster-name", "backup-url", "mesos-role", "reseed-policy")
+    ),
     f.Flag("service-user", f.text, "", "user who runs the systemd units and owns the secrets",
            unset="etcd-mesos if it exists and you are root, otherwise you"),
 )  # fmt: skip
@@ -58,6 +60,7 @@ def init(_client: Client, values: FlagValues, output: Output) -> None:
         "keep_off_site": list(folder.files),
         "proxy_files": list(folder.proxy_files),
         "record": folder.record_url,
+        "reseed_policy": folder.reseed_policy,
         "service_user": account.name,
     }
     output.show(document, [*_summary(folder, account), *_next_steps(folder, account)])
@@ -96,6 +99,8 @@ def _summary(folder: ClusterFolder, account: Account) -> Iterator[Line]:
     if folder.restore_also_needs:
         yield Line(f"A restore at another site also needs {folder.restore_also_needs}.")
     yield Line()
+    yield from _reseed_policy_lines(folder)
+    yield Line()
     yield Line(f"The scheduler stores its record in {folder.record_url}.")
     if folder.record_url.startswith("zk://"):
         yield Line("For each standby, copy the folder to the same path there (rsync -a).")
@@ -120,6 +125,17 @@ def _summary(folder: ClusterFolder, account: Account) -> Iterator[Line]:
                 f"{prefix}-cert-file and {prefix}-key-file in proxy.yaml."
             )
     yield Line(f"Renew proxy.crt before {iso(folder.proxy_valid_until).partition('T')[0]}.")
+
+
+def _reseed_policy_lines(folder: ClusterFolder) -> Iterator[Line]:
+    """Yield the lines that say what the scheduler will do when a majority is unreachable."""
+    policy = folder.reseed_policy
+    meaning = RESEED_POLICIES[policy]
+    if not folder.auto_reseed:
+        meaning = "With auto-reseed: false, only etcd-mesos-ctl reseed starts a reseed."
+    yield Line(f"The reseed policy is {policy}.  {meaning}")
+    if folder.auto_reseed and policy != "proven":
+        yield Line("To prevent that, set reseed-policy: proven in scheduler.yaml.", BOLD)
 
 
 def _next_steps(folder: ClusterFolder, account: Account) -> Iterator[Line]:
