@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from etcdmesos.adapters.etcd.gateway import GatewayError
 from etcdmesos.cluster.queries.stale_record import newer_than_record
+from etcdmesos.cluster.state.commands import Teardown
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.simulation.facts import ProxyAwaited, ProxyServed
 from etcdmesos.simulation.simulated.etcd import EtcdClient, EtcdProcess
@@ -126,7 +127,8 @@ class Application:
         model = scheduler.model
         if model is None or scheduler.paused or self._proxy.firewalls:
             return False
-        if model.record.uninstalling and not self._world.options.proxy_has_admin_urls:
+        removal_has_begun = model.framework_uninstalled or model.under_way(Teardown)
+        if removal_has_begun and not self._world.options.proxy_has_admin_urls:
             return False  # only its framework, which is removed, tells where the scheduler is
         up_to_date = model.record.cluster_id == cluster and not newer_than_record(model)
         return up_to_date and model.may_change_record and model.phase != "recovering"
