@@ -12,7 +12,10 @@ from attrs import evolve
 
 from etcdmesos.cluster.connections import with_jitter
 from etcdmesos.cluster.leftovers import tasks as leftovers
-from etcdmesos.cluster.leftovers.room import former_members_using_capacity
+from etcdmesos.cluster.leftovers.room import (
+    former_members_using_capacity,
+    lost_members_without_volume,
+)
 from etcdmesos.cluster.membership.bootstrap import wants_offers_for_new_cluster
 from etcdmesos.cluster.membership.departure import leaving_voters, max_members
 from etcdmesos.cluster.membership.new_agents import members_serving_without_agent
@@ -192,6 +195,7 @@ def _record_unusable_agents(context: Context, placing: bool, staying: list[Membe
     return context.update_offer_search(
         ruled_out=_ruled_out_agents(context, staying, shortages, crowded),
         blocked_by_former_members=crowded,
+        missing_volumes=lost_members_without_volume(model, offers),
     )
 
 

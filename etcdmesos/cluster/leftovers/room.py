@@ -10,7 +10,14 @@ from etcdmesos.cluster.placement.places import member_fits_offer
 from etcdmesos.cluster.queries.kept_data import kept_data_hosts, running_leftovers
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import Claim, Resource, as_unreserved, claim_of, merge_scalars
+from etcdmesos.mesos.resources import (
+    Claim,
+    Resource,
+    as_unreserved,
+    claim_of,
+    merge_scalars,
+    volume_id,
+)
 
 
 def former_members_using_capacity(
@@ -37,6 +44,19 @@ def former_members_using_capacity(
             reserved_here = [claim.member for claim in claims_here]
             names_by_agent[agent_id] = tuple(sorted({*running_here, *reserved_here}))
     return names_by_agent
+
+
+def lost_members_without_volume(model: Model, offers: Sequence[Offer]) -> frozenset[str]:
+    """Return the lost members whose reservations were last offered without their volumes."""
+    reserved = _claims_in(offers)
+    volumes = {volume_id(resource) for offer in offers for resource in offer.resources}
+    claims = (model.record.claim_of(member.name) for member in model.record.lost_members)
+    return frozenset(
+        claim.member
+        for claim in claims
+        if claim.volume_id not in volumes
+        and (claim in reserved or claim.member in model.offer_search.missing_volumes)
+    )
 
 
 def _claims_in(offers: Sequence[Offer]) -> set[Claim]:

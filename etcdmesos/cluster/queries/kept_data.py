@@ -85,6 +85,7 @@ def names_with_returned_data(model: Model, now: float) -> tuple[str, ...]:
     if model.restore_view.earlier_members and not model.record.members:
         return tuple(sorted(model.restore_view.earlier_members))
     intact = {m.name for m in model.record.lost_members if not (m.data_gone or is_given_up(m))}
+    intact -= model.offer_search.missing_volumes  # only their reservations take up room
     return tuple(name for name in names_blocking_placement(model, now) if name in intact)
 
 

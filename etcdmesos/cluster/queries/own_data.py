@@ -277,17 +277,19 @@ def is_agent_deactivated(model: Model, member: Member) -> bool:
 
 def deactivated_agents_blocker(model: Model) -> Reason | None:
     """Return a blocker if exited members have their data on deactivated agents, or None."""
-    members = [
-        member
-        for member in model.record.members
-        if is_agent_deactivated(model, member) and exited_with_data(model, member)
-    ]
-    if not members:
+    exited = (member for member in model.record.members if exited_with_data(model, member))
+    return deactivated_agents_reason(model, Code.AGENTS_DEACTIVATED, exited)
+
+
+def deactivated_agents_reason(model: Model, code: Code, members: Iterable[Member]) -> Reason | None:
+    """Return `code` with those of `members` whose agents are deactivated, or None if none is."""
+    affected = [member for member in members if is_agent_deactivated(model, member)]
+    if not affected:
         return None
     return Reason(
-        Code.AGENTS_DEACTIVATED,
-        members=tuple(member.name for member in members),
-        hosts=tuple(dict.fromkeys(member.hostname for member in members)),
+        code,
+        members=tuple(member.name for member in affected),
+        hosts=tuple(dict.fromkeys(member.hostname for member in affected)),
     )
 
 

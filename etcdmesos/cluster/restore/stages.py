@@ -169,7 +169,10 @@ def _decide_without_placement(model: Model, restore: Restore, now: float) -> Dec
     Making room means destroying those volumes.  Their data was missing, but may be back, for
     example after a disk was mounted.  So the restore gives way to that data, or to a search for it.
     """
-    members_in_the_way = names_blocking_placement(model, now)
+    # A reservation without its volume has nothing to search, so only the operator can release it.
+    members_in_the_way = (
+        set(names_blocking_placement(model, now)) - model.offer_search.missing_volumes
+    )
     may_return = (member for member in model.record.lost_members if not is_given_up(member))
     if not any(member.name in members_in_the_way for member in may_return):
         return NotYet()

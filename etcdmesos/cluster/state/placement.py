@@ -129,3 +129,5 @@ class OfferSearch:
     blocked_by_former_members: Mapping[str, tuple[str, ...]] = {}
     """The former members whose kept data leaves no room on an agent that is ruled out, by agent
     ID."""
+    missing_volumes: frozenset[str] = frozenset()
+    """The lost members whose reservations were last offered without their volumes."""

@@ -21,12 +21,13 @@ from etcdmesos.cluster.queries.kept_data import (
 )
 from etcdmesos.cluster.queries.known_backups import has_no_backup
 from etcdmesos.cluster.queries.leftovers import is_running, leftover_view_of, snapshot_of
-from etcdmesos.cluster.queries.own_data import is_agent_deactivated
+from etcdmesos.cluster.queries.own_data import deactivated_agents_reason
 from etcdmesos.cluster.queries.revisions import REVISION_BUMP
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.leftovers import can_expire
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover, Record
+from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.units import iso
 
@@ -191,6 +192,9 @@ def kept_data_reasons(model: Model, now: float) -> Iterator[Reason]:
     # During a restore, Mesos may offer the volumes of members that were thought to be lost.
     if reappeared_members := names_with_returned_data(model, now):
         yield Reason(Code.DATA_IS_BACK, members=reappeared_members)
+    restore = model.record.restore
+    if restore is not None and restore.stage is RestoreStage.CHOOSING:
+        return  # Advise no deletion before a backup has been verified, and needs the room.
     names = tuple(
         name
         for name in names_blocking_placement(model, now)
@@ -207,14 +211,10 @@ def deactivated_leftover_reasons(model: Model) -> Iterator[Reason]:
         leftover.member
         for leftover in model.record.leftovers
         if not (leftover.released or leftover.member.data_gone or is_running(model, leftover))
-        and is_agent_deactivated(model, leftover.member)
     ]
-    if members and has_no_backup(model):
-        yield Reason(
-            Code.FORMER_AGENTS_DEACTIVATED,
-            members=tuple(member.name for member in members),
-            hosts=tuple(dict.fromkeys(member.hostname for member in members)),
-        )
+    reason = deactivated_agents_reason(model, Code.FORMER_AGENTS_DEACTIVATED, members)
+    if reason is not None and has_no_backup(model):
+        yield reason
 
 
 def _will_be_released_soon(model: Model, name: str) -> bool:
