@@ -175,7 +175,7 @@ transitions:
   - {trigger: close_asked, source: [healthy, degraded, reconfiguring, closed], before: handle_close, why: a quorum can confirm the final revision}
   - {trigger: reopen_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, closed, lost], before: handle_reopen, why: a move can be cancelled at any stage}
   - {trigger: replace_asked, source: [healthy, degraded, reconfiguring], before: handle_replace, why: the replacement is added before the member is removed}
-  - {trigger: restart_asked, source: [healthy, degraded, reconfiguring], before: handle_restart, why: the other members keep serving during the restart}
+  - {trigger: restart_asked, source: [healthy, degraded, reconfiguring, lost], before: handle_restart, why: "the other members keep serving during the restart, or the member is down already"}
   - {trigger: resize_asked, source: [healthy, degraded, reconfiguring], before: handle_resize, why: members are added or removed one at a time}
   - {trigger: rollout_asked, source: [healthy, degraded, reconfiguring], before: handle_rollout, why: members are updated one at a time}
   - {trigger: move_leader_asked, source: [healthy, degraded, reconfiguring], before: handle_move_leader, why: a follower is available to become the leader}
@@ -191,7 +191,8 @@ transitions:
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, pause_asked, defrag_asked, reseed_asked, restore_asked], source: closed, before: refuse, why: "changes are blocked: run etcd-mesos-ctl reopen to allow writes and repairs again"}
   - {trigger: close_asked, source: [recovering, bootstrapping, reseeding, restoring, lost], before: refuse, why: closing requires a working quorum to confirm the final revision}
   - {trigger: pause_asked, source: bootstrapping, before: refuse, why: the cluster has not started serving yet}
-  - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked], source: [bootstrapping, reseeding, restoring, lost], before: refuse, why: changing members requires a working quorum}
+  - {trigger: [replace_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked], source: [bootstrapping, reseeding, restoring, lost], before: refuse, why: changing members requires a working quorum}
+  - {trigger: restart_asked, source: [bootstrapping, reseeding, restoring], before: refuse, why: changing members requires a working quorum}
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, defrag_asked, reseed_asked, restore_asked, close_asked, reopen_asked], source: paused, before: refuse, why: "changes are blocked: run etcd-mesos-ctl resume first"}
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, pause_asked, backup_asked, restore_keys_asked, defrag_asked, reseed_asked, restore_asked, close_asked, reopen_asked, apply_config_asked, set_config_asked, unset_config_asked, reset_config_asked], source: uninstalling, before: refuse, why: the cluster is being uninstalled}
   - {trigger: move_leader_asked, source: [recovering, bootstrapping, reseeding, restoring, lost], before: refuse, why: the scheduler cannot confirm that the cluster has a leader and a quorum}

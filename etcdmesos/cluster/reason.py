@@ -133,6 +133,11 @@ class Code(enum.Enum):
         "etcd keeps failing on {members}, whose data may be intact: fix the cause (see "
         "etcd-mesos-ctl logs), or run etcd-mesos-ctl {command}"
     )
+    OPTIONS_KEPT = (
+        "etcd is down on {members}, whose options differ from the settings ({said}): if "
+        "etcd-mesos-ctl logs shows that the old options are the cause, run etcd-mesos-ctl restart "
+        "{member}[, and the same for {others}]"
+    )
     AGENTS_DEACTIVATED = (
         "{members} can be restarted without data loss, but Mesos offers nothing on {hosts}: "
         "reactivate those agents with REACTIVATE_AGENT"

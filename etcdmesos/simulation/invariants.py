@@ -234,7 +234,8 @@ class Invariant(enum.Enum):
     ADVICE = """Once faults stop, an operator who does only what the status advises gets a cluster
         with the newest usable copy. An advised command is not refused."""
     APPLIED = """Members are launched with the applied settings, whichever scheduler is active,
-        unless a rollout has failed or is being undone."""
+        unless a rollout has failed or is being undone.  A member that restarts without a request
+        keeps its options."""
 
     def __init__(self, *parts: str) -> None:
         """Take the invariant's text, optionally preceded by the ID under which it was released."""

@@ -216,6 +216,34 @@ def launched_last(stage: Stage, count: int) -> list[Task]:
     return [task for c in stage.asked if isinstance(c, Launch) for task in c.tasks][-count:]
 
 
+def test_a_member_whose_options_are_unknown_gets_the_current_ones_with_the_current_etcd() -> None:
+    stage = taken_over_from_4a3379c("", """'etcd_options=["--x=1"]'""")
+    stage.play("etcd")
+    for tries in (1, 2):
+        ended = " ".join(f"etcd-{number}-{tries}" for number in (1, 2, 3))
+        stage.play(f"starting {ended}\nfailed {ended}\ntick 30\noffers a b c")
+        for task in launched_last(stage, 3):
+            assert task.id.endswith(f"-{tries + 1}")
+            assert "--x=1" in MemberSpec.from_json(task.data).options
+
+
+@pytest.mark.parametrize(("outage", "phase"), [(0, "degraded"), (600, "lost")])
+@pytest.mark.parametrize(("request_line", "option"), [("tick 1", "--x=1"), ("restart etcd-1", "--x=2")])
+def test_an_only_member_that_has_exited_gets_new_options_on_request(
+    outage: int, phase: str, request_line: str, option: str
+) -> None:
+    stage = Stage()
+    stage.play("""given healthy size=1 'etcd_options=["--x=1"]'\nrunning etcd-1 sandbox=/1""")
+    stage.play("""start size=1 'etcd_options=["--x=2"]'""")
+    stage.play("record stored\nsubscribed fw-1\nrunning etcd-1 reconciled\nstate")
+    stage.play(f"etcd\nfailed etcd-1\ntick {outage}")
+    assert stage.model is not None
+    assert stage.model.phase == phase
+    stage.play(f"{request_line}\noffers a")
+    (task,) = launched_last(stage, 1)
+    assert (task.id, MemberSpec.from_json(task.data).options[-1]) == ("etcd-1-2", option)
+
+
 def test_a_failed_restart_is_retried_without_newly_added_etcd_options() -> None:
     """The member keeps its etcd version, which may reject the current options."""
     stage = taken_over_from_4a3379c(

@@ -54,6 +54,7 @@ from tests.simulation.scenarios.misleading_reports import (
     users_meet_certificates,
 )
 from tests.simulation.scenarios.quorum_risks import (
+    a_member_dies_before_the_rollout,
     a_removal_is_in_progress,
     a_restart_would_cost_the_quorum,
     a_rollout_is_undone,
@@ -101,6 +102,7 @@ SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "discards_a_seed_that_serves": data_losses.the_master_is_away_while_a_seed_serves,
     "knows_machines_only_by_address": the_newest_copies_are_readdressed,
     "prefers_its_own_file": a_successor_lacks_the_applied_option,
+    "restarts_with_untested_options": a_member_dies_before_the_rollout,
     "takes_the_first_free_disk": the_neighbours_disk_is_offered_first,
     "leftovers_keep_serving": a_partition_heals,
     "bootstraps_again_when_all_are_dead": data_losses.a_successor_finds_all_members_dead,

@@ -18,7 +18,11 @@ from etcdmesos.cluster.queries.addresses import found_by_name_only
 from etcdmesos.cluster.queries.copies import leftover_backup_name
 from etcdmesos.cluster.queries.damage import survivors
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY, known_launch_config
+from etcdmesos.cluster.queries.launch_config import (
+    READS_ONLY_KEY,
+    known_launch_config,
+    with_options_of,
+)
 from etcdmesos.cluster.queries.leftovers import is_running, leftover_view_of
 from etcdmesos.cluster.queries.missing_data import data_search_of, found_no_data
 from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
@@ -248,10 +252,11 @@ def _reconcile_task(context: Context, leftover: Leftover) -> Context:
 def _task_settings(model: Model, leftover: Leftover) -> Settings:
     """Return the settings for a task that only keeps a former member's data and reads its revision.
 
-    The task gets few resources, the etcd that wrote the data, and the user who can read it.
+    The task gets few resources, the etcd that wrote the data with its options, and the user who can
+    read the data.
     """
-    settings = model.settings
     member = leftover.member
+    settings = with_options_of(model.record, model.settings, member.launch_config)
     # The first task tries little memory and the member's last image.  In case either made it fail,
     # later tasks get a member's full memory and the configured image.
     is_first_task = leftover.launches == 0

@@ -36,7 +36,6 @@ from etcdmesos.cluster.queries.launch_config import (
     current_launch_config,
     foreign_volume_role,
     known_launch_config,
-    options_at_launch,
 )
 from etcdmesos.cluster.queries.own_data import (
     has_recent_restarts,
@@ -129,14 +128,17 @@ def _update_shortages(context: Context) -> Context:
 def _replace_if_too_small_to_restart(context: Context) -> Context:
     """Turn requested restarts into replacements if the cluster is too small to restart a member.
 
-    After a resize, the other members may no longer be a quorum while one is stopped.
+    After a resize, the other members may no longer be a quorum while one is stopped.  That does not
+    matter for a member that does not serve.
     """
     size = context.model.record.target_size
     if has_quorum(size - 1, size):
         return context
     for member in voters(context.model.record):
         stopped = context.model.is_being_killed(member) or context.model.has_exited(member)
-        if restart_requested(member) and not stopped:
+        if not restart_requested(member) or stopped:
+            continue
+        if member.name in assess(context.model, context.now).agreeing:
             why_replaced = member.replace_reason or member.restart_reason
             context = context.update_member(
                 evolve(member, restart_reason="", replace_reason=why_replaced)
@@ -255,32 +257,26 @@ def _restarted_member(model: Model, restart: RestartPlan, settings: Settings, no
 
 
 def _restart_settings(model: Model, restart: RestartPlan) -> Settings:
-    """Return the settings for a restart: the current ones, with the resources that fit the offers.
+    """Return the settings for a restart: those of its plan, with the member's user and image.
 
-    The member keeps its user, because no other user can read the data.  If it restarts with its
-    previous etcd, it also keeps its options: their names differ between versions, and etcd exits at
-    once on an unknown option.
+    The member keeps its user, because no other user can read the data.
     """
     fitting_settings = restart.fitting_settings
     previous_config = known_launch_config(model, restart.member)
     tries = model.member_view(restart.member.name).restart_count
     settings = evolve(
         fitting_settings,
-        artifacts=restart.artifacts,
         # Memory that was raised above the flags is not saved as the member's setting.  Otherwise a
         # rollout would see a difference, and take the memory away again.
         memory=min(fitting_settings.memory, model.settings.memory),
         task_user=previous_config.get("user", model.settings.task_user),
         container_image=restart_image(model, restart.member, tries),
     )
-    runs_current_programs = restart.artifacts == model.settings.artifacts
-    if runs_current_programs:
-        return settings
-    if _options_unknown(model, restart):
+    if _options_unknown(model, restart) and tries % 2:
         # The options were probably those of the current flags.  In case etcd exits because of them,
         # every second attempt has no options.
-        return evolve(settings, etcd_options=()) if tries % 2 else settings
-    return evolve(settings, etcd_options=options_at_launch(model.record, previous_config))
+        return evolve(settings, etcd_options=())
+    return settings
 
 
 def _options_unknown(model: Model, restart: RestartPlan) -> bool:

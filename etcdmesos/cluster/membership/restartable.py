@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Iterator
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from etcdmesos.cluster.membership.sandbox_check import sandbox_check_deadline
 from etcdmesos.cluster.placement.offered import without_members_ports
@@ -32,6 +32,7 @@ from etcdmesos.cluster.queries.restart_config import (
     artifacts_with_quorum,
     artifacts_without_quorum,
     resource_choices,
+    with_restart_options,
 )
 from etcdmesos.cluster.safety.operations import is_closed_to_writes
 from etcdmesos.cluster.state.commands import ReadMasterState
@@ -179,7 +180,7 @@ class RestartPlan:
     placement: Placement
     artifacts: Artifacts
     fitting_settings: Settings
-    """A copy of the settings holds the resource amounts that fit into `placement`."""
+    """A copy of the settings holds the options, and the resources that fit into `placement`."""
 
 
 def next_restart(model: Model, now: float) -> RestartPlan | None:
@@ -239,7 +240,8 @@ def _restart_plan(
     any_ports = no_quorum and _may_use_other_ports(model, member, now)
     if any_ports:
         candidates = [without_members_ports(model, offer, but=member) for offer in candidates]
-    for settings in resource_choices(model, member):
+    for resources in resource_choices(model, member):
+        settings = with_restart_options(model, member, evolve(resources, artifacts=programs))
         place = restart_placement(
             candidates,
             as_listed(model, member),

@@ -23,8 +23,8 @@ from etcdmesos.cluster.queries.launch_config import (
     _launch_config,
     current_launch_config,
     etcd_options,
-    options_at_launch,
     program_versions,
+    with_options_of,
 )
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.tls_mode import configured_tls_mode
@@ -155,15 +155,13 @@ def _former_settings(
     record: Record, flags: Settings, former_config: Mapping[str, str], artifacts: Artifacts
 ) -> Settings:
     """Return `flags` with the launch config and programs (`artifacts`) from before the rollout."""
+    without_options = evolve(flags, etcd_options=(), plain_metrics=False)
     return evolve(
-        flags,
+        with_options_of(record, without_options, former_config),
         artifacts=artifacts,
         cpus=float(former_config["cpus"]),
         memory=float(former_config["mem"]),
         disk=float(former_config["disk"]),
-        quota_bytes=int(former_config["quota-backend-bytes"]),
-        etcd_options=options_at_launch(record, former_config),
         task_user=former_config["user"],
         container_image=former_config.get("image", ""),
-        plain_metrics=former_config.get("metrics", "") != "",
     )

@@ -9,6 +9,8 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 
+from attrs import evolve
+
 from etcdmesos.cluster.queries.expiry import loaded_other_ca
 from etcdmesos.cluster.queries.tls_mode import TLS_ONLY, launch_tls_mode
 from etcdmesos.cluster.state.constraints import first_violated
@@ -167,6 +169,12 @@ def config_differences(model: Model, member: Member, wanted: Mapping[str, str]) 
     return tuple(changed)
 
 
+def pending_options(model: Model, member: Member) -> str:
+    """Describe how the current etcd options differ from the member's known ones, or return ""."""
+    wanted = current_launch_config(model.record, model.settings)["options"]
+    return _describe_change("options", member.launch_config.get("options", wanted), wanted)
+
+
 def _describe_change(name: str, old: str, new: str) -> str:
     """Describe the change of one launch config entry.  Only the options that differ are listed."""
     if name != "options":
@@ -220,17 +228,25 @@ def _has_external_tls_peer(record: Record) -> bool:
 
 def etcd_options(record: Record, settings: Settings) -> tuple[str, ...]:
     """Return etcd's options for a member that is launched now, except its name and addresses."""
-    return (*compaction_options(record.auto_compaction), *settings.etcd_options)
+    retention = settings.auto_compaction or record.auto_compaction
+    return (*compaction_options(retention), *settings.etcd_options)
 
 
-def options_at_launch(record: Record, config: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the operator's etcd options in the launch config `config`.
+def with_options_of(record: Record, settings: Settings, config: Mapping[str, str]) -> Settings:
+    """Return `settings` with the etcd options, the quota and the metrics port of a launch config.
 
-    The compaction options are left out, because the scheduler derives them from the record.
+    Whatever `config` does not know stays as it is.
     """
-    options = re.split(r" (?=--)", config.get("options", ""))
-    derived = compaction_options(record.auto_compaction)
-    return tuple(text for text in options if text and text not in derived)
+    settings = evolve(
+        settings,
+        quota_bytes=int(config.get("quota-backend-bytes", settings.quota_bytes)),
+        plain_metrics=bool(config.get("metrics", settings.plain_metrics)),
+    )
+    if config.get("options") in (None, current_launch_config(record, settings)["options"]):
+        return settings  # the saved options are sorted, but the order of a repeated one matters
+    # The saved options include those for compaction, so none may be added.
+    options = tuple(filter(None, re.split(r" (?=--)", config["options"])))
+    return evolve(settings, etcd_options=options, auto_compaction="0")
 
 
 def compaction_options(retention: str) -> tuple[str, ...]:

@@ -10,15 +10,16 @@ from collections.abc import Iterable
 
 from etcdmesos.cluster.queries.addresses import names_at_new_address
 from etcdmesos.cluster.queries.alarms import corrupt_ids
-from etcdmesos.cluster.queries.damage import has_damaged_data, is_given_up
+from etcdmesos.cluster.queries.damage import has_damaged_data, is_given_up, survivors
 from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.launch_config import foreign_volume_role
+from etcdmesos.cluster.queries.launch_config import foreign_volume_role, pending_options
 from etcdmesos.cluster.queries.members import (
     all_members_exited,
     dead_names,
     down_reason,
     is_learner,
+    is_silent,
     reachable_members,
     statuses,
 )
@@ -46,11 +47,26 @@ MAX_RESTARTS = 2
 
 The first failure may have a cause other than the data.
 """
+CRASH_REPORT_SECONDS = 120.0
+"""Within this time, a new task reports that etcd keeps failing.  Its pauses alone take 31 s."""
 
 
 def exited_with_data(model: Model, member: Member) -> bool:
     """Return whether `member` has exited, and its data is believed to be still on its agent."""
     return model.has_exited(member) and has_usable_data(model, member)
+
+
+def is_down_with_data(model: Model, member: Member) -> bool:
+    """Return whether the member's etcd is down, and a new task could start it on its data.
+
+    Its task has exited, or else neither the executor nor the probes see etcd serve.
+    """
+    if not member.tasks or not has_usable_data(model, member):
+        return False
+    if model.has_exited(member):
+        return True
+    seen_serving = any(status.healthy for status in statuses(model, member) if not status.dead)
+    return member in survivors(model) and is_silent(model, member) and not seen_serving
 
 
 def has_usable_data(model: Model, member: Member) -> bool:
@@ -134,7 +150,9 @@ def return_deadline(model: Model, member: Member, now: float) -> float:
     restart = view.restart
     if restart is None or model.has_exited(member) or _is_waiting_futile(model, member, restart):
         return 0.0
-    return restart.restarted_at + reseed_timeout(model)
+    # If its old options make etcd fail, a short timeout must not end before that is known.
+    at_least = CRASH_REPORT_SECONDS if pending_options(model, member) else 0.0
+    return restart.restarted_at + max(reseed_timeout(model), at_least)
 
 
 def _is_waiting_futile(model: Model, member: Member, restart: RestartView) -> bool:

@@ -1,4 +1,4 @@
-"""These queries choose the programs and resources for a member that restarts with its data.
+"""These queries choose the programs, options and resources for a restart with a member's data.
 
 A member keeps its etcd version where possible, because a newer etcd may change the data
 permanently.  Upgrades are left to a rollout, which updates one member at a time and can be undone.
@@ -12,7 +12,12 @@ from attrs import evolve
 
 from etcdmesos.cluster.queries.configured import own_settings
 from etcdmesos.cluster.queries.former_settings import former_settings
-from etcdmesos.cluster.queries.launch_config import known_launch_config, program_versions
+from etcdmesos.cluster.queries.launch_config import (
+    known_launch_config,
+    pending_options,
+    program_versions,
+    with_options_of,
+)
 from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.queries.versions import (
     data_version_blocker,
@@ -90,6 +95,37 @@ def restart_image(model: Model, member: Member, attempts: int) -> str:
     if restart_requested(member) or attempts or not member.launch_config:
         return model.settings.container_image
     return member.launch_config.get("image", "")
+
+
+def with_restart_options(model: Model, member: Member, settings: Settings) -> Settings:
+    """Return `settings`, which name the programs, with the etcd options for restarting `member`.
+
+    The member keeps its options on every attempt, because the configured ones may be untested.  It
+    gets those only on request, or if they roll back a rollout.  Even then it needs the configured
+    etcd: the options' names differ between versions, and etcd exits on an unknown option.
+    """
+    is_update_wanted = restart_requested(member) or _has_options_from_before_rollout(model)
+    if is_update_wanted and settings.artifacts == model.settings.artifacts:
+        return settings
+    return with_options_of(model.record, settings, member.launch_config)
+
+
+def withheld_options(model: Model, member: Member) -> str:
+    """Describe the change of options that `member` gets only on request, or return ""."""
+    if with_restart_options(model, member, model.settings) == model.settings:
+        return ""
+    return pending_options(model, member)
+
+
+def _has_options_from_before_rollout(model: Model) -> bool:
+    """Return whether the options in effect are those that members had before an unfinished rollout.
+
+    They are after it has stopped or was undone, and after the operator has reverted the settings.
+    """
+    rollout = model.record.rollout
+    if rollout is None or "options" not in rollout.former_config:
+        return False
+    return with_options_of(model.record, model.settings, rollout.former_config) == model.settings
 
 
 def last_etcd_version(member: Member) -> str:

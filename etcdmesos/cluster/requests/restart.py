@@ -7,7 +7,8 @@ from attrs import evolve
 from etcdmesos.cluster.membership.expiry import certificate_blocker, save_restart_consent
 from etcdmesos.cluster.membership.planned_restart import planned_restart_blocker
 from etcdmesos.cluster.queries.expiry import expired_voters
-from etcdmesos.cluster.reason import Reason
+from etcdmesos.cluster.queries.own_data import is_down_with_data
+from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import member_blocker, reply_accepted, reply_refused, request_blocker
 from etcdmesos.cluster.requests.order import PendingRequest, Result, has_settled
 from etcdmesos.cluster.state import events as e
@@ -27,6 +28,10 @@ def restart_request_blocker(model: Model, now: float, name: str) -> Reason | Non
         return blocker
     if member in expired_voters(model, now):
         return None  # The recovery from expired certificates has its own rules.
+    if is_down_with_data(model, member):
+        return None  # Its restart cannot cost the quorum.
+    if model.phase == "lost":
+        return refusal(f"{name} has no usable data to restart with: see etcd-mesos-ctl status")
     return planned_restart_blocker(model.record, member)
 
 
@@ -43,9 +48,20 @@ def handle_restart(context: Context) -> Context:
         context = save_restart_consent(context, member)
         return reply_accepted(context, f"{name} has expired certificates, and is being recovered")
     context = context.update_member(evolve(member, restart_reason=BY_OPERATOR))
+    if is_down_with_data(model, member):
+        answer = f"{name} is down, and will be restarted with its data and the current settings"
+        return reply_accepted(_forget_failed_restarts(context, name), answer)
     return reply_accepted(
         context, f"{name} will be restarted with its data once all members are serving"
     )
+
+
+def _forget_failed_restarts(context: Context, name: str) -> Context:
+    """Give the member all its attempts again, because the next task may have other options."""
+    restart = context.model.member_view(name).restart
+    if restart is None:
+        return context
+    return context.update_member_view(name, restart=evolve(restart, tries=0, retry_at=context.now))
 
 
 def restart_result(

@@ -33,6 +33,7 @@ from etcdmesos.cluster.queries.launch_config import (
     current_launch_config,
     lacking_resources,
     needs_replacement,
+    pending_options,
 )
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason, join_reasons, member_death_reason, refusal
@@ -334,6 +335,8 @@ def _reason_to_stop(model: Model) -> str:
         # Stop if a member was restarted with its data, and has exited again.
         is_leaving = member.name == member_in_planned_removal(model.record)
         if model.member_view(member.name).restart and model.has_exited(member) and not is_leaving:
+            if pending_options(model, member):
+                continue  # it has kept its old options, which may be what the rollout corrects
             last_status = model.tasks[member.tasks[-1].id]
             return join_reasons([member_death_reason(member.name, last_status)])
     return ""

@@ -14,9 +14,9 @@ What may stop a member?
 - One such restart of a first leader that the scheduler has never reached, to end its leadership.
 - The removal of a failed or corrupt voter, if the voters that serve are a quorum of those that
   remain.
-- An etcd that keeps failing, in order to restart or replace it: while a quorum serves, if a new
-  task would have other flags, or if its data is gone or a reseed could not use it.  Never because
-  its disk is full.
+- An etcd that keeps failing, in order to restart or replace it: while a quorum serves, if the
+  operator asked for a restart or a new task would have other flags, or if its data is gone or a
+  reseed could not use it.  Never because its disk is full.
 - A restore, if no member with usable data is left (`queries/damage.py`).  The data is kept.
 - Certificates that have expired by the clocks of both the agent and the scheduler, if the member
   does not answer and has rejected a new one (`expiry.py`).  The scheduler's CA must be valid.  One
@@ -106,6 +106,7 @@ from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.readiness import readiness_blocker
 from etcdmesos.cluster.queries.recovery_attempt import active_restore, command_fields, seed_of
+from etcdmesos.cluster.queries.restart_config import restart_requested, with_restart_options
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import acts, expiry, leftovers, origin, recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Act, Granted, Verdict, Wait
@@ -259,21 +260,23 @@ def _may_stop_failing(model: Model, member: Member, failure: Down, now: float) -
     if failure is Down.CRASHING and model.record.reseed_failures:
         # The task was kept so that a reseed could use its data, but that was tried and has failed.
         return Granted()
-    # Take the risk only if the scheduler's flags have changed, so that a new task would differ.
-    return _grant_if(failure is Down.CRASHING and _other_flags_may_help(model, member))
+    return _grant_if(failure is Down.CRASHING and _new_task_may_help(model, member))
 
 
-def _other_flags_may_help(model: Model, member: Member) -> bool:
-    """Return whether to relaunch a crashing `member`, because the scheduler's flags have changed.
+def _new_task_may_help(model: Model, member: Member) -> bool:
+    """Return whether to relaunch a crashing `member`: on request, or if its new task would differ.
 
     Without a quorum every member's data is needed.  Mesos may delete a sandbox that has no task, so
     no task is killed while another member is between two tasks.
     """
-    wanted = current_launch_config(model.record, model.settings)
-    out_of_restarts = model.member_view(member.name).restart_count >= MAX_RESTARTS
-    if not member.launch_config or out_of_restarts or _any_member_between_tasks(model):
+    if _any_member_between_tasks(model):
         return False
-    return bool(config_differences(model, member, wanted))
+    if restart_requested(member):
+        return True
+    if not member.launch_config or model.member_view(member.name).restart_count >= MAX_RESTARTS:
+        return False
+    settings = with_restart_options(model, member, model.settings)
+    return bool(config_differences(model, member, current_launch_config(model.record, settings)))
 
 
 def _any_member_between_tasks(model: Model) -> bool:

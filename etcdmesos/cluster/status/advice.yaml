@@ -50,9 +50,14 @@ reasons:
     The agent is reachable, but the executor cannot start etcd, for example because another program uses the member's
     port.  The scheduler keeps retrying, and does not reseed or restore
   etcd_crashes: >-
-    `etcd-mesos-ctl logs` shows why.  If a flag is the cause, [change it](guide/operating.md#change-settings).  If the data is damaged,
+    `etcd-mesos-ctl logs` shows why.  If a flag is the cause, [change it](guide/operating.md#change-settings), and run
+    `etcd-mesos-ctl restart` for each of these members.  If the data is damaged,
     `etcd-mesos-ctl reseed` starts a new cluster from the newest usable copy.  If that fails and there is a backup,
     `etcd-mesos-ctl restore` uses it instead
+  options_kept: >-
+    A member [keeps its options](reference/members.md#the-options-of-a-restarted-member) when it restarts by itself.
+    `etcd-mesos-ctl restart` gives it the current ones, and loses no data.  If etcd is down for another reason, such as a
+    power cut, do not run it: the current options may be untested
   data_damaged, copy_set_aside, revisions_lost: See [databases are damaged](guide/runbooks.md#databases-are-damaged)
   agents_deactivated: >-
     A drained agent [stays deactivated](guide/runbooks.md#agents-have-lost-their-state), even after a reboot.  Its member restarts

@@ -6,6 +6,9 @@ from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.launch_config import RAISED_MEMORY_KEY
 from etcdmesos.cluster.queries.members import probe_failure_details
+from etcdmesos.cluster.queries.own_data import is_down_with_data
+from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.restart_config import withheld_options
 from etcdmesos.cluster.queries.stale_record import member_name
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
@@ -70,6 +73,20 @@ def _previous_task_failure(model: Model, member: Member) -> str:
             reported_by_agent = bool(status.uuid)  # the master's own updates have no UUID
             return status.cause if status.state is TaskState.FAILED and reported_by_agent else ""
     return ""
+
+
+def kept_options_reasons(model: Model) -> Iterator[Reason]:
+    """Yield advice for the voters that are down, and that get the current options only on request.
+
+    The scheduler cannot tell whether the old options are the cause, or the current ones would work.
+    """
+    names_by_change: dict[str, list[str]] = {}
+    for member in voters(model.record):
+        if is_down_with_data(model, member) and (change := withheld_options(model, member)):
+            names_by_change.setdefault(change, []).append(member.name)
+    for change, names in names_by_change.items():
+        advised = {"member": names[0], "others": tuple(names[1:])}
+        yield Reason(Code.OPTIONS_KEPT, members=tuple(names), said=change, **advised)
 
 
 def raised_memory_warnings(model: Model) -> Iterator[tuple[str, Reason]]:

@@ -68,6 +68,7 @@ from etcdmesos.cluster.status.restore import (
     restore_reasons,
 )
 from etcdmesos.cluster.status.rollout import rollout_reasons
+from etcdmesos.cluster.status.starts import kept_options_reasons
 from etcdmesos.cluster.tasks.stopping import stray_kill_blockers, unstopped_member_warnings
 from etcdmesos.cluster.uninstall import tasks_to_stop
 from etcdmesos.cluster.volumes import abandoned_volume_warnings
@@ -241,6 +242,7 @@ def _degraded_reasons(model: Model, now: float) -> Iterator[Reason]:
         *_membership_blockers(model, now),
     )
     waits = [
+        *kept_options_reasons(model),  # a restart is harmless, so it goes before a reseed
         *reseed_waits,
         *_resource_shortage_reasons(model),
         *stray_kill_blockers(model, now),
@@ -278,6 +280,7 @@ def _reconfiguring_reasons(model: Model, now: float) -> Iterator[Reason]:
     yield _serving_count_reason(model, health, now)
     yield from move_reasons(model)
     yield from _requested_change_reasons(model, now)
+    yield from kept_options_reasons(model)
     yield from reseed_waits
     yield from _resource_shortage_reasons(model)
     yield from (reason for reason in _finding_reasons(model, health, now) if reason not in loss)

@@ -14,8 +14,9 @@ from etcdmesos.cluster.queries.former_settings import UNDONE
 from etcdmesos.cluster.queries.launch_config import RESOURCE_KEYS
 from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.state.commands import AddLearner, Launch, PromoteLearner, RemoveMember
-from etcdmesos.cluster.state.events import TaskUpdated
-from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Role
+from etcdmesos.cluster.state.events import RestartAsked, TaskUpdated
+from etcdmesos.cluster.state.record import BY_OPERATOR, BY_ROLLOUT, ChangeKind, Member, Record, Role
+from etcdmesos.mesos.tasks import Task
 from etcdmesos.protocol.member_spec import DRAINING, MemberSpec
 from etcdmesos.simulation.facts import CommandSent, EndedByKill, MembersChanged, Stepped, Stored
 from etcdmesos.simulation.invariants import Invariant
@@ -360,15 +361,15 @@ def the_way_back_leads_back(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     if not isinstance(fact.command, Launch) or record is None or record.rollout is None:
         return
     rollout = record.rollout
-    if ledger.record_replaced and not rollout.former_config.get("executor"):
-        return
+    is_former_unknown = ledger.record_replaced and not rollout.former_config.get("executor")
     for task in fact.command.tasks:
         member = record.member_of_task(task.id)
         if member is None or not _resources_differ(member, rollout.former_config):
             continue
         if rollout.undone and not rollout.stop_reason:
             yield f"{task.id} is not launched with the resources from before the rollout"
-        if rollout.stop_reason and _launch_settings(member) == sorted(rollout.goal.split()):
+        is_abandoned = rollout.stop_reason and not is_former_unknown
+        if is_abandoned and _launch_settings(member) == sorted(rollout.goal.split()):
             yield f"{task.id} is launched with the settings of the abandoned rollout"
 
 
@@ -387,17 +388,55 @@ def the_way_back_has_an_end(ledger: Ledger, fact: Stored) -> Iterator[str]:
 
 @oracle(Invariant.APPLIED, CommandSent)
 def members_get_the_applied_options(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
-    """Check that a member's etcd gets the options that an operator has applied."""
+    """Check that a new member's etcd gets the options that an operator has applied."""
     record = ledger.record_of(fact.process)
-    if not isinstance(fact.command, Launch) or record is None or record.config is None:
-        return
-    if record.rollout is not None and (record.rollout.stop_reason or record.rollout.undone):
+    if not isinstance(fact.command, Launch) or record is None:
         return
     for task in fact.command.tasks:
-        options = MemberSpec.from_json(task.data).options
-        for option in record.config.etcd_option:
-            if f"--{option}" not in options and record.member_of_task(task.id):
-                yield f"{task.id} is launched without the applied option {option}"
+        if record.member_of_task(task.id) and not MemberSpec.from_json(task.data).data_from:
+            yield from _missing_applied_options(record, task)
+
+
+@oracle(Invariant.APPLIED, Stepped)
+def only_requested_restarts_change_options(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
+    """Check that a restarted member keeps its options, or returns to those from before a rollout.
+
+    It gets the applied options if the restart was requested, or its own are unknown.  In each case,
+    the record has the options that the task gets.
+    """
+    record = fact.step.model.record
+    launches = (command for command in fact.step.commands if isinstance(command, Launch))
+    for task in (task for launch in launches for task in launch.tasks):
+        spec, member = MemberSpec.from_json(task.data), record.member_of_task(task.id)
+        before = fact.before.record.member(spec.name)
+        if member is None or before is None or not spec.data_from:
+            continue
+        options = " ".join(sorted(o for o in spec.options if "--listen-metrics-urls=" not in o))
+        if member.launch_config.get("options", options) != options:
+            yield f"{task.id} is launched with other options than the record has"
+        if _is_restart_requested(fact, before) or "options" not in before.launch_config:
+            yield from _missing_applied_options(record, task)
+            continue
+        rollout = record.rollout or fact.before.record.rollout  # this launch may end it
+        former = rollout.former_config if rollout is not None else {}
+        if options not in (before.launch_config["options"], former.get("options")):
+            yield f"{task.id} is launched with other options, but no restart was requested"
+
+
+def _is_restart_requested(fact: Stepped, member: Member) -> bool:
+    """Return whether the operator or a rollout has requested a restart, before or in this step."""
+    is_asked_now = isinstance(fact.event, RestartAsked) and fact.event.member == member.name
+    return is_asked_now or member.restart_reason in (BY_OPERATOR, BY_ROLLOUT)
+
+
+def _missing_applied_options(record: Record, task: Task) -> Iterator[str]:
+    """Name each applied option that `task` lacks, unless a rollout has stopped or is undone."""
+    rollout = record.rollout
+    if record.config is None or (rollout is not None and (rollout.stop_reason or rollout.undone)):
+        return
+    for option in record.config.etcd_option:
+        if f"--{option}" not in MemberSpec.from_json(task.data).options:
+            yield f"{task.id} is launched without the applied option {option}"
 
 
 def _is_rollout_undone(record: Record | None) -> bool:

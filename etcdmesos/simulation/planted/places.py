@@ -7,11 +7,12 @@ from collections.abc import Callable
 from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS
+from etcdmesos.cluster.membership.restartable import next_restart
 from etcdmesos.cluster.queries.former_settings import UNDONE
 from etcdmesos.cluster.state.commands import Decline, Launch, Revive
 from etcdmesos.cluster.state.events import InverseOfferRescinded
 from etcdmesos.cluster.state.model import Context, PendingKill
-from etcdmesos.cluster.state.record import BY_DRAIN, BY_MAINTENANCE, Rollout
+from etcdmesos.cluster.state.record import BY_DRAIN, BY_MAINTENANCE, BY_OPERATOR, Rollout
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
     Action,
@@ -280,6 +281,19 @@ def gives_the_next_one_what_was_given_up() -> Cores:
 def prefers_its_own_file() -> Cores:
     """Plant a bug: members get the scheduler's own settings instead of the applied ones."""
     return _launch_with_flag_settings(None)
+
+
+@planted("only_requested_restarts_change_options")
+def restarts_with_untested_options() -> Cores:
+    """Plant a bug: every restart counts as requested, and so uses options that await a rollout."""
+
+    def plan(context: Context) -> Context:
+        for member in context.model.record.members:
+            if context.model.has_exited(member) and next_restart(context.model, context.now):
+                context = context.update_member(evolve(member, restart_reason=BY_OPERATOR))
+        return ACTIONS["plan_restarts"](context)
+
+    return scheduler_with(actions={"plan_restarts": plan})
 
 
 def _launch_with_flag_settings(when: Callable[[Rollout], bool] | None) -> Cores:

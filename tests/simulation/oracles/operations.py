@@ -11,9 +11,10 @@ from etcdmesos.cluster.queries.former_settings import UNDONE
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.cluster_config import ClusterConfig
-from etcdmesos.cluster.state.record import Record, Rollout
+from etcdmesos.cluster.state.record import BY_OPERATOR, Record, Rollout
 from etcdmesos.mesos.offers import MachineWindow, Unavailability
 from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation import facts as f
 from tests.simulation.oracles import make
 
@@ -44,6 +45,16 @@ def launched_with(launch_config: dict[str, str], rollout: Rollout = UNDONE_ROLLO
     return evolve(make.THREE, members=members, rollout=rollout)
 
 
+def restart_from(options: str, restart_reason: str = "") -> f.Stepped:
+    """Return a step that restarts etcd-1 without options, after it had `options`."""
+    member = launched_with({"options": options}).members[0]
+    before = make.THREE.with_member(evolve(member, restart_reason=restart_reason))
+    launch = make.launch(make.THREE, 1)
+    spec = evolve(MemberSpec.from_json(launch.tasks[0].data), data_from="/1", options=())
+    launch = evolve(launch, tasks=(evolve(launch.tasks[0], data=spec.to_json()),))
+    return evolve(make.stepped(None, launch), before=make.model(before))
+
+
 LAUNCH = make.sent(make.launch())
 CASES = {
     "the_drained_serve_on": (
@@ -70,6 +81,11 @@ CASES = {
         (make.stored(evolve(make.THREE, config=ClusterConfig())), LAUNCH),
         (make.stored(evolve(make.THREE, config=ClusterConfig(etcd_option=("a=b",)))), LAUNCH),
         "etcd-1-1 is launched without the applied option a=b",
+    ),
+    "only_requested_restarts_change_options": (
+        (restart_from("--a=b", restart_reason=BY_OPERATOR), restart_from("")),
+        (restart_from("--a=b"),),
+        "etcd-1-1 is launched with other options, but no restart was requested",
     ),
     "the_way_back_has_an_end": (
         (make.stored(launched_with(BEFORE, evolve(UNDONE_ROLLOUT, stop_reason=UNDONE))),),

@@ -167,6 +167,15 @@ def a_successor_lacks_the_applied_option(cores: Cores | None = None) -> World:
     return world
 
 
+def a_member_dies_before_the_rollout(cores: Cores | None = None) -> World:
+    """The operator applies an option.  Then a member dies, and its data stays."""
+    world = healthy_cluster(cores, agents=5, keeps_sandboxes=True)
+    world.operator.apply_config(etcd_option=(APPLIED_OPTION,))
+    run_until(world, lambda: saved_record(world).config is not None)
+    executors_by_member(world)[AHEAD].kill()
+    return world
+
+
 def begin_a_rollout(world: World) -> None:
     """Start a rollout that reduces the members' CPUs."""
     world.settings = evolve(world.settings, cpus=REDUCED_CPUS)

@@ -1,0 +1,169 @@
+"""A member keeps its options when it restarts, unless the operator requests the restart."""
+
+import pytest
+
+from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.rollout.running import outdated_voters
+from etcdmesos.cluster.state.events import RestartAsked, RolloutAsked
+from etcdmesos.cluster.status.why import reasons
+from etcdmesos.simulation.simulated.etcd.boot import Boot
+from tests.simulation.scenarios.quorum_risks import (
+    executors_by_member,
+    phase,
+    run_until,
+    saved_record,
+)
+from tests.simulation.test_applied_settings import apply, cluster
+
+COUNT = 4321
+OPTION = f"snapshot-count={COUNT}"
+
+
+@pytest.fixture
+def break_option(monkeypatch):
+    """Return a function after whose call an etcd that starts with OPTION exits."""
+    load = Boot._load
+
+    def load_or_exit(boot):
+        if boot._process.options.snapshot_count == COUNT:
+            boot._process.exit(1, "open token.key: no such file or directory")
+        else:
+            load(boot)
+
+    return lambda: monkeypatch.setattr(Boot, "_load", load_or_exit)
+
+
+def configs(world):
+    return {member.name: member.launch_config for member in saved_record(world).members}
+
+
+def having_option(world):
+    return [name for name, config in configs(world).items() if OPTION in config.get("options", "")]
+
+
+def hosts(world, names=None):
+    executors = executors_by_member(world)
+    return [executors[name].container.host.name for name in names or executors]
+
+
+def cut_power(world, names=None):
+    machines = hosts(world, names)
+    for machine in machines:
+        world.mesos.power_off(machine)
+    world.run(5.0)
+    for machine in machines:
+        world.mesos.power_on(machine)
+    world.run(10.0)
+
+
+def codes(world):
+    return [reason.code for reason in reasons(world.scheduler.model, world.scheduler.now)]
+
+
+def advised_member(world):
+    current = reasons(world.scheduler.model, world.scheduler.now)
+    return next((r.about["member"] for r in current if r.code is Code.OPTIONS_KEPT), None)
+
+
+def follow_advice(world):
+    """Restart each member that the status names, until the cluster is healthy."""
+    for _ in range(60):
+        if name := advised_member(world):
+            world.operator.send(RestartAsked, member=name)
+        world.run(2.0)
+        if phase(world) == "healthy":
+            return
+    raise AssertionError([code.name for code in codes(world)])
+
+
+def cluster_with_option(size, **options):
+    """Return a cluster whose members all have OPTION."""
+    world = cluster(size=size, **options)
+    apply(world, etcd_option=(OPTION,))
+    world.operator.send(RolloutAsked, action="start")
+    run_until(world, lambda: having_option(world) and saved_record(world).rollout is None)
+    world.run(world.settings.retry_most)  # the rollout's restarts no longer count as attempts
+    return world
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_settings_that_await_a_rollout_are_not_used_after_power_cuts(break_option, size):
+    world = cluster(size=size)
+    before = configs(world)
+    break_option()
+    options = (OPTION, "quota-backend-bytes=100000000")
+    apply(world, etcd_option=options, auto_compaction_retention="30m", plain_metrics=True)
+    differences = outdated_voters(world.scheduler.model)
+    cut_power(world)
+    cut_power(world)
+    run_until(world, lambda: phase(world) == "healthy")
+    assert {member.tasks[-1].id[-2:] for member in saved_record(world).members} == {"-3"}
+    assert configs(world) == before
+    assert not any(member.metrics_port for member in saved_record(world).members)
+    assert outdated_voters(world.scheduler.model) == differences
+
+
+@pytest.mark.parametrize(("size", "down"), [(1, 1), (2, 1), (3, 2), (3, 3)])
+def test_the_advised_restarts_end_an_outage_that_an_old_option_causes(break_option, size, down):
+    """No reseed starts meanwhile, even with a short timeout."""
+    world = cluster_with_option(size, reseed_timeout=10.0)
+    names = list(configs(world))
+    break_option()
+    apply(world)
+    cut_power(world, names[:down])
+    world.run(200.0)
+    assert codes(world).index(Code.OPTIONS_KEPT) < codes(world).index(Code.ETCD_CRASHES)
+    follow_advice(world)
+    assert (list(configs(world)), having_option(world)) == (names, names[down:])
+    assert saved_record(world).reseeds == ()
+
+
+def test_a_crashing_member_keeps_its_task_if_a_new_one_would_have_the_same_options(break_option):
+    world = cluster_with_option(3)
+    break_option()
+    cut_power(world)
+    world.run(60.0)
+    members = saved_record(world).members
+    apply(world)
+    world.run(60.0)
+    assert saved_record(world).members == members
+
+
+def test_a_rollout_that_was_started_during_the_outage_does_not_defeat_the_advice(break_option):
+    world = cluster_with_option(3)
+    break_option()
+    cut_power(world)
+    world.run(60.0)
+    apply(world)
+    world.operator.send(RolloutAsked, action="start")
+    follow_advice(world)
+    assert having_option(world) == []
+
+
+@pytest.mark.parametrize("delay", [0.0, 70.0])
+def test_the_advised_restart_prevents_a_replacement(break_option, delay):
+    world = cluster_with_option(3)
+    break_option()
+    apply(world)
+    executors_by_member(world)["etcd-1"].etcd.kill()
+    run_until(world, lambda: advised_member(world))
+    world.run(delay)
+    follow_advice(world)
+    assert list(configs(world)) == ["etcd-1", "etcd-2", "etcd-3"]
+    assert having_option(world) == ["etcd-2", "etcd-3"]
+
+
+@pytest.mark.parametrize("reverts", [False, True])
+def test_a_member_that_a_failed_rollout_updated_returns_to_its_former_options(
+    break_option, reverts
+):
+    world = cluster()
+    before = configs(world)
+    break_option()
+    apply(world, etcd_option=(OPTION,), auto_compaction_retention="30m")
+    world.operator.send(RolloutAsked, action="start")
+    run_until(world, lambda: having_option(world))
+    if reverts:
+        apply(world, auto_compaction_retention="1h")
+    run_until(world, lambda: not having_option(world) and phase(world) == "healthy")
+    assert configs(world) == before
