@@ -228,9 +228,9 @@ def test_a_member_whose_options_are_unknown_gets_the_current_ones_with_the_curre
 
 
 @pytest.mark.parametrize(("outage", "phase"), [(0, "degraded"), (600, "lost")])
-@pytest.mark.parametrize(("request_line", "option"), [("tick 1", "--x=1"), ("restart etcd-1", "--x=2")])
+@pytest.mark.parametrize(("line", "option"), [("tick 1", "--x=1"), ("restart etcd-1", "--x=2")])
 def test_an_only_member_that_has_exited_gets_new_options_on_request(
-    outage: int, phase: str, request_line: str, option: str
+    outage: int, phase: str, line: str, option: str
 ) -> None:
     stage = Stage()
     stage.play("""given healthy size=1 'etcd_options=["--x=1"]'\nrunning etcd-1 sandbox=/1""")
@@ -239,7 +239,7 @@ def test_an_only_member_that_has_exited_gets_new_options_on_request(
     stage.play(f"etcd\nfailed etcd-1\ntick {outage}")
     assert stage.model is not None
     assert stage.model.phase == phase
-    stage.play(f"{request_line}\noffers a")
+    stage.play(f"{line}\noffers a")
     (task,) = launched_last(stage, 1)
     assert (task.id, MemberSpec.from_json(task.data).options[-1]) == ("etcd-1-2", option)
 

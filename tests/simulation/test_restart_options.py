@@ -4,8 +4,13 @@ import pytest
 
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.rollout.running import outdated_voters
+from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.events import RestartAsked, RolloutAsked
+from etcdmesos.cluster.status.forecast import forecast
 from etcdmesos.cluster.status.why import reasons
+from etcdmesos.cluster.tasks.launch import LEFTOVER_NAME
+from etcdmesos.protocol.member_spec import MemberSpec
+from etcdmesos.simulation.facts import CommandSent
 from etcdmesos.simulation.simulated.etcd.boot import Boot
 from tests.simulation.scenarios.quorum_risks import (
     executors_by_member,
@@ -13,6 +18,7 @@ from tests.simulation.scenarios.quorum_risks import (
     run_until,
     saved_record,
 )
+from tests.simulation.scenarios.returning_members import the_power_returns
 from tests.simulation.test_applied_settings import apply, cluster
 
 COUNT = 4321
@@ -103,6 +109,24 @@ def test_settings_that_await_a_rollout_are_not_used_after_power_cuts(break_optio
     assert outdated_voters(world.scheduler.model) == differences
 
 
+def test_the_task_that_keeps_a_former_members_data_has_that_members_options():
+    """It becomes the seed if only former members are left."""
+    world = the_power_returns()
+    apply(world, etcd_option=(OPTION,))
+    tasks = []
+
+    def note_leftover_tasks(fact):
+        if isinstance(fact, CommandSent) and isinstance(fact.command, Launch):
+            tasks.extend(task for task in fact.command.tasks if task.name == LEFTOVER_NAME)
+
+    world.listeners.append(note_leftover_tasks)
+    machine = saved_record(world).leftovers[0].member.hostname
+    world.mesos.power_off(machine)
+    world.mesos.power_on(machine)
+    run_until(world, lambda: tasks)
+    assert f"--{OPTION}" not in MemberSpec.from_json(tasks[0].data).options
+
+
 @pytest.mark.parametrize(("size", "down"), [(1, 1), (2, 1), (3, 2), (3, 3)])
 def test_the_advised_restarts_end_an_outage_that_an_old_option_causes(break_option, size, down):
     """No reseed starts meanwhile, even with a short timeout."""
@@ -113,6 +137,7 @@ def test_the_advised_restarts_end_an_outage_that_an_old_option_causes(break_opti
     cut_power(world, names[:down])
     world.run(200.0)
     assert codes(world).index(Code.OPTIONS_KEPT) < codes(world).index(Code.ETCD_CRASHES)
+    assert "ctl restart" in forecast(world.scheduler.model, world.scheduler.now).text
     follow_advice(world)
     assert (list(configs(world)), having_option(world)) == (names, names[down:])
     assert saved_record(world).reseeds == ()

@@ -33,6 +33,7 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.status.certificates import expiry_recovery_reason
 from etcdmesos.cluster.status.findings import findings
 from etcdmesos.cluster.status.progress import ROLLOUT, Progress, progress_of, restarting_members
+from etcdmesos.cluster.status.starts import kept_options_reasons
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
@@ -218,6 +219,9 @@ def _reseed_forecast(model: Model, now: float) -> Forecast:
         verdict = gate.permit(model, BeginReseed(), at)
         if not isinstance(verdict, Wait):
             break
+        if verdict.reason.code is Code.ETCD_CRASHES:
+            # That reason advises a reseed, but a restart with other options would lose nothing.
+            return Forecast(join_reasons([next(kept_options_reasons(model), verdict.reason)]))
         if verdict.until is None:
             return Forecast(join_reasons([verdict.reason]))
         at = verdict.until

@@ -84,9 +84,10 @@ def kept_options_reasons(model: Model) -> Iterator[Reason]:
     for member in voters(model.record):
         if is_down_with_data(model, member) and (change := withheld_options(model, member)):
             names_by_change.setdefault(change, []).append(member.name)
-    for change, names in names_by_change.items():
-        advised = {"member": names[0], "others": tuple(names[1:])}
-        yield Reason(Code.OPTIONS_KEPT, members=tuple(names), said=change, **advised)
+    for change, (first, *rest) in names_by_change.items():
+        yield Reason(
+            Code.OPTIONS_KEPT, members=(first, *rest), said=change, member=first, others=tuple(rest)
+        )
 
 
 def raised_memory_warnings(model: Model) -> Iterator[tuple[str, Reason]]:
