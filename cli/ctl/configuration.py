@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from etcdmesos import flags as f
@@ -162,25 +162,29 @@ def _change(
     try:
         if values["dry_run"]:
             preview = dry_run()
-            lines = (*preview.lines, *_warning_lines(_file_warnings(file, preview.document)))
-            output.show_result(_result(preview.document, file), map(Line, lines))
+            output.show_result(_result(preview.document, file), map(Line, _lines(preview, file)))
             return
         if must_confirm(values):
             client.connection.require_token()
             preview = dry_run()
             if preview.refused:
                 raise Refused(preview.refused)
-            lines = (*preview.lines, *_warning_lines(_file_warnings(file, preview.document)))
-            confirm(client, effect, lines)
+            confirm(client, effect, _lines(preview, file))
             change = request(version=preview.version)
         else:
             change = request()
-            for line in _warning_lines(_result(change.document, file)["warnings"]):
-                print_stderr(line)
+            for warning in _result(change.document, file)["warnings"]:
+                print_stderr(f"warning: {warning}")
     except InvalidRequest as error:
         raise BadUsage(str(error)) from None
     result = {**_result(change.document, file), "changed": change.changed}
     output.show_result(result, [Line(change.message)])
+
+
+def _lines(preview: DryRun, file: FlagValues | None) -> list[str]:
+    """Return the lines of a dry run, with the warnings about `file`."""
+    warnings = _file_warnings(file, preview.document)
+    return [*preview.lines, *(f"warning: {warning}" for warning in warnings)]
 
 
 def _result(response: Document, file: FlagValues | None) -> Document:
@@ -207,7 +211,3 @@ def _file_warnings(file: FlagValues | None, response: Document) -> list[str]:
     remedy = "change them in every scheduler's file, and restart the schedulers"
     problem = f"these keys differ from the active scheduler's, but are not applied: {names}"
     return [f"{problem}; {remedy}"] if names else []
-
-
-def _warning_lines(warnings: Sequence[str]) -> Iterator[str]:
-    return (f"warning: {warning}" for warning in warnings)
