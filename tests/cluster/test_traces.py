@@ -69,13 +69,12 @@ def test_the_status_advises_a_rebuild_although_an_agent_is_missing(trace):
     assert not launches(stage)
 
 
-def test_a_rebuild_with_too_small_a_size_advises_a_restart_that_works():
-    find_members = "state fw-1=etcd-1-1,etcd-2-1,etcd-3-1\ntick 1"
+def test_a_rebuild_with_too_small_a_size_keeps_all_members_also_after_a_restart():
     stage = staged("given healthy\nwiped\nstart size=1 run_mode=rebuild\nrecord none")
-    stage.play(find_members)
-    assert "restart the scheduler with -cluster-size=3" in status(stage)
-    stage.play(f"start size=3 run_mode=rebuild\nrecord stored\n{find_members}")
-    assert len(stage.stored.members) == 3
+    stage.play("state fw-1=etcd-1-1,etcd-2-1,etcd-3-1\ntick 1")
+    assert (len(stage.stored.members), stage.stored.target_size) == (3, 3)
+    stage.play("start size=1\nrecord stored")
+    assert stage.stored.target_size == 3
 
 
 def test_the_next_scheduler_knows_of_volumes_whose_agents_have_gone_away():
