@@ -170,7 +170,7 @@ _INVESTIGATE = (
 
 _MAINTAIN = (
     Command("config", _CONFIGURATION, "show or change the cluster's settings",
-            ("action", "argument...?"), (DRY_RUN, YES), get_choices=lambda module: module.ACTIONS,
+            ("action", "arg...?"), (DRY_RUN, YES), get_choices=lambda module: module.ACTIONS,
             details="ACTION is show, set NAME=VALUE..., unset NAME..., export, apply FILE or "
             "reset.  set and unset change only the named settings or etcd options.  apply "
             "replaces all settings with those in FILE, which is a scheduler.yaml or an export.  "
@@ -453,6 +453,6 @@ def _program_description() -> str:
         lines += [
             "",
             f"{heading}:",
-            *(f"  {command.usage:<22}{command.summary}" for command in commands),
+            *(f"  {command.usage:<23}{command.summary}" for command in commands),
         ]
     return "\n".join([*lines, "", EXIT_STATUSES])

@@ -38,7 +38,7 @@ _OUTRANKS = "These settings will outrank the files and flags of all schedulers."
 
 def config(client: Client, values: Values, output: Output) -> None:
     """Show, export or change the cluster's settings."""
-    action, arguments = values["action"], values["argument"]
+    action, arguments = values["action"], values["arg"]
     _check_usage(action, arguments)
     change = partial(_change, client, values, output)
     if action == "show":

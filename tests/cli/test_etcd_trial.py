@@ -138,7 +138,7 @@ def test_an_option_that_keeps_a_member_from_serving_is_refused_by_name(version, 
 def test_a_trial_start_of_etcd_with_valid_options_succeeds_with_and_without_tls(
     version, authority, tmp_path, monkeypatch, caplog
 ) -> None:
-    """Files that exist only on agents are not required, and no files are left behind.
+    """Files that exist only on agents cause only a warning, and no files are left behind.
 
     The member is probed at its own address, whichever host names clients use.
     """
@@ -150,7 +150,9 @@ def test_a_trial_start_of_etcd_with_valid_options_succeeds_with_and_without_tls(
         for tls_identity in (None, authority):
             etcd_trial.check_member(binary(version), number, options, DERIVED, tls_identity)
     assert not list(tmp_path.iterdir())
-    assert not [record for record in caplog.records if record.levelname == "WARNING"]
+    warnings = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
+    untested = "-etcd-option=auth-token was not tested, because /on/agents is missing"
+    assert [warning[: len(untested)] for warning in warnings] == [untested] * 2
 
 
 def test_the_trial_start_of_etcd_is_skipped_without_a_temporary_folder(

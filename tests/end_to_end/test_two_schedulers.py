@@ -141,7 +141,8 @@ def test_an_applied_option_survives_a_failover_and_a_replacement(tmp_path: Path)
         second.ctl("replace", "etcd-1", "-wait")
         [member] = healthy(second, without=["etcd-1"])["members"]
         assert put(member["clientURL"], "large", "x" * 1_900_000)
-        assert "configuration" not in second.findings()
+        [finding] = (f for f in second.stats()["findings"] if f["name"] == "configuration")
+        assert "config set cluster-size=3" in finding["text"]  # this scheduler's flag is overridden
         assert failover_timeout() == 2 * 86400
         assert "etcd-option none -> max-request-bytes=5000000" in second.ctl("events")
 

@@ -128,7 +128,7 @@ HANDLED_BY_CTL = {
     "close": "-retry-for",
     "clusters": "DIR -machine -master -mesos-authentication-principal "
     "-mesos-authentication-secret-file -mesos-ca-file -mesos-cert-file -mesos-key-file",
-    "config": "ARGUMENT",
+    "config": "ARG",
     "events": "-follow -since -type -member",
     "explain": "WORD",
     "incidents": "ID",
