@@ -32,6 +32,12 @@ def advance_member(member: Member, event: MemberEvent) -> Member:
     return evolve(fired.context, step=Step(fired.state))
 
 
+def assume_started(member: Member, framework_id: str) -> Member:
+    """Return `member` as if its executor had reported its start, so that its data is used."""
+    sandbox = member.sandbox or member.tasks[-1].sandbox(framework_id)
+    return evolve(advance_member(member, "started"), sandbox=sandbox)
+
+
 def has_id(member: Member) -> bool:
     """Return whether the member's etcd ID is known."""
     return bool(member.id)

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from etcdmesos.cluster.state.codec import decode
+from etcdmesos.cluster.state.record import Step
 from etcdmesos.simulation.faults.records import RecordRolledBack
-from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.schedule import run, settle
+from etcdmesos.simulation.swarm import draw
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.lost_records import (
+    RESEED_TIMEOUT,
     cluster_on_volumes,
     member_hosts,
     reseed_without_two,
@@ -75,3 +79,29 @@ def test_scheduler_state_from_before_a_restore_does_not_revive_the_old_cluster()
         world.mesos.power_off(host)
     roll_back_in_power_cut(world, save, back, new_master=True)
     assert_only_this_cluster_returns(world, cluster_id)
+
+
+@pytest.mark.parametrize("volume_size", [0.0, 512.0])
+def test_a_member_whose_first_start_was_never_saved_restarts_with_its_data(volume_size):
+    """Its vote is needed, because one machine does not return."""
+    world = cluster_on_volumes(volume_size=volume_size)
+    cluster_id = saved_record(world).cluster_id
+    history = [decode(saved.znode.data) for saved in world.records.history]
+    save = max(
+        index
+        for index, record in enumerate(history)
+        if any(member.step is Step.LAUNCHING for member in record.members)
+    )
+    steps = {member.hostname: member.step for member in history[save].members}
+    assert list(steps.values()).count(Step.LAUNCHING) == 1
+    missing = next(host for host, step in steps.items() if step is not Step.LAUNCHING)
+
+    roll_back_in_power_cut(world, save, sorted(steps.keys() - {missing}), new_master=False)
+    world.run(RESEED_TIMEOUT + 120.0)
+
+    assert world.observer.copies.serving_cluster()[0] == cluster_id
+    assert not saved_record(world).recoveries
+
+
+def test_a_late_report_that_the_cluster_served_does_not_hide_the_other_members_data():
+    assert not run(draw(8764360)).violation

@@ -15,9 +15,8 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import origin_of
 from etcdmesos.cluster.connections import poll_master_state
-from etcdmesos.cluster.member_steps import advance_member
+from etcdmesos.cluster.member_steps import advance_member, assume_started
 from etcdmesos.cluster.membership.sandbox_check import check_sandboxes_of_gone_tasks
 from etcdmesos.cluster.placement.offered import (
     excluded_agent_reasons,
@@ -27,10 +26,13 @@ from etcdmesos.cluster.placement.offered import (
 from etcdmesos.cluster.placement.selection import back_off_from
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.launch_config import current_launch_config
-from etcdmesos.cluster.queries.members import statuses
-from etcdmesos.cluster.queries.missing_data import sandbox_shows_data
 from etcdmesos.cluster.queries.new_cluster import awaits_origin, earlier_origins
 from etcdmesos.cluster.queries.quorum import quorum
+from etcdmesos.cluster.queries.unobserved_starts import (
+    exited_unobserved,
+    may_have_served_unobserved,
+    quorum_may_have_served,
+)
 from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BootstrapEmpty
@@ -45,8 +47,7 @@ from etcdmesos.cluster.state.record import Member, Origin, Step
 from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.cluster.volumes import retire_volumes
-from etcdmesos.mesos.resources import resource_totals, volume_id
-from etcdmesos.mesos.tasks import MAY_RUN, TaskState
+from etcdmesos.mesos.resources import resource_totals
 from etcdmesos.statemachine.asking import deterministic_jitter, exponential_backoff
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
@@ -65,9 +66,9 @@ def plan_bootstrap(context: Context) -> Context:
     deadline = context.model.start_attempt_since + context.model.settings.bootstrap_limit
     if reason:
         return _abandon_once_certain(context, reason, deadline)
-    all_exited_unobserved = all(_exited_unobserved(context.model, member) for member in members)
+    all_exited_unobserved = all(exited_unobserved(context.model, member) for member in members)
     # If all members died unseen, as in a power cut, none is left to report whether they served.
-    waiting_is_futile = all_exited_unobserved and _quorum_may_have_served(context.model)
+    waiting_is_futile = all_exited_unobserved and quorum_may_have_served(context.model)
     if context.now < deadline and not waiting_is_futile:
         return context.wake_by(deadline)
     if _has_quorum_left(context.model):
@@ -280,7 +281,7 @@ def reason_to_abandon_bootstrap(model: Model, now: float) -> Reason | None:
     if not record.members or record.served:
         return None
     size = len(record.members)
-    if _quorum_may_have_served(model):
+    if quorum_may_have_served(model):
         return None
     if all(model.has_exited(m) for m in record.members):
         return Reason(Code.ALL_MEMBERS_DIED)
@@ -307,93 +308,6 @@ def _has_quorum_left(model: Model) -> bool:
     return model.record.served or len(remaining) >= quorum(len(members))
 
 
-def _quorum_may_have_served(model: Model) -> bool:
-    """Return whether a quorum may have served clients without this scheduler seeing it."""
-    members = model.record.members
-    return sum(_may_have_served_unobserved(model, m) for m in members) >= quorum(len(members))
-
-
-def _may_have_served_unobserved(model: Model, member: Member) -> bool:
-    """Return whether `member` may have served clients without this scheduler seeing it."""
-    if origin_of(model.record.installation_id) in earlier_origins(model):
-        return True  # The record is an old copy, from before the cluster served.
-    # A status without a UUID comes from the master, which does not know what etcd has done.
-    master_states = {status.state for status in statuses(model, member) if not status.uuid}
-    out_of_contact = not master_states.isdisjoint(MAY_RUN)
-    has_started = member.step is not Step.LAUNCHING
-    if has_started:
-        # The task certainly ran, so it may have served before Mesos lost or forgot it.
-        forgotten = TaskState.GONE in master_states
-        return out_of_contact or forgotten or _exited_unobserved(model, member)
-    if _exited_unobserved(model, member) and _may_have_left_data(model, member):
-        return True  # The record may be an old copy, from before the member started.
-    # An earlier scheduler may have died before it saved the start.  GONE does not count here,
-    # because a task that was never launched gets that state too.
-    begun_by_earlier_scheduler = model.start_attempt_inherited
-    return begun_by_earlier_scheduler and out_of_contact
-
-
-def _exited_unobserved(model: Model, member: Member) -> bool:
-    """Return whether `member`, launched by an earlier scheduler, died without an executor's report.
-
-    That happens in a power cut.  The member may have data even so, because etcd accepts writes a
-    moment before its executor reports that it serves.
-    """
-    return model.start_attempt_inherited and any(
-        status.failure_reported_by_agent
-        or status.state in (TaskState.GONE, TaskState.GONE_BY_OPERATOR)
-        or (status.state is TaskState.FAILED and status.source == "SOURCE_MASTER")
-        for status in statuses(model, member)
-    )
-
-
-def _may_have_left_data(model: Model, member: Member) -> bool:
-    """Return whether the exited `member` may have data, although the record never saw it start."""
-    if _started_task_is_gone(model):
-        return True  # Mesos forgot some member's task that ran, so it may have forgotten this one.
-    task_statuses = tuple(statuses(model, member))
-    if any(s.state is TaskState.GONE for s in task_statuses):
-        # Mesos may never have received the launch.  Only a volume on an agent shows that it did.
-        return _volume_exists(model, member)
-    # Mesos received the launch, so assume that it created the volume that the record names.
-    executor_ran = any(s.reason == "REASON_EXECUTOR_TERMINATED" for s in task_statuses)
-    return bool(member.volume_size) or executor_ran
-
-
-def _started_task_is_gone(model: Model) -> bool:
-    """Return whether Mesos no longer knows a task of this bootstrap, although that task started.
-
-    Mesos may then have forgotten the others too, so TASK_GONE does not prove that they never ran.
-    """
-    started = (
-        m
-        for m in model.record.members
-        if m.step in (Step.JOINING, Step.VOTER)
-        or sandbox_shows_data(model, m)
-        or _master_lists_exit(model, m)
-    )
-    return any(status.state is TaskState.GONE for m in started for status in statuses(model, m))
-
-
-def _master_lists_exit(model: Model, member: Member) -> bool:
-    """Return whether the master's tasks show that a task of `member` has run."""
-    frameworks = model.mesos.master_state.frameworks if model.mesos.master_state is not None else ()
-    task_ids = {task.id for task in member.tasks}
-    return any(
-        task.id in task_ids and task.state in (TaskState.FAILED, TaskState.KILLED)
-        for framework in frameworks
-        if framework.id == model.record.framework_id
-        for task in (*framework.tasks, *framework.completed)
-    )
-
-
-def _volume_exists(model: Model, member: Member) -> bool:
-    """Return whether an agent has the member's volume, which shows that Mesos got the launch."""
-    agents = model.mesos.master_state.idle_volumes if model.mesos.master_state is not None else ()
-    own_volume_id = model.record.claim_of(member.name).volume_id
-    return any(volume_id(volume) == own_volume_id for agent in agents for volume in agent.resources)
-
-
 def _treat_as_served(context: Context) -> Context:
     """Treat the bootstrap attempt as a cluster that has served clients and then lost its quorum.
 
@@ -402,9 +316,7 @@ def _treat_as_served(context: Context) -> Context:
     model = context.model
     framework_id = context.model.record.framework_id
     members = tuple(
-        evolve(advance_member(m, "started"), sandbox=m.sandbox or m.tasks[-1].sandbox(framework_id))
-        if _may_have_served_unobserved(model, m)
-        else m
+        assume_started(m, framework_id) if may_have_served_unobserved(model, m) else m
         for m in model.record.members
     )
     return context.update_record(served=True, members=members).wake_by(

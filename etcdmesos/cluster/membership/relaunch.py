@@ -10,7 +10,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.doubtful_volumes import with_doubtful_volume
-from etcdmesos.cluster.member_steps import advance_member
+from etcdmesos.cluster.member_steps import advance_member, assume_started
 from etcdmesos.cluster.membership.absence import reset_absence_timer
 from etcdmesos.cluster.membership.planned_restart import without_restart_mark
 from etcdmesos.cluster.membership.record_check import (
@@ -51,6 +51,7 @@ from etcdmesos.cluster.queries.restart_config import (
 )
 from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.queries.tls_mode import with_restart_tls
+from etcdmesos.cluster.queries.unobserved_starts import exited_before_start_was_saved
 from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.observations import NEVER_PROBED, RestartView
@@ -65,7 +66,7 @@ from etcdmesos.statemachine.asking import exponential_backoff
 def plan_restarts(context: Context) -> Context:
     """Restart every member that can restart with its data and fits on its agent."""
     context = _replace_if_too_small_to_restart(_clear_finished_recovery(context))
-    context = _keep_damaged_members_without_restore(context)
+    context = _save_unobserved_starts(_keep_damaged_members_without_restore(context))
     for member in members_to_restart(context.model, context.now):
         context = check_sandbox(context, member)
         if context.now < (earliest := earliest_restart_time(context.model, member)):
@@ -96,6 +97,15 @@ def retry_missing_data_before_seeding(context: Context) -> Context:
     Their disks may have been mounted since, and their data could then be the newest.
     """
     return plan_restarts(context) if is_choosing_seed(context.model) else context
+
+
+def _save_unobserved_starts(context: Context) -> Context:
+    """Mark the members as started that may have run unseen, so that they restart on their data."""
+    model = context.model
+    for member in model.record.members:
+        if exited_before_start_was_saved(model, member):
+            context = context.update_member(assume_started(member, model.record.framework_id))
+    return context
 
 
 def _update_shortages(context: Context) -> Context:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.doubtful_volumes import with_volume_report
-from etcdmesos.cluster.member_steps import advance_member
+from etcdmesos.cluster.member_steps import advance_member, assume_started
 from etcdmesos.cluster.membership.absence import reset_absence_timer
 from etcdmesos.cluster.missing_data import record_data_not_found, record_data_reappeared
 from etcdmesos.cluster.observe.copies import record_etcd_down_cause
@@ -316,6 +316,9 @@ def _record_member_started(context: Context, member: Member, status: TaskStatus)
     # Our own KILL can look like a drain: Mesos repeats it, without its kill policy, to an agent
     # that was unreachable.
     drained = DRAINING in details and status.task_id not in context.model.pending_kills
+    if member.step is Step.LAUNCHING and not status.uuid:
+        # Only the executor's own update, which was never saved, names the sandbox.
+        member = assume_started(member, context.model.record.framework_id)
     updated = evolve(
         advance_member(member, "started"),
         hostname=_launch_hostname(member, status),
