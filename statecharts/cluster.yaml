@@ -237,16 +237,209 @@ automatic:
   - {source: degraded, dest: healthy, conditions: cluster_is_healthy, why: all members are serving again}
 
 reconcile:
-  # The actions that may send commands in each phase.
-  - {source: recovering, actions: [reset_quorum_loss_timer, reset_stage_timers, plan_record_archiving, plan_rebuild, note_existing_cluster, plan_connections, plan_restarts, plan_probes, plan_offers, plan_change_log], why: "make no changes except restarting stopped members with their data, because a new master takes minutes to report missing agents"}
-  - {source: bootstrapping, actions: [note_existing_cluster, plan_connections, plan_volumes, restore_if_new, adopt_if_new, look_for_timelines, plan_endings, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
-  - {source: [healthy, degraded, reconfiguring], actions: [plan_connections, plan_closing, hold_leftovers, release_leftovers, plan_volumes, poll_certificate_expiry, restart_expired_members, plan_restarts, keep_leftovers, mark_members_of_new_agents, plan_maintenance, plan_corrupt_alarm, plan_leader_transfer, plan_rollout, plan_move, plan_membership, watch_quorum, plan_reseed_cleanup, plan_log_checks, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_rollback, plan_pending_restore, plan_change_log, plan_backups, plan_checks, plan_log_listing, plan_drills, plan_backup_retention, plan_endings, plan_defrag, plan_slow_members, plan_comparison], why: "monitor the members, replace lost ones, and kill stray tasks"}
-  - {source: reseeding, actions: [plan_connections, hold_leftovers, restart_seed, retry_missing_data_before_seeding, plan_reseed, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_change_log, plan_backups], why: only the reseed may change members}
-  - {source: paused, actions: [plan_connections, hold_leftovers, reset_quorum_loss_timer, set_pause_timer, mark_members_of_new_agents, poll_certificate_expiry, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_change_log, plan_backups, plan_checks, plan_log_listing, plan_drills, plan_backup_retention, plan_comparison], why: "make no changes except killing stray tasks, which could form a second cluster"}
-  - {source: closed, actions: [plan_connections, hold_leftovers, reset_quorum_loss_timer, poll_certificate_expiry, restart_expired_members, plan_restarts, mark_members_of_new_agents, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_change_log, plan_closing, plan_backups, plan_checks, plan_log_listing, plan_comparison], why: keep the data unchanged (a member that restarts with its data keeps the alarm)}
-  - {source: lost, actions: [plan_connections, hold_leftovers, track_quorum_loss, plan_restarts, keep_leftovers, request_copy_reports, plan_kills, plan_volumes, plan_offers, plan_catalogue_only, plan_change_log, plan_pending_restore, restore_if_lost], why: "restart members with their data, restore a backup, and kill stray tasks"}
-  - {source: restoring, actions: [plan_connections, hold_leftovers, release_leftovers, plan_volumes, plan_catalogue_only, plan_endings, plan_change_log, restart_seed, plan_restore, request_copy_reports, plan_kills, plan_probes, plan_offers], why: create the first member from the backup}
-  - {source: uninstalling, actions: [plan_connections, plan_uninstall, plan_kills, plan_volumes, plan_offers], why: "kill the tasks, remove the framework, and delete the record"}
+  # The actions that may send commands in each phase.  They run from top to bottom after every event, and each
+  # sees the model and the record as the earlier ones left them.  So the order is part of the design:
+  #
+  #   - plan_volumes precedes the launch of new members: Mesos does not offer the rest of a used offer for a while.
+  #   - A planner that marks a member precedes the one that acts on the mark, so that both happen in one step.
+  #   - If two operations could begin in the same step, the earlier one does, and the later one finds it in progress.
+  #   - plan_offers follows every launch, because it declines the offers that are still unused.
+
+  - source: recovering
+    why: "make no changes except restarting stopped members with their data, because a new master takes minutes to report missing agents"
+    actions:
+      # Time in this phase counts towards no timeout.
+      - reset_quorum_loss_timer
+      - reset_stage_timers
+      # Archive or rebuild the record first.  plan_connections waits while either is in progress.
+      - plan_record_archiving
+      - plan_rebuild
+      - note_existing_cluster
+      - plan_connections
+      # Restart members with their data, and observe.
+      - plan_restarts
+      - plan_probes
+      - plan_offers
+      - plan_change_log
+
+  - source: bootstrapping
+    why: "wait for enough offers, then start all members at once"
+    actions:
+      - note_existing_cluster
+      - plan_connections
+      - plan_volumes
+      # A restore, an adoption or an earlier cluster's backups must be noticed before an empty cluster starts.
+      - restore_if_new
+      - adopt_if_new
+      - look_for_timelines
+      - plan_endings
+      - plan_bootstrap
+      # Kill, probe and decline.
+      - plan_kills
+      - plan_probes
+      - plan_offers
+
+  - source: [healthy, degraded, reconfiguring]
+    why: "monitor the members, replace lost ones, and kill stray tasks"
+    actions:
+      # Connect to the store and to Mesos.  Notice a closed cluster before other work starts.
+      - plan_connections
+      - plan_closing
+      # Stop former members, and release their data.  plan_volumes then destroys the released volumes.
+      - hold_leftovers
+      - release_leftovers
+      - plan_volumes
+      # Restart members with their data.  They get their agents' offers before any other task does.
+      - poll_certificate_expiry
+      - restart_expired_members
+      - plan_restarts
+      - keep_leftovers
+      # Mark the members to replace or restart, and hand over the leadership.
+      - mark_members_of_new_agents
+      - plan_maintenance
+      - plan_corrupt_alarm
+      - plan_leader_transfer
+      - plan_rollout
+      - plan_move
+      # Act on those marks, one change at a time.
+      - plan_membership
+      # Reseed as the last resort, after the restarts above have had their chance.
+      - watch_quorum
+      # Send the periodic requests to executors.
+      - plan_reseed_cleanup
+      - plan_log_checks
+      - request_copy_reports
+      # Kill, probe and decline, after everything that can launch or remove a member.
+      - plan_kills
+      - plan_probes
+      - plan_offers
+      # Continue a requested restore before a scheduled backup can start.
+      - plan_rollback
+      - plan_pending_restore
+      # Back up.  Checks and listings read the change log's state, and retention waits for a backup that
+      # has just begun.
+      - plan_change_log
+      - plan_backups
+      - plan_checks
+      - plan_log_listing
+      - plan_drills
+      - plan_backup_retention
+      - plan_endings
+      # Optional work comes last, because it gives way to whatever began above.
+      - plan_defrag
+      - plan_slow_members
+      - plan_comparison
+
+  - source: reseeding
+    why: only the reseed may change members
+    actions:
+      - plan_connections
+      - hold_leftovers
+      # Restart a stopped seed, and search for missing data, before the reseed decides without them.
+      - restart_seed
+      - retry_missing_data_before_seeding
+      - plan_reseed
+      # Observe, clean up and back up.
+      - request_copy_reports
+      - plan_kills
+      - plan_probes
+      - plan_offers
+      - plan_change_log
+      - plan_backups
+
+  - source: paused
+    why: "make no changes except killing stray tasks, which could form a second cluster"
+    actions:
+      - plan_connections
+      - hold_leftovers
+      # A pause does not count towards a reseed.
+      - reset_quorum_loss_timer
+      - set_pause_timer
+      # Observe and clean up.
+      - mark_members_of_new_agents
+      - poll_certificate_expiry
+      - request_copy_reports
+      - plan_kills
+      - plan_probes
+      - plan_offers
+      # Back up and compare.
+      - plan_change_log
+      - plan_backups
+      - plan_checks
+      - plan_log_listing
+      - plan_drills
+      - plan_backup_retention
+      - plan_comparison
+
+  - source: closed
+    why: keep the data unchanged (a member that restarts with its data keeps the alarm)
+    actions:
+      - plan_connections
+      - hold_leftovers
+      - reset_quorum_loss_timer
+      # Restart members with their data, observe and clean up.
+      - poll_certificate_expiry
+      - restart_expired_members
+      - plan_restarts
+      - mark_members_of_new_agents
+      - request_copy_reports
+      - plan_kills
+      - plan_probes
+      - plan_offers
+      # plan_closing waits for the change log's closing mark, so here it follows plan_change_log.
+      - plan_change_log
+      - plan_closing
+      - plan_backups
+      - plan_checks
+      - plan_log_listing
+      - plan_comparison
+
+  - source: lost
+    why: "restart members with their data, restore a backup, and kill stray tasks"
+    actions:
+      - plan_connections
+      - hold_leftovers
+      - track_quorum_loss
+      # Here a restart gets an agent's offer even before plan_volumes does.
+      - plan_restarts
+      - keep_leftovers
+      - request_copy_reports
+      - plan_kills
+      - plan_volumes
+      - plan_offers
+      # A restore is the last resort.  The operator's request precedes an automatic one.
+      - plan_catalogue_only
+      - plan_change_log
+      - plan_pending_restore
+      - restore_if_lost
+
+  - source: restoring
+    why: create the first member from the backup
+    actions:
+      - plan_connections
+      - hold_leftovers
+      - release_leftovers
+      - plan_volumes
+      # Bring the backup target's state up to date before the restore uses it.
+      - plan_catalogue_only
+      - plan_endings
+      - plan_change_log
+      - restart_seed
+      - plan_restore
+      # Observe and clean up.
+      - request_copy_reports
+      - plan_kills
+      - plan_probes
+      - plan_offers
+
+  - source: uninstalling
+    why: "kill the tasks, remove the framework, and delete the record"
+    actions:
+      - plan_connections
+      - plan_uninstall
+      - plan_kills
+      - plan_volumes
+      - plan_offers
 
 ignored:
   - {trigger: executor_lost, source: '*', why: the task's status update has the same information}
