@@ -73,7 +73,6 @@ EXECUTABLES = {
             "anyio._backends._asyncio",
             "etcdmesos.adapters.certificates.authority",
             "etcdmesos.adapters.etcd.grpc_gateway",
-            "etcdmesos.adapters.etcd.progress",
             "etcdmesos.cli.config_file",
             "etcdmesos.cluster.controller",
             "etcdmesos.daemons.scheduler.admin",

@@ -51,14 +51,16 @@ class _Finder:
 
     def __init__(self) -> None:
         """Collect the names of the modules in which something was renamed or removed."""
-        # The keys of these tables are "module:name".  Those of NAMES are modules.
+        # Each entry is "module" or "module:name".
         paths = (
+            *released_names.NAMES,
             *released_names.MEMBERS,
-            *released_names.RECORD_FIELDS,
+            *released_names.RECORD_MODULES,
+            *released_names.CHART_FUNCTIONS,
             *released_names.ARGUMENTS,
             *released_names.UNUSED,
         )
-        self._with_old_names = {*released_names.NAMES, *(path.split(":")[0] for path in paths)}
+        self._with_old_names = {path.split(":")[0] for path in paths}
 
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
@@ -142,15 +144,30 @@ def add_old_names(module: ModuleType) -> None:
     if old_globals := released_names.NAMES.get(module.__name__):
         getter = _alias_getter(module.__name__, old_globals)
         module.__getattr__ = getter  # type: ignore[method-assign]
-    for table in (released_names.MEMBERS, released_names.RECORD_FIELDS):
+    record_fields = _renamed_record_fields(module)
+    for table in (released_names.MEMBERS, record_fields):
         for class_path, cls in _classes(module, table):
             for old, new in table[class_path].items():
                 setattr(cls, old, _RenamedAttribute(f"{class_path}.{old}", new))
-    for class_path, cls in _classes(module, released_names.RECORD_FIELDS):
-        cls.__init__ = _accepting_old_names(cls.__init__, released_names.RECORD_FIELDS[class_path])
+    for class_path, cls in _classes(module, record_fields):
+        cls.__init__ = _accepting_old_names(cls.__init__, record_fields[class_path])
+    for class_path, cls in _classes(module, released_names.CHART_FUNCTIONS):
+        cls._old_function_names = released_names.CHART_FUNCTIONS[class_path]
     for class_path, cls in _classes(module, released_names.UNUSED):
         for old, value in released_names.UNUSED[class_path].items():
             setattr(cls, old, _RemovedEnumMember(f"{class_path}.{old}", old, value))
+
+
+def _renamed_record_fields(module: ModuleType) -> dict[str, dict[str, str]]:
+    """Return the old and new names of the record's fields in `module`, by `module:class`."""
+    table: dict[str, dict[str, str]] = {}
+    if module.__name__ not in released_names.RECORD_MODULES:
+        return table
+    for cls in (value for value in vars(module).values() if isinstance(value, type)):
+        for field in getattr(cls, "__attrs_attrs__", ()):
+            if old := field.metadata.get("stored_as"):
+                table.setdefault(f"{cls.__module__}:{cls.__name__}", {})[old] = field.name
+    return table
 
 
 def add_old_arguments(module: ModuleType) -> None:

@@ -59,6 +59,7 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.adapters.etcd.snapshot_hash": "etcdmesos.adapters.etcd_files.snapshot_hash",
     "etcdmesos.adapters.etcd.stored_alarms": "etcdmesos.adapters.etcd_files.stored_alarms",
     "etcdmesos.adapters.etcd.unauthenticated": "etcdmesos.adapters.etcd.without_login",
+    "etcdmesos.adapters.etcd.watch_messages": "etcdmesos.adapters.etcd.watched_member",
     "etcdmesos.adapters.etcd.watch_queue": "etcdmesos.adapters.etcd.ttl_queue",
     "etcdmesos.adapters.etcd3_import": "etcdmesos.adapters.etcd.client",
     "etcdmesos.adapters.etcd_client": "etcdmesos.adapters.etcd.client",
@@ -874,52 +875,12 @@ NAMES: Mapping[str, Mapping[str, str]] = {
 }
 """By current module: its old names, each with its replacement as `name` or `module:name`."""
 
-RECORD_FIELDS: Mapping[str, Mapping[str, str]] = {
-    "etcdmesos.cluster.state.record:RecordedTask": {
-        "ended": "final_state",
-        "given": "launch_config",
-    },
-    "etcdmesos.cluster.state.record:Member": {
-        "certified": "has_optional_tls",
-        "leaving": "replace_reason",
-        "renewal": "restart_reason",
-        "artifact": "etcd_sha256",
-        "volume": "volume_size",
-        "outside": "external_urls",
-    },
-    "etcdmesos.cluster.state.record:FormerMemberVolume": {
-        "until": "keep_until",
-        "asked": "destroy_requested_at",
-    },
-    "etcdmesos.cluster.state.record:Leftover": {"base": "shared_revision", "until": "keep_until"},
-    "etcdmesos.cluster.state.record:Rollout": {"stopped": "stop_reason", "former": "former_config"},
-    "etcdmesos.cluster.state.record:Record": {
-        "sizes_given": "used_cluster_sizes",
-        "reseed_setback": "last_reseed_failure",
-        "volumes_left": "former_volumes",
-        "left_outside": "removed_external_members",
-    },
-    "etcdmesos.cluster.state.reseed:Reseed": {
-        "unproven": "allow_unproven",
-        "member": "requested_seed",
-        "disobedient": "unconfirmed_members",
-        "chosen": "seed_snapshot",
-        "proven": "proven_stopped",
-        "point": "restore_point",
-        "before": "undo_backup",
-    },
-    "etcdmesos.cluster.state.reseed:CompletedReseed": {
-        "proven": "proven_stopped",
-        "past": "former_data_locations",
-    },
-    "etcdmesos.cluster.state.restore:Restore": {"older": "allow_older"},
-    "etcdmesos.cluster.state.restore:CompletedRestore": {
-        "past": "former_data_locations",
-        "before": "undo_backup",
-        "former": "former_cluster_state",
-    },
-}
-"""The renamed fields of the record.  The old names remain the keys of its JSON."""
+RECORD_MODULES = (
+    "etcdmesos.cluster.state.record",
+    "etcdmesos.cluster.state.reseed",
+    "etcdmesos.cluster.state.restore",
+)
+"""The modules of the record.  The `stored_as` key of a field is also its old name."""
 
 MEMBERS: Mapping[str, Mapping[str, str]] = {
     "etcdmesos.simulation.facts:BackupCompleted": {"damaged": "damaged_id"},
@@ -1033,7 +994,7 @@ ARGUMENTS: Mapping[str, Mapping[str, str]] = {
 """By current `module:function`, `module:class` or `module:class.method`: old argument names."""
 
 CHART_FUNCTIONS: Mapping[str, Mapping[str, str]] = {
-    "cluster": {
+    "etcdmesos.cluster.controller:Controller": {
         "all_gone": "all_members_lost",
         "all_well": "cluster_is_healthy",
         "ask_for_expiry": "poll_certificate_expiry",
@@ -1139,7 +1100,7 @@ CHART_FUNCTIONS: Mapping[str, Mapping[str, str]] = {
         "watch": "track_quorum_loss",
         "watch_pause": "set_pause_timer",
     },
-    "proxy": {
+    "etcdmesos.proxy.controller:Controller": {
         "await_start": "await_restart_delay",
         "ending": "exit_requested",
         "leave": "exit_proxy",
@@ -1156,7 +1117,7 @@ CHART_FUNCTIONS: Mapping[str, Mapping[str, str]] = {
         "take_cluster": "handle_cluster_found",
     },
 }
-"""By chart: the old names of its conditions and actions, for `variant()` and for copied charts."""
+"""By controller: the old names of conditions and actions, for `variant()` and for copied charts."""
 
 UNUSED: Mapping[str, Mapping[str, str]] = {"etcdmesos.cluster.state.record:Step": {"GONE": "gone"}}
 """By current `module:enum`: removed members and their values.  No release ever produced them, but

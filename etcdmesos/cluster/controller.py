@@ -10,7 +10,6 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
-from etcdmesos._compat.released_names import CHART_FUNCTIONS
 from etcdmesos.cluster import (
     archive_record,
     certificates,
@@ -290,7 +289,6 @@ class Controller(controller.Controller[Context, Model, Record]):
     """The controller runs events through the cluster's chart.  All state is in the model."""
 
     context = Context
-    _old_function_names = CHART_FUNCTIONS[CHART]
     check = staticmethod(check_invariants)
     """This checks the invariants of each step.  A subclass in the simulation turns it off."""
 

@@ -11,7 +11,6 @@ import signal
 
 from attrs import evolve
 
-from etcdmesos._compat.released_names import CHART_FUNCTIONS
 from etcdmesos.locator.announcement import Advice
 from etcdmesos.locator.choice import Cluster
 from etcdmesos.proxy import intervals, leader_changes, routing
@@ -403,8 +402,6 @@ def exit_proxy(context: Context) -> Context:
 
 class Controller(controller.Controller[Context, Model, None]):
     """Runs the proxy's state chart."""
-
-    _old_function_names = CHART_FUNCTIONS["proxy"]
 
     def __init__(self) -> None:
         super().__init__(read("proxy"), functions={**vars(proxy), **globals()})

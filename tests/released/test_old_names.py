@@ -17,7 +17,10 @@ from etcdmesos.statemachine.step import TimerFired
 from tests.cluster import make
 
 ROOT = Path(__file__).resolve().parents[2]
-CHART_FUNCTIONS = {**released_names.CHART_FUNCTIONS, "executor": executor_names.CHART_FUNCTIONS}
+CHART_FUNCTIONS = {
+    **released_names.CHART_FUNCTIONS,
+    "etcdmesos.executor.controller:Controller": executor_names.CHART_FUNCTIONS,
+}
 
 
 def old(module, name):
@@ -49,7 +52,7 @@ def test_every_retired_enum_member_warns_and_keeps_its_value(place, name):
 
 @pytest.mark.parametrize("chart", CHART_FUNCTIONS)
 def test_conditions_and_actions_can_still_be_overridden_by_their_old_names(chart):
-    controller = old(f"etcdmesos.{chart}.controller", "Controller")()
+    controller = old(*chart.split(":"))()
     current = {*controller.chart.conditions, *controller.chart.actions}
     for name, new in CHART_FUNCTIONS[chart].items():
         assert new in current

@@ -338,14 +338,16 @@ class Gateway:
             lambda: (str(response["token"]), _hex_id(response["header"]["cluster_id"]))
         )
 
-    def call(self, path: str, request: object, deadline: Deadline | None = None) -> dict[str, Any]:
-        """Send `request`, as the user if there is one, and return the response.
+    def call(
+        self, path: str, request: object, deadline: Deadline | None = None, token: str = ""
+    ) -> dict[str, Any]:
+        """Send `request`, as the user if there is one and else with `token`.  Return the response.
 
         Raises GatewayError.
         """
         deadline = deadline or Deadline.from_now(self.timeout)
         if self.user is None:
-            return self._send(path, request, deadline, "")
+            return self._send(path, request, deadline, token)
         return self.user.call_with_token(
             lambda token: self._send(path, request, deadline, token),
             self.authenticate,

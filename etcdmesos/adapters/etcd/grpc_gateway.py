@@ -1,7 +1,8 @@
 """Sends the calls of `Gateway` through python-etcd3.  This module is slow to import.
 
 It uses the stubs, because the client's own methods know no learners and drop etcd's error messages.
-Each call has its own channel, so it waits for no back-off and uses the current certificates.
+Each call has its own channel, so it waits for no back-off, uses the current certificates, and never
+gets a connection that has died unnoticed.  That costs 1.3 ms more CPU time than a reused channel.
 """
 
 from __future__ import annotations
@@ -35,6 +36,7 @@ _CALLS = {
     "/v3/cluster/member/remove": (rpc.ClusterStub, "MemberRemove", rpc.MemberRemoveRequest),
     "/v3/kv/compaction": (rpc.KVStub, "Compact", rpc.CompactionRequest),
     "/v3/kv/range": (rpc.KVStub, "Range", rpc.RangeRequest),
+    "/v3/lease/revoke": (rpc.LeaseStub, "LeaseRevoke", rpc.LeaseRevokeRequest),
     "/v3/maintenance/alarm": (rpc.MaintenanceStub, "Alarm", rpc.AlarmRequest),
     "/v3/maintenance/defragment": (rpc.MaintenanceStub, "Defragment", rpc.DefragmentRequest),
     "/v3/maintenance/status": (rpc.MaintenanceStub, "Status", rpc.StatusRequest),

@@ -3,6 +3,9 @@
 etcd sends one message for each revision.  grpcio and h2 each spend far more time on a message than
 it takes to decode it.  So the socket is read at intervals, DATA frames are unpacked here, and h2
 sees only the other frames.
+
+grpcio also discards the messages that it has received, but not handed out, when a connection
+breaks.  Those are the last writes of a member that has died, which the change log needs most.
 """
 
 from __future__ import annotations

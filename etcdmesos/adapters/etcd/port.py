@@ -26,6 +26,7 @@ from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError
+from etcdmesos.adapters.etcd.progress import prove_progress
 from etcdmesos.adapters.etcd.response_time import response_delay
 from etcdmesos.adapters.etcd.spare_connection import SpareConnection
 from etcdmesos.adapters.etcd.starvation import reporting_starvation
@@ -290,28 +291,25 @@ class EtcdAdapter(_MemberPort):
 
         If etcd denies the proposal, settle for a read, which proves a quorum even without a user.
         """
-        from etcdmesos.adapters.etcd.progress import prove_progress, prove_progress_through
-
         timeout = self._progress_timeout
         if command.patient:
             # Wait as long as etcd itself would wait for a write.
             timeout = max(timeout, _ETCD_REQUEST_SECONDS)
-        client_url = command.client_url
-        tls_identity = self._tls_identity_for(command)
+        over_grpc = evolve(self._grpc_gateway(command, timeout), user=None)
         spare = self._spare(command)
         anonymous = evolve(self._routed_gateway(command, timeout), user=None)
         try:
             if spare.exhausted_files:
-                prove_progress_through(self._routed_gateway(command, timeout))
+                prove_progress(self._routed_gateway(command, timeout))
                 return
             if self._user is None:
-                prove_progress(client_url, timeout, "", tls_identity)
+                prove_progress(over_grpc)
                 return
 
             def prove_as_user(token: str) -> None:
                 """Commit the proposal with `token`, which is "" until the user has logged in."""
-                prove_progress(client_url, timeout, token, tls_identity)
-                if tls_identity is not None and not token:
+                prove_progress(over_grpc, token)
+                if over_grpc.tls_identity is not None and not token:
                     # The certificate was enough for the proposal, but executors need a token for
                     # snapshots.  So provoke a denial, in case authentication is on.
                     anonymous.check_read_access()

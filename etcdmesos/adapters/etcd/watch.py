@@ -9,18 +9,17 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from functools import partial
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.grpc_call import REFUSED_PREFIX, MessageTooLong
+from etcdmesos.adapters.etcd.grpc_call import MessageTooLong, Rejected
 from etcdmesos.adapters.etcd.grpc_stream import stream_batches
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.adapters.etcd.watch_messages import DecodedRevision, WatchDecoder, watch_request
-from etcdmesos.adapters.etcd_files.protobuf import StreamFailed
 from etcdmesos.adapters.http.client import Cancellation
 from etcdmesos.backups.changes import Revision, RevisionCompacted, Users
 from etcdmesos.errors import EtcdMesosError
@@ -69,7 +68,6 @@ class Watch:
         It also fetches the TTLs of the leases that are queued in `ttls`.
         """
         self._client_url = client_url
-        self._decoder = WatchDecoder(cluster_id)
         self._tls_identity = tls_identity
         self._on_revisions = on_revisions
         self._ttls = ttls
@@ -163,7 +161,7 @@ class Watch:
 
     def _follow(self, member: WatchedMember) -> None:
         """Open the stream and deliver its revisions.  This ends only by raising an error."""
-        responses, stream = member.with_token(self._open_stream, _START_SECONDS)
+        responses, stream = member.with_token(partial(self._open_stream, member), _START_SECONDS)
         with contextlib.closing(stream):
             if self._ttls is not None:
                 fetch_ttls = partial(member.serve_ttl_queue, self._ttls)
@@ -171,16 +169,18 @@ class Watch:
             self._member = member
             self._started.set()
             while not self._cancellation.cancelled:
-                self._deliver(responses)
+                self._deliver(member, responses)
                 responses = next(stream)
         raise WatchFailed("the watch was closed")
 
-    def _open_stream(self, token: str) -> tuple[list[bytes], Generator[list[bytes], None, None]]:
+    def _open_stream(
+        self, member: WatchedMember, token: str
+    ) -> tuple[list[bytes], Generator[list[bytes], None, None]]:
         """Wait until etcd accepts the watch, and return the first responses and the stream."""
         stream = stream_batches(
             self._client_url,
             "/etcdserverpb.Watch/Watch",
-            watch_request(self._after),
+            member.watch_request(self._after),
             first_within=_START_SECONDS,
             max_message_bytes=MESSAGE_BYTES_MAX,
             user_token=token,
@@ -191,49 +191,35 @@ class Watch:
             cleanup.callback(stream.close)
             try:
                 responses = next(stream)
-            except StreamFailed as error:
-                if not str(error).startswith(REFUSED_PREFIX):
-                    raise
+            except Rejected as error:
                 # etcd itself has refused the call, so report it like any other refused request.
-                raise GatewayError(
-                    Outcome.REFUSED, str(error).removeprefix(REFUSED_PREFIX)
-                ) from error
+                raise GatewayError(Outcome.REFUSED, error.etcd_message) from error
             # Decoding raises an error if etcd has rejected the watch.
-            self._decoder.revisions(responses[0])
+            member.decode_revisions(responses[0])
             cleanup.pop_all()  # success, so the stream stays open
         return responses, stream
 
-    def _deliver(self, responses: Sequence[bytes]) -> None:
-        """Pass the revisions in `responses` to `on_revisions`, even if an error follows them."""
+    def _deliver(self, member: WatchedMember, responses: Sequence[bytes]) -> None:
+        """Pass the revisions in `responses` to `on_revisions`, even if an error follows them.
+
+        etcd never splits a revision between responses.  Raises RevisionCompacted at a gap.
+        """
         revisions = list[Revision]()
         try:
-            for number, changes, leases in self._consecutive_revisions(responses):
-                # The leases' TTLs and the revision's time are not known yet, so they are 0.
-                ttls = tuple([(lease, 0) for lease in leases])
-                revisions.append(Revision(number, 0.0, tuple(changes), ttls))
-        finally:
-            with self._delivery_lock:
-                if revisions and not self._cancellation.cancelled:
-                    self._on_revisions(revisions)
-            self._last_revision += len(revisions)
-
-    def _consecutive_revisions(self, responses: Sequence[bytes]) -> Iterator[DecodedRevision]:
-        """Yield the new revisions in `responses`.  Raises RevisionCompacted at a gap.
-
-        etcd never splits a revision between responses.
-        """
-        last = self._last_revision
-        for response in responses:
-            for revision in self._decoder.revisions(response):
-                number = revision[0]
+            for revision in chain.from_iterable(map(member.decode_revisions, responses)):
+                number, last = revision.number, self._last_revision + len(revisions)
                 if number == last == self._after:
                     continue  # the watch starts at a revision that the caller already has
                 if number != last + 1:
                     raise RevisionCompacted(
                         f"the member sent revision {number} instead of {last + 1}"
                     )
-                last = number
-                yield revision
+                revisions.append(revision)
+        finally:
+            with self._delivery_lock:
+                if revisions and not self._cancellation.cancelled:
+                    self._on_revisions(revisions)
+            self._last_revision += len(revisions)
 
 
 def _with_access_remedy(error: EtcdMesosError, *, has_user: bool) -> EtcdMesosError:

@@ -1,4 +1,4 @@
-"""Reads the revision, the authentication state and the leases' TTLs from a watched member.
+"""Decodes a member's watch, and reads its revision, authentication state and leases' TTLs.
 
 The gRPC calls share one connection.  None of them writes to the raft log.
 """
@@ -9,12 +9,15 @@ import contextlib
 import re
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from itertools import groupby
+from operator import attrgetter
 from typing import Any, TypeVar
 
 import grpc
 from cryptography import x509
+from google.protobuf.message import DecodeError
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd import etcdrpc
@@ -25,8 +28,8 @@ from etcdmesos.adapters.etcd.grpc_tls import explain_tls_failure
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome, send_request
 from etcdmesos.adapters.etcd.ttl_queue import LEASES_PER_BATCH, TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.adapters.etcd.watch_messages import OTHER_CLUSTER
-from etcdmesos.backups.changes import Users
+from etcdmesos.adapters.etcd_files.protobuf import StreamFailed
+from etcdmesos.backups.changes import Change, Revision, RevisionCompacted, Users
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.errors import is_access_denied, is_auth_disabled_error
 
@@ -77,7 +80,31 @@ class WatchedMember:
     def _check_cluster_id(self, response: Any) -> None:
         """Raise GatewayError if the response comes from another cluster."""
         if response.header.cluster_id != self._cluster_id:
-            raise GatewayError(Outcome.REFUSED, OTHER_CLUSTER)
+            raise GatewayError(Outcome.REFUSED, "another cluster answers at this address")
+
+    @staticmethod
+    def watch_request(revision: int) -> bytes:
+        """Encode a WatchRequest for all keys, starting at `revision`."""
+        create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=revision)
+        return bytes(rpc.WatchRequest(create_request=create).SerializeToString())
+
+    def decode_revisions(self, message: bytes) -> list[Revision]:
+        """Return the revisions of a WatchResponse.  Their times and TTLs are not known, so are 0.
+
+        Raises RevisionCompacted, GatewayError and StreamFailed.
+        """
+        try:
+            response = rpc.WatchResponse.FromString(message)
+        except DecodeError:
+            raise StreamFailed("not an etcd response") from None
+        self._check_cluster_id(response)
+        if compacted := response.compact_revision:
+            raise RevisionCompacted(f"the member has compacted its history to revision {compacted}")
+        if response.canceled:
+            reason = response.cancel_reason.rpartition("desc = ")[2]
+            raise GatewayError(Outcome.REFUSED, reason or "the member cancelled the watch")
+        by_number = groupby(response.events, attrgetter("kv.mod_revision"))
+        return [_revision_of(number, events) for number, events in by_number]
 
     def with_token(self, call: Callable[[str], T], seconds: float) -> T:
         """Return `call(token)` with the user's token, or "" without a user.
@@ -217,6 +244,18 @@ class WatchedMember:
             elif is_access_denied(call.details() or ""):
                 raise GatewayError(Outcome.REFUSED, call.details())
         return ttls
+
+
+def _revision_of(number: int, events: Iterable[Any]) -> Revision:
+    """Return the revision that consists of these watch events."""
+    changes, leases = [], set[int]()
+    for event in events:
+        deleted = event.type == rpc.Event.DELETE
+        entry = rpc.KeyValue(key=event.kv.key) if deleted else event.kv
+        changes.append(Change(deleted, entry.SerializeToString()))
+        if entry.lease:
+            leases.add(entry.lease % 2**64)  # the change log stores unsigned IDs
+    return Revision(number, 0.0, tuple(changes), tuple((lease, 0) for lease in leases))
 
 
 def _has_common_name(certificate: bytes) -> bool:

@@ -14,7 +14,6 @@ import attrs
 import cattrs
 from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
 
-from etcdmesos._compat.released_names import RECORD_FIELDS
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, ClusterConfig
 from etcdmesos.cluster.state.record import (
@@ -91,9 +90,7 @@ that they do not know."""
 
 def _stored_keys(kind: type) -> dict[str, str]:
     """Return the JSON key of each field of `kind`, which is the name that it had first."""
-    renamed = RECORD_FIELDS.get(f"{kind.__module__}:{kind.__name__}", {})
-    old_names = {new: old for old, new in renamed.items()}
-    return {name: old_names.get(name, name) for name in attrs.fields_dict(kind)}
+    return {field.name: field.metadata.get("stored_as", field.name) for field in attrs.fields(kind)}
 
 
 def by_stored_key(value: attrs.AttrsInstance) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """The record is the part of the model that is saved, so that another scheduler can take over.
 
-`codec.py` serializes it, and stores write it with compare-and-set.  A renamed field keeps its
-stored key through `released_names.RECORD_FIELDS`.  Nothing here makes a decision.
+`codec.py` serializes it, and stores write it with compare-and-set.  A field's JSON key is its name,
+unless its metadata has another in `stored_as`.  Nothing here makes a decision.
 """
 
 from __future__ import annotations
@@ -76,14 +76,14 @@ class RecordedTask:
     purpose: Purpose
     agent_id: str
     executor_id: str
-    final_state: str = ""
+    final_state: str = field(default="", metadata={"stored_as": "ended"})
     """The Mesos state that proved the task's exit, such as TASK_FAILED; "" until then.
 
     It is TASK_GONE_BY_OPERATOR if the operator declared the member dead.
     """
     launched_at: float = 0.0
     """When the task was launched (Unix time), or 0 if that is unknown."""
-    launch_config: Mapping[str, str] = {}
+    launch_config: Mapping[str, str] = field(default={}, metadata={"stored_as": "given"})
     """The task's launch config (see `queries/launch_config.py`); empty if it is unknown."""
     new_address: str = ""
     """The address of the task's machine if it differs from the member's `host`; otherwise ""."""
@@ -135,7 +135,7 @@ class Member:
     added later."""
     scheme: str = "http"
     """The scheme of the member's peer and client URLs."""
-    has_optional_tls: bool = False
+    has_optional_tls: bool = field(default=False, metadata={"stored_as": "certified"})
     """Whether the member has a certificate although its scheme is http.
 
     Clients can then use TLS too, and the member can connect to peers that use TLS.
@@ -160,19 +160,19 @@ class Member:
     """Whether the last search did not find the member's data, or etcd has removed the member."""
     corrupt: bool = False
     """Whether the member's data differs from that of a majority."""
-    replace_reason: str = ""
+    replace_reason: str = field(default="", metadata={"stored_as": "leaving"})
     """Why the member is being replaced although it may be healthy: a BY_… value, or ""."""
-    restart_reason: str = ""
+    restart_reason: str = field(default="", metadata={"stored_as": "renewal"})
     """Why the member is being restarted with its data: a BY_… value, or ""."""
     etcd_version: str = ""
-    etcd_sha256: str = ""
+    etcd_sha256: str = field(default="", metadata={"stored_as": "artifact"})
     """The SHA-256 of the etcd binary that the member was launched with."""
-    volume_size: float = 0.0
+    volume_size: float = field(default=0.0, metadata={"stored_as": "volume"})
     """The size of the member's persistent volume in MiB, or 0 if its data is in the sandbox."""
     tasks: tuple[RecordedTask, ...] = ()
     """The last task runs the member.  Until it has started, earlier tasks that may still be running
     are kept before it."""
-    external_urls: ExternalUrls | None = None
+    external_urls: ExternalUrls | None = field(default=None, metadata={"stored_as": "outside"})
     """The URLs of an external member, which runs outside Mesos; None for our own members.
 
     An external member has no task, except for a placeholder that records that it was declared dead.
@@ -293,13 +293,13 @@ class FormerMemberVolume:
     hostname: str
     since: float
     """When the member left the record (Unix time)."""
-    keep_until: float = 0.0
+    keep_until: float = field(default=0.0, metadata={"stored_as": "until"})
     """The volume is kept until this Unix time, because a new cluster may lack some of its data."""
     started: bool = True
     """Whether the member ever ran.  If not, the volume may never have been created."""
     disposable: bool = False
     """Whether no cluster could need the volume's data, or the operator has accepted its loss."""
-    destroy_requested_at: float = 0.0
+    destroy_requested_at: float = field(default=0.0, metadata={"stored_as": "asked"})
     """When Mesos was last asked to destroy the volume (Unix time), or 0 if it never was."""
 
 
@@ -332,11 +332,11 @@ class Leftover:
     """
     generation: int
     """The generation of that cluster."""
-    shared_revision: int
+    shared_revision: int = field(metadata={"stored_as": "base"})
     """The revision of that cluster from which the next one started, or 0 if it used other data."""
     since: float
     """When the member became a leftover (Unix time)."""
-    keep_until: float
+    keep_until: float = field(metadata={"stored_as": "until"})
     """The data is kept until this Unix time, or longer if it is the last copy of a write."""
     returned: bool = False
     """Whether the former member has come back since it became a leftover."""
@@ -418,9 +418,9 @@ class Rollout:
     goal: str
     """The launch config that members get, as one line; see `rollout_goal`."""
     paused: bool = False
-    stop_reason: str = ""
+    stop_reason: str = field(default="", metadata={"stored_as": "stopped"})
     """Why the rollout has stopped, or "" if it has not."""
-    former_config: Mapping[str, str] = {}
+    former_config: Mapping[str, str] = field(default={}, metadata={"stored_as": "former"})
     """The launch config that most members had when the rollout began."""
     undone: bool = False
     """Whether the rollout is being undone, so that members get `former_config` again."""
@@ -444,7 +444,7 @@ class Record:
     """Increases by one with every save, and starts again in each epoch."""
     target_size: int
     """The number of members wanted."""
-    used_cluster_sizes: tuple[int, ...] = ()
+    used_cluster_sizes: tuple[int, ...] = field(default=(), metadata={"stored_as": "sizes_given"})
     """Every -cluster-size that has taken effect, with the latest one last."""
     generation: int = 0
     """The generation of the current cluster, or of the attempt to start one.
@@ -485,7 +485,7 @@ class Record:
     """The reseed or rollback in progress."""
     reseed_failures: int = 0
     """How many reseeds have failed since there was last a quorum."""
-    last_reseed_failure: str = ""
+    last_reseed_failure: str = field(default="", metadata={"stored_as": "reseed_setback"})
     reseeds: tuple[CompletedReseed, ...] = ()
     """The last successful reseeds, oldest first."""
     reseed_count: int = 0
@@ -501,7 +501,9 @@ class Record:
     """During a restore: the members of the lost cluster, all of them dead."""
     restores: tuple[CompletedRestore, ...] = ()
     """The last successful restores, oldest first."""
-    former_volumes: tuple[FormerMemberVolume, ...] = ()
+    former_volumes: tuple[FormerMemberVolume, ...] = field(
+        default=(), metadata={"stored_as": "volumes_left"}
+    )
     """The volumes of former members, in the order in which the members left."""
     doubtful_volumes: tuple[DoubtfulVolume, ...] = ()
     leftovers: tuple[Leftover, ...] = ()
@@ -520,7 +522,9 @@ class Record:
     rollout: Rollout | None = None
     move: Move | None = None
     """The move into or out of Mesos that is in progress."""
-    removed_external_members: tuple[RemovedExternalMember, ...] = ()
+    removed_external_members: tuple[RemovedExternalMember, ...] = field(
+        default=(), metadata={"stored_as": "left_outside"}
+    )
     """The external members that were removed recently, in the order in which they left."""
     uninstalling: bool = False
     """Whether the operator has asked to uninstall the cluster."""

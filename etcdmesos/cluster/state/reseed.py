@@ -9,7 +9,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping
 
-from attrs import frozen
+from attrs import field, frozen
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.restore import NO_DETAILS, RestoreDetails, RestorePoint
@@ -72,13 +72,13 @@ class Reseed:
     why: str
     """This text tells the operator why the attempt began."""
     by_operator: bool = False
-    allow_unproven: bool = False
+    allow_unproven: bool = field(default=False, metadata={"stored_as": "unproven"})
     """Whether a seed may start although unreachable members could still serve."""
-    requested_seed: str = ""
+    requested_seed: str = field(default="", metadata={"stored_as": "member"})
     """The operator wants this member as the seed.  With "", the scheduler chooses."""
     failures: Mapping[str, str] = {}
     """Each entry says why the named member or backup cannot be the seed."""
-    unconfirmed_members: tuple[str, ...] = ()
+    unconfirmed_members: tuple[str, ...] = field(default=(), metadata={"stored_as": "disobedient"})
     """The executors of these members did not confirm a command.
 
     After an unconfirmed hold, the member is killed.  After an unconfirmed release, it is ignored.
@@ -87,15 +87,15 @@ class Reseed:
     """These members may still run as failed seeds, until they are held again or dead."""
     seed: str = ""
     """This member is being copied or restored."""
-    seed_snapshot: SeedSnapshot | None = None
-    proven_stopped: bool = False
+    seed_snapshot: SeedSnapshot | None = field(default=None, metadata={"stored_as": "chosen"})
+    proven_stopped: bool = field(default=False, metadata={"stored_as": "proven"})
     """Whether it was certain, when the seed was chosen, that no second cluster could serve."""
-    restore_point: RestorePoint | None = None
+    restore_point: RestorePoint | None = field(default=None, metadata={"stored_as": "point"})
     """The seed restores this backup instead of its own data.
 
     The backup is the target of a rollback, or is newer than every survivor.
     """
-    undo_backup: str = ""
+    undo_backup: str = field(default="", metadata={"stored_as": "before"})
     """This backup undoes the rollback.  The name is "" after a loss of quorum."""
     undo_pending: bool = False
     """The undo backup may still lack the last writes, so no member may fetch a backup yet."""
@@ -140,10 +140,10 @@ class CompletedReseed:
     bump: int
     highest_revision: int
     """No higher revision was seen before the reseed."""
-    proven_stopped: bool
+    proven_stopped: bool = field(metadata={"stored_as": "proven"})
     """No second cluster could serve."""
     by_operator: bool
-    former_data_locations: tuple[str, ...]
+    former_data_locations: tuple[str, ...] = field(metadata={"stored_as": "past"})
     """Each entry says where another member ran, and where its data is until Mesos deletes it."""
     backup: str = ""
     """If set, the seed restored this backup because it was newer than every survivor."""

@@ -70,7 +70,7 @@ class Restore:
     why: str
     """This text tells the operator why the restore began."""
     by_operator: bool = False
-    allow_older: bool = False
+    allow_older: bool = field(default=False, metadata={"stored_as": "older"})
     """An older backup may be used if the newest is damaged."""
     point: RestorePoint | None = None
     bump: int = 0
@@ -136,11 +136,11 @@ class CompletedRestore:
     why: str
     by_operator: bool
     member: str
-    former_data_locations: tuple[str, ...]
+    former_data_locations: tuple[str, ...] = field(metadata={"stored_as": "past"})
     """Each entry names a former member, and says where its data is until Mesos deletes it."""
-    undo_backup: str = ""
+    undo_backup: str = field(default="", metadata={"stored_as": "before"})
     """This backup undoes the restore.  The name is "" unless the former cluster was running."""
-    former_cluster_state: str = ""
+    former_cluster_state: str = field(default="", metadata={"stored_as": "former"})
     """The former cluster was CLOSED or NOT_CLOSED.
 
     The value is "" if that cluster was this scheduler's own, or had no change log.

@@ -7,6 +7,7 @@ import pytest
 from etcdmesos.adapters.certificates.identity import identity_from_files
 from etcdmesos.adapters.etcd.finder import Finder
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
+from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.progress import prove_progress
 from etcdmesos.etcd.errors import is_certificate_error
 from tests.adapters.sandbox.test_damaged_logs import FAST_ELECTION
@@ -60,5 +61,5 @@ def test_an_adoption_and_a_write_probe_name_the_cause(
         with pytest.raises(GatewayError, match=f"^{url}: TLS: .*{cause}"):
             Finder(PATIENCE, tls_identity=identity).find([url])
         with pytest.raises(GatewayError, match=f"^TLS: .*{cause}") as raised:
-            prove_progress(url, PATIENCE, "", identity)
+            prove_progress(GrpcGateway(url, PATIENCE, tls_identity=identity))
         assert is_certificate_error(str(raised.value))

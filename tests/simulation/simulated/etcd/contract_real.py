@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, ListedMember, MemberList
+from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.progress import prove_progress
 from etcdmesos.etcd.members import MemberHealth
 from tests.simulation.simulated.etcd.contract import CALL_TIMEOUT, ELECTION, HEARTBEAT, TOKEN
@@ -112,7 +113,7 @@ class Real:
 
     def progress(self, number: int) -> GatewayError | None:
         return _value_or_error(
-            lambda: prove_progress(self._process(number).client_url, self.timeout)
+            lambda: prove_progress(GrpcGateway(self._process(number).client_url, self.timeout))
         )
 
     def members(self, number: int, *, linearizable: bool) -> MemberList | GatewayError:
