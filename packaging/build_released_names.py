@@ -29,7 +29,7 @@ def main() -> None:
     table = _moved_modules(current)
     _add_packages(table, current)
     _add_names_in_new_packages(table, current)
-    _write_table(table)
+    _write_table(_without_implied_rows(table))
 
 
 def _moved_modules(current: Mapping[str, frozenset[str]]) -> dict[str, str]:
@@ -74,6 +74,21 @@ def _add_names_in_new_packages(table: dict[str, str], current_modules: Container
                 table.setdefault(alias, new_module)
 
 
+def _without_implied_rows(table: Mapping[str, str]) -> dict[str, str]:
+    """Return `table` without the modules that have simply moved with their package."""
+    return {
+        old: new
+        for old, new in table.items()
+        if _moved_with_package(old, table) != new  # the import hook tries the package's row, too
+    }
+
+
+def _moved_with_package(module: str, table: Mapping[str, str]) -> str:
+    """Return the path that `module` has if it has moved with its package, or else ""."""
+    package, _, name = module.rpartition(".")
+    return f"{table[package]}.{name}" if package in table else ""
+
+
 def _write_table(table: Mapping[str, str]) -> None:
     """Replace the rows between the braces of MODULES, and keep the rest of the file."""
     text = TABLE.read_text()
@@ -108,8 +123,10 @@ def _has_code(source: str) -> bool:
 
 def _follow(module: str, table: Mapping[str, str], current_modules: Container[str]) -> str:
     """Return the path to which the rows of `table` lead from `module`."""
-    while module in table and module not in current_modules:  # a module may return to an old path
-        module = table[module]
+    while module not in current_modules:  # a module may return to an old path
+        if not (moved := table.get(module) or _moved_with_package(module, table)):
+            break
+        module = moved
     return module
 
 

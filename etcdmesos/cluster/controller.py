@@ -7,6 +7,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from typing import cast
 
 from attrs import evolve
 
@@ -76,6 +77,7 @@ from etcdmesos.cluster.safety import origin
 from etcdmesos.cluster.safety.operations import Operation, in_progress, operation_blocker
 from etcdmesos.cluster.state import events
 from etcdmesos.cluster.state.model import Context, Leadership, Model
+from etcdmesos.cluster.state.phases import Phase
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks import stopping
@@ -306,7 +308,7 @@ class Controller(controller.Controller[Context, Model, Record]):
         )
         return Model(
             settings=settings,
-            phase=self.chart.definition.initial,
+            phase=cast("Phase", self.chart.definition.initial),
             phase_since=now,
             record=record,
             # Without a leader election, this scheduler leads from the start.

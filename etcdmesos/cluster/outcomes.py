@@ -44,6 +44,11 @@ from etcdmesos.statemachine.asking import exponential_backoff
 
 OUTCOMES = (e.CommandDone, e.CommandFailed, e.CommandUnknown)
 
+_OFFER_RETRY_SECONDS = 2.0
+"""The pause before a failed DECLINE, SUPPRESS or REVIVE is sent again."""
+_RELOAD_SECONDS = 0.5
+"""The pause before the record is read again, after its removal has failed."""
+
 
 def handle_command_result(context: Context) -> Context:
     """Pass a command's result to the handler for that type of command, if there is one."""
@@ -193,7 +198,7 @@ def _decline_later(context: Context, offer_ids: tuple[str, ...]) -> Context:
     The master may still count them as ours, and would never offer their resources again.  Declining
     an offer that is no longer valid is harmless.
     """
-    decline_at = context.now + context.model.settings.reconcile_first  # reused as a short delay
+    decline_at = context.now + _OFFER_RETRY_SECONDS
     return context.update(
         offers_to_decline={
             **context.model.offers_to_decline,
@@ -244,7 +249,7 @@ def _handle_suppress_result(context: Context, _command: c.Command) -> Context:
     mesos = evolve(
         context.model.mesos,
         suppressed=None,
-        suppress_at=context.now + context.model.settings.reconcile_first,  # reused as a short delay
+        suppress_at=context.now + _OFFER_RETRY_SECONDS,
     )
     return context.update(mesos=mesos)
 
@@ -336,7 +341,7 @@ def _handle_delete_record_result(context: Context, command: c.Command) -> Contex
 
 def _handle_record_removal_failure(context: Context, _command: c.Command) -> Context:
     """Reload the record after a delay, because an attempt to archive or delete it has failed."""
-    retry_at = context.now + context.model.settings.subscribe_first  # reused as a short delay
+    retry_at = context.now + _RELOAD_SECONDS
     return _set_operator_task_error(context).update(
         store=StoreLink(reason=_error_message(context), next_load_at=retry_at)
     )

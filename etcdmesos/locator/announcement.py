@@ -9,11 +9,9 @@ from typing import Any
 
 from attrs import field, frozen
 
+from etcdmesos.cluster.state.phases import SEEDING_PHASES
 from etcdmesos.locator.choice import Voter
 from etcdmesos.locator.hints import Generation
-
-SEEDING_PHASES = ("reseeding", "restoring")
-"""Clients must not use the members in these phases of `statecharts/cluster.yaml`."""
 
 
 @frozen(kw_only=True)

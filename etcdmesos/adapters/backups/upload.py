@@ -33,6 +33,7 @@ from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotFailed
 from etcdmesos.adapters.http.client import BLOCK_BYTES, Limits, RequestFailed, request
 from etcdmesos.adapters.http.pinned import parse_pinned_url
+from etcdmesos.adapters.os_errors import os_error_text
 from etcdmesos.adapters.sandbox.files import SandboxError, stream_verified
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import SendBackup, StopBackup
@@ -147,7 +148,7 @@ def _copy_with_md5(blocks: Iterator[bytes], file: IO[bytes]) -> str:
         try:
             file.write(block)
         except OSError as error:
-            reason = os.strerror(error.errno).lower() if error.errno else type(error).__name__
+            reason = os_error_text(error)
             raise UploadFailed(f"buffering part of the upload in the sandbox: {reason}") from error
     return base64.b64encode(md5.digest()).decode()
 
@@ -283,7 +284,7 @@ def _write_file(path: Path, source: _BlockReader, size: int, limits: Limits) -> 
 
 def _describe_write_error(error: OSError) -> str:
     """Return why a snapshot could not be written to the backup folder, with the likely cause."""
-    reason = os.strerror(error.errno).lower() if error.errno else type(error).__name__
+    reason = os_error_text(error)
     if isinstance(error, PermissionError):
         reason += f" for user {_user_name()} on {socket.gethostname()}"
     if isinstance(error, FileNotFoundError):

@@ -41,6 +41,7 @@ from starlette.types import Receive, Scope, Send
 
 from etcdmesos.adapters.http.connection import ClientTimeouts
 from etcdmesos.adapters.http.server import HttpServer
+from etcdmesos.adapters.os_errors import os_error_text
 from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
 from etcdmesos.etcd.members import bracket_ipv6
 from etcdmesos.loggers import get_logger
@@ -181,7 +182,7 @@ def _copy_artifact(name: str, path: Path) -> _Artifact:
             folder = tempfile.tempdir or "a temporary folder"
             advice = ": set TMPDIR"
             raise Unavailable(
-                f"cannot copy {path} to {folder}: {_error_text(error)}{advice}"
+                f"cannot copy {path} to {folder}: {os_error_text(error)}{advice}"
             ) from error
 
 
@@ -193,7 +194,7 @@ def _open(path: Path) -> IO[bytes]:
     try:
         return open(path, "rb", opener=without_waiting)
     except OSError as error:
-        raise BadUsage(f"cannot read {path}: {_error_text(error)}") from error
+        raise BadUsage(f"cannot read {path}: {os_error_text(error)}") from error
 
 
 def _copy_and_hash(original: IO[bytes]) -> _Artifact:
@@ -209,10 +210,6 @@ def _copy_and_hash(original: IO[bytes]) -> _Artifact:
     except BaseException:
         content.close()
         raise
-
-
-def _error_text(error: OSError) -> str:
-    return os.strerror(error.errno).lower() if error.errno else str(error)
 
 
 KEY_BYTES = 32

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import errno
-import os
 import socket
 
 from etcdmesos.adapters.http.own_address import error_class
+from etcdmesos.adapters.os_errors import os_error_text
 from etcdmesos.errors import BadUsage
 
 
@@ -44,8 +44,7 @@ def listen(host: str, port: int) -> socket.socket:
         if error.errno == errno.EADDRINUSE:
             reason = "is in use: stop the program that listens there, or choose another port"
             raise BadUsage(f"port {port} on {host} {reason}") from error
-        reason = os.strerror(error.errno).lower() if error.errno else str(error)
-        message = f"cannot listen on port {port} of {host}: {reason}"
+        message = f"cannot listen on port {port} of {host}: {os_error_text(error)}"
         raise error_class(error, host)(message) from error
 
 

@@ -26,6 +26,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+from etcdmesos.adapters.os_errors import os_error_text
 from etcdmesos.cluster.state.codec import decode, encode
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import (
@@ -35,7 +36,7 @@ from etcdmesos.errors import (
     SaveUnknown,
     StoreUnavailable,
 )
-from etcdmesos.statemachine.file_sync import make_folder, sync
+from etcdmesos.statemachine.file_sync import make_folder, replacing, sync
 
 _WRITE_LOCK_SECONDS = 5.0
 _RECORD_BYTES_MAX = 16 * 1024 * 1024
@@ -76,7 +77,7 @@ class FileStore:
             self._folder.chmod(0o700)
         except OSError as error:
             raise BadUsage(
-                f"cannot store the record in {self._folder}: {_strerror(error)}"
+                f"cannot store the record in {self._folder}: {os_error_text(error)}"
             ) from error
 
     def take_scheduler_lock(self) -> None:
@@ -87,10 +88,7 @@ class FileStore:
         if self._scheduler_lock_fd is not None:
             return
         path = self._folder / "scheduler.lock"
-        try:
-            descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        except OSError as error:
-            raise StoreUnavailable(f"cannot open {path}: {_strerror(error)}") from error
+        descriptor = _open_lock_file(path)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             os.ftruncate(descriptor, 0)
@@ -104,7 +102,7 @@ class FileStore:
             ) from error
         except OSError as error:
             os.close(descriptor)
-            raise StoreUnavailable(f"cannot lock {path}: {_strerror(error)}") from error
+            raise StoreUnavailable(f"cannot lock {path}: {os_error_text(error)}") from error
         self._scheduler_lock_fd = descriptor
 
     def load(self) -> Record | None:
@@ -178,7 +176,7 @@ class FileStore:
                 return None
             raise StoreUnavailable(f"{self._folder} is gone") from None
         except OSError as error:
-            raise StoreUnavailable(f"cannot read {self._file}: {_strerror(error)}") from error
+            raise StoreUnavailable(f"cannot read {self._file}: {os_error_text(error)}") from error
         return data
 
     def _decode(self, data: bytes) -> Record:
@@ -199,24 +197,19 @@ class FileStore:
 
     def _replace(self, data: bytes) -> None:
         """Replace the record's file with `data`, atomically and durably."""
-        temporary = self._folder / "record.json.new"
+        flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW
         try:
-            flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW
-            with open(os.open(temporary, flags, 0o600), "wb") as file:
+            with replacing(self._file) as new, open(os.open(new, flags, 0o600), "wb") as file:
                 os.fchmod(file.fileno(), 0o600)
                 file.write(data)
-                file.flush()
-                os.fsync(file.fileno())
-            os.rename(temporary, self._file)
         except OSError as error:
-            with contextlib.suppress(OSError):
-                temporary.unlink()
-            raise StoreUnavailable(f"cannot write {self._file}: {_strerror(error)}") from error
+            raise StoreUnavailable(f"cannot write {self._file}: {os_error_text(error)}") from error
         try:
             sync(self._folder)
         except OSError as error:
             raise SaveUnknown(
-                f"{self._file} was replaced, but the change may not be durable: {_strerror(error)}"
+                f"{self._file} was replaced, but the change may not be durable: "
+                f"{os_error_text(error)}"
             ) from error
 
     def _remove_durably(self, remove: Callable[[], object]) -> None:
@@ -224,22 +217,20 @@ class FileStore:
         try:
             remove()
         except OSError as error:
-            raise StoreUnavailable(f"cannot move {self._file}: {_strerror(error)}") from error
+            raise StoreUnavailable(f"cannot move {self._file}: {os_error_text(error)}") from error
         self._last_valid = None
         try:
             sync(self._folder)
         except OSError as error:
             raise SaveUnknown(
-                f"{self._file} was removed, but the change may not be durable: {_strerror(error)}"
+                f"{self._file} was removed, but the change may not be durable: "
+                f"{os_error_text(error)}"
             ) from error
 
     @contextlib.contextmanager
     def _write_lock(self) -> Iterator[None]:
         path = self._folder / "record.lock"
-        try:
-            descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        except OSError as error:
-            raise StoreUnavailable(f"cannot open {path}: {_strerror(error)}") from error
+        descriptor = _open_lock_file(path)
         try:
             _wait_for_lock(descriptor, path)
             yield
@@ -262,10 +253,13 @@ def _wait_for_lock(descriptor: int, path: Path) -> None:
             # Poll, because a blocking flock has no timeout.
             time.sleep(0.01)
         except OSError as error:
-            raise StoreUnavailable(f"cannot lock {path}: {_strerror(error)}") from error
+            raise StoreUnavailable(f"cannot lock {path}: {os_error_text(error)}") from error
         else:
             return
 
 
-def _strerror(error: OSError) -> str:
-    return os.strerror(error.errno).lower() if error.errno else str(error)
+def _open_lock_file(path: Path) -> int:
+    try:
+        return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    except OSError as error:
+        raise StoreUnavailable(f"cannot open {path}: {os_error_text(error)}") from error

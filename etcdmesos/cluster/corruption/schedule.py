@@ -14,6 +14,7 @@ from etcdmesos.cluster.queries.health import assess, health_unknown
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.stalls import BRIEF_STALL_SECONDS, LONG_STALL_SECONDS, hash_stall
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.phases import SEEDING_PHASES
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.etcd.hashes import DataHash
 
@@ -46,7 +47,7 @@ def comparable_voters(model: Model, now: float) -> list[Member]:
     """
     state = assess(model, now)
     record = model.record
-    if not (state.serving and record.cluster_id) or model.phase in ("reseeding", "restoring"):
+    if not (state.serving and record.cluster_id) or model.phase in SEEDING_PHASES:
         return []
     serving = (member for member in voters(record) if member.name in state.agreeing)
     return [

@@ -10,6 +10,7 @@ from etcdmesos.cluster.queries.quorum import tolerated_failures, voters
 from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.observations import MemberView
+from etcdmesos.cluster.state.phases import STARTING_PHASES
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.etcd.errors import is_unanswered
@@ -227,7 +228,7 @@ def _probe_interval(model: Model, member: str, now: float) -> float:
     # A reseed is starting its new cluster: watch its first member and the test write closely.
     if reseed is not None and reseed.stage is ReseedStage.SEEDING and member in ("", reseed.seed):
         return fastest_interval
-    if model.phase not in ("bootstrapping", "restoring"):
+    if model.phase not in STARTING_PHASES:
         return settings.probe_interval
     states = [status.state for status in statuses(model, probed)] if probed is not None else []
     if is_test_write or TaskState.RUNNING in states:

@@ -51,6 +51,7 @@ from etcdmesos.cluster.queries.tls_mode import with_launch_tls
 from etcdmesos.cluster.state.commands import OfMembership
 from etcdmesos.cluster.state.migration import Invitation
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.phases import REPAIR_PHASES
 from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import (
     BY_NO_ANSWER,
@@ -313,7 +314,7 @@ def wants_offers_for_new_member(model: Model, now: float) -> bool:
 
     Offers are not requested earlier, because other frameworks cannot use what this one holds.
     """
-    phase_allows_adding = model.phase in ("healthy", "degraded", "reconfiguring")
+    phase_allows_adding = model.phase in REPAIR_PHASES
     if model.active_pause(now) is not None:
         return False
     return (

@@ -37,6 +37,7 @@ from etcdmesos.cluster.queries.restart_config import (
 from etcdmesos.cluster.safety.operations import is_closed_to_writes
 from etcdmesos.cluster.state.commands import ReadMasterState
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.phases import REPAIR_PHASES, SEEDING_PHASES
 from etcdmesos.cluster.state.placement import Placement, Shortage, ShortageKind
 from etcdmesos.cluster.state.record import BY_ROLLOUT, Member
 from etcdmesos.cluster.state.reseed import ReseedStage
@@ -71,7 +72,7 @@ def members_to_restart(model: Model, now: float) -> tuple[Member, ...]:
 
 def _seed_can_restart(model: Model, seed: Member, now: float) -> bool:
     """Return whether the only member of a reseeded or restored cluster can restart on its data."""
-    still_in_progress = model.phase in ("reseeding", "restoring")
+    still_in_progress = model.phase in SEEDING_PHASES
     data_left = exited_with_data(model, seed) or _agent_may_have_new_id(model, seed, now)
     return bool(still_in_progress and data_left and artifacts_without_quorum(model, seed))
 
@@ -106,7 +107,7 @@ def _may_restart(model: Model, now: float) -> bool:
         return active_restore(model) is None  # true if the restore has just been reverted
     if model.phase == "recovering":
         return _may_restart_while_recovering(model, now)
-    return model.phase in ("healthy", "degraded", "reconfiguring", "closed", "lost")
+    return model.phase in REPAIR_PHASES or model.phase == "closed" or model.phase == "lost"
 
 
 def _may_restart_while_recovering(model: Model, now: float) -> bool:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
-from typing import Any, Self, TypeVar
+from typing import Any, Self, TypeVar, cast
 
 from attrs import evolve, field, frozen
 
@@ -32,6 +32,7 @@ from etcdmesos.cluster.state.observations import (
     MemberView,
     TaskView,
 )
+from etcdmesos.cluster.state.phases import Phase
 from etcdmesos.cluster.state.placement import (
     AddAttempts,
     AgentFailures,
@@ -350,6 +351,7 @@ class Counters:
 class Model(Stateful):
     """Everything that the controller knows."""
 
+    phase: Phase
     settings: Settings
     """The settings that are in effect.  `configuration.py` chooses them."""
     flag_settings: Settings | None = None
@@ -562,7 +564,7 @@ class Context(StepContext[Model]):
 
     def enter(self, state: str) -> Self:
         """Return the context with the cluster in the phase `state`, starting now."""
-        return self.update(phase=state, phase_since=self.now)
+        return self.update(phase=cast("Phase", state), phase_since=self.now)
 
     def update_record(self, **changes: Any) -> Self:
         """Return the context with these fields of the record replaced.  The step will save it."""

@@ -30,6 +30,7 @@ from etcdmesos.cluster.safety.acts import BeginReseed, Wait
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.events import TimerFired
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.phases import REPAIR_PHASES
 from etcdmesos.cluster.status.certificates import expiry_recovery_reason
 from etcdmesos.cluster.status.findings import findings
 from etcdmesos.cluster.status.progress import ROLLOUT, Progress, progress_of, restarting_members
@@ -38,8 +39,6 @@ from etcdmesos.cluster.status.why import reasons
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
 
-_REPAIR_PHASES = ("healthy", "degraded", "reconfiguring")
-"""In these phases the scheduler replaces failed members and watches the quorum."""
 _COVERED_BY_VERDICT = (
     Code.ALL_MEMBERS_HEALTHY,
     Code.ALL_MEMBERS_GONE,
@@ -100,7 +99,7 @@ def forecast_stats(model: Model, now: float) -> dict[str, Any] | None:
 def forecast(model: Model, now: float) -> Forecast | None:
     """Return what the scheduler will do next if nothing changes, or None if it is idle."""
     current = availability(model, now)
-    if model.phase in _REPAIR_PHASES:
+    if model.phase in REPAIR_PHASES:
         if recovery := expiry_recovery_reason(model, now):
             return Forecast(join_reasons([recovery]))
         if current.state is State.DOWN:
@@ -178,7 +177,7 @@ def _operation_forecast(model: Model, progress: Progress, now: float) -> Forecas
 
 def _blocker_to_mention(model: Model, now: float) -> Reason | None:
     """Return what blocks a rollout or a membership change, if the forecast should mention it."""
-    if model.phase not in _REPAIR_PHASES:
+    if model.phase not in REPAIR_PHASES:
         return None
     blocker = rollout_backup_blocker(model, now) or membership_change_blocker(model, now)
     if blocker is None or blocker.code in _COVERED_BY_FORECAST:

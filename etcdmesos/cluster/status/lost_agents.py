@@ -22,6 +22,7 @@ from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.replication import is_catching_up, serves_unseen
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.phases import UNHEALTHY_PHASES
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.tasks import TaskState
 
@@ -57,7 +58,7 @@ def _waits_for_quorum(model: Model, now: float) -> bool:
         and not current.commits
         and not expiry_blocks_clients(model, now)
     )
-    return no_quorum and model.phase in ("degraded", "reconfiguring")
+    return no_quorum and model.phase in UNHEALTHY_PHASES
 
 
 def _lost_hosts(model: Model, now: float) -> dict[str, str]:

@@ -30,6 +30,7 @@ from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.safety.origin import origin_flag_pending
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.phases import UNHEALTHY_PHASES, Phase
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Rollout, Step
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
@@ -71,7 +72,8 @@ class Progress:
 
 def progress_of(model: Model, now: float) -> Progress | None:
     """Return the progress of the current operation, or None if there is none."""
-    if pending_restore_reasons(model, now) and model.phase in ("lost", "degraded", "reconfiguring"):
+    is_unhealthy = model.phase == "lost" or model.phase in UNHEALTHY_PHASES
+    if is_unhealthy and pending_restore_reasons(model, now):
         return _restore_progress(model, now)
     describe = _PROGRESS_BY_PHASE.get(model.phase)
     return None if describe is None else describe(model, now)
@@ -380,7 +382,7 @@ def _uninstall_progress(model: Model, _now: float) -> Progress:
     return Progress("uninstalling", tuple(steps), done)
 
 
-_PROGRESS_BY_PHASE: Mapping[str, Callable[[Model, float], Progress | None]] = {
+_PROGRESS_BY_PHASE: Mapping[Phase, Callable[[Model, float], Progress | None]] = {
     "bootstrapping": _bootstrap_progress,
     "healthy": _running_cluster_progress,
     "degraded": _running_cluster_progress,

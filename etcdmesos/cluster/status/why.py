@@ -46,6 +46,7 @@ from etcdmesos.cluster.safety.origin import origin_flag_pending
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.constraints import describe_exclusions
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.phases import Phase
 from etcdmesos.cluster.state.record import BY_MOVE, ChangeKind, Step
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.backups import newest_backup_reason
@@ -460,7 +461,7 @@ def _restoring_reasons(model: Model, now: float) -> tuple[Reason, ...]:
     return restore_reasons(model, now)
 
 
-_REASONS_BY_PHASE: Mapping[str, Callable[[Model, float], Iterable[Reason]]] = {
+_REASONS_BY_PHASE: Mapping[Phase, Callable[[Model, float], Iterable[Reason]]] = {
     "recovering": _recovering_reasons,
     "bootstrapping": _bootstrapping_reasons,
     "healthy": _healthy_reasons,

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 
-__all__ = ["FAILURES", "Fault", "cause_failure", "chosen", "on_executor_command", "registered"]
+__all__ = ["Fault", "chosen", "registered"]
 
 
 _registered: dict[str, type[Fault]] = {}
@@ -41,6 +41,44 @@ class Fault(accidents.Fault):
 def registered() -> Mapping[str, type[Fault]]:
     """Return all faults by name, in the order of their definitions."""
     return _registered
+
+
+# Conditions that many faults share.  Name one before `Fault` among a fault's base classes.
+
+
+class NeedsScheduler:
+    """The fault is possible while a scheduler runs."""
+
+    def available(self, world: World) -> bool:
+        return world.scheduler.running
+
+
+class NeedsAgent:
+    """The fault is possible if Mesos has an agent."""
+
+    def available(self, world: World) -> bool:
+        return bool(world.mesos.agents)
+
+
+class NeedsMaster:
+    """The fault is possible while the Mesos master runs."""
+
+    def available(self, world: World) -> bool:
+        return world.mesos.master.running
+
+
+class NeedsExecutor:
+    """The fault is possible while an executor runs."""
+
+    def available(self, world: World) -> bool:
+        return bool(world.executors.running)
+
+
+class NeedsThreeExecutors:
+    """The fault is possible while at least three executors run."""
+
+    def available(self, world: World) -> bool:
+        return len(world.executors.running) > 2
 
 
 # Helpers for faults that wait for a command to an executor.

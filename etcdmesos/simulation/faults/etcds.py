@@ -6,7 +6,13 @@ from typing import TYPE_CHECKING
 
 from attrs import frozen
 
-from etcdmesos.simulation.faults.base import Fault, chosen
+from etcdmesos.simulation.faults.base import (
+    Fault,
+    NeedsAgent,
+    NeedsExecutor,
+    NeedsThreeExecutors,
+    chosen,
+)
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.engine.hosts import Host
@@ -136,22 +142,16 @@ def _agent_hosts(world: World) -> list[Host]:
 
 
 @frozen(kw_only=True)
-class ExecutorKilled(Fault):
+class ExecutorKilled(NeedsExecutor, Fault):
     """One container is killed."""
-
-    def available(self, world: World) -> bool:
-        return bool(world.executors.running)
 
     def inject(self, world: World) -> None:
         chosen(world.executors.running, self.pick).kill()
 
 
 @frozen(kw_only=True)
-class MinorityKilled(Fault):
+class MinorityKilled(NeedsThreeExecutors, Fault):
     """The largest minority of the containers is killed, such as two of five."""
-
-    def available(self, world: World) -> bool:
-        return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
         """Kill the largest possible minority of the executors."""
@@ -188,23 +188,17 @@ class ExecutorPaused(Fault):
 
 
 @frozen(kw_only=True)
-class LaunchFails(Fault):
+class LaunchFails(NeedsAgent, Fault):
     """The next container on one agent fails to start, because its files cannot be fetched."""
-
-    def available(self, world: World) -> bool:
-        return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
         world.mesos.fail_next_launch(chosen(world.mesos.agents, self.pick))
 
 
 @frozen(kw_only=True)
-class LaunchesFail(Fault):
+class LaunchesFail(NeedsAgent, Fault):
     """On a majority of the agents, the next two containers fail to start, because their files
     cannot be fetched."""
-
-    def available(self, world: World) -> bool:
-        return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
         """Make the next two launches fail on a majority of the agents."""

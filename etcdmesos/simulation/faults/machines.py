@@ -7,7 +7,14 @@ from typing import TYPE_CHECKING
 
 from attrs import frozen
 
-from etcdmesos.simulation.faults.base import Fault, chosen
+from etcdmesos.simulation.faults.base import (
+    Fault,
+    NeedsAgent,
+    NeedsExecutor,
+    NeedsMaster,
+    NeedsScheduler,
+    chosen,
+)
 from etcdmesos.simulation.faults.recoveries import kill_all_containers
 from etcdmesos.simulation.simulated.mesos.master import MASTER
 
@@ -156,13 +163,10 @@ class PowerCut(Fault):
 
 
 @frozen(kw_only=True)
-class EverybodyEnds(Fault):
+class EverybodyEnds(NeedsExecutor, Fault):
     """All containers are killed, at once or within 2 s.  Their agents keep running."""
 
     group = "power"
-
-    def available(self, world: World) -> bool:
-        return bool(world.executors.running)
 
     def inject(self, world: World) -> None:
         """Kill all containers: at once, or one time in three spread over up to 2 s."""
@@ -170,14 +174,11 @@ class EverybodyEnds(Fault):
 
 
 @frozen(kw_only=True)
-class DiskLost(Fault):
+class DiskLost(NeedsAgent, Fault):
     """One agent's machine loses power, and returns with an empty disk.  A machine that is already
     off is chosen first."""
 
     group = "power"
-
-    def available(self, world: World) -> bool:
-        return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
         """Erase the disk of one agent, preferably one that is already off, and boot it later."""
@@ -204,14 +205,11 @@ DURATION_FACTOR = 4.0
 
 
 @frozen(kw_only=True)
-class SchedulerVanishes(Fault):
+class SchedulerVanishes(NeedsScheduler, Fault):
     """The scheduler's machine loses power for 4 times `seconds`.  Its connections are not closed,
     so they must time out."""
 
     group = "vanishing"
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Power off the scheduler's machine for a while, so its connections must time out."""
@@ -226,14 +224,11 @@ class SchedulerVanishes(Fault):
 
 
 @frozen(kw_only=True)
-class MasterVanishes(Fault):
+class MasterVanishes(NeedsMaster, Fault):
     """The leading Mesos master's machine loses power, and its connections are not closed.  Another
     master leads after 4 times `seconds`."""
 
     group = "vanishing"
-
-    def available(self, world: World) -> bool:
-        return world.mesos.master.running
 
     def inject(self, world: World) -> None:
         """Kill the master without closing its connections, and start another later."""

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from attrs import frozen
 
-from etcdmesos.simulation.faults.base import Fault, chosen
+from etcdmesos.simulation.faults.base import Fault, NeedsAgent, NeedsThreeExecutors, chosen
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.executor.host import ExecutorHost
@@ -19,14 +19,11 @@ T = TypeVar("T")
 
 
 @frozen(kw_only=True)
-class MajorityKilled(Fault):
+class MajorityKilled(NeedsThreeExecutors, Fault):
     """A majority of the containers is killed, at once or within `seconds`.  At least one survives.
     With five or more members, one survivor sometimes lacks the latest writes."""
 
     group = "quorum"
-
-    def available(self, world: World) -> bool:
-        return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
         """Kill a majority in a random way: leaving a lagging survivor, at once, or gradually."""
@@ -182,14 +179,11 @@ class TimeOutInterrupted(Fault):
 
 
 @frozen(kw_only=True)
-class SchedulerSeesNobody(Fault):
+class SchedulerSeesNobody(NeedsAgent, Fault):
     """The schedulers have a long outage in which they reach Mesos and ZooKeeper, but no member.
     The cluster keeps its quorum."""
 
     group = "quorum"
-
-    def available(self, world: World) -> bool:
-        return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
         """Cut all schedulers off from all agents for a long time."""
@@ -210,14 +204,11 @@ class SchedulerSeesNobody(Fault):
 
 
 @frozen(kw_only=True)
-class SurvivorStandsStill(Fault):
+class SurvivorStandsStill(NeedsThreeExecutors, Fault):
     """A majority is killed.  One survivor's etcd or executor is frozen for 10 s plus 1 to 5 times
     `seconds`."""
 
     group = "quorum"
-
-    def available(self, world: World) -> bool:
-        return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
         """Kill a majority, and freeze one survivor's etcd (odd `pick`) or its executor."""
@@ -234,14 +225,11 @@ class SurvivorStandsStill(Fault):
 
 
 @frozen(kw_only=True)
-class SurvivorsDiskFull(Fault):
+class SurvivorsDiskFull(NeedsThreeExecutors, Fault):
     """A majority is killed.  One survivor's disk has no room for snapshots or copies for 5 s plus
     twice `seconds`."""
 
     group = "quorum"
-
-    def available(self, world: World) -> bool:
-        return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
         """Kill a majority, and fill a random survivor's disk for a while."""
@@ -256,14 +244,11 @@ class SurvivorsDiskFull(Fault):
 
 
 @frozen(kw_only=True)
-class SurvivorsDataDamaged(Fault):
+class SurvivorsDataDamaged(NeedsThreeExecutors, Fault):
     """A majority is killed, and one survivor's data directory is permanently damaged.  With an odd
     `pick`, that survivor's etcd is killed too."""
 
     group = "quorum"
-
-    def available(self, world: World) -> bool:
-        return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
         """Kill a majority and damage one survivor's data.  Half the time, kill its etcd too."""
@@ -276,14 +261,11 @@ class SurvivorsDataDamaged(Fault):
 
 
 @frozen(kw_only=True)
-class MajorityLostInPlace(Fault):
+class MajorityLostInPlace(NeedsThreeExecutors, Fault):
     """A majority is killed, and so is the etcd of each survivor.  The survivors restart without a
     quorum, so they answer no requests."""
 
     group = "quorum"
-
-    def available(self, world: World) -> bool:
-        return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
         """Kill a majority, and crash the survivors' etcd so that it restarts without a quorum."""
@@ -293,13 +275,10 @@ class MajorityLostInPlace(Fault):
 
 
 @frozen(kw_only=True)
-class MajorityWithoutEtcd(Fault):
+class MajorityWithoutEtcd(NeedsThreeExecutors, Fault):
     """The etcd processes of a majority are killed every 2 s.  Their executors keep running."""
 
     group = "quorum"
-
-    def available(self, world: World) -> bool:
-        return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
         """Kill the etcd processes of a majority every 2 s for `seconds`."""

@@ -10,19 +10,16 @@ from attrs import frozen
 from etcdmesos.cluster.state.events import InverseOfferRescinded, InverseOffersReceived
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.offers import InverseOffer, Unavailability
-from etcdmesos.simulation.faults.base import Fault, chosen
+from etcdmesos.simulation.faults.base import Fault, NeedsExecutor, NeedsMaster, chosen
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 
 @frozen(kw_only=True)
-class MasterFailsOver(Fault):
+class MasterFailsOver(NeedsMaster, Fault):
     """The leading master is killed.  Another master leads within 5 s, and the agents register with
     it at once."""
-
-    def available(self, world: World) -> bool:
-        return world.mesos.master.running
 
     def inject(self, world: World) -> None:
         """Kill the master, and start another after `seconds`, but within 5 s."""
@@ -31,12 +28,9 @@ class MasterFailsOver(Fault):
 
 
 @frozen(kw_only=True)
-class MasterAway(Fault):
+class MasterAway(NeedsMaster, Fault):
     """No master leads.  Afterwards each agent waits up to `pick` modulo 60 seconds before it
     registers again."""
-
-    def available(self, world: World) -> bool:
-        return world.mesos.master.running
 
     def inject(self, world: World) -> None:
         """Stop the master for `seconds`.  Agents then take up to a minute to register again."""
@@ -74,12 +68,9 @@ class OffersRescinded(Fault):
 
 
 @frozen(kw_only=True)
-class OffersFlicker(Fault):
+class OffersFlicker(NeedsMaster, Fault):
     """The master rescinds all offers about once a second, as allocators with quotas do.  This lasts
     at most 20 s."""
-
-    def available(self, world: World) -> bool:
-        return world.mesos.master.running
 
     def inject(self, world: World) -> None:
         """Rescind all offers about once a second, for at most 20 s."""
@@ -96,11 +87,8 @@ class OffersFlicker(Fault):
 
 
 @frozen(kw_only=True)
-class LaunchesRefused(Fault):
+class LaunchesRefused(NeedsMaster, Fault):
     """The master rejects the next 1 to 3 launches with TASK_ERROR, as not authorized."""
-
-    def available(self, world: World) -> bool:
-        return world.mesos.master.running
 
     def inject(self, world: World) -> None:
         """Make the master reject the next one to three launches."""
@@ -108,11 +96,8 @@ class LaunchesRefused(Fault):
 
 
 @frozen(kw_only=True)
-class UpdateRepeated(Fault):
+class UpdateRepeated(NeedsExecutor, Fault):
     """Agents resend unacknowledged status updates, which causes duplicates."""
-
-    def available(self, world: World) -> bool:
-        return bool(world.executors.running)
 
     def inject(self, world: World) -> None:
         for executor in world.mesos.executors():

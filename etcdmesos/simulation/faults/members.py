@@ -9,7 +9,13 @@ from attrs import frozen
 
 from etcdmesos.cluster.state.commands import AddLearner, PromoteLearner, RemoveMember
 from etcdmesos.simulation.engine.network import Exchange, Message, address_of
-from etcdmesos.simulation.faults.base import Fault, chosen
+from etcdmesos.simulation.faults.base import (
+    Fault,
+    NeedsAgent,
+    NeedsExecutor,
+    NeedsScheduler,
+    chosen,
+)
 from etcdmesos.statemachine.step import Command
 
 if TYPE_CHECKING:
@@ -73,11 +79,8 @@ class MemberRemovedByHand(Fault):
 
 
 @frozen(kw_only=True)
-class JoinerKilled(Fault):
+class JoinerKilled(NeedsExecutor, Fault):
     """The container of the next new member is killed while it joins."""
-
-    def available(self, world: World) -> bool:
-        return bool(world.executors.running)
 
     def inject(self, world: World) -> None:
         """Kill the next joining member's container, after a random delay of up to 0.7 s."""
@@ -90,13 +93,10 @@ class JoinerKilled(Fault):
 
 
 @frozen(kw_only=True)
-class JoinerLosesItsAgent(Fault):
+class JoinerLosesItsAgent(NeedsExecutor, Fault):
     """The agent of the next new member is down for 1 s plus `seconds` during the join, which delays
     the executor's updates.  With an odd `pick`, it is instead frozen for 12 s plus `seconds` and
     then restarts, so messages to it are lost."""
-
-    def available(self, world: World) -> bool:
-        return bool(world.executors.running)
 
     def inject(self, world: World) -> None:
         """Freeze (odd `pick`) or kill the next joining member's agent, and restart it later."""
@@ -119,11 +119,8 @@ class JoinerLosesItsAgent(Fault):
 
 
 @frozen(kw_only=True)
-class JoinerStalls(Fault):
+class JoinerStalls(NeedsExecutor, Fault):
     """The etcd of the next new member is frozen for 10 times `seconds` while it joins."""
-
-    def available(self, world: World) -> bool:
-        return bool(world.executors.running)
 
     def inject(self, world: World) -> None:
         """Freeze the next joining member's etcd for ten times `seconds`."""
@@ -168,12 +165,9 @@ class AnswersLost(Fault):
 
 
 @frozen(kw_only=True)
-class CutAtChange(Fault):
+class CutAtChange(NeedsScheduler, Fault):
     """At half of this scheduler process's membership changes, its link to the member that gets
     the request is cut for 6 s.  The request or the response is lost."""
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         """At half of the membership changes, cut the scheduler's link to the etcd it calls."""
@@ -199,12 +193,9 @@ class CutAtChange(Fault):
 
 
 @frozen(kw_only=True)
-class PortTaken(Fault):
+class PortTaken(NeedsAgent, Fault):
     """Another program listens on the first free port that one agent offers, for 4 times
     `seconds`."""
-
-    def available(self, world: World) -> bool:
-        return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
         """Occupy the first free port of a random agent for a while."""

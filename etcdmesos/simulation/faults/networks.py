@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from attrs import frozen
 
 from etcdmesos.simulation.engine.network import Message
-from etcdmesos.simulation.faults.base import Fault, chosen
+from etcdmesos.simulation.faults.base import Fault, NeedsAgent, chosen
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
@@ -45,23 +45,17 @@ class PartyIsolated(Fault):
 
 
 @frozen(kw_only=True)
-class AgentCutOff(Fault):
+class AgentCutOff(NeedsAgent, Fault):
     """One agent's machine can reach everything except the Mesos master.  Its etcd keeps serving."""
-
-    def available(self, world: World) -> bool:
-        return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
         _cut_from_master(world, self.pick, self.seconds)
 
 
 @frozen(kw_only=True)
-class AgentUnreachable(Fault):
+class AgentUnreachable(NeedsAgent, Fault):
     """One agent is cut off from the Mesos master until it is marked unreachable.  It returns after
     another `seconds` plus up to 2 minutes."""
-
-    def available(self, world: World) -> bool:
-        return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
         """Cut an agent off from the master for longer than Mesos needs to mark it unreachable."""

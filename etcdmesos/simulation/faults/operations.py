@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from attrs import evolve, frozen
 
 from etcdmesos.cluster.state.cluster_config import MAX_CLUSTER_SIZE
-from etcdmesos.simulation.faults.base import Fault, chosen
+from etcdmesos.simulation.faults.base import Fault, NeedsExecutor, NeedsScheduler, chosen
 from etcdmesos.simulation.faults.masters import (
     cancel_maintenance,
     schedule_maintenance,
@@ -29,14 +29,11 @@ MAX_ROLLOUT_PROBE_INTERVAL = 5.0
 
 
 @frozen(kw_only=True)
-class ChangesPaused(Fault):
+class ChangesPaused(NeedsScheduler, Fault):
     """The operator pauses the scheduler for 4 times `seconds`.  With an odd `pick`, the operator
     resumes it after half of that time."""
 
     group = "operators"
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Pause the scheduler's changes for a while, and half the time resume them early."""
@@ -47,13 +44,10 @@ class ChangesPaused(Fault):
 
 
 @frozen(kw_only=True)
-class MemberReplaced(Fault):
+class MemberReplaced(NeedsScheduler, Fault):
     """The operator requests the replacement of one member, healthy or not."""
 
     group = "operators"
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Request the replacement of the member that the random number `pick` selects."""
@@ -61,13 +55,10 @@ class MemberReplaced(Fault):
 
 
 @frozen(kw_only=True)
-class MemberRestarted(Fault):
+class MemberRestarted(NeedsScheduler, Fault):
     """The operator requests the restart of one member, healthy or not."""
 
     group = "operators"
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Request the restart of the member that the random number `pick` selects."""
@@ -75,27 +66,21 @@ class MemberRestarted(Fault):
 
 
 @frozen(kw_only=True)
-class LeaderMoved(Fault):
+class LeaderMoved(NeedsScheduler, Fault):
     """The operator requests that another member becomes the leader."""
 
     group = "operators"
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         world.operator.move_leader()
 
 
 @frozen(kw_only=True)
-class ClusterResized(Fault):
+class ClusterResized(NeedsScheduler, Fault):
     """The operator resizes the cluster to between 1 and 7 members, and back after 4 times
     `seconds`."""
 
     group = "operators"
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Resize the cluster to a random valid size, and later back to its initial size."""
@@ -127,15 +112,12 @@ class MembersRolledOn(Fault):
 
 
 @frozen(kw_only=True)
-class SettingsApplied(Fault):
+class SettingsApplied(NeedsScheduler, Fault):
     """The operator applies an etcd option, a longer member timeout and a CPU limit, in any phase.
     Depending on `pick`, the size changes for 4 times `seconds`, a rollout follows, or the operator
     returns to the schedulers' files after that time."""
 
     group = "settings"
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Apply the settings, and schedule what the random number `pick` selects."""
@@ -180,13 +162,10 @@ class MachineScheduled(Fault):
 
 
 @frozen(kw_only=True)
-class AgentDrained(Fault):
+class AgentDrained(NeedsExecutor, Fault):
     """A member's agent is drained: Mesos asks all its tasks to stop.  The agent stays active."""
 
     group = "operators"
-
-    def available(self, world: World) -> bool:
-        return bool(world.executors.running)
 
     def inject(self, world: World) -> None:
         executor = chosen(world.executors.running, self.pick)
@@ -194,13 +173,10 @@ class AgentDrained(Fault):
 
 
 @frozen(kw_only=True)
-class RolloutUndone(Fault):
+class RolloutUndone(NeedsScheduler, Fault):
     """The operator asks to undo a rollout, whether or not there is one."""
 
     group = "operators"
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         world.operator.undo_rollout()

@@ -15,7 +15,7 @@ from etcdmesos.cluster.state.commands import (
     PromoteLearner,
     RemoveMember,
 )
-from etcdmesos.simulation.faults.base import Fault
+from etcdmesos.simulation.faults.base import Fault, NeedsScheduler
 from etcdmesos.simulation.simulated.mesos.master import MASTER as MASTER_ADDRESS
 from etcdmesos.simulation.simulated.zookeeper.service import ADDRESS as ZOOKEEPER_ADDRESS
 from etcdmesos.statemachine.step import Command
@@ -30,22 +30,16 @@ ZOOKEEPER, _ = ZOOKEEPER_ADDRESS
 
 
 @frozen(kw_only=True)
-class SchedulerKilled(Fault):
+class SchedulerKilled(NeedsScheduler, Fault):
     """The scheduler is killed.  Its supervisor restarts it."""
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         world.scheduler.kill()
 
 
 @frozen(kw_only=True)
-class SchedulerCrashes(Fault):
+class SchedulerCrashes(NeedsScheduler, Fault):
     """The scheduler crashes just before one of its next seven commands, not counting probes."""
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Crash the scheduler before a random one of its next seven commands, ignoring probes."""
@@ -63,11 +57,8 @@ class SchedulerCrashes(Fault):
 
 
 @frozen(kw_only=True)
-class SchedulerCrashesAtLaunch(Fault):
+class SchedulerCrashesAtLaunch(NeedsScheduler, Fault):
     """The scheduler crashes just before or after one of its next launches."""
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Crash the scheduler just before or after a random one of its next launches."""
@@ -88,11 +79,8 @@ class SchedulerCrashesAtLaunch(Fault):
 
 
 @frozen(kw_only=True)
-class SchedulerCrashesAtChange(Fault):
+class SchedulerCrashesAtChange(NeedsScheduler, Fault):
     """The scheduler crashes just before or after one of its next three membership changes."""
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Crash the scheduler just before or after one of its next three membership changes."""
@@ -113,11 +101,8 @@ class SchedulerCrashesAtChange(Fault):
 
 
 @frozen(kw_only=True)
-class SchedulerCrashesAtSave(Fault):
+class SchedulerCrashesAtSave(NeedsScheduler, Fault):
     """The scheduler crashes just before or during one of its next four saves of the record."""
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Crash the scheduler just before or during a random one of its next four saves."""
@@ -190,22 +175,16 @@ class SchedulerReplaced(Fault):
 
 
 @frozen(kw_only=True)
-class SessionExpires(Fault):
+class SessionExpires(NeedsScheduler, Fault):
     """ZooKeeper expires the scheduler's session early, as when their clocks differ."""
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         world.zookeeper.expire_sessions_of(world.scheduler.process)
 
 
 @frozen(kw_only=True)
-class SchedulerCutFromZooKeeper(Fault):
+class SchedulerCutFromZooKeeper(NeedsScheduler, Fault):
     """The scheduler can reach everything except ZooKeeper."""
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Cut the scheduler off from ZooKeeper; one time in four, in one direction only."""
@@ -213,11 +192,8 @@ class SchedulerCutFromZooKeeper(Fault):
 
 
 @frozen(kw_only=True)
-class SchedulerCutFromMaster(Fault):
+class SchedulerCutFromMaster(NeedsScheduler, Fault):
     """The scheduler can reach everything except the Mesos master."""
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Cut the scheduler off from the master; one time in four, in one direction only."""

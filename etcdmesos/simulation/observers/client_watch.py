@@ -22,7 +22,6 @@ from etcdmesos.simulation.simulated.etcd.members import hex_id
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = ["ClientWatch"]
 
 POLL_SECONDS = 1.0
 

@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.observers.member_watch import MemberWatch
     from etcdmesos.simulation.world import World
 
-__all__ = ["CopyWatch"]
 
 MOUNT_DETECTION_SECONDS = 30.0
 """Nothing announces a mount, so a scheduler may act on outdated information for this long."""

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.observers.member_watch import MemberWatch
     from etcdmesos.simulation.world import World
 
-__all__ = ["DamageWatch"]
 
 POLL_SECONDS = 1.0
 RECOVERY_SECONDS = 30.0

@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.backups.watch import Watch
     from etcdmesos.simulation.world import World
 
-__all__ = ["LogWatch"]
 
 MAX_LAG_SECONDS = 1.0
 """A watched member lags if it lacks a write this long after the commit."""

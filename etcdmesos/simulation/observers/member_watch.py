@@ -21,8 +21,6 @@ from etcdmesos.simulation.simulated.etcd.members import READY_PERCENT, Member, h
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = ["MemberWatch"]
-
 
 @define
 class _Cluster:

@@ -18,9 +18,6 @@ from etcdmesos.protocol import orders
 from etcdmesos.simulation.engine.virtual_world import Trace
 from etcdmesos.statemachine.step import Command, Event, Step
 
-__all__ = ["Narrator"]
-
-
 QUIET_EVENTS = (
     e.TimerFired,
     e.MemberProbed,

@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.engine.hosts import Host
     from etcdmesos.simulation.world import World
 
-__all__ = ["POLL_SECONDS", "Outage", "ReachWatch"]
 
 POLL_SECONDS = 1.0
 DETECTION_SECONDS = 10.0

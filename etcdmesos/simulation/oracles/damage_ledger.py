@@ -15,8 +15,6 @@ from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.oracles.knowledge import SchedulerKnowledge
 
-__all__ = ["DamageLedger"]
-
 
 @define
 class DamageLedger:

@@ -9,8 +9,6 @@ from attrs import define, evolve, field, frozen
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.advice_facts import AdviceFollowed
 
-__all__ = ["ClusterStart", "Consent", "DataLedger"]
-
 
 @frozen
 class Consent:

@@ -15,6 +15,7 @@ from etcdmesos.cluster.queries.launch_config import RESOURCE_KEYS
 from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.state.commands import AddLearner, Launch, PromoteLearner, RemoveMember
 from etcdmesos.cluster.state.events import RestartAsked, TaskUpdated
+from etcdmesos.cluster.state.phases import REPAIR_PHASES
 from etcdmesos.cluster.state.record import BY_OPERATOR, BY_ROLLOUT, ChangeKind, Member, Record, Role
 from etcdmesos.mesos.tasks import Task
 from etcdmesos.protocol.member_spec import DRAINING, MemberSpec
@@ -303,10 +304,6 @@ def _describe(command: MembershipCommand) -> str:
 # Oracles on planned work: drained agents, maintenance, and rollouts that are undone.
 
 
-REPLACEMENT_PHASES = ("healthy", "degraded", "reconfiguring")
-"""The phases in which the scheduler replaces members."""
-
-
 @oracle(Invariant.DRAINED, EndedByKill)
 def the_drained_serve_on(ledger: Ledger, fact: EndedByKill) -> Iterator[str]:
     """Check that an executor exits on a KILL only if a scheduler sent it, not a draining agent."""
@@ -342,7 +339,7 @@ def machines_are_left_in_time(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that members on machines in the last maintenance schedule are marked to leave."""
     machines = ledger.knowledge_of(fact.process).maintenance_schedule
     model = fact.step.model
-    if not machines or fact.before.phase != model.phase or model.phase not in REPLACEMENT_PHASES:
+    if not machines or fact.before.phase != model.phase or model.phase not in REPAIR_PHASES:
         return
     for member in (m for m in model.record.members if not m.is_external):
         scheduled = any(machine.matches_agent(member.hostname, member.host) for machine in machines)

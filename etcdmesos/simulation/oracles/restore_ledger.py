@@ -15,19 +15,6 @@ from etcdmesos.cluster.state.restore import CompletedRestore, Restore, RestoreSt
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.facts import CommandSent, DataRestored, SnapshotBuilt, Stepped
 
-__all__ = [
-    "RESTORE_EVENTS",
-    "Ancestry",
-    "BackupLedger",
-    "ChangeLogLedger",
-    "RestoreAttempt",
-    "RestoreLedger",
-    "decode_backup_command",
-    "is_regular_backup",
-    "restore_in_progress",
-]
-
-
 RESTORE_EVENTS = (BackupChecked, RestoreAsked)
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS, CONDITIONS
@@ -10,13 +12,13 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import Exit, Launch, Subscribe
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Record, Role, Step
-from etcdmesos.mesos.master_state import ListedFramework
+from etcdmesos.mesos.master_state import ListedFramework, MasterState
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
     ClusterStep,
     planted,
     scheduler_with,
-    with_membership_planner,
+    with_changed_result,
 )
 from etcdmesos.statemachine.step import CommandFailed, Event, SaveFailed
 from etcdmesos.statemachine.step import Step as CoreStep
@@ -73,11 +75,10 @@ def forgets_that_it_served() -> Cores:
 def does_not_note_that_it_serves() -> Cores:
     """Plant a bug: the scheduler sees a member serving, but fails to set `served` in its record."""
 
-    def handle(context: Context) -> Context:
-        result = ACTIONS["handle_member_probed"](context)
+    def falsify(context: Context, result: Context) -> Context:
         return result.update_record(served=context.model.record.served)
 
-    return scheduler_with(actions={"handle_member_probed": handle})
+    return with_changed_result("handle_member_probed", falsify)
 
 
 @planted("no_bootstrap_beside_backups")
@@ -92,17 +93,10 @@ def bootstraps_beside_a_namesake() -> Cores:
     """Plant a bug: the scheduler ignores the tasks of another framework with the same name, which
     should block a bootstrap."""
 
-    def handle(context: Context) -> Context:
-        event = context.event
-        assert isinstance(event, e.MasterStateRead)
-        framework_id = context.model.record.framework_id
-        own_frameworks = tuple(
-            framework for framework in event.state.frameworks if framework.id == framework_id
-        )
-        filtered_event = evolve(event, state=evolve(event.state, frameworks=own_frameworks))
-        return ACTIONS["handle_master_state_read"](evolve(context, event=filtered_event))
+    def falsify(state: MasterState, framework_id: str) -> MasterState:
+        return evolve(state, frameworks=tuple(f for f in state.frameworks if f.id == framework_id))
 
-    return scheduler_with(actions={"handle_master_state_read": handle})
+    return _with_false_master_state(falsify)
 
 
 @planted("looks_around_before_a_bootstrap")
@@ -110,31 +104,30 @@ def what_is_shown_is_all_there_is() -> Cores:
     """Plant a bug: when the master's ACLs hide all frameworks, the scheduler concludes that no
     other cluster has its name, instead of noticing that even its own framework is missing."""
 
-    def handle(context: Context) -> Context:
-        event = context.event
-        framework_id = context.model.record.framework_id
-        assert isinstance(event, e.MasterStateRead)
-        own_framework = ListedFramework(
-            id=framework_id, name="", active=True, connected=True, tasks=()
-        )
-        if framework_id not in {framework.id for framework in event.state.frameworks}:
-            frameworks = (*event.state.frameworks, own_framework)
-            event = evolve(event, state=evolve(event.state, frameworks=frameworks))
-        return ACTIONS["handle_master_state_read"](evolve(context, event=event))
+    def falsify(state: MasterState, framework_id: str) -> MasterState:
+        if any(framework.id == framework_id for framework in state.frameworks):
+            return state
+        own = ListedFramework(id=framework_id, name="", active=True, connected=True, tasks=())
+        return evolve(state, frameworks=(*state.frameworks, own))
 
-    return scheduler_with(actions={"handle_master_state_read": handle})
+    return _with_false_master_state(falsify)
 
 
 @planted("looks_around_before_a_bootstrap")
 def does_not_wait_for_agents() -> Cores:
     """Plant a bug: a bootstrap does not wait for agents that the master still expects to return,
     although they may run an earlier cluster."""
+    return _with_false_master_state(lambda state, _: evolve(state, outstanding_agents=0))
+
+
+def _with_false_master_state(falsify: Callable[[MasterState, str], MasterState]) -> Cores:
+    """Return controllers that see `falsify(state, framework ID)` as the master's state."""
 
     def handle(context: Context) -> Context:
         event = context.event
         assert isinstance(event, e.MasterStateRead)
-        filtered_event = evolve(event, state=evolve(event.state, outstanding_agents=0))
-        return ACTIONS["handle_master_state_read"](evolve(context, event=filtered_event))
+        event = evolve(event, state=falsify(event.state, context.model.record.framework_id))
+        return ACTIONS["handle_master_state_read"](evolve(context, event=event))
 
     return scheduler_with(actions={"handle_master_state_read": handle})
 
@@ -216,12 +209,11 @@ def kicks_the_other_off() -> Cores:
     """Plant a bug: on "Framework failed over" the scheduler subscribes again instead of exiting,
     which disconnects its successor."""
 
-    def handle(context: Context) -> Context:
-        result = ACTIONS["handle_framework_refused"](context)
+    def falsify(context: Context, result: Context) -> Context:
         exits = any(isinstance(command, Exit) for command in result.commands)
         return context if exits else result
 
-    return scheduler_with(actions={"handle_framework_refused": handle})
+    return with_changed_result("handle_framework_refused", falsify)
 
 
 @planted("epochs_have_one_holder", "subscribes_after_takeover")
@@ -291,12 +283,11 @@ def takes_an_unknown_write_for_done() -> Cores:
 def replacements_found_a_cluster() -> Cores:
     """Plant a bug: a replacement starts with cluster state "new" instead of "existing"."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_membership"](context)
+    def falsify(context: Context, result: Context) -> Context:
         existing_names = {member.name for member in context.model.record.members}
         for member in result.model.record.members:
             if member.name not in existing_names and member.role is Role.LEARNER:
                 result = result.update_member(evolve(member, initial_state="new"))
         return result
 
-    return with_membership_planner(plan)
+    return with_changed_result("plan_membership", falsify)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from typing import TypeVar
 
 from attrs import evolve
 
@@ -12,17 +13,22 @@ from etcdmesos.cluster.state.commands import Kill, Launch, Subscribe
 from etcdmesos.cluster.state.model import Context, Model, StoreLink
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.mesos.master_state import ListedFramework, MasterState
+from etcdmesos.mesos.tasks import Task
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
     ClusterStep,
+    change_commands,
     planted,
     scheduler_with,
+    with_changed_commands,
+    with_changed_result,
     with_step_filter,
 )
 from etcdmesos.statemachine.definition import RECONCILE, Definition
 from etcdmesos.statemachine.step import DeleteRecord, Event, Exit, LoadRecord, Step
 
+T = TypeVar("T", Member, Launch)
 FIXED_CLUSTER_TOKEN = "etcd"  # noqa: S105 (not a secret)
 
 
@@ -43,8 +49,7 @@ def gang_members_disagree() -> Cores:
     """Plant a bug: the initial members get different --initial-cluster lists instead of the same
     one (a known bug of the original etcd-mesos)."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_bootstrap"](context)
+    def falsify(_: Context, result: Context) -> Context:
         commands = tuple(
             evolve(
                 command,
@@ -59,7 +64,7 @@ def gang_members_disagree() -> Cores:
         )
         return evolve(result, commands=commands)
 
-    return scheduler_with(actions={"plan_bootstrap": plan})
+    return with_changed_result("plan_bootstrap", falsify)
 
 
 def _with_fewer_peers(data: bytes, peer_count: int) -> bytes:
@@ -76,38 +81,26 @@ def _with_fewer_peers(data: bytes, peer_count: int) -> bytes:
 def reuses_a_task_id() -> Cores:
     """Plant a bug: each bootstrap attempt reuses the same task IDs, which must be unique."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_bootstrap"](context)
+    def falsify(_: Context, result: Context) -> Context:
         if not any(isinstance(command, Launch) for command in result.commands):
             return result
         members = result.model.record.members
         reused_ids = {
             member.tasks[0].id: f"etcd-{number}-1" for number, member in enumerate(members, 1)
         }
-        renamed = tuple(_member_with_task_ids(member, reused_ids) for member in members)
-        commands = tuple(
-            _launch_with_task_ids(command, reused_ids) if isinstance(command, Launch) else command
-            for command in result.commands
-        )
-        return evolve(result.update_record(members=renamed), commands=commands)
+        renamed = tuple(_with_task_ids(member, reused_ids) for member in members)
+        result = result.update_record(members=renamed)
+        return change_commands(result, Launch, lambda launch: _with_task_ids(launch, reused_ids))
 
-    return scheduler_with(actions={"plan_bootstrap": plan})
+    return with_changed_result("plan_bootstrap", falsify)
 
 
-def _member_with_task_ids(member: Member, new_ids: dict[str, str]) -> Member:
-    """Rename a member's recorded tasks and their executors.  `new_ids` maps old IDs to new."""
+def _with_task_ids(owner: T, new_ids: dict[str, str]) -> T:
+    """Rename the tasks of a member or launch, and their executors.  `new_ids` maps old to new."""
     tasks = (
-        evolve(task, id=new_ids[task.id], executor_id=new_ids[task.id]) for task in member.tasks
+        evolve(task, id=new_ids[task.id], executor_id=new_ids[task.id]) for task in owner.tasks
     )
-    return evolve(member, tasks=tuple(tasks))
-
-
-def _launch_with_task_ids(launch: Launch, new_ids: dict[str, str]) -> Launch:
-    """Rename a launch's tasks and their executors.  `new_ids` maps old IDs to new."""
-    tasks = (
-        evolve(task, id=new_ids[task.id], executor_id=new_ids[task.id]) for task in launch.tasks
-    )
-    return evolve(launch, tasks=tuple(tasks))
+    return evolve(owner, tasks=tuple(tasks))
 
 
 @planted("names_are_used_once")
@@ -115,12 +108,11 @@ def reuses_a_member_number() -> Cores:
     """Plant a bug: a bootstrap reuses the member names of an abandoned one, instead of new
     names."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_bootstrap"](context)
+    def falsify(context: Context, result: Context) -> Context:
         abandoned = context.model.record.members and not result.model.record.members
         return result.update_record(next_member=1) if abandoned else result
 
-    return scheduler_with(actions={"plan_bootstrap": plan})
+    return with_changed_result("plan_bootstrap", falsify)
 
 
 @planted("data_belongs_to_one_member", "nothing_grows_beside_written_data")
@@ -128,25 +120,14 @@ def one_token_for_all_generations() -> Cores:
     """Plant a bug: all bootstrap attempts share one cluster token instead of each having its own,
     so an abandoned attempt's members can join the next."""
 
-    def with_fixed_token(spec_json: bytes) -> bytes:
-        return evolve(MemberSpec.from_json(spec_json), token=FIXED_CLUSTER_TOKEN).to_json()
+    def with_fixed_token(task: Task) -> Task:
+        spec = evolve(MemberSpec.from_json(task.data), token=FIXED_CLUSTER_TOKEN)
+        return evolve(task, data=spec.to_json())
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_bootstrap"](context)
-        commands = tuple(
-            evolve(
-                command,
-                tasks=tuple(
-                    evolve(task, data=with_fixed_token(task.data)) for task in command.tasks
-                ),
-            )
-            if isinstance(command, Launch)
-            else command
-            for command in result.commands
-        )
-        return evolve(result, commands=commands)
+    def change(launch: Launch) -> Launch:
+        return evolve(launch, tasks=tuple(map(with_fixed_token, launch.tasks)))
 
-    return scheduler_with(actions={"plan_bootstrap": plan})
+    return with_changed_commands("plan_bootstrap", Launch, change)
 
 
 @planted("epochs_have_one_holder", "subscribes_after_takeover")
@@ -154,14 +135,13 @@ def epoch_is_not_raised() -> Cores:
     """Plant a bug: a new scheduler keeps its predecessor's epoch (the fencing number) instead of
     incrementing it."""
 
-    def handle(context: Context) -> Context:
-        result = ACTIONS["handle_record_loaded"](context)
+    def falsify(context: Context, result: Context) -> Context:
         loaded = context.event.record if isinstance(context.event, e.RecordLoaded) else None
         if loaded is None or result.model.record.epoch == loaded.epoch:
             return result
         return result.update_record(epoch=loaded.epoch, sequence=loaded.sequence + 1)
 
-    return scheduler_with(actions={"handle_record_loaded": handle})
+    return with_changed_result("handle_record_loaded", falsify)
 
 
 @planted("subscribes_after_takeover")
@@ -246,8 +226,7 @@ def kills_members_as_strays() -> Cores:
     """Plant a bug: a starting member whose etcd ID is not known yet is killed as a stray task, as
     the original etcd-mesos did to members with an empty name."""
 
-    def handle(context: Context) -> Context:
-        result = ACTIONS["handle_task_updated"](context)
+    def falsify(context: Context, result: Context) -> Context:
         event = context.event
         assert isinstance(event, e.TaskUpdated)
         member = result.model.record.member_of_task(event.status.task_id)
@@ -256,7 +235,7 @@ def kills_members_as_strays() -> Cores:
         kill = Kill(task_id=event.status.task_id, agent_id=event.status.agent_id)
         return result.emit(kill) if result.model.phase != "recovering" else result
 
-    return scheduler_with(actions={"handle_task_updated": handle})
+    return with_changed_result("handle_task_updated", falsify)
 
 
 @planted(
@@ -328,22 +307,20 @@ def wants_to_be_woken_at_once() -> Cores:
 def never_subscribes_again() -> Cores:
     """Plant a bug: the scheduler never subscribes to Mesos again after it is disconnected."""
 
-    def handle(context: Context) -> Context:
-        result = ACTIONS["handle_disconnected"](context)
+    def falsify(_: Context, result: Context) -> Context:
         return result.update(mesos=evolve(result.model.mesos, subscribe_at=math.inf))
 
-    return scheduler_with(actions={"handle_disconnected": handle})
+    return with_changed_result("handle_disconnected", falsify)
 
 
 @planted("it_ends_well", "no_stray_survives")
 def never_loads_again() -> Cores:
     """Plant a bug: the scheduler does not retry a failed read of the record."""
 
-    def handle(context: Context) -> Context:
-        result = ACTIONS["handle_record_unavailable"](context)
+    def falsify(_: Context, result: Context) -> Context:
         return result.update(store=evolve(result.model.store, next_load_at=math.inf))
 
-    return scheduler_with(actions={"handle_record_unavailable": handle})
+    return with_changed_result("handle_record_unavailable", falsify)
 
 
 @planted("it_ends_well")

@@ -16,9 +16,13 @@ from etcdmesos.cluster.state.record import BY_DRAIN, BY_MAINTENANCE, BY_OPERATOR
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
     Action,
+    change_commands,
     executor_with,
     planted,
     scheduler_with,
+    with_changed_commands,
+    with_changed_result,
+    with_false_settings,
     with_membership_planner,
 )
 
@@ -26,15 +30,7 @@ from etcdmesos.simulation.planted.registry import (
 @planted("members_are_few_and_apart")
 def two_on_one_agent() -> Cores:
     """Plant a bug: a bootstrap ignores -single-instance-per-slave."""
-
-    def plan(context: Context) -> Context:
-        settings = context.model.settings
-        unconstrained = evolve(settings, single_instance_per_agent=False)
-        return ACTIONS["plan_bootstrap"](context.update(settings=unconstrained)).update(
-            settings=settings
-        )
-
-    return scheduler_with(actions={"plan_bootstrap": plan})
+    return with_false_settings("plan_bootstrap", single_instance_per_agent=False)
 
 
 @planted("members_are_few_and_apart")
@@ -42,8 +38,7 @@ def pending_members_do_not_count() -> Cores:
     """Plant a bug: placement ignores pending members, so all initial members get the same agent
     instead of one each (a known bug of the original etcd-mesos)."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_bootstrap"](context)
+    def falsify(_: Context, result: Context) -> Context:
         launches = [command for command in result.commands if isinstance(command, Launch)]
         if not launches:
             return result
@@ -59,7 +54,7 @@ def pending_members_do_not_count() -> Cores:
         )
         return result.update_record(members=members)
 
-    return scheduler_with(actions={"plan_bootstrap": plan})
+    return with_changed_result("plan_bootstrap", falsify)
 
 
 @planted("members_are_few_and_apart")
@@ -99,17 +94,7 @@ def keeps_offers_of_an_old_subscription() -> Cores:
 def never_revives() -> Cores:
     """Plant a bug: the scheduler suppresses offers, and sends no REVIVE when it needs them
     again."""
-
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_offers"](context)
-        return evolve(
-            result,
-            commands=tuple(
-                command for command in result.commands if not isinstance(command, Revive)
-            ),
-        )
-
-    return scheduler_with(actions={"plan_offers": plan})
+    return with_changed_commands("plan_offers", Revive, lambda _: None)
 
 
 @planted("it_ends_well")
@@ -117,30 +102,17 @@ def refuses_offers_for_ever() -> Cores:
     """Plant a bug: declined offers are filtered for a week and never revived, so the scheduler
     misses offers that it needs, as the original etcd-mesos did."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_offers"](context)
-        commands = tuple(
-            evolve(command, refuse_seconds=604800.0) if isinstance(command, Decline) else command
-            for command in result.commands
-            if not isinstance(command, Revive)
-        )
-        return evolve(result, commands=commands)
+    def falsify(_: Context, result: Context) -> Context:
+        result = change_commands(result, Revive, lambda _: None)
+        return change_commands(result, Decline, lambda call: evolve(call, refuse_seconds=604800.0))
 
-    return scheduler_with(actions={"plan_offers": plan})
+    return with_changed_result("plan_offers", falsify)
 
 
 @planted("members_are_where_they_may_be")
 def constraints_are_for_gangs() -> Cores:
     """Plant a bug: placement constraints apply only to initial members, not to replacements."""
-
-    def plan(context: Context) -> Context:
-        settings = context.model.settings
-        unconstrained = evolve(settings, constraints=())
-        return ACTIONS["plan_membership"](context.update(settings=unconstrained)).update(
-            settings=settings
-        )
-
-    return scheduler_with(actions={"plan_membership": plan})
+    return with_false_settings("plan_membership", constraints=())
 
 
 @planted("members_are_where_they_may_be")
@@ -148,8 +120,7 @@ def zone_of_the_wrong_offer() -> Cores:
     """Plant a bug: each member is saved with the first offer's region and zone instead of its
     own."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_bootstrap"](context)
+    def falsify(context: Context, result: Context) -> Context:
         if not any(isinstance(command, Launch) for command in result.commands):
             return result
         first = min(context.model.offers.values(), key=lambda held: held.offer.id).offer
@@ -159,7 +130,7 @@ def zone_of_the_wrong_offer() -> Cores:
         )
         return result.update_record(members=members)
 
-    return scheduler_with(actions={"plan_bootstrap": plan})
+    return with_changed_result("plan_bootstrap", falsify)
 
 
 def _ignore(context: Context) -> Context:
@@ -253,14 +224,13 @@ def does_not_hear_of_a_drain() -> Cores:
     """Plant a bug: the scheduler does not replace a member that reports that its agent is
     draining."""
 
-    def handle(context: Context) -> Context:
-        result = ACTIONS["handle_task_updated"](context)
+    def falsify(_: Context, result: Context) -> Context:
         for member in result.model.record.members:
             if member.replace_reason == BY_DRAIN:
                 result = result.update_member(evolve(member, replace_reason=""))
         return result
 
-    return scheduler_with(actions={"handle_task_updated": handle})
+    return with_changed_result("handle_task_updated", falsify)
 
 
 @planted("the_way_back_leads_back")
@@ -321,11 +291,10 @@ def _launch_with_flag_settings(when: Callable[[Rollout], bool] | None) -> Cores:
 def takes_an_undone_rollout_for_a_stopped_one() -> Cores:
     """Plant a bug: undoing a rollout only stops it, instead of reverting the changed members."""
 
-    def handle(context: Context) -> Context:
-        result = ACTIONS["handle_rollout"](context)
+    def falsify(_: Context, result: Context) -> Context:
         rollout = result.model.record.rollout
         if rollout is None or not rollout.undone or rollout.stop_reason:
             return result
         return result.update_record(rollout=evolve(rollout, stop_reason=UNDONE))
 
-    return scheduler_with(actions={"handle_rollout": handle})
+    return with_changed_result("handle_rollout", falsify)

@@ -17,7 +17,12 @@ from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.simulation.engine.network import CallFailure
 from etcdmesos.simulation.options import Cores, real_cores
-from etcdmesos.simulation.planted.registry import ClusterStep, planted, scheduler_with
+from etcdmesos.simulation.planted.registry import (
+    ClusterStep,
+    planted,
+    scheduler_with,
+    with_changed_result,
+)
 from etcdmesos.simulation.simulated.etcd.world import Done, EtcdClient
 from etcdmesos.statemachine.step import CommandFailed, Event
 from etcdmesos.statemachine.step import Step as CoreStep
@@ -205,15 +210,14 @@ def one_answers_for_all() -> Cores:
 def health_never_ages() -> Cores:
     """Plant a bug: a member's last good probe never expires, so failed probes have no effect."""
 
-    def handle(context: Context) -> Context:
-        result = ACTIONS["handle_command_result"](context)
+    def falsify(context: Context, result: Context) -> Context:
         result = result.update_member_views(failing_since=None, latest_at=context.now)
         write_probe = evolve(result.model.write_probe, failing_since=None)
         if write_probe.committed_at is not None:
             write_probe = evolve(write_probe, committed_at=context.now)
         return result.update(write_probe=write_probe)
 
-    return scheduler_with(actions={"handle_command_result": handle})
+    return with_changed_result("handle_command_result", falsify)
 
 
 @planted("it_ends_well", "the_headline_is_true")

@@ -10,7 +10,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from types import ModuleType
-from typing import Any
+from typing import Any, TypeVar
 
 from attrs import evolve, frozen
 
@@ -23,21 +23,9 @@ from etcdmesos.executor import controller as executor
 from etcdmesos.executor.model import Context as ExecutorDraft
 from etcdmesos.simulation.options import Cores, real_cores
 from etcdmesos.statemachine.definition import Definition, read
-from etcdmesos.statemachine.step import Event, Step
+from etcdmesos.statemachine.step import Command, Event, Step
 
-__all__ = [
-    "PlantedBug",
-    "executor_with",
-    "planted",
-    "real_safety_rule",
-    "registered",
-    "scheduler_with",
-    "with_membership_planner",
-    "with_patched_module",
-    "with_safety_rules",
-    "with_step_filter",
-]
-
+C = TypeVar("C", bound=Command)
 Action = Callable[[Context], Context]
 Condition = Callable[[Context], bool]
 ExecutorAction = Callable[[ExecutorDraft], ExecutorDraft]
@@ -106,6 +94,34 @@ def with_step_filter(change: Callable[[Step[Model, Record]], Step[Model, Record]
         return lambda model, event, now: change(step(model, event, now))
 
     return scheduler_with(around=around)
+
+
+def with_changed_result(action: str, falsify: Callable[[Context, Context], Context]) -> Cores:
+    """Return the real controllers, with `falsify(context, result)` as the result of `action`."""
+    real = cluster.ACTIONS[action]
+    return scheduler_with(actions={action: lambda context: falsify(context, real(context))})
+
+
+def change_commands(context: Context, kind: type[C], change: Callable[[C], C | None]) -> Context:
+    """Apply `change` to each of the step's commands of this kind.  None drops the command."""
+    commands = (change(c) if isinstance(c, kind) else c for c in context.commands)
+    return evolve(context, commands=tuple(filter(None, commands)))
+
+
+def with_changed_commands(action: str, kind: type[C], change: Callable[[C], C | None]) -> Cores:
+    """Return the real controllers, with `change_commands` applied to the result of `action`."""
+    return with_changed_result(action, lambda _, result: change_commands(result, kind, change))
+
+
+def with_false_settings(action: str, **overrides: Any) -> Cores:
+    """Return the real controllers, in which `action` sees the settings with `overrides`."""
+
+    def plan(context: Context) -> Context:
+        settings = context.model.settings
+        result = cluster.ACTIONS[action](context.update(settings=evolve(settings, **overrides)))
+        return result.update(settings=settings)
+
+    return scheduler_with(actions={action: plan})
 
 
 def with_membership_planner(plan: Action) -> Cores:

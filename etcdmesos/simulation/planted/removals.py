@@ -35,8 +35,11 @@ from etcdmesos.mesos.resources import Resource, volume_id
 from etcdmesos.mesos.tasks import Task
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
+    change_commands,
     planted,
     scheduler_with,
+    with_changed_commands,
+    with_changed_result,
     with_membership_planner,
     with_safety_rules,
 )
@@ -158,8 +161,7 @@ def removes_the_live_with_the_dead() -> Cores:
     """Plant a bug: a removal names the wrong member, so a healthy voter goes instead of a dead
     one."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_membership"](context)
+    def falsify(context: Context, result: Context) -> Context:
         change = result.model.record.change
         record = result.model.record
         if context.model.record.change is not None or change is None:
@@ -170,15 +172,13 @@ def removes_the_live_with_the_dead() -> Cores:
         if not others:
             return result
         wrong = evolve(change, member=others[0].name, id=others[0].id)
-        commands = tuple(
-            evolve(command, member=wrong.member, id=wrong.id)
-            if isinstance(command, RemoveMember)
-            else command
-            for command in result.commands
+        return change_commands(
+            result.update_record(change=wrong),
+            RemoveMember,
+            lambda command: evolve(command, member=wrong.member, id=wrong.id),
         )
-        return evolve(result.update_record(change=wrong), commands=commands)
 
-    return with_membership_planner(plan)
+    return with_changed_result("plan_membership", falsify)
 
 
 @planted("it_ends_well", "removals_leave_a_quorum")
@@ -186,8 +186,7 @@ def counts_the_quorum_from_the_target_size() -> Cores:
     """Plant a bug: the quorum is calculated from -cluster-size instead of the current
     membership."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_membership"](context)
+    def falsify(context: Context, result: Context) -> Context:
         removals = [
             command
             for command in result.commands
@@ -200,7 +199,7 @@ def counts_the_quorum_from_the_target_size() -> Cores:
         # The bug: drop a valid removal unless the other members are a quorum of the target size.
         return result if has_quorum(len(others), context.model.settings.cluster_size) else context
 
-    return with_membership_planner(plan)
+    return with_changed_result("plan_membership", falsify)
 
 
 @planted("the_dead_leave_first")
@@ -330,16 +329,9 @@ def takes_the_last_outsider_unasked() -> Cores:
 def reservations_stay() -> Cores:
     """Plant a bug: volumes are destroyed, but the CPUs and memory reserved with them are not
     freed."""
-
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_volumes"](context)
-        commands = tuple(
-            evolve(command, reserved=()) if isinstance(command, DestroyVolumes) else command
-            for command in result.commands
-        )
-        return evolve(result, commands=commands)
-
-    return scheduler_with(actions={"plan_volumes": plan})
+    return with_changed_commands(
+        "plan_volumes", DestroyVolumes, lambda command: evolve(command, reserved=())
+    )
 
 
 @planted("volumes_of_members_stay")

@@ -21,6 +21,7 @@ from etcdmesos.cluster.state.commands import (
     Revive,
 )
 from etcdmesos.cluster.state.model import Context, Model, without
+from etcdmesos.cluster.state.phases import REPAIR_PHASES
 from etcdmesos.cluster.state.record import ChangeKind, Member, MembershipChange, Record, Step
 from etcdmesos.etcd.members import ListedMember
 from etcdmesos.mesos.tasks import ALIVE, REFUSED
@@ -29,13 +30,12 @@ from etcdmesos.simulation.planted.registry import (
     ClusterStep,
     planted,
     scheduler_with,
+    with_changed_result,
     with_membership_planner,
     with_step_filter,
 )
 from etcdmesos.statemachine.step import CommandDone, Event, TimerFired
 from etcdmesos.statemachine.step import Step as CoreStep
-
-SERVING_PHASES = ("healthy", "degraded", "reconfiguring")
 
 
 @planted("it_ends_well")
@@ -85,15 +85,14 @@ def asks_again_without_looking() -> Cores:
     """Plant a bug: an unanswered MemberAdd is retried without first reading the member list, which
     leaves two unstarted entries."""
 
-    def handle(context: Context) -> Context:
-        result = ACTIONS["handle_command_result"](context)
+    def falsify(context: Context, result: Context) -> Context:
         command = getattr(context.event, "command", None)
         if not isinstance(command, AddLearner) or isinstance(context.event, CommandDone):
             return result
         stale_list = context.model.membership.member_list
         return result.update(membership=evolve(result.model.membership, member_list=stale_list))
 
-    return scheduler_with(actions={"handle_command_result": handle})
+    return with_changed_result("handle_command_result", falsify)
 
 
 @planted("it_ends_well")
@@ -101,15 +100,14 @@ def ignores_ghosts() -> Cores:
     """Plant a bug: unknown, unstarted entries stay in etcd's member list instead of being
     removed."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_membership"](context)
+    def falsify(context: Context, result: Context) -> Context:
         change = result.model.record.change
         removes_unstarted = (
             change is not None and change.kind is ChangeKind.REMOVE and change.member == ""
         )
         return context if removes_unstarted else result
 
-    return with_membership_planner(plan)
+    return with_changed_result("plan_membership", falsify)
 
 
 @planted("it_ends_well", "strays_are_ended", "no_stray_survives")
@@ -117,8 +115,7 @@ def never_gives_a_learner_up() -> Cores:
     """Plant a bug: a learner that died while joining is awaited forever instead of being
     removed."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_membership"](context)
+    def falsify(context: Context, result: Context) -> Context:
         change = result.model.record.change
         joining = learner(context.model.record)
         evicts = (
@@ -129,7 +126,7 @@ def never_gives_a_learner_up() -> Cores:
         )
         return context if evicts else result
 
-    return with_membership_planner(plan)
+    return with_changed_result("plan_membership", falsify)
 
 
 @planted("strays_are_ended", "no_stray_survives")
@@ -166,7 +163,7 @@ def lets_the_returned_in_again() -> Cores:
                 returned is not None
                 and isinstance(event, e.TaskUpdated)
                 and event.status.state in ALIVE
-                and result.model.phase in SERVING_PHASES
+                and result.model.phase in REPAIR_PHASES
                 and result.model.record.member(returned.name) is None
             ):
                 return _with_member_readmitted(result, returned)
@@ -199,8 +196,7 @@ def launches_before_it_is_listed() -> Cores:
     """Plant a bug: a learner's task is launched without waiting for etcd to confirm the
     MemberAdd."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_membership"](context)
+    def falsify(context: Context, result: Context) -> Context:
         additions = [command for command in result.commands if isinstance(command, AddLearner)]
         view = result.model.membership
         if not additions or view.member_list is None:
@@ -225,15 +221,14 @@ def launches_before_it_is_listed() -> Cores:
         # A launch clears the record's pending change, but the MemberAdd is still to be sent.
         return launched.update_record(change=result.model.record.change)
 
-    return with_membership_planner(plan)
+    return with_changed_result("plan_membership", falsify)
 
 
 @planted("names_are_used_once", "the_removed_stay_out", "data_belongs_to_one_member")
 def reuses_the_name_of_the_removed() -> Cores:
     """Plant a bug: a replacement gets a removed member's name instead of a new one."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_membership"](context)
+    def falsify(context: Context, result: Context) -> Context:
         additions = [command for command in result.commands if isinstance(command, AddLearner)]
         if not additions or result.model.record.next_member == context.model.record.next_member:
             return result
@@ -242,7 +237,7 @@ def reuses_the_name_of_the_removed() -> Cores:
         name = next(f"etcd-{number}" for number in range(1, 1000) if f"etcd-{number}" not in taken)
         return _with_learner_renamed(result, additions[0].member, name)
 
-    return with_membership_planner(plan)
+    return with_changed_result("plan_membership", falsify)
 
 
 def _with_learner_renamed(result: Context, fresh_name: str, name: str) -> Context:
@@ -282,8 +277,7 @@ def asks_before_it_is_on_record() -> Cores:
 def kills_who_lost_the_quorum() -> Cores:
     """Plant a bug: a voter without a leader is killed, although it is needed to regain quorum."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_kills"](context)
+    def falsify(_: Context, result: Context) -> Context:
         model = result.model
         if not model.record.served:
             return result
@@ -295,7 +289,7 @@ def kills_who_lost_the_quorum() -> Cores:
                 return result.emit(Kill(task_id=task.id, agent_id=task.agent_id))
         return result
 
-    return scheduler_with(actions={"plan_kills": plan})
+    return with_changed_result("plan_kills", falsify)
 
 
 @planted("launches_are_on_record", "offers_stand_when_used")
@@ -313,7 +307,7 @@ def accepts_twice() -> Cores:
                 refused.clear()
             if isinstance(event, e.TaskUpdated) and event.status.state in REFUSED:
                 launch = launch_by_task.pop(event.status.task_id, None)
-                if launch is not None and model.phase in SERVING_PHASES:
+                if launch is not None and model.phase in REPAIR_PHASES:
                     refused.append(launch)
                     # Hide the refusal from the scheduler, and ask for offers to retry with.
                     result = step(model, TimerFired(), now)
@@ -324,7 +318,7 @@ def accepts_twice() -> Cores:
             if (
                 refused
                 and isinstance(event, e.OffersReceived)
-                and result.model.phase in SERVING_PHASES
+                and result.model.phase in REPAIR_PHASES
             ):
                 return _with_repeated_launch(result, refused, event)
             return result

@@ -28,6 +28,7 @@ from etcdmesos.simulation.planted.registry import (
     executor_with,
     planted,
     scheduler_with,
+    with_changed_result,
     with_patched_module,
 )
 from etcdmesos.statemachine.step import Command, Event, Step
@@ -106,15 +107,6 @@ def _with_false_record(falsify: FieldOverrides) -> Cores:
     return scheduler_with(actions={name: wrap_action(name) for name in RESEED_ACTIONS})
 
 
-def _with_changed_reseed_plan(change: Callable[[Context, Context], Context]) -> Cores:
-    """Return controllers in which `change(before, result)` replaces the result of `plan_reseed`."""
-
-    def plan(context: Context) -> Context:
-        return change(context, ACTIONS["plan_reseed"](context))
-
-    return scheduler_with(actions={"plan_reseed": plan})
-
-
 def _stage(context: Context) -> ReseedStage | None:
     reseed = context.model.record.reseed
     return reseed.stage if reseed is not None else None
@@ -176,14 +168,13 @@ def the_clock_runs_while_nobody_is_in_reach() -> Cores:
     """Plant a bug: the reseed timeout runs while all members are unreachable, so the cluster is
     reseeded from the first one to return instead of waiting for the others."""
 
-    def watch(context: Context) -> Context:
-        result = ACTIONS["watch_quorum"](context)
+    def falsify(_: Context, result: Context) -> Context:
         new_watch = result.model.quorum_watch
         return result.update(
             quorum_watch=new_watch and evolve(new_watch, reachable_since=new_watch.since)
         )
 
-    return scheduler_with(actions={"watch_quorum": watch})
+    return with_changed_result("watch_quorum", falsify)
 
 
 @planted("reseeds_only_when_quorum_is_gone")
@@ -295,7 +286,7 @@ def holds_while_it_measures() -> Cores:
         )
         return evolve(command, data=orders.encode(hold))
 
-    return _with_changed_reseed_plan(change)
+    return with_changed_result("plan_reseed", change)
 
 
 @planted("orders_are_on_record")
@@ -314,7 +305,7 @@ def two_seeds() -> Cores:
                 commands.extend(_seed_orders_for_others(before.model, command))
         return evolve(result, commands=tuple(commands))
 
-    return _with_changed_reseed_plan(change)
+    return with_changed_result("plan_reseed", change)
 
 
 def _seed_orders_for_others(model: Model, message: SendMessage) -> Iterator[SendMessage]:
@@ -357,7 +348,7 @@ def releases_others_before_the_seed_serves() -> Cores:
             )
         return result.emit(*messages)
 
-    return _with_changed_reseed_plan(change)
+    return with_changed_result("plan_reseed", change)
 
 
 @planted("the_best_is_the_seed", "losses_are_admitted")
@@ -425,7 +416,7 @@ def does_not_tell_of_it() -> Cores:
             else result.update_record(reseeds=history)
         )
 
-    return _with_changed_reseed_plan(change)
+    return with_changed_result("plan_reseed", change)
 
 
 # Executors

@@ -29,22 +29,22 @@ from etcdmesos.simulation.planted.registry import (
     Action,
     planted,
     scheduler_with,
+    with_changed_result,
     with_membership_planner,
 )
 
 
-def _with_changed_result(name: str, change: Callable[[Context, Context], Context]) -> Cores:
+def _with_changed_record(name: str, change: Callable[[Context, Context], Context]) -> Cores:
     """Return controllers in which `change(before, result)` falsifies the result of the scheduler
     action `name`.
 
     Results that leave the record unchanged are passed through.
     """
 
-    def action(context: Context) -> Context:
-        result = ACTIONS[name](context)
+    def falsify(context: Context, result: Context) -> Context:
         return result if result.model.record is context.model.record else change(context, result)
 
-    return scheduler_with(actions={name: action})
+    return with_changed_result(name, falsify)
 
 
 def _with_false_record(
@@ -122,7 +122,7 @@ def forgets_how_they_ended() -> Cores:
         )
         return result.update_record(lost_members=alive)
 
-    return _with_changed_result("restore_if_lost", change)
+    return _with_changed_record("restore_if_lost", change)
 
 
 @planted("only_what_was_read_back_is_restored")
@@ -216,7 +216,7 @@ def seeds_before_it_is_on_record() -> Cores:
             SendMessage(executor_id=task.executor_id, agent_id=task.agent_id, data=data)
         )
 
-    return _with_changed_result("plan_restore", change)
+    return _with_changed_record("plan_restore", change)
 
 
 @planted("revisions_never_go_back")
@@ -227,7 +227,7 @@ def does_not_raise_revisions() -> Cores:
         restore = result.model.record.restore
         return result.update_record(restore=restore and evolve(restore, bump=0))
 
-    return _with_changed_result("handle_backup_checked", change)
+    return _with_changed_record("handle_backup_checked", change)
 
 
 @planted("restores_are_told")
@@ -242,7 +242,7 @@ def does_not_tell_what_is_missing() -> Cores:
             else result.update_record(restores=history)
         )
 
-    return _with_changed_result("plan_restore", change)
+    return _with_changed_record("plan_restore", change)
 
 
 @planted("failed_restores_change_nothing")
@@ -254,7 +254,7 @@ def forgets_who_was_lost() -> Cores:
         failed = _has_failed(result.model.record.restore)
         return result.update_record(members=()) if failed else result
 
-    return _with_changed_result("handle_backup_damaged", change)
+    return _with_changed_record("handle_backup_damaged", change)
 
 
 @planted("restores_are_wanted", "it_ends_well")
@@ -280,8 +280,7 @@ LONG_TIME_SECONDS = 1e6
 def backs_up_whoever_came_last() -> Cores:
     """Plant a bug: backups come from the newest member, even a learner, not an up-to-date voter."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_backups"](context)
+    def falsify(_: Context, result: Context) -> Context:
         run = result.model.backups.run
         if run is None or not any(
             isinstance(command, PrepareUpload) for command in result.commands
@@ -293,7 +292,7 @@ def backs_up_whoever_came_last() -> Cores:
         )
         return result.update(backups=evolve(result.model.backups, run=wrong))
 
-    return scheduler_with(actions={"plan_backups": plan})
+    return with_changed_result("plan_backups", falsify)
 
 
 @planted("one_backup_at_a_time")
@@ -330,8 +329,7 @@ def makes_room_for_the_next_one() -> Cores:
     """Plant a bug: the newest backup is deleted when the next is uploaded, before that is
     verified."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_backups"](context)
+    def falsify(_: Context, result: Context) -> Context:
         view = result.model.backups
         own_origin = origin_of(result.model.record.installation_id)
         manifests = view.catalogue.backups if view.catalogue is not None else ()
@@ -341,7 +339,7 @@ def makes_room_for_the_next_one() -> Cores:
             return result
         return result.ask(DeleteBackup(name=names[0]))
 
-    return scheduler_with(actions={"plan_backups": plan})
+    return with_changed_result("plan_backups", falsify)
 
 
 @planted("old_ones_go_after_newer_ones_count")
@@ -364,8 +362,7 @@ def an_hour_is_a_second() -> Cores:
 def everything_there_is_ours() -> Cores:
     """Plant a bug: retention deletes the oldest backup even if it belongs to another framework."""
 
-    def plan(context: Context) -> Context:
-        result = ACTIONS["plan_backups"](context)
+    def falsify(context: Context, result: Context) -> Context:
         view = result.model.backups
         settings = context.model.settings.backups
         busy = view.run is not None or result.model.under_way(ReadCatalogue, DeleteBackup)
@@ -376,7 +373,7 @@ def everything_there_is_ours() -> Cores:
         oldest = view.catalogue.backups[-1]
         return result.ask(DeleteBackup(name=oldest.name))
 
-    return scheduler_with(actions={"plan_backups": plan})
+    return with_changed_result("plan_backups", falsify)
 
 
 @planted("it_ends_well", "healthy_is_seen")

@@ -22,7 +22,6 @@ from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = ["ExternalMembers"]
 
 PEER_PORT = 2380
 CLIENT_PORT = 2379

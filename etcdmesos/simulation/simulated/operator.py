@@ -53,9 +53,6 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 
-__all__ = ["CLIENT_ENDPOINT", "Operator", "SameNameFramework", "Workload"]
-
-
 # The workload writes unique keys through the members that the scheduler announces, and records the
 # acknowledged writes.  Like a real client it trusts only `/members`, and keeps the last response
 # while no scheduler responds.  Some writes go to members that are no longer announced.

@@ -17,8 +17,6 @@ from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.sweep.operations import OPERATIONS, Operation
 from etcdmesos.simulation.world import World
 
-__all__ = ["Case", "cases", "parse", "run"]
-
 LENGTHS = {"short": 3.0, "long": 200.0}
 """The faults' durations in seconds.  A long fault outlasts all of the scheduler's timeouts."""
 BOTH, SHORT = tuple(LENGTHS), ("short",)

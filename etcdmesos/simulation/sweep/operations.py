@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.executor.host import ExecutorHost
     from etcdmesos.simulation.world import World
 
-__all__ = ["LOGGED", "OPERATIONS", "Operation", "lose_all_but_one_that_lags", "lose_data"]
 
 PLAIN = Options(
     seed=1,

@@ -22,6 +22,7 @@ from etcdmesos.adapters.backups.target import (
     validated_subfolder,
 )
 from etcdmesos.adapters.http.client import BLOCK_BYTES
+from etcdmesos.adapters.os_errors import os_error_text
 from etcdmesos.protocol.orders import Means, UploadTarget
 from etcdmesos.statemachine.file_sync import sync_if_possible
 
@@ -174,7 +175,7 @@ def _translate_os_errors(missing: type[TargetFailed] = TargetFailed) -> Iterator
     try:
         yield
     except OSError as error:
-        reason = os.strerror(error.errno).lower() if error.errno else type(error).__name__
+        reason = os_error_text(error)
         path_suffix = f": {error.filename}" if error.filename else ""
         if isinstance(error, FileNotFoundError):
             raise missing(f"{reason}{path_suffix}") from error

@@ -64,14 +64,6 @@ from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Eve
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = [
-    "BackupPort",
-    "ChangeLogPort",
-    "ChangesPort",
-    "CheckPort",
-    "RestorePort",
-    "SchedulerProcess",
-]
 
 _REQUEST_SECONDS = (0.01, 0.3)
 _SNAPSHOT_READ_SECONDS = (0.1, 3.0)

@@ -21,8 +21,6 @@ from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = ["check_and_rebuild"]
-
 
 def check_and_rebuild(
     world: World, command: CheckBackup, repository: BackupRepository, recent: Segment | None = None

@@ -10,8 +10,6 @@ from attrs import define, field, frozen
 from etcdmesos.adapters.backups.change_log.segments import SUSPECT
 from etcdmesos.backups.changes import BadSegment, Change, Extent, Revision, Segment, decode
 
-__all__ = ["Segments", "StoredSegment", "keys_by_revision", "put_revision"]
-
 
 def put_revision(number: int, key: str) -> Revision:
     """Return the change log revision of a simulated put, whose entry is only its key."""

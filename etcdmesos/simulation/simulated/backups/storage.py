@@ -37,15 +37,6 @@ from etcdmesos.simulation.simulated.backups.segments import Segments, StoredSegm
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 from etcdmesos.simulation.simulated.etcd.state import State
 
-__all__ = [
-    "BACKUP_ENDPOINT",
-    "UNIX_START",
-    "SimulatedTarget",
-    "Storage",
-    "StorageWatcher",
-    "UploadedSnapshot",
-]
-
 BACKUP_ENDPOINT = "backups"
 CLUSTER = "simulated"
 UNIX_START = 1_795_000_000.0

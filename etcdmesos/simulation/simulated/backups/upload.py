@@ -36,8 +36,6 @@ from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Eve
 if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.executor.host import ExecutorHosts
 
-__all__ = ["NoUploadPort", "UploadPort", "download", "download_changes"]
-
 
 SNAPSHOT_TIMEOUT = 20.0
 _TRANSFER_SECONDS = (0.3, 9.0)

@@ -21,7 +21,6 @@ from etcdmesos.simulation.simulated.etcd.members import hex_id
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = ["Watch", "is_unresponsive"]
 
 _DELIVERY_SECONDS = (0.001, 0.1)
 """The range of the time from a member applying a write until the scheduler has it."""

@@ -14,8 +14,6 @@ from etcdmesos.simulation.simulated.etcd.members import Member, initial_members
 from etcdmesos.simulation.simulated.etcd.process import NO_SPACE, EtcdProcess
 from etcdmesos.simulation.simulated.etcd.raft import Raft
 
-__all__ = ["Boot"]
-
 _LOAD_SECONDS = (0.03, 0.12)
 """The range of the time that a process needs to read its data."""
 _DIAL_SECONDS = 2.0

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from attrs import frozen
 
-__all__ = ["BulkData"]
-
 HASHED_KEYS_PER_SECOND = 1e6
 """The speed of HashKV, seen on 3.5.30.  The size of the values hardly matters."""
 LINK_BYTES_PER_SECOND = 100e6

@@ -23,9 +23,6 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
 
 
-__all__ = ["DataDirectory", "HardState", "OfflineFailure", "Snapshot", "WalWriter", "restore"]
-
-
 @frozen
 class HardState:
     """Raft's persistent state, apart from the log."""

@@ -19,7 +19,6 @@ from etcdmesos.simulation.simulated.etcd.members import quorum
 if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.etcd.raft import Raft
 
-__all__ = ["Leadership"]
 
 _MAX_ENTRIES_PER_APPEND = 1000
 _SNAPSHOT_SECONDS = (0.001, 0.03)

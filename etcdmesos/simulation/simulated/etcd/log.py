@@ -14,8 +14,6 @@ from etcdmesos.simulation.invariants import ImpossibleWorld
 if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.etcd.state import State
 
-__all__ = ["Entry", "Kind", "RaftLog"]
-
 
 class Kind(enum.IntEnum):
     """The operation that an entry performs once it is committed."""

@@ -16,21 +16,6 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.etcd.server import Server
 
 
-__all__ = [
-    "Member",
-    "Reconfiguration",
-    "Refusal",
-    "cluster_id",
-    "hex_id",
-    "initial_members",
-    "may_add_voter",
-    "may_promote",
-    "may_remove_voter",
-    "member_id",
-    "quorum",
-]
-
-
 _INVALID_ARGUMENT = 3
 _NOT_FOUND = 5
 _RESOURCE_EXHAUSTED = 8

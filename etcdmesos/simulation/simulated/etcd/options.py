@@ -10,9 +10,6 @@ from attrs import field, frozen
 from etcdmesos.simulation.invariants import ImpossibleWorld
 from etcdmesos.simulation.simulated.etcd.runtime import Timing
 
-__all__ = ["OPTIONS_WITH_EFFECT", "EtcdOptions", "Version"]
-
-
 OPTIONS_WITH_EFFECT = (
     "heartbeat-interval", "election-timeout", "pre-vote", "snapshot-count", "quota-backend-bytes",
 )  # fmt: skip

@@ -24,7 +24,6 @@ from etcdmesos.simulation.simulated.etcd.state import Flip
 if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.etcd.world import EtcdWorld
 
-__all__ = ["NO_SPACE", "EtcdProcess", "Phase"]
 
 KILLED = -9
 TERMINATED = -15

@@ -26,8 +26,6 @@ from etcdmesos.simulation.simulated.etcd.members import quorum
 from etcdmesos.simulation.simulated.etcd.runtime import RaftRuntime, Role, Timing
 from etcdmesos.simulation.simulated.etcd.state import State
 
-__all__ = ["Raft"]
-
 
 class Raft:
     """The raft node of one running etcd process."""

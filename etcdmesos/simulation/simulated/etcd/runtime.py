@@ -21,9 +21,6 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.etcd.raft import Raft
 
 
-__all__ = ["Link", "Links", "RaftRuntime", "Role", "Timing", "reachable"]
-
-
 class Role(enum.Enum):
     """A member's raft role."""
 

@@ -25,7 +25,6 @@ from etcdmesos.simulation.simulated.etcd.state import NOSPACE
 if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
 
-__all__ = ["REQUEST_SECONDS", "Request", "Server"]
 
 REQUEST_SECONDS = 7.0
 """etcd's own request timeout: 5 s plus two election timeouts."""

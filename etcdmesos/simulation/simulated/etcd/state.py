@@ -14,8 +14,6 @@ from etcdmesos.simulation.simulated.etcd import members as refusals
 from etcdmesos.simulation.simulated.etcd.log import Entry, Kind
 from etcdmesos.simulation.simulated.etcd.members import Member, Refusal, validate_add
 
-__all__ = ["CORRUPT", "NOSPACE", "Flip", "State"]
-
 NOSPACE = "NOSPACE"
 CORRUPT = "CORRUPT"
 

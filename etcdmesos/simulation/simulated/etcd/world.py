@@ -35,8 +35,6 @@ from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.runtime import reachable
 from etcdmesos.simulation.simulated.etcd.server import Request
 
-__all__ = ["Alarm", "EtcdClient", "EtcdWorld"]
-
 
 class EtcdWorld:
     """Every etcd process on a set of hosts."""

@@ -47,8 +47,6 @@ from etcdmesos.simulation.simulated.scheduler.host import IdentityPort
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event, Step, TimerFired
 
-__all__ = ["AskPeers", "ExecutorHost", "ExecutorHosts"]
-
 RECORD_FILE = "executor.json"
 ON_VOLUME = ("data", "aside", "reseed")
 """The folders of a sandbox that are on the persistent volume, if there is one."""

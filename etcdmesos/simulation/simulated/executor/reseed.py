@@ -55,7 +55,6 @@ from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Eve
 if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.executor.host import ExecutorHosts
 
-__all__ = ["ReseedPort", "Watcher"]
 
 STATUS_TIMEOUT = 2.0
 SNAPSHOT_TIMEOUT = 20.0

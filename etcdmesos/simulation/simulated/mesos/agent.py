@@ -24,16 +24,6 @@ from etcdmesos.simulation.engine.network import Exchange
 from etcdmesos.simulation.simulated.mesos.master import MASTER, ChannelStream, Master
 from etcdmesos.simulation.simulated.mesos.options import AgentSpec, MesosOptions
 
-__all__ = [
-    "AGENT_PORT",
-    "Agent",
-    "AgentDisk",
-    "Container",
-    "ExecutorCall",
-    "ExecutorFactory",
-    "ExecutorProcess",
-]
-
 
 class ExecutorProcess(Protocol):
     """The processes in a container: the executor and its children."""

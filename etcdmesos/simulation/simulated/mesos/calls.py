@@ -39,8 +39,6 @@ from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import offer_operations
 from etcdmesos.mesos.tasks import TaskStatus, task_info
 
-__all__ = ["to_api_call", "to_scheduler_event"]
-
 NO_FILTER = {"refuse_seconds": 0.0}
 
 

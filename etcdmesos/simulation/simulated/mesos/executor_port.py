@@ -30,8 +30,6 @@ from etcdmesos.simulation.simulated.mesos.agent import AGENT_PORT, Container, Ex
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, CommandUnknown, Event
 
-__all__ = ["ExecutorPort"]
-
 CALL_TIMEOUT_SECONDS = 10.0
 
 

@@ -26,17 +26,6 @@ from etcdmesos.simulation.engine.network import Exchange, Network
 from etcdmesos.simulation.simulated.mesos.calls import to_api_call
 from etcdmesos.simulation.simulated.mesos.options import MesosOptions
 
-__all__ = [
-    "MASTER",
-    "Call",
-    "ChannelStream",
-    "Master",
-    "ReadState",
-    "Registry",
-    "SubscribeCall",
-    "to_listed_task",
-]
-
 
 class ChannelStream:
     """The model's Stream over a channel.  `on_message` receives each message at the remote end."""

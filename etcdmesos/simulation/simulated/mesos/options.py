@@ -8,8 +8,6 @@ from etcdmesos.local_mesos.model.process import AgentSettings, Json, MasterSetti
 from etcdmesos.local_mesos.model.resources import UNRESERVED_ROLE, Resources, TaggedKind
 from etcdmesos.local_mesos.options import domain_info, render_attributes
 
-__all__ = ["AgentSpec", "FrameworkInfo", "MesosOptions", "zone_name"]
-
 
 def zone_name(number: int) -> str:
     """Return the name of a simulated zone.  The first has the number 0."""

@@ -53,9 +53,6 @@ from etcdmesos.simulation.simulated.mesos.master import (
 from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo
 from etcdmesos.statemachine.ports import Post
 
-__all__ = ["SchedulerPort", "Subscription"]
-
-
 SUBSCRIBE_TIMEOUT_SECONDS = 10.0
 HEARTBEAT_TIMEOUT_SECONDS = 45.0
 """The time of three heartbeats."""

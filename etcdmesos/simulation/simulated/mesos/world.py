@@ -32,8 +32,6 @@ from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo, MesosOpt
 from etcdmesos.simulation.simulated.mesos.scheduler_port import SchedulerPort
 from etcdmesos.statemachine.ports import Post
 
-__all__ = ["SimulatedMesos"]
-
 
 @frozen
 class RunningExecutor:

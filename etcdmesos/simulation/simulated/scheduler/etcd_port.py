@@ -54,9 +54,6 @@ from etcdmesos.simulation.simulated.scheduler.hashing import Hashing
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, CommandUnknown, Event
 
-__all__ = ["EtcdPort"]
-
-
 MEMBERSHIP_CHANGES = (AddLearner, PromoteLearner, RemoveMember)
 TOKEN = "token of a user"  # noqa: S105 (of a simulated one)
 DEFRAGMENT_SECONDS = 2.0

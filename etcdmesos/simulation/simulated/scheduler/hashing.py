@@ -20,8 +20,6 @@ from etcdmesos.simulation.simulated.etcd.members import FUTURE_REVISION
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Event
 
-__all__ = ["Hashing"]
-
 MAX_TRIES = 5
 """The number of times that a lagging member is asked for its hash."""
 RETRY_SECONDS = 0.5

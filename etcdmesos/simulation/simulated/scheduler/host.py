@@ -48,8 +48,6 @@ from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Eve
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = ["AuthorityPort", "IdentityPort", "SchedulerHost"]
-
 
 # Member certificates: the counterparts of `adapters.certificates.port` and `member_identity`.  Only
 # the exchange is simulated, so a certificate is just the name of its key.

@@ -23,8 +23,6 @@ from etcdmesos.simulation.simulated.zookeeper.service import (
     ZooKeeper,
 )
 
-__all__ = ["AnswerLost", "Call", "Client", "NotConnected", "Steps"]
-
 T = TypeVar("T")
 RECONNECT_SECONDS = 0.5
 """Seconds between two attempts to connect."""

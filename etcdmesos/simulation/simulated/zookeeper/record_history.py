@@ -11,8 +11,6 @@ from etcdmesos.simulation.simulated.zookeeper.service import Znode
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = ["RecordHistory", "SavedRecord"]
-
 
 @frozen
 class SavedRecord:

@@ -43,9 +43,6 @@ from etcdmesos.simulation.simulated.zookeeper.service import (
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Event
 
-__all__ = ["Election", "ZooKeeperRecord"]
-
-
 T = TypeVar("T")
 
 

@@ -18,12 +18,6 @@ from etcdmesos.errors import EtcdMesosError
 from etcdmesos.simulation.engine.channel import ChannelEnd
 from etcdmesos.simulation.engine.network import CallFailure, Exchange, Network
 
-__all__ = [
-    "ADDRESS", "EXPIRED", "BadVersion", "Children", "Connect", "Create", "Delete", "Exists", "Get",
-    "NoNode", "NodeExists", "Refusal", "Request", "SetData", "Stat", "Sync", "Transaction", "Tree",
-    "Write", "Znode", "ZooKeeper", "parent_of",
-]  # fmt: skip
-
 ADDRESS = ("zookeeper", 2181)
 EXPIRED = "the session has expired"
 """The response to a Connect whose session no longer exists."""
