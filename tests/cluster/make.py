@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from attrs import evolve
+from attrs import evolve, fields_dict
 
 from etcdmesos.cluster.controller import Controller
+from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.record import (
     Member,
     Purpose,
@@ -17,7 +19,13 @@ from etcdmesos.cluster.state.record import (
     Step,
 )
 from etcdmesos.cluster.state.restore import CompletedRestore
-from etcdmesos.cluster.state.settings import Artifacts, Restorer, Settings
+from etcdmesos.cluster.state.settings import (
+    Artifacts,
+    BackupSettings,
+    Restorer,
+    RestoreSettings,
+    Settings,
+)
 from etcdmesos.etcd.members import ListedMember, MemberHealth, MemberList
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask, MasterState
 from etcdmesos.mesos.offers import Offer, Unavailability
@@ -33,19 +41,70 @@ UNIX_START = 1_795_000_000.0
 The two clocks are far apart, so that code which confuses them fails.
 """
 
-PLAIN = {"role": "*", "allocation_info": {"role": "*"}}
+UNRESERVED_TAGS = {"role": "*", "allocation_info": {"role": "*"}}
+"""The tags of an offered resource that is not reserved for any role."""
 
 
 def settings(size: int = 3, **changes: Any) -> Settings:
+    """Return settings with `changes`, each of which is a field of `Settings` or `ClusterConfig`.
+
+    A field of `ClusterConfig` is a flag.  It is set in `config`, and in the fields derived from it.
+    """
     default = Settings(
         cluster_name="c",
         framework_name="etcd-c",
         cluster_size=size,
         artifacts=artifacts(),
         wall_clock=UNIX_START,
-        drain_seconds=0.0,  # the stories client_drain_* and the simulation have this wait
+        drain_seconds=0.0,  # tests of draining set this themselves
     )
-    return evolve(default, **changes)
+    flag_names = changes.keys() & fields_dict(ClusterConfig).keys()
+    fields = {name: value for name, value in changes.items() if name not in flag_names}
+    flags = {name: _as_flag_value(name, changes[name]) for name in flag_names}
+    return _with_flags(evolve(default, **fields), flags)
+
+
+def _with_flags(base: Settings, flags: Mapping[str, Any]) -> Settings:
+    """Return `base` with `flags` in its config, and in the fields that are derived from them.
+
+    `Settings.with_config` would also reset the fields that a test has set to the defaults of their
+    flags.  So this takes from it only the differences that `flags` make.
+    """
+    # These are on by default, but off in tests.
+    baseline = evolve(
+        base.config, compare_interval=0.0, change_log_interval=0.0, backup_drill_interval=0.0
+    )
+    derived = _copy_differences(
+        base, before=base.with_config(baseline), after=base.with_config(evolve(baseline, **flags))
+    )
+    return evolve(
+        derived,
+        config=evolve(base.config, **flags),
+        # Tests may use a shorter timeout than `with_config` allows.
+        reseed_timeout=flags.get("reseed_timeout", derived.reseed_timeout),
+    )
+
+
+def _as_flag_value(name: str, value: Any) -> Any:
+    """Convert the value of a field of `Settings` to that of the flag with the same name."""
+    if name == "constraints":
+        return tuple(map(str, value))
+    return value.value if isinstance(value, enum.Enum) else value
+
+
+def _copy_differences(target: Any, *, before: Any, after: Any) -> Any:
+    """Return `target` with each value, at any depth, in which `after` differs from `before`."""
+    if before == after:
+        return target
+    if not isinstance(after, Settings | BackupSettings | RestoreSettings):
+        return after
+    values = {
+        name: _copy_differences(
+            getattr(target, name), before=getattr(before, name), after=getattr(after, name)
+        )
+        for name in fields_dict(type(target))
+    }
+    return evolve(target, **values)
 
 
 def artifacts(*, bumps: bool = True, etcd_version: str = "") -> Artifacts:
@@ -67,10 +126,10 @@ def resources(
 ) -> tuple[Resource, ...]:
     ranges = tuple(PortRange(begin, end) for begin, end in ports)
     return (
-        Resource(name="cpus", amount=cpus, tags=PLAIN),
-        Resource(name="mem", amount=mem, tags=PLAIN),
-        Resource(name="disk", amount=disk, tags=PLAIN),
-        *((Resource(name="ports", ranges=ranges, tags=PLAIN),) if ranges else ()),
+        Resource(name="cpus", amount=cpus, tags=UNRESERVED_TAGS),
+        Resource(name="mem", amount=mem, tags=UNRESERVED_TAGS),
+        Resource(name="disk", amount=disk, tags=UNRESERVED_TAGS),
+        *((Resource(name="ports", ranges=ranges, tags=UNRESERVED_TAGS),) if ranges else ()),
     )
 
 
@@ -181,10 +240,12 @@ def listed(member: Member, **changes: Any) -> ListedMember:
 
 
 def listing(*members: ListedMember, cluster_id: str = "c1") -> MemberList:
+    """Return etcd's member list with the entries `members`."""
     return MemberList(cluster_id=cluster_id, members=members)
 
 
 def member(number: int, agent: str, step: Step = Step.VOTER, **changes: Any) -> Member:
+    """Return the member `etcd-NUMBER` with its first task on `agent`."""
     name = f"etcd-{number}"
     task = RecordedTask(
         id=f"{name}-1", purpose=Purpose.SERVER, agent_id=agent, executor_id=f"{name}-1"
@@ -223,7 +284,7 @@ def record(*members: Member, size: int = 3, **changes: Any) -> Record:
     return evolve(default, **changes)
 
 
-def restored(generation: int, member: str, **changes: Any) -> CompletedRestore:
+def completed_restore(generation: int, member: str, **changes: Any) -> CompletedRestore:
     """Return a completed restore that made `member` the first member of `generation`."""
     default = CompletedRestore(
         generation=generation,

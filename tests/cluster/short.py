@@ -1,4 +1,4 @@
-"""Format the controller's commands and records as the short lines that the scripts expect."""
+"""Format the controller's commands and records as the short lines that the stories expect."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def command(issued: Command) -> str:
 
 
 def record(saved: Record) -> str:
-    """Format a saved record as one line: its version, then the fields that scripts check."""
+    """Format a saved record as one line: its version, then the fields that stories check."""
     parts = [f"save {saved.epoch}.{saved.sequence}"]
     if saved.framework_id:
         parts.append(saved.framework_id)
@@ -59,8 +59,10 @@ def record(saved: Record) -> str:
     if saved.restore is not None:
         parts.append(restore(saved.restore))
     if saved.restores:
-        done = saved.restores[-1]
-        parts.append(f"restored from {done.source} at {done.revision} of {done.highest_revision}")
+        latest = saved.restores[-1]
+        parts.append(
+            f"restored from {latest.source} at {latest.revision} of {latest.highest_revision}"
+        )
     if saved.leftovers:
         parts.append(f"leftovers: {' '.join(map(leftover, saved.leftovers))}")
     if saved.pause is not None:
@@ -83,12 +85,13 @@ def record(saved: Record) -> str:
 
 
 def member(recorded: Member) -> str:
-    ends = {
+    """Format a member as `NAME=STEP@AGENT`, then how its tasks ended and what is planned."""
+    final_states = {
         task.final_state.removeprefix("TASK_").lower()
         for task in recorded.tasks
         if task.final_state
     }
-    ended = f"({', '.join(sorted(ends))})" if ends else ""
+    ended = f"({', '.join(sorted(final_states))})" if final_states else ""
     leaving = (
         "(leaving)"
         if recorded.replace_reason
@@ -97,8 +100,8 @@ def member(recorded: Member) -> str:
         else ""
     )
     leaving += "(corrupt)" * recorded.corrupt
-    where = "outside" if recorded.external_urls is not None else recorded.agent_id
-    return f"{recorded.name}={recorded.step.value}@{where}{ended}{leaving}"
+    location = "outside" if recorded.external_urls is not None else recorded.agent_id
+    return f"{recorded.name}={recorded.step.value}@{location}{ended}{leaving}"
 
 
 def leftover(recorded: Leftover) -> str:
@@ -143,17 +146,18 @@ def restore(recorded: Restore) -> str:
 
 
 def _executor_command(message: c.SendMessage) -> str:
-    order = decode(message.data)
-    if isinstance(order, Backup | CancelBackup | CheckLog | DescribeCertificates | DescribeCopy):
-        name = command_type_name(type(order))
-        return f"order {order.epoch} {name} {order.task_id}@{message.agent_id}"
-    if isinstance(order, Discard):
-        before = f" before {order.before}" if order.before else ""
-        return f"order {order.epoch} discard{before} {order.task_id}@{message.agent_id}"
-    assert isinstance(order, ReseedOrder)
-    suffix = f" {order.snapshot_sha256} as {order.token}" if isinstance(order, Seed) else ""
-    task = f"{order.task_id}@{message.agent_id}"
-    return f"order {order.epoch}.{order.generation} {command_type_name(type(order))} {task}{suffix}"
+    decoded = decode(message.data)
+    if isinstance(decoded, Backup | CancelBackup | CheckLog | DescribeCertificates | DescribeCopy):
+        name = command_type_name(type(decoded))
+        return f"order {decoded.epoch} {name} {decoded.task_id}@{message.agent_id}"
+    if isinstance(decoded, Discard):
+        before = f" before {decoded.before}" if decoded.before else ""
+        return f"order {decoded.epoch} discard{before} {decoded.task_id}@{message.agent_id}"
+    assert isinstance(decoded, ReseedOrder)
+    suffix = f" {decoded.snapshot_sha256} as {decoded.token}" if isinstance(decoded, Seed) else ""
+    task = f"{decoded.task_id}@{message.agent_id}"
+    name = command_type_name(type(decoded))
+    return f"order {decoded.epoch}.{decoded.generation} {name} {task}{suffix}"
 
 
 def _launch(launch: c.Launch) -> str:
@@ -169,68 +173,70 @@ def _reconcile(reconcile: c.Reconcile) -> str:
 
 
 _FORMATTERS: dict[type[Command], Callable[[Any], str]] = {
-    c.Subscribe: lambda a: f"subscribe as {a.framework_id or 'a new framework'}",
+    c.Subscribe: lambda cmd: f"subscribe as {cmd.framework_id or 'a new framework'}",
     c.SendMessage: _executor_command,
-    c.ReadMasterState: lambda a: f"read the master's {'agents' if a.agents_only else 'state'}",
-    c.ListSandbox: lambda a: f"list {a.path} on {a.agent_id}",
-    c.ReadLastWords: lambda a: f"read the last words of {a.status.task_id}",
+    c.ReadMasterState: lambda cmd: f"read the master's {'agents' if cmd.agents_only else 'state'}",
+    c.ListSandbox: lambda cmd: f"list {cmd.path} on {cmd.agent_id}",
+    c.ReadLastWords: lambda cmd: f"read the last words of {cmd.status.task_id}",
     c.LoadRecord: lambda _: "load the record",
     c.DeleteRecord: lambda _: "delete the record",
     c.PutRecordAside: lambda _: "put the record aside",
     c.Teardown: lambda _: "tear the framework down",
     c.Launch: _launch,
-    c.AcceptInverseOffers: lambda a: f"leave {' '.join(a.offer_ids)}",
-    c.Decline: lambda a: f"decline {' '.join(a.offer_ids)} for {a.refuse_seconds:g} s",
-    c.Acknowledge: lambda a: f"acknowledge {a.status.uuid}",
+    c.AcceptInverseOffers: lambda cmd: f"leave {' '.join(cmd.offer_ids)}",
+    c.Decline: lambda cmd: f"decline {' '.join(cmd.offer_ids)} for {cmd.refuse_seconds:g} s",
+    c.Acknowledge: lambda cmd: f"acknowledge {cmd.status.uuid}",
     c.Reconcile: _reconcile,
-    c.Kill: lambda a: f"kill {a.task_id}@{a.agent_id}",
-    c.Shutdown: lambda a: f"shutdown {a.executor_id}@{a.agent_id}",
-    c.FindOutsiders: lambda a: f"find {' '.join(a.client_urls)}",
-    c.ProbeMember: lambda a: f"probe {a.member}",
-    c.ProbeProgress: lambda a: f"probe progress by {a.member}",
-    c.CheckBackup: lambda a: (
-        f"check {a.source} of {a.origin or 'anybody'}"
-        + ("" if a.trial is c.Trial.NONE else f", trial {a.trial.value}")
+    c.Kill: lambda cmd: f"kill {cmd.task_id}@{cmd.agent_id}",
+    c.Shutdown: lambda cmd: f"shutdown {cmd.executor_id}@{cmd.agent_id}",
+    c.FindOutsiders: lambda cmd: f"find {' '.join(cmd.client_urls)}",
+    c.ProbeMember: lambda cmd: f"probe {cmd.member}",
+    c.ProbeProgress: lambda cmd: f"probe progress by {cmd.member}",
+    c.CheckBackup: lambda cmd: (
+        f"check {cmd.source} of {cmd.origin or 'anybody'}"
+        + ("" if cmd.trial is c.Trial.NONE else f", trial {cmd.trial.value}")
     ),
-    c.PublishSnapshot: lambda a: f"lend {a.point.name}",
-    c.FindChanges: lambda a: f"find the changes after {a.after} in memory",
-    c.FindStoredChanges: lambda a: f"find the changes after {a.after} at the target",
-    c.PublishChanges: lambda a: f"publish the changes after {a.after} up to {a.last}",
+    c.PublishSnapshot: lambda cmd: f"lend {cmd.point.name}",
+    c.FindChanges: lambda cmd: f"find the changes after {cmd.after} in memory",
+    c.FindStoredChanges: lambda cmd: f"find the changes after {cmd.after} at the target",
+    c.PublishChanges: lambda cmd: f"publish the changes after {cmd.after} up to {cmd.last}",
     c.UnpublishSnapshot: lambda _: "end the loan",
     c.ListMembers: lambda _: "list etcd's members",
-    c.AddLearner: lambda a: f"add learner {a.member} at {a.peer_url}",
-    c.PromoteLearner: lambda a: f"promote {a.member} ({a.id})",
-    c.RemoveMember: lambda a: f"remove {a.member or 'one unknown'} ({a.id})",
-    c.MoveLeader: lambda a: f"transfer leadership to {a.member}",
-    c.Defragment: lambda a: (
-        f"defragment {a.member}, "
-        + (f"without history before {a.revision}" if a.revision else "keeping its history")
+    c.AddLearner: lambda cmd: f"add learner {cmd.member} at {cmd.peer_url}",
+    c.PromoteLearner: lambda cmd: f"promote {cmd.member} ({cmd.id})",
+    c.RemoveMember: lambda cmd: f"remove {cmd.member or 'one unknown'} ({cmd.id})",
+    c.MoveLeader: lambda cmd: f"transfer leadership to {cmd.member}",
+    c.Defragment: lambda cmd: (
+        f"defragment {cmd.member}, "
+        + (f"without history before {cmd.revision}" if cmd.revision else "keeping its history")
     ),
-    c.DisarmAlarm: lambda a: f"disarm {a.alarm.kind} of {a.alarm.member_id}",
-    c.StopWrites: lambda a: f"stop writes with alarm {a.alarm.member_id} through {a.member}",
-    c.AllowWrites: lambda a: f"allow writes: disarm {a.alarm.member_id} through {a.member}",
-    StoreSegment: lambda a: f"store a segment{', closed' if a.closed else ''}",
+    c.DisarmAlarm: lambda cmd: f"disarm {cmd.alarm.kind} of {cmd.alarm.member_id}",
+    c.StopWrites: lambda cmd: f"stop writes with alarm {cmd.alarm.member_id} through {cmd.member}",
+    c.AllowWrites: lambda cmd: f"allow writes: disarm {cmd.alarm.member_id} through {cmd.member}",
+    StoreSegment: lambda cmd: f"store a segment{', closed' if cmd.closed else ''}",
     c.ReadCatalogue: lambda _: "read what is backed up",
-    c.PrepareUpload: lambda a: f"open a backup of {a.size} bytes",
-    c.VerifyBackup: lambda a: f"count the backup of {a.manifest.member} at {a.manifest.revision}",
-    c.DrillBackup: lambda a: f"drill {a.manifest.name}",
-    c.SaveHash: lambda a: f"store the hash of revision {a.majority_hash.revision}",
-    c.MarkSuspectLog: lambda a: f"mark the log after {a.suspect.after} as suspect",
+    c.PrepareUpload: lambda cmd: f"open a backup of {cmd.size} bytes",
+    c.VerifyBackup: lambda cmd: (
+        f"count the backup of {cmd.manifest.member} at {cmd.manifest.revision}"
+    ),
+    c.DrillBackup: lambda cmd: f"drill {cmd.manifest.name}",
+    c.SaveHash: lambda cmd: f"store the hash of revision {cmd.majority_hash.revision}",
+    c.MarkSuspectLog: lambda cmd: f"mark the log after {cmd.suspect.after} as suspect",
     DiscardChanges: lambda _: "discard the changes in memory",
-    c.MarkUninstalled: lambda a: f"mark {a.origin} as uninstalled",
-    c.SaveDrill: lambda a: f"store the result of {a.drill.backup}",
+    c.MarkUninstalled: lambda cmd: f"mark {cmd.origin} as uninstalled",
+    c.SaveDrill: lambda cmd: f"store the result of {cmd.drill.backup}",
     c.AbandonBackup: lambda _: "abandon the backup",
-    c.DeleteBackup: lambda a: f"delete backup {a.name}",
-    c.AnswerOperator: lambda a: f"answer {'accepted' if a.accepted else 'refused'}: {a.text}",
-    c.Exit: lambda a: f"exit {a.status}" + (f": {a.reason}" if a.reason else ""),
+    c.DeleteBackup: lambda cmd: f"delete backup {cmd.name}",
+    c.AnswerOperator: lambda cmd: f"answer {'accepted' if cmd.accepted else 'refused'}: {cmd.text}",
+    c.Exit: lambda cmd: f"exit {cmd.status}" + (f": {cmd.reason}" if cmd.reason else ""),
 }
 
 
-def reason(why: Reason) -> str:
+def reason(cause: Reason) -> str:
     """Format a reason's code and details: `member_dead(member=etcd-4, state=TASK_FAILED)`."""
-    known = {name: value for name, value in why.about.items() if value or value == 0}
-    about = ", ".join(f"{name}={_detail(value)}" for name, value in known.items())
-    return f"{why.code}({about})" if about else str(why.code)
+    details = {name: value for name, value in cause.about.items() if value or value == 0}
+    about = ", ".join(f"{name}={_detail(value)}" for name, value in details.items())
+    return f"{cause.code}({about})" if about else str(cause.code)
 
 
 def _detail(value: Any) -> str:

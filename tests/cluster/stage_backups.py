@@ -1,4 +1,4 @@
-"""Script directives for backups.  They simulate the backup target and an executor."""
+"""Story directives for backups.  They simulate the backup target and an executor."""
 
 from __future__ import annotations
 
@@ -37,7 +37,8 @@ def backup_settings(options: dict[str, str]) -> BackupSettings | None:
     )
 
 
-def _drill(backup: str, result: str, at: float) -> Drill:
+def _drill_result(backup: str, result: str, at: float) -> Drill:
+    """Return a drill of `backup` whose `result` is "passed", "failed" or "log-differs"."""
     failure = "does not restore" if result == "failed" else ""
     if result == "log-differs":
         return Drill(backup=backup, at=at, seconds=2.0, log_failure=result, log_matches=False)
@@ -48,19 +49,24 @@ class BackupDirectives:
     """A mixin that adds the backup directives to Stage."""
 
     model: Model | None
-    asked: list[Command]
+    issued_commands: list[Command]
     now: float
 
     def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
 
     def do_catalogue(self, *ages: str) -> None:
-        """Deliver a catalogue with one backup for each age in seconds.
+        """`catalogue [BACKUP ...]`: Deliver the list of backups at the target.
 
-        `60@150` gives a backup revision 150.  `passed=60` and `failed=60,120` add drill results.
+        Ages count back from the start of the story, in seconds.
+
+        - `AGE`: A backup of this age, with revision 9.
+        - `AGE@REVISION`: A backup with this revision.
+        - `passed=AGE,AGE`: These backups have passed a drill.
+        - `failed=AGE,AGE`: These backups have failed a drill.
         """
         drills = [
-            _drill(backed_up.name_at(float(age)), result, backed_up.READ_AT - float(age))
+            _drill_result(backed_up.name_at(float(age)), result, backed_up.READ_AT - float(age))
             for result, _, drilled_ages in (a.partition("=") for a in ages if "=" in a)
             for age in drilled_ages.split(",")
         ]
@@ -82,47 +88,54 @@ class BackupDirectives:
         self.feed(e.CatalogueRead(catalogue=catalogue), label)
 
     def do_drilled(self, result: str) -> None:
-        """Finish the current drill with the result `passed` or `failed`."""
+        """`drilled passed|failed|log-differs`: Finish the current restore drill.
+
+        With `log-differs`, the backup with its change log does not have the members' hash.
+        """
         assert self.model is not None
         name = self.model.under_way(c.DrillBackup).manifest.name
         self.feed(
-            e.BackupDrilled(drill=_drill(name, result, self.model.unix_time(self.now))), result
+            e.BackupDrilled(drill=_drill_result(name, result, self.model.unix_time(self.now))),
+            result,
         )
 
     def do_backup_now(self) -> None:
-        """Request a backup, as the operator."""
+        """`backup-now`: Request a backup."""
         self.feed(e.BackupAsked(number=1))
 
-    def do_backup(self, what: str, *words: str) -> None:
-        """Advance the current backup by one step.
+    def do_backup(self, step: str, *arguments: str) -> None:
+        """`backup STEP`: Advance the current backup by one step.
 
-        The target reports `opened` (upload prepared) and `counted` (verified).  The executor
-        reports `moved BYTES`, `failed REASON` and `sent`.  `sent revision=3` sets the revision.
+        - `opened`: The target has prepared the upload.
+        - `moved BYTES`: The executor has uploaded this much.
+        - `sent [revision=N]`: The executor has finished the upload.  The default revision is 9.
+        - `failed REASON`: The executor reports a failure.
+        - `counted`: The upload is verified.
         """
         name = backed_up.name_at(0)
-        if what == "opened":
+        if step == "opened":
             opened = e.UploadPrepared(
                 name=name, taken_at=backed_up.READ_AT, way=backed_up.UPLOAD_TARGET
             )
             self.feed(opened)
-        elif what == "counted":
-            verifications = [x for x in self.asked if isinstance(x, c.VerifyBackup)]
+        elif step == "counted":
+            verifications = [x for x in self.issued_commands if isinstance(x, c.VerifyBackup)]
             self.feed(e.BackupVerified(manifest=verifications[-1].manifest))
         else:
-            self._report(what, *words)
+            self._send_executor_report(step, *arguments)
 
-    def _report(self, what: str, *words: str) -> None:
+    def _send_executor_report(self, step: str, *arguments: str) -> None:
         assert self.model is not None
         run = self.model.backups.run
         assert isinstance(run, BackupRun)
         epoch = self.model.record.epoch
-        sending = {"sent": Sending.SENT, "failed": Sending.FAILED}.get(what, Sending.UNDER_WAY)
+        sending = {"sent": Sending.SENT, "failed": Sending.FAILED}.get(step, Sending.UNDER_WAY)
         report = backed_up.report(backed_up.name_at(0), sending, task_id=run.task_id, epoch=epoch)
-        if what == "moved":
-            report = evolve(report, sent=int(words[0]))
-        elif what == "failed":
-            report = evolve(report, reason=" ".join(words))
-        elif words:
-            report = evolve(report, revision=int(words[0].removeprefix("revision=")))
+        if step == "moved":
+            report = evolve(report, sent=int(arguments[0]))
+        elif step == "failed":
+            report = evolve(report, reason=" ".join(arguments))
+        elif arguments:
+            report = evolve(report, revision=int(arguments[0].removeprefix("revision=")))
         event = e.ExecutorSaid(agent_id="a", executor_id=run.task_id, data=encode(report))
-        self.feed(event, f"{run.member} {what} {' '.join(words)}".rstrip())
+        self.feed(event, f"{run.member} {step} {' '.join(arguments)}".rstrip())

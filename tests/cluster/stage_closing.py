@@ -1,4 +1,4 @@
-"""Script directives for closing a cluster.  They use a real ChangeRecorder and directory."""
+"""Story directives for closing a cluster.  They use a real ChangeRecorder and directory."""
 
 from __future__ import annotations
 
@@ -35,19 +35,22 @@ from tests.cluster import backed_up
 from tests.cluster.stage_etcd import Etcd
 
 
-class _Watch:
+class _FakeWatch:
     """A fake etcd watch that delivers one put for each new revision of the stage's etcd."""
 
-    def __init__(self, stage: ClosingDirectives, after: int, take: Callable[..., None]) -> None:
-        self._stage, self._after, self._take = stage, after, take
+    def __init__(self, stage: ClosingDirectives, after: int, deliver: Callable[..., None]) -> None:
+        self._stage = stage
+        self._after = after
+        self._deliver = deliver
 
     def poll(self) -> tuple[int, Users]:
         etcd = self._stage.etcd
         if etcd is None or not etcd.up:
             raise EtcdMesosError("connection refused")
-        revision, put = int(etcd.options.get("revision", 1)), (Change(False, b"x"),)
+        revision = int(etcd.options.get("revision", 1))
+        put = (Change(False, b"x"),)
         numbers = range(self._after + 1, revision + 1)
-        self._take([Revision(number, self._stage.unix_time(), put) for number in numbers])
+        self._deliver([Revision(number, self._stage.unix_time(), put) for number in numbers])
         self._after = revision
         return revision, Users(int(etcd.options.get("auth-revision", 1)), True)
 
@@ -59,24 +62,26 @@ class ClosingDirectives:
     """A mixin that adds the directives for closing and reopening to Stage."""
 
     model: Model | None
-    asked: list[Command]
+    issued_commands: list[Command]
     etcd: Etcd | None
     now: float
     lines: list[str]
     muted: bool
 
     logged = False
-    """Whether the follower's commands are carried out without a directive."""
-    following: ChangeRecorder | None = None
+    """Whether the change log is recorded, so that the follower's commands need no directive."""
+    recorder: ChangeRecorder | None = None
     """The change recorder of the current scheduler process."""
     folder: Path | None = None
+    """The temporary folder that serves as the backup target."""
     stored_backups: tuple[Manifest, ...] = ()
-    target = "up"
+    target_state = "up"
+    """The argument of the last `target` directive."""
 
     def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
 
-    def say(self, line: str) -> None:
+    def emit(self, line: str) -> None:
         raise NotImplementedError
 
     def play(self, block: str) -> str:
@@ -95,34 +100,37 @@ class ClosingDirectives:
         """Execute a command of the change log's follower, and return the resulting event."""
 
         def watch(
-            _: Command, after: int, take: Callable[[Sequence[Revision]], None], _ttls: object
-        ) -> _Watch:
-            return _Watch(self, after, take)
+            _: Command, after: int, deliver: Callable[[Sequence[Revision]], None], _ttls: object
+        ) -> _FakeWatch:
+            return _FakeWatch(self, after, deliver)
 
         clock = LogClock(self.unix_time, self.unix_time)
-        self.following = self.following or ChangeRecorder(watch, self._target, clock)
-        if not isinstance(command, StoreSegment) or self.target == "up":
-            return self.following.carry_out(command)
-        if self.target == "mute":
-            self.following.carry_out(command)
+        self.recorder = self.recorder or ChangeRecorder(watch, self._target, clock)
+        if not isinstance(command, StoreSegment) or self.target_state == "up":
+            return self.recorder.carry_out(command)
+        if self.target_state == "mute":
+            self.recorder.carry_out(command)
             return e.CommandUnknown(command=command, reason="the answer was lost")
         return e.CommandFailed(command=command, reason="no space left")
 
-    def do_target(self, how: str) -> None:
-        """Set the backup target to `up`, `down` or `mute` (stores segments but does not
-        respond)."""
-        self.target = how
+    def do_target(self, state: str) -> None:
+        """`target up|down|mute`: Set how the backup target handles segments of the change log.
+
+        With `mute`, it stores them but does not respond.
+        """
+        self.target_state = state
 
     def do_listed(self) -> None:
-        """Deliver a catalogue of the backups that `backed-up` has stored."""
+        """`listed`: Deliver the list of the backups that `backed-up` has stored."""
         catalogue = Catalogue(backups=self.stored_backups, read_at=self.unix_time())
         self.feed(e.CatalogueRead(catalogue=catalogue), quiet=True)
 
     def do_backed_up(self, at_revision: str = "") -> None:
-        """Run the current backup through all its remaining steps."""
+        """`backed-up [REVISION]`: Run the current backup through all its remaining steps."""
         assert self.model is not None
         assert self.etcd is not None
-        run, name = self.model.backups.run, backed_up.name_at(-self.now)
+        run = self.model.backups.run
+        name = backed_up.name_at(-self.now)
         assert run is not None
         opened = e.UploadPrepared(name=name, taken_at=self.unix_time(), way=backed_up.UPLOAD_TARGET)
         self.feed(opened, quiet=True)
@@ -132,86 +140,99 @@ class ClosingDirectives:
             name, Sending.SENT, task_id=run.task_id, epoch=epoch, revision=revision
         )
         self.feed(e.ExecutorSaid(agent_id="a", executor_id=run.task_id, data=encode(sent)))
-        manifest = next(x for x in reversed(self.asked) if isinstance(x, c.VerifyBackup)).manifest
+        manifest = next(
+            x for x in reversed(self.issued_commands) if isinstance(x, c.VerifyBackup)
+        ).manifest
         self.stored_backups = (manifest, *self.stored_backups)
         self.feed(e.BackupVerified(manifest=manifest))
         self.do_listed()
 
     def do_given_logged(self, setting: str = "") -> None:
-        """Silently set up a healthy cluster at revision 9, with a backup and its change log."""
+        """`given-logged [SETTING=VALUE]`: Silently set up a healthy cluster with a change log.
+
+        It has revision 9 and one backup.  From then on, the change log is stored in a temporary
+        folder without further directives.
+        """
         lines, self.logged = self.lines, True
         self.play(f"given healthy backups=yes change_log=10 {setting}")
         self.lines = lines
-        self._unseen("etcd etcd-1 etcd-2 etcd-3 revision=9\ntick 3\nlisted\nbacked-up\ntick 2")
+        self._play_silently(
+            "etcd etcd-1 etcd-2 etcd-3 revision=9\ntick 3\nlisted\nbacked-up\ntick 2"
+        )
 
     def do_failover(self, *members: str) -> None:
-        """Fail over to a new scheduler.  Mesos reports `members` (by default all) as running."""
+        """`failover [MEMBER ...]`: Silently let a new scheduler take over.
+
+        Mesos reports these members as running, by default etcd-1 to etcd-3.
+        """
         running = " ".join(members or ("etcd-1", "etcd-2", "etcd-3"))
-        self._unseen(f"start\nrecord stored\nsubscribed fw-1\nrunning {running} reconciled\nstate")
-        self.say("another scheduler has taken over")
+        self._play_silently(
+            f"start\nrecord stored\nsubscribed fw-1\nrunning {running} reconciled\nstate"
+        )
+        self.emit("another scheduler has taken over")
         self.do_listed()
 
-    def _unseen(self, block: str) -> None:
+    def _play_silently(self, block: str) -> None:
         """Run the directives in `block` without output."""
         lines, self.muted = self.lines, True
         self.play(block)
         self.lines, self.muted = lines, False
 
     def do_close(self, dry_run: str = "") -> None:
-        """Request that the cluster be closed.  `close dry-run` only prints the dry run."""
+        """`close [dry-run]`: Request that the cluster be closed, or only print the dry run."""
         assert self.model is not None
         if not dry_run:
             self.feed(e.CloseAsked(number=1))
             return
         for line in dry_run_of_close(self.model, self.now)["lines"]:
-            self.say(f"dry run: {line}")
+            self.emit(f"dry run: {line}")
 
-    def do_reopen(self, how: str = "") -> None:
-        """Request that the cluster be reopened.  Variants: `reopen force`, `reopen dry-run`."""
+    def do_reopen(self, variant: str = "") -> None:
+        """`reopen [force|dry-run]`: Request that the cluster be reopened, or print the dry run."""
         assert self.model is not None
-        if how != "dry-run":
-            self.feed(e.ReopenAsked(number=1, force=how == "force"))
+        if variant != "dry-run":
+            self.feed(e.ReopenAsked(number=1, force=variant == "force"))
             return
         for line in dry_run_of_reopen(self.model, force=False)["lines"]:
-            self.say(f"dry run: {line}")
+            self.emit(f"dry run: {line}")
 
-    def do_stopped(self, unheard: str = "") -> None:
-        """Raise the requested alarm in etcd.  With `stopped unheard`, the response is lost."""
+    def do_stopped(self, response_lost: str = "") -> None:
+        """`stopped [unheard]`: Raise the alarm that stops writes.  `unheard` loses the response."""
         assert self.etcd is not None
-        command = next(x for x in reversed(self.asked) if isinstance(x, c.StopWrites))
+        command = next(x for x in reversed(self.issued_commands) if isinstance(x, c.StopWrites))
         self.etcd.apply(command)
-        if not unheard:
+        if not response_lost:
             revision = int(self.etcd.options.get("revision", 1))
             self.feed(e.WritesStopped(cluster_id=self.etcd.cluster, revision=revision))
 
     def do_disarmed_by_hand(self) -> None:
-        """Clear the raised alarms, as `etcdctl alarm disarm` does."""
+        """`disarmed-by-hand`: Clear the scheduler's alarms, as `etcdctl alarm disarm` does."""
         assert self.etcd is not None
-        self.etcd.raised = frozenset()
+        self.etcd.raised_alarms = frozenset()
 
     def do_inherited_alarm(self) -> None:
-        """Give etcd the closing alarm of another cluster, as a restored snapshot would."""
+        """`inherited-alarm`: Give etcd another cluster's closing alarm, as a restore would."""
         assert self.etcd is not None
-        self.etcd.raised = frozenset({closing_alarm("c0")})
+        self.etcd.raised_alarms = frozenset({closing_alarm("c0")})
 
     def do_other_site(self) -> None:
-        """Print what a restore would find at the target, and whether etcd accepts writes."""
+        """`other-site`: Print what a restore would find, and whether etcd accepts writes."""
         assert self.etcd is not None
         catalogue = Catalogue(backups=self.stored_backups, read_at=self.unix_time())
         plan = plan_restore(RepositoryView(catalogue, ChangeLog(self._target())), Request())
         users = plan.base.users.revision if plan.base.users else "unknown"
         contents = f"revision {plan.log.last_reachable_revision(plan.base.revision)}, users {users}"
-        writes = "rejects" if self.etcd.raised else "takes"
+        writes = "rejects" if self.etcd.raised_alarms else "takes"
         mark = "closed" if plan.closed else "not closed"
-        self.say(f"the target has {contents}, {mark}; etcd {writes} writes")
+        self.emit(f"the target has {contents}, {mark}; etcd {writes} writes")
 
     def do_checked_log(self, closed: str = "") -> None:
-        """Finish the check for `-restore-from`.  `checked-log closed` finds a closed change log."""
-        check = next(x for x in reversed(self.asked) if isinstance(x, c.CheckBackup))
+        """`checked-log [closed]`: Finish the check for -restore-from.  The log may be closed."""
+        check = next(x for x in reversed(self.issued_commands) if isinstance(x, c.CheckBackup))
         point = evolve(point_of(backed_up.manifest(backed_up.name_at(0))), closed=bool(closed))
         self.feed(e.BackupChecked(source=check.source, point=point))
 
     def do_last_restore(self) -> None:
-        """Print the description of the last restore, after encoding and decoding the record."""
+        """`last-restore`: Print the last restore, as a scheduler that reads the record shows it."""
         assert self.model is not None
-        self.say(describe_restore(decode(encode_record(self.model.record)).restores[-1]))
+        self.emit(describe_restore(decode(encode_record(self.model.record)).restores[-1]))

@@ -1,4 +1,4 @@
-"""Script directives for defragmentation."""
+"""Story directives for defragmentation."""
 
 from __future__ import annotations
 
@@ -20,17 +20,20 @@ class DefragDirectives:
     def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
 
-    def say(self, line: str) -> None:
+    def emit(self, line: str) -> None:
         raise NotImplementedError
 
     def do_defrag(self) -> None:
-        """Print the dry run of a defragmentation, then send the request."""
+        """`defrag`: Print the dry run of a defragmentation, and send the request."""
         assert self.model is not None
         for line in dry_run_of_defrag(self.model, self.now)["lines"]:
-            self.say(f"dry run: {line}")
+            self.emit(f"dry run: {line}")
         self.feed(e.DefragAsked(number=1))
 
     def do_defragmented(self, member: str, after: str = "1") -> None:
-        """Report that `member` shrank from 8 MiB, which is also its quota, to `after` MiB."""
+        """`defragmented MEMBER [MIB]`: Report the member's size after its defragmentation.
+
+        The default is 1 MiB.  The size before was 8 MiB, which is also the quota.
+        """
         sizes = Defragmented(member=member, before=8 * MIB, after=int(after) * MIB, quota=8 * MIB)
         self.feed(e.MemberDefragmented(sizes=sizes), member)

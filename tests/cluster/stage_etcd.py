@@ -1,4 +1,7 @@
-"""The fake etcd of the scripts.  It responds to probes and keeps the member list."""
+"""The fake etcd of the stories.  It responds to probes and keeps the member list.
+
+The docstring of `Stage.do_etcd` describes its options.
+"""
 
 from __future__ import annotations
 
@@ -21,10 +24,10 @@ from etcdmesos.etcd.members import (
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import make
 
-MEMBERSHIP = (c.AddLearner, c.PromoteLearner, c.RemoveMember)
-REFUSAL = "etcdserver: user name is empty"
-STARVED = "the scheduler was short of CPU time: no connection within 2 s"
+ACCESS_DENIED = "etcdserver: user name is empty"
+STARVED_MESSAGE = "the scheduler was short of CPU time: no connection within 2 s"
 RECURRING = (c.ProbeMember, c.ProbeProgress, c.ListMembers, c.HashMembers)
+"""The commands that the fake etcd answers without a directive."""
 
 
 @define
@@ -34,27 +37,28 @@ class Etcd:
     up: tuple[str, ...] = ()
     options: dict[str, str] = field(factory=dict)
     members: tuple[ListedMember, ...] = ()
-    asked: int = 0
+    probes_answered: int = 0
     committed: int = 10
+    """The commit index.  Each test write raises it."""
     stuck: dict[str, int] = field(factory=dict)
     """The applied index at which each stuck member stopped, by name."""
     cluster: str = "c1"
     seed: str = ""
     """The member from which a new cluster was seeded.  It has a new ID in that cluster."""
-    led: str = ""
+    last_leader_id: str = ""
     """The ID of the last leader that any member reported."""
     fsyncs: dict[str, Fsyncs] = field(factory=dict)
     """The fsync totals of each member, by name."""
-    raised: frozenset[Alarm] = frozenset()
+    raised_alarms: frozenset[Alarm] = frozenset()
     """The alarms that a scheduler has raised."""
 
     @classmethod
-    def of_gang(cls, record: Record) -> Etcd:
+    def from_record(cls, record: Record) -> Etcd:
         """Return a cluster of the record's members, as after a static `--initial-cluster`."""
         return cls(members=tuple(make.listed(m) for m in record.members))
 
-    def become(self, up: tuple[str, ...], options: dict[str, str]) -> None:
-        """Set the serving members and the options.  Those members get their names in the list."""
+    def configure(self, up: tuple[str, ...], options: dict[str, str]) -> None:
+        """Set the serving members and the options.  A serving member's name appears in the list."""
         self.up, self.options = up, options
         stuck = options.get("stuck", "").split(",")
         self.stuck = {name: self.stuck.get(name, self.committed) for name in stuck if name}
@@ -69,9 +73,9 @@ class Etcd:
         """Become a new cluster whose only member is `name`."""
         entry = next(x for x in self.members if x.name == name)
         self.cluster, self.seed = "c2", name
-        self.members = (evolve(entry, id=self._id(name)),)
+        self.members = (evolve(entry, id=self._member_id(name)),)
 
-    def _id(self, name: str) -> str:
+    def _member_id(self, name: str) -> str:
         return f"seed-{name}" if name == self.seed else make.member_id(name)
 
     def answer(self, command: Command) -> Event:
@@ -82,7 +86,7 @@ class Etcd:
         # `starved=etcd-1,etcd-2`: the scheduler is too slow to read the answers of these members.
         missed = self.options.get("starved", "").split(",")
         if isinstance(command, c.ProbeMember | c.ProbeProgress) and command.member in missed:
-            return e.CommandFailed(command=command, reason=STARVED)
+            return e.CommandFailed(command=command, reason=STARVED_MESSAGE)
         if isinstance(command, c.ProbeProgress):
             if self.options.get("progress") == "tls":
                 return e.CommandFailed(command=command, reason="TLS: unsupported CA certificate")
@@ -93,13 +97,13 @@ class Etcd:
             self.committed += 1
             return e.ProgressMade(member=command.member, user_token=self.options.get("token", ""))
         if isinstance(command, c.ListMembers):
-            if not self._quorum():
+            if not self._has_quorum():
                 return e.CommandFailed(command=command, reason="no quorum")
             return e.MembersListed(members=self.list())
         if isinstance(command, c.HashMembers):
             return self.hashes(command)
         assert isinstance(command, c.ProbeMember)
-        return self._health(command)
+        return self._answer_probe(command)
 
     def hashes(self, command: c.HashMembers) -> e.MembersHashed:
         """Return the members' data hashes, which match unless an option says otherwise.
@@ -138,7 +142,7 @@ class Etcd:
         `users=on` marks it as read without a login.  `version=3.5.0` sets the cluster version.
         """
         listing = make.listing(*self.members, cluster_id=self.options.get("cluster", self.cluster))
-        refusal = REFUSAL if "users" in self.options else ""
+        refusal = ACCESS_DENIED if "users" in self.options else ""
         return evolve(listing, refusal=refusal, cluster_version=self.options.get("version", ""))
 
     def apply(self, command: Command) -> None:
@@ -160,25 +164,25 @@ class Etcd:
         elif isinstance(command, c.RemoveMember):
             self.members = tuple(entry for entry in self.members if entry.id != command.id)
         elif isinstance(command, c.StopWrites):
-            self.raised |= {command.alarm}
+            self.raised_alarms |= {command.alarm}
         elif isinstance(command, c.AllowWrites):
-            self.raised -= {command.alarm}
+            self.raised_alarms -= {command.alarm}
         elif isinstance(command, c.MoveLeader):
             self.options = {**self.options, "leader": command.member, "term": "3"}
 
-    def _quorum(self) -> bool:
-        if not self.members:  # The script only tests probes, and has set up no member list.
+    def _has_quorum(self) -> bool:
+        if not self.members:  # The story only tests probes, and has set up no member list.
             return False
         voters = [entry for entry in self.members if not entry.learner]
         return has_quorum(sum(entry.name in self.up for entry in voters), len(voters))
 
-    def _health(self, probe: c.ProbeMember) -> Event:
-        """Return a member's response to a probe, as modified by the script's options."""
+    def _answer_probe(self, probe: c.ProbeMember) -> Event:
+        """Return a member's response to a probe, as modified by the story's options."""
         if probe.member not in self.up:
             return e.CommandFailed(command=probe, reason="connection refused")
         if probe.member in self.options.get("refuses", "").split(","):
-            return e.CommandFailed(command=probe, reason=REFUSAL)
-        self.asked += 1
+            return e.CommandFailed(command=probe, reason=ACCESS_DENIED)
+        self.probes_answered += 1
         revision = self.options.get("revision", "1")
         health = make.health(
             probe.member,
@@ -187,14 +191,14 @@ class Etcd:
             commit_index=self.committed,
             applied_index=self.stuck.get(probe.member, self.committed),
             revision=int(self.options.get(f"revision_of_{probe.member}", revision)),
-            alarms=(*self._alarms(), *sorted(self.raised)),
+            alarms=(*self._alarms(), *sorted(self.raised_alarms)),
             version=self.options.get("runs", "3.5.30"),
             **self._sizes(probe.member),
         )
         leader = self.options.get("leader", self.seed)
         if self.seed and leader != "none":
-            health = evolve(health, leader=self._id(leader))
-        health = evolve(health, cluster_id=self.cluster, member_id=self._id(probe.member))
+            health = evolve(health, leader=self._member_id(leader))
+        health = evolve(health, cluster_id=self.cluster, member_id=self._member_id(probe.member))
         entry = next((x for x in self.members if x.id == health.member_id), None)
         if self.options.get("foreign") == probe.member:
             health = evolve(health, cluster_id="c9")
@@ -204,9 +208,9 @@ class Etcd:
             health = evolve(health, leader=make.member_id("etcd-2"))
         if self.options.get("leaderless") == probe.member:
             health = evolve(health, leader="")
-        self.led = health.leader or self.led
+        self.last_leader_id = health.leader or self.last_leader_id
         if health.learner:  # A learner never campaigns, so it keeps reporting its last leader.
-            health = evolve(health, leader=self.led)
+            health = evolve(health, leader=self.last_leader_id)
         if self.options.get("defragmenting") == probe.member:
             health = evolve(health, defragmenting=True)
         if self.options.get("behind") == probe.member:
@@ -240,7 +244,9 @@ class Etcd:
             "replays": FollowerProgress(match_index=index, commit_index=1_000_000),
             "snapshot": FollowerProgress(match_index=1, commit_index=index, receives_snapshot=True),
         }
-        return {self._id(self.options[x]): progress[x] for x in progress if x in self.options}
+        return {
+            self._member_id(self.options[x]): progress[x] for x in progress if x in self.options
+        }
 
     def _fsyncs(self, probe: c.ProbeMember) -> Fsyncs | None:
         """Count one fsync, and return the totals if `probe` asks for them.
@@ -276,5 +282,5 @@ class Etcd:
         elected = "etcd-1" if "etcd-1" in self.up else self.up[0]
         leader = self.options.get("leader", elected)
         if leader == "flapping":
-            return ("etcd-1", "etcd-2")[self.asked % 2]
+            return ("etcd-1", "etcd-2")[self.probes_answered % 2]
         return "" if leader == "none" else leader

@@ -19,7 +19,7 @@ class StageWithHistory(Stage):
     """A stage that adds the history entries of each step to `events`."""
 
     has_own_numbers = False
-    """Whether each request already has a different number."""
+    """Whether each request already has a unique number, so that the stage need not assign one."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -28,9 +28,10 @@ class StageWithHistory(Stage):
 
     def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         if isinstance(event, OperatorAsked) and not self.has_own_numbers:
-            event = evolve(event, number=next(self._numbers))  # Stories always use the same one.
+            event = evolve(event, number=next(self._numbers))  # directives always use 1
         if self.model is not None and not self.ended:
-            before, at = self.model, datetime.fromtimestamp(make.UNIX_START + self.now, UTC)
+            before = self.model
+            at = datetime.fromtimestamp(make.UNIX_START + self.now, UTC)
             step = make.CONTROLLER.step(before, event, self.now)
             for entry in entries_of_step(self.events, event, before, step, self.now):
                 self.events.add(entry, self.now, at)

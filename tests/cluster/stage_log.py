@@ -1,4 +1,4 @@
-"""Script directives for the change log in a reseed.  They simulate its adapter and an executor."""
+"""Story directives for the change log in a reseed.  They simulate its adapter and an executor."""
 
 from __future__ import annotations
 
@@ -26,37 +26,38 @@ class LogDirectives:
     """A mixin that adds the change log directives to Stage.  `change_log=10` enables the log."""
 
     model: Model | None
-    asked: list[Command]
+    issued_commands: list[Command]
 
     def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
 
-    def _awaited(self, kind: type[C]) -> C:
+    def _command_in_progress(self, kind: type[C]) -> C:
         assert self.model is not None
         command = self.model.under_way(kind)
         assert command is not None, f"no {kind.__name__} is in progress"
         return command
 
     def do_followed(self, last: str) -> None:
-        """Report that the follower has every revision up to `last` in memory."""
+        """`followed REVISION`: Report that the follower has the changes up to it in memory."""
         tail = TailState(after=1, last=int(last), stored=1, unstored_bytes=1, until=0, users=None)
         self.feed(e.ChangesRead(cluster_id="c1", tail=tail), last)
 
     def do_log_opened(self, last: str) -> None:
-        """Report that the stored log continues the newest backup up to revision `last`."""
+        """`log-opened REVISION`: Report how far the stored log continues the newest backup."""
         base = next(
-            command for command in reversed(self.asked) if isinstance(command, OpenLog)
+            command for command in reversed(self.issued_commands) if isinstance(command, OpenLog)
         ).base
         logs = {base.name: (Extent(after=base.revision, last=int(last), since=0, until=0),)}
         self.feed(e.LogOpened(cluster_id="c1", backup=base.name, logs=logs, segments=1), last)
 
-    def do_found(self, where: str, last: str, end: str = "") -> None:
-        """Report how far the log extends the snapshot: `found memory 130`, `found target 130`.
+    def do_found(self, location: str, last: str, end: str = "") -> None:
+        """`found memory|target LAST [END]`: Report how far the log extends the survivor's snapshot.
 
-        With `found target 105 130`, a damaged segment follows 105, and the log ends at 130.
+        With END, the log reaches that revision, but is usable only up to LAST.  At the target, the
+        cause is a damaged segment.
         """
-        stored = where == "target"
-        command = self._awaited(c.FindStoredChanges if stored else c.FindChanges)
+        stored = location == "target"
+        command = self._command_in_progress(c.FindStoredChanges if stored else c.FindChanges)
         continuation = Continuation(
             after=command.after,
             last=int(last),
@@ -65,17 +66,18 @@ class LogDirectives:
             damage=f"{SEGMENT} is damaged" if stored and end else "",
         )
         self.feed(
-            e.ChangesFound(cluster_id="c1", found=continuation), f"{where} {last} {end}".strip()
+            e.ChangesFound(cluster_id="c1", found=continuation), f"{location} {last} {end}".strip()
         )
 
     def do_changes_published(self) -> None:
-        command = self._awaited(c.PublishChanges)
+        """`changes-published`: Report that the changes for the survivor have a download URL."""
+        command = self._command_in_progress(c.PublishChanges)
         self.feed(
             e.ChangesPublished(after=command.after, last=command.last, url="http://planted-key")
         )
 
     def do_extended(self, name: str, revision: str) -> None:
-        """Repeat the executor's last report, with its snapshot extended to `revision`."""
+        """`extended MEMBER REVISION`: Report that the executor has extended its snapshot."""
         assert self.model is not None
         report = self.model.task_view(f"{name}-1").recovery_report
         assert report.snapshot is not None
@@ -85,8 +87,8 @@ class LogDirectives:
         self.feed(event, f"{name} extended to {revision}")
 
     def do_rebuilt(self, revision: str) -> None:
-        """Report that the backup being checked was extended to `revision` with its log."""
-        source = self._awaited(c.CheckBackup).source
+        """`rebuilt REVISION`: Report that the checked backup reaches this revision with its log."""
+        source = self._command_in_progress(c.CheckBackup).source
         point = RestorePoint(
             name=source.name,
             revision=int(revision),
@@ -98,6 +100,6 @@ class LogDirectives:
         self.feed(e.BackupChecked(source=source, point=point), f"at {revision}")
 
     def do_segment_damaged(self) -> None:
-        """Report that a log segment of the backup being checked is damaged."""
-        source = self._awaited(c.CheckBackup).source
+        """`segment-damaged`: Report that a log segment of the checked backup is damaged."""
+        source = self._command_in_progress(c.CheckBackup).source
         self.feed(e.BackupDamaged(source=source, name=SEGMENT, reason="is damaged"), SEGMENT)

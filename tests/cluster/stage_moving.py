@@ -1,4 +1,4 @@
-"""Script directives for external members: adopting a cluster, and moving one out of Mesos."""
+"""Story directives for external members: adopting a cluster, and moving one out of Mesos."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.cluster import make, short
 from tests.cluster.stage_etcd import Etcd
 
 
-def listed(name: str) -> ListedMember:
+def external_member_entry(name: str) -> ListedMember:
     """Return the entry of the external voter `name` in etcd's member list."""
     return ListedMember(
         id=make.member_id(name),
@@ -50,14 +50,17 @@ class MovingDirectives:
     def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
 
-    def say(self, line: str) -> None:
+    def emit(self, line: str) -> None:
         raise NotImplementedError
 
     def play(self, directives: str) -> str:
         raise NotImplementedError
 
     def do_given_outside(self, *names: str) -> None:
-        """Silently adopt a cluster of the external members `names`.  The first is the leader."""
+        """`given-outside MEMBER ...`: Silently begin to adopt a cluster of these external members.
+
+        The first one is the leader.
+        """
         self.muted = True
         urls = ",".join(f"http://{name}:2379" for name in names)
         for line in (
@@ -71,17 +74,25 @@ class MovingDirectives:
             self.play(line)
         self.muted = False
         assert self.model is not None
-        self.say(short.record(self.model.record))
+        self.emit(short.record(self.model.record))
 
-    def do_outside(self, *words: str) -> None:
-        """Report the cluster that -adopt names: `outside a b c`.  The first member is the leader.
+    def do_outside(self, *arguments: str) -> None:
+        """`outside MEMBER ... [OPTION=VALUE ...]`: Report the cluster that -adopt has found.
 
-        Options for members: `silent=b`, `learner=b`, `runs=3.4.23`, `election-timeout=5000`.
-        Measurements: `quota=BYTES`, `v2=in_use`, `unmeasured=WHY`, `peer_refusal=WHY`.  `token=t`
-        enables authentication.
+        The first member is the leader.
+
+        - `silent=MEMBER`: This member does not respond.
+        - `learner=MEMBER`: This member is a learner.
+        - `runs=VERSION`: The members' etcd version.  The default is 3.5.30.
+        - `token=TEXT`: Authentication is enabled, and a login returns this token.
+        - `quota=BYTES`: The members' quota.
+        - `v2=off|empty|in_use`: The state of the v2 API.
+        - `unmeasured=WHY`: Why the quota and the v2 API could not be read.
+        - `peer_refusal=WHY`: Why the members reject the TLS handshake of a new peer.
+        - `ETCD_OPTION=VALUE`: Any other option is on the members' command line.
         """
-        names = [argument for argument in words if "=" not in argument]
-        options = dict(argument.split("=", 1) for argument in words if "=" in argument)
+        names = [argument for argument in arguments if "=" not in argument]
+        options = dict(argument.split("=", 1) for argument in arguments if "=" in argument)
         silent, learner = options.pop("silent", ""), options.pop("learner", "")
         runs, token = options.pop("runs", "3.5.30"), options.pop("token", "")
         measured: dict[str, Any] = {
@@ -93,7 +104,9 @@ class MovingDirectives:
         self.etcd = Etcd(
             up=tuple(name for name in names if name != silent),
             options={"leader": names[0], "runs": runs, "token": token},
-            members=tuple(evolve(listed(name), learner=name == learner) for name in names),
+            members=tuple(
+                evolve(external_member_entry(name), learner=name == learner) for name in names
+            ),
         )
         members = tuple(
             evolve(discovered_member(entry, names[0], runs), options=options, **measured)
@@ -104,29 +117,29 @@ class MovingDirectives:
             for entry in self.etcd.members
         )
         cluster = FoundCluster(cluster_id="c1", members=members, auth=bool(token))
-        self.feed(e.OutsidersFound(cluster=cluster), " ".join(words))
+        self.feed(e.OutsidersFound(cluster=cluster), " ".join(arguments))
 
     def do_move_in(self) -> None:
-        """Request a move-in, as the operator."""
+        """`move-in`: Request that an adoption be finished, or that a move-out be cancelled."""
         self.feed(e.MoveInAsked(number=1))
 
     def do_move_out(self, member: str = "") -> None:
-        """Print the dry run of a move-out, then send the request: `move-out x=http://x:2380`."""
+        """`move-out [NAME=PEER_URL]`: Print the dry run of a move-out, and send the request."""
         assert self.model is not None
         for line in dry_run_of_move_out(self.model, member, self.now)["lines"]:
-            self.say(f"dry run: {line}")
+            self.emit(f"dry run: {line}")
         self.feed(e.MoveOutAsked(number=1, member=member), member)
 
     def do_command(self) -> None:
-        """Print the command with which the operator starts the external member."""
+        """`command`: Print the command with which the operator starts the external member."""
         assert self.model is not None
-        self.say(f"command: {external_start_command(self.model)}")
+        self.emit(f"command: {external_start_command(self.model)}")
 
     def do_started_outside(self, name: str) -> None:
-        """Start the external member `name`, which publishes its name and URLs."""
+        """`started-outside MEMBER`: Start the external member.  It publishes its name and URLs."""
         assert self.etcd is not None
         self.etcd.members = tuple(
-            evolve(listed(name), id=entry.id, learner=entry.learner)
+            evolve(external_member_entry(name), id=entry.id, learner=entry.learner)
             if f"http://{name}:2380" in entry.peer_urls
             else entry
             for entry in self.etcd.members

@@ -1,4 +1,4 @@
-"""Script directives for restores.  They simulate the backup reader and an executor."""
+"""Story directives for restores.  They simulate the backup reader and an executor."""
 
 from __future__ import annotations
 
@@ -33,64 +33,76 @@ class RestoreDirectives:
     """A mixin that adds the restore directives to Stage."""
 
     model: Model | None
-    asked: list[Command]
+    issued_commands: list[Command]
     etcd: Etcd | None
     now: float
 
     def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
 
-    def say(self, line: str) -> None:
+    def emit(self, line: str) -> None:
         raise NotImplementedError
 
-    def _check(self) -> c.CheckBackup:
+    def _last_check(self) -> c.CheckBackup:
         """Return the most recent CheckBackup command."""
-        return next(x for x in reversed(self.asked) if isinstance(x, c.CheckBackup))
+        return next(x for x in reversed(self.issued_commands) if isinstance(x, c.CheckBackup))
 
     def do_restore(self, source: str = "latest", older: str = "") -> None:
-        """Request a restore, as the operator."""
+        """`restore [SOURCE [older]]`: Request a restore, by default from `latest`.
+
+        `older` allows an older backup if the newest one is damaged.
+        """
         self.feed(e.RestoreAsked(number=1, source=source, older=bool(older)), source)
 
     def do_set_back(self, source: str = "latest", older: str = "") -> None:
-        """Request a rollback of a running cluster.  A numeric `source` is a backup's age."""
+        """`set-back [SOURCE [older]]`: Request a rollback of the running cluster.
+
+        A number as SOURCE is a backup's age.  `older` is as in `restore`.
+        """
         name = backed_up.name_at(float(source)) if source.isdecimal() else source
         request = e.RestoreAsked(number=1, source=name, older=bool(older), over_living=True)
         self.feed(request, f"{source}, over the living")
 
-    def do_restore_dry_run(self, source: str = "latest", over_living: str = "") -> None:
+    def do_restore_dry_run(self, source: str = "latest", rollback: str = "") -> None:
+        """`restore-dry-run [SOURCE [yes]]`: Print the dry run of a restore.
+
+        With `yes`, it is that of a rollback.
+        """
         assert self.model is not None
-        options = {"over_living": bool(over_living), "now": self.now}
+        options = {"over_living": bool(rollback), "now": self.now}
         for line in dry_run_of_restore(self.model, source, **options)["lines"]:
-            self.say(f"dry run: {line}")
+            self.emit(f"dry run: {line}")
 
     def do_checked(self, age: str = "0", revision: str = "9") -> None:
-        """Report that the backup that is `age` seconds old is intact."""
+        """`checked [AGE [REVISION]]`: Report that the backup of this age in seconds is intact."""
         name, taken_at = backed_up.name_at(float(age)), backed_up.READ_AT - float(age)
         point = RestorePoint(
             name=name, revision=int(revision), taken_at=taken_at, size=3, sha256="ab"
         )
-        source = self._check().source
+        source = self._last_check().source
         point = evolve(point, etcd_version="3.5.30", without_leased=source.without_leased)
         self.feed(e.BackupChecked(source=source, point=point), name)
 
     def do_damaged(self, age: str = "0") -> None:
-        """Report that the backup that is `age` seconds old is damaged."""
+        """`damaged [AGE]`: Report that the backup of this age in seconds is damaged."""
         name = backed_up.name_at(float(age))
         reason = "is damaged: it does not end in its own hash"
-        event = e.BackupDamaged(source=self._check().source, name=name, reason=reason)
+        event = e.BackupDamaged(source=self._last_check().source, name=name, reason=reason)
         self.feed(event, name)
 
     def do_lent(self, sha256: str = "") -> None:
-        """Report that the snapshot has a download URL.
+        """`lent [SHA256]`: Report that the snapshot has a download URL.
 
-        `sha256` changes its hash, which can happen when the source is a data directory.
+        SHA256 changes its hash, which can happen when the source is a data directory.
         """
-        command = next(x for x in reversed(self.asked) if isinstance(x, c.PublishSnapshot))
+        command = next(
+            x for x in reversed(self.issued_commands) if isinstance(x, c.PublishSnapshot)
+        )
         point = evolve(command.point, sha256=sha256) if sha256 else command.point
         self.feed(e.SnapshotPublished(point=point, url="http://planted-key"))
 
     def do_fetched(self, name: str, epoch: str = "") -> None:
-        """Report that the member's executor has downloaded the snapshot."""
+        """`fetched MEMBER [epoch=N]`: Report that the executor has downloaded the snapshot."""
         assert self.model is not None
         record = self.model.record
         attempt = record.reseed or record.restore
@@ -111,7 +123,7 @@ class RestoreDirectives:
         self.feed(event, f"{name} fetched")
 
     def do_restored(self, name: str) -> None:
-        """Make the member `name` serve as a new single-member cluster."""
+        """`restored MEMBER`: Replace the fake etcd with a new cluster that has only this member."""
         assert self.model is not None
         member = self.model.record.member(name)
         assert member is not None
