@@ -1,7 +1,7 @@
 """A small simulation around the controller, in which the scheduler can crash at any save.
 
-Pending events wait in a queue until `settle` delivers them in order.  A subclass of World defines
-the responses to commands and the invariants.
+Pending events wait in a queue until `run_until` delivers them in order.  A subclass of CrashWorld
+defines the responses to commands and the invariants.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Crash:
 
 
 @define(kw_only=True)
-class World:
+class CrashWorld:
     """One cluster and its successive schedulers."""
 
     settings: Settings
@@ -52,31 +52,31 @@ class World:
         self.model = make.CONTROLLER.start(self.settings)
         self.queue = deque([e.TimerFired()])
 
-    def settle(self, until: Callable[[Model], bool], steps: int = MAX_STEPS) -> bool:
+    def run_until(self, until: Callable[[Model], bool], steps: int = MAX_STEPS) -> bool:
         """Run at most `steps` steps until the condition `until` holds.  Return whether it does."""
         for _ in range(steps):
             if until(self.model):
                 return True
-            event = self.happens() or (self.queue.popleft() if self.queue else None)
+            event = self.next_external_event() or (self.queue.popleft() if self.queue else None)
             if event is None:
                 if self.wake_at is None:
                     return False
                 self.now, event = max(self.now, self.wake_at), e.TimerFired()
-            self._take(event)
+            self._step(event)
         return until(self.model)
 
-    def _take(self, event: Event) -> None:
+    def _step(self, event: Event) -> None:
         """Run one controller step, queue the responses to its commands, and check invariants."""
         step = make.CONTROLLER.step(self.model, event, self.now)
-        if step.save is not None and self._dies(step.save):
+        if step.save is not None and self._save_or_crash(step.save):
             self.start()
             return
         self.model, self.wake_at = step.model, step.wake_at
         for command in step.commands:
-            self.queue.extend(self._answers(command))
-        self.check()
+            self.queue.extend(self._respond_as_store_or_master(command))
+        self.assert_invariants()
 
-    def _dies(self, record: Record) -> bool:
+    def _save_or_crash(self, record: Record) -> bool:
         """Store `record`, unless a crash loses it.  Return whether the scheduler crashes now."""
         if self.crash is not None:
             self.crash.saves -= 1
@@ -88,7 +88,7 @@ class World:
             self.crash = None
         return due_crash is not None
 
-    def _answers(self, command: Command) -> list[Event]:
+    def _respond_as_store_or_master(self, command: Command) -> list[Event]:
         match command:
             case c.LoadRecord():
                 return [e.RecordLoaded(record=self.stored)]
@@ -97,19 +97,19 @@ class World:
             case c.ReadMasterState(subscription=number):
                 return [e.MasterStateRead(state=ONLY_OWN_FRAMEWORK, subscription=number)]
             case _:
-                return self.answers(command)
+                return self.respond(command)
 
     # Hooks for subclasses
 
-    def happens(self) -> Event | None:
+    def next_external_event(self) -> Event | None:
         """Return an external event to deliver before the queued ones, or None."""
         return None
 
-    def answers(self, command: Command) -> list[Event]:
+    def respond(self, command: Command) -> list[Event]:
         """Return the events that result from `command`."""
         raise NotImplementedError
 
-    def check(self) -> None:
+    def assert_invariants(self) -> None:
         """Assert the invariants.  This runs after every step."""
         raise NotImplementedError
 

@@ -11,7 +11,7 @@ from tests.cluster import make
 SETTINGS = make.settings(agent_backoff=300.0, agent_backoff_max=1000.0)
 
 
-def after(*failures: tuple[float, Failure]) -> dict[str, AgentFailures]:
+def agent_a_after(*failures: tuple[float, Failure]) -> dict[str, AgentFailures]:
     agent_failures: dict[str, AgentFailures] = {}
     for at, failure in failures:
         agent_failures = back_off_from(agent_failures, {"a": frozenset()}, failure, SETTINGS, at)
@@ -19,7 +19,7 @@ def after(*failures: tuple[float, Failure]) -> dict[str, AgentFailures]:
 
 
 @pytest.mark.parametrize(
-    ("failures", "until", "avoided"),
+    ("failures", "backoff_ends_at", "avoided"),
     [
         ([(0.0, Failure.MEMBER)], 300.0, False),
         ([(0.0, Failure.LAUNCH)], 300.0, True),
@@ -37,17 +37,17 @@ def after(*failures: tuple[float, Failure]) -> dict[str, AgentFailures]:
     ],
 )
 def test_the_backoff_depends_on_the_kind_and_number_of_failures(
-    failures: list[tuple[float, Failure]], until: float, avoided: bool
+    failures: list[tuple[float, Failure]], backoff_ends_at: float, avoided: bool
 ) -> None:
-    agent_failures = after(*failures)
-    for moment, still in ((until - 0.5, True), (until, False)):
-        assert ("a" in backed_off_at(agent_failures, moment)) is still
-        assert ("a" in avoided_at(agent_failures, moment)) is (still and avoided)
+    agent_failures = agent_a_after(*failures)
+    for moment, in_backoff in ((backoff_ends_at - 0.5, True), (backoff_ends_at, False)):
+        assert ("a" in backed_off_at(agent_failures, moment)) is in_backoff
+        assert ("a" in avoided_at(agent_failures, moment)) is (in_backoff and avoided)
 
 
 def test_a_failure_does_not_change_the_backoff_of_other_agents() -> None:
     agent_failures = back_off_from(
-        after((0.0, Failure.MEMBER)), {"b": frozenset()}, Failure.LAUNCH, SETTINGS, 10.0
+        agent_a_after((0.0, Failure.MEMBER)), {"b": frozenset()}, Failure.LAUNCH, SETTINGS, 10.0
     )
     assert backed_off_at(agent_failures, 20.0) == {"a", "b"}
     assert avoided_at(agent_failures, 20.0) == {"b"}

@@ -9,26 +9,26 @@ from tests.cluster import make
 SETTINGS = make.settings(retry_first=2.0, retry_most=100.0)
 
 
-def waits(count: int, lasting: float) -> list[float]:
+def retry_delays(count: int, lasting: float) -> list[float]:
     """Return the wait after each of `count` failed attempts that last `lasting` seconds."""
-    attempts, now, found = AddAttempts(), 1000.0, []
+    attempts, now, delays = AddAttempts(), 1000.0, []
     for _ in range(count):
         attempts = attempts.after_failure(Reason(Code.ALL_MEMBERS_DIED), SETTINGS, now)
-        found.append(attempts.until - now)
+        delays.append(attempts.until - now)
         now = attempts.until + lasting
-    return found
+    return delays
 
 
 def test_the_retry_delay_doubles_up_to_the_maximum() -> None:
     """A single failure means little, so the first retry is immediate."""
-    assert waits(9, lasting=1.0) == [0, 2, 4, 8, 16, 32, 64, 100, 100]
+    assert retry_delays(9, lasting=1.0) == [0, 2, 4, 8, 16, 32, 64, 100, 100]
 
 
 def test_retries_continue_after_thousands_of_failures() -> None:
-    assert waits(2000, lasting=1.0)[-1] == 100
+    assert retry_delays(2000, lasting=1.0)[-1] == 100
 
 
 def test_old_failures_do_not_increase_the_retry_delay() -> None:
     """A failure is consecutive only if it comes soon after the previous wait has ended."""
-    assert waits(3, lasting=99.0) == [0, 2, 4]
-    assert waits(3, lasting=100.0) == [0, 0, 0]
+    assert retry_delays(3, lasting=99.0) == [0, 2, 4]
+    assert retry_delays(3, lasting=100.0) == [0, 0, 0]

@@ -13,12 +13,13 @@ from etcdmesos.cluster.state.reseed import CompletedReseed
 from etcdmesos.cluster.status.findings import findings
 from etcdmesos.etcd.seed_index import highest_possible_start, seed_index
 from tests.cluster import make
+from tests.cluster.setups import ALL_SERVE
 from tests.cluster.stage import Stage
 
 NOW = 1_800_000_000.0
 YEAR = 365 * 86400.0
-RAISED = seed_index(NOW, ())
-ALL = "etcd etcd-1 etcd-2 etcd-3"
+RAISED_INDEX = seed_index(NOW, ())
+MEMBERS = ("etcd-1", "etcd-2", "etcd-3")
 
 
 @given(st.lists(st.tuples(st.floats(3.0, YEAR), st.booleans()), max_size=20))
@@ -40,17 +41,25 @@ def test_a_reseeded_cluster_starts_at_a_higher_raft_index_than_all_earlier_clust
 def test_a_reseed_picks_a_valid_raft_index_even_if_the_clock_is_wrong(
     clock: float,
 ) -> None:
-    assert RAISED + 500 < seed_index(clock, (RAISED, 2**64 - 1)) < 2**53
+    assert RAISED_INDEX + 500 < seed_index(clock, (RAISED_INDEX, 2**64 - 1)) < 2**53
 
 
-@pytest.mark.parametrize("start", [0, RAISED])
+@pytest.mark.parametrize("start", [0, RAISED_INDEX])
 @pytest.mark.parametrize(("applied", "promoted"), [(899, False), (900, True)])
 def test_a_learner_is_promoted_only_after_it_has_caught_up(
     start: int, applied: int, promoted: bool
 ) -> None:
     stage = Stage()
-    stage.play("given healthy\netcd etcd-1 etcd-3\ntick 2\nfailed etcd-2")
-    stage.play("outcome done remove etcd-2\noffers d\noutcome done add etcd-4\nstarting etcd-4")
+    stage.play("""\
+        given healthy
+        etcd etcd-1 etcd-3
+        tick 2
+        failed etcd-2""")
+    stage.play("""\
+        outcome done remove etcd-2
+        offers d
+        outcome done add etcd-4
+        starting etcd-4""")
     stage.play("etcd etcd-1 etcd-3 etcd-4 behind=etcd-4\ntick 2")
     for name, index in (("etcd-1", start + 1000), ("etcd-4", start + applied)):
         learner = name == "etcd-4"
@@ -76,20 +85,24 @@ def test_status_advises_a_rollout_of_outdated_executors_if_etcd_uses_simple_toke
     stage.play("given healthy")
     artifacts = evolve(stage.settings.artifacts, executor_uri=executor)
     stage.settings = evolve(stage.settings, artifacts=artifacts)
-    stage.play("start\nrecord stored\nsubscribed fw-1\nrunning etcd-1 etcd-2 etcd-3")
-    output = stage.play(f"{ALL} {auth}\ntick 5\nfindings")
+    stage.play("""\
+        start
+        record stored
+        subscribed fw-1
+        running etcd-1 etcd-2 etcd-3""")
+    output = stage.play(f"{ALL_SERVE} {auth}\ntick 5\nfindings")
     assert ("auth_tokens: tokens_need_rollout(members=etcd-1+etcd-2+etcd-3)" in output) is warned
 
 
 @pytest.mark.parametrize(
-    ("index", "hours", "warned"), [(10, 23, True), (10, 25, False), (RAISED, 0, False)]
+    ("index", "hours", "warned"), [(10, 23, True), (10, 25, False), (RAISED_INDEX, 0, False)]
 )
 def test_status_warns_of_stale_auth_tokens_after_a_reseed(
     index: int, hours: int, warned: bool
 ) -> None:
     stage = Stage()
-    stage.play(f"given healthy\n{ALL} token=t\ntick 5")
-    for name in ALL.split()[1:]:
+    stage.play(f"given healthy\n{ALL_SERVE} token=t\ntick 5")
+    for name in MEMBERS:
         health = make.health(name, commit_index=index, applied_index=index)
         stage.feed(MemberProbed(member=name, health=health))
     reseed = CompletedReseed(

@@ -9,36 +9,40 @@ from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.protocol.member_spec import MemberSpec
 from tests.cluster.stage import Stage
 
-HOUR = ("--auto-compaction-mode=periodic", "--auto-compaction-retention=1h")
-HALF = (HOUR[0], "--auto-compaction-retention=30m")
-REPLACES_ETCD_3 = """\
-failed etcd-3
-etcd etcd-1 etcd-2
-tick 5
-outcome done remove
-tick 5
-offers d
-outcome done add
-tick 5"""
+KEEP_AN_HOUR = ("--auto-compaction-mode=periodic", "--auto-compaction-retention=1h")
+KEEP_30_MINUTES = (KEEP_AN_HOUR[0], "--auto-compaction-retention=30m")
+REPLACE_ETCD_3 = """\
+    failed etcd-3
+    etcd etcd-1 etcd-2
+    tick 5
+    outcome done remove
+    tick 5
+    offers d
+    outcome done add
+    tick 5"""
 
 
-def options(stage: Stage) -> list[tuple[str, ...]]:
+def launched_options(stage: Stage) -> list[tuple[str, ...]]:
     """Return the etcd options of each task launched so far."""
-    launches = [asked for asked in stage.asked if isinstance(asked, Launch)]
+    launches = [command for command in stage.asked if isinstance(command, Launch)]
     tasks = [task for launch in launches for task in launch.tasks]
     return [MemberSpec.from_json(task.data).options for task in tasks]
 
 
-def healthy(*flags: str) -> Stage:
+def healthy_cluster(*flags: str) -> Stage:
     stage = Stage()
     stage.play(" ".join(("given healthy", *flags)))
     return stage
 
 
-def started_again(stage: Stage, *flags: str) -> Stage:
+def restart_scheduler(stage: Stage, *flags: str) -> Stage:
     """Let a new scheduler with `flags` take over the stored record."""
     names = "etcd-1 etcd-2 etcd-3"
-    stage.play(f"start size=3 {' '.join(flags)}\nrecord stored\nsubscribed fw-1\nrunning {names}")
+    stage.play(f"""\
+        start size=3 {" ".join(flags)}
+        record stored
+        subscribed fw-1
+        running {names}""")
     stage.play("tick 5")
     assert stage.model is not None
     assert stage.model.phase == "healthy"
@@ -47,28 +51,28 @@ def started_again(stage: Stage, *flags: str) -> Stage:
 
 def test_members_of_a_new_cluster_keep_an_hour_of_history():
     """This includes members that are added later."""
-    stage = healthy()
-    stage.play(REPLACES_ETCD_3)
-    assert options(stage) == [HOUR] * 4
+    stage = healthy_cluster()
+    stage.play(REPLACE_ETCD_3)
+    assert launched_options(stage) == [KEEP_AN_HOUR] * 4
 
 
 def test_an_existing_cluster_gets_no_auto_compaction_by_default():
     """Its record was written by a scheduler version without this setting."""
-    stage = healthy('auto_compaction="\\"0\\""')
+    stage = healthy_cluster('auto_compaction="\\"0\\""')
     assert stage.stored is not None
     assert b'"auto_compaction": "0"' in encode(stage.stored)
     stage.stored = evolve(stage.stored, auto_compaction="")
-    started_again(stage).play(REPLACES_ETCD_3)
-    assert options(stage) == [()] * 4
+    restart_scheduler(stage).play(REPLACE_ETCD_3)
+    assert launched_options(stage) == [()] * 4
 
 
 def test_the_compaction_setting_persists_when_a_later_scheduler_omits_the_flag():
-    stage = started_again(healthy(), 'auto_compaction="\\"30m\\""')
-    started_again(stage).play(REPLACES_ETCD_3)
-    assert options(stage) == [*[HOUR] * 3, HALF]
+    stage = restart_scheduler(healthy_cluster(), 'auto_compaction="\\"30m\\""')
+    restart_scheduler(stage).play(REPLACE_ETCD_3)
+    assert launched_options(stage) == [*[KEEP_AN_HOUR] * 3, KEEP_30_MINUTES]
 
 
 def test_the_operators_etcd_options_are_passed_after_the_schedulers_own():
     """That way they override the scheduler's options."""
-    stage = healthy("etcd_options='[\"--snapshot-count=7\"]'")
-    assert options(stage) == [(*HOUR, "--snapshot-count=7")] * 3
+    stage = healthy_cluster("etcd_options='[\"--snapshot-count=7\"]'")
+    assert launched_options(stage) == [(*KEEP_AN_HOUR, "--snapshot-count=7")] * 3

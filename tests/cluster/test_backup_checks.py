@@ -40,7 +40,7 @@ pytestmark = pytest.mark.ci
 OLD_KEY, NEW_KEY = x25519.Identity.generate(), x25519.Identity.generate()
 
 
-class Site(Stage):
+class BackupSite(Stage):
     """A stage whose backups are really stored, listed and checked."""
 
     def __init__(self, folder, place):
@@ -66,30 +66,34 @@ class Site(Stage):
     def _target(self):
         return target_of(self.place)
 
-    def begin(self, change_log=10, more=""):
-        options = f"backups=yes keep=30d change_log={change_log}"
-        self.play(f"given healthy {options} {more}\netcd etcd-1 etcd-2 etcd-3 revision=9")
+    def start_with_backup(self, change_log=10, options=""):
+        """Start a healthy cluster, and take its first backup at revision 9."""
+        backup_options = f"backups=yes keep=30d change_log={change_log}"
+        self.play(f"given healthy {backup_options} {options}\netcd etcd-1 etcd-2 etcd-3 revision=9")
         self.play("tick 3\nlisted\nbacked-up")
-        self.run(2)
+        self.run_checks(2)
 
-    def restart(self, *keys):
+    def restart_scheduler(self, *keys):
+        """Fail over to a scheduler that encrypts backups for `keys`."""
         public_keys = tuple(str(key.to_public()) for key in keys)
         backups = evolve(self.settings.backups, public_keys=public_keys)
         self.settings = evolve(self.settings, backups=backups)
         self._open()
         self.play("failover")
 
-    def put(self, manifest):
+    def store_backup(self, manifest):
         self._target().write(f"{manifest.name}.db", b"abc")
         self._target().write(f"{manifest.name}.json", manifests.encode(manifest))
 
     def feed(self, event, label="", quiet=False):
         if isinstance(event, e.BackupVerified):
-            *_, upload = (asked for asked in self.asked if isinstance(asked, c.PrepareUpload))
+            *_, upload = (command for command in self.asked if isinstance(command, c.PrepareUpload))
             if upload.public_keys:
-                how = manifests.Encryption(recipients=upload.public_keys, size=3, sha256="")
-                event = evolve(event, manifest=manifests.with_encryption(event.manifest, how))
-            self.put(event.manifest)
+                encryption = manifests.Encryption(recipients=upload.public_keys, size=3, sha256="")
+                event = evolve(
+                    event, manifest=manifests.with_encryption(event.manifest, encryption)
+                )
+            self.store_backup(event.manifest)
         before = self.model
         super().feed(event, label, quiet)
         self.warnings += [
@@ -99,7 +103,8 @@ class Site(Stage):
     def do_listed(self):
         self.feed(e.CatalogueRead(catalogue=self.repository.catalogue()))
 
-    def run(self, seconds):
+    def run_checks(self, seconds):
+        """Let `seconds` pass, and run the scheduler's checks against the real target."""
         for _ in range(seconds):
             self.do_tick("1")
             if command := self.model.under_way(c.CheckRestorable, c.ListLogs):
@@ -108,42 +113,49 @@ class Site(Stage):
                 except TargetFailed as error:
                     self.feed(e.CommandFailed(command=command, reason=str(error)))
 
-    def write(self, segments):
-        for _ in range(segments):
+    def write_revisions(self, count):
+        """Write `count` revisions, each of which gets its own segment of the change log."""
+        for _ in range(count):
             self.revision += 1
             self.play(f"etcd etcd-1 etcd-2 etcd-3 revision={self.revision}")
-            self.run(9)
+            self.run_checks(9)
 
     def back_up(self):
-        self.play("backup-now\nlisted\ntick 2\nbacked-up")
-        self.run(2)
+        self.play("""\
+            backup-now
+            listed
+            tick 2
+            backed-up""")
+        self.run_checks(2)
 
-    def files(self, pattern):
-        found = (path for path in self.root.rglob(pattern) if path.is_file())
-        return sorted(found, key=lambda path: path.stat().st_mtime_ns)
+    def files_oldest_first(self, pattern):
+        paths = (path for path in self.root.rglob(pattern) if path.is_file())
+        return sorted(paths, key=lambda path: path.stat().st_mtime_ns)
 
     @property
     def stats(self):
         return backup_stats(self.model, self.now)
 
     @property
-    def windows(self):
+    def restorable_ranges(self):
         windows = self.stats["change_log"]["windows"]
         return [(window["first_revision"], window["last_revision"]) for window in windows]
 
     @property
-    def finding(self):
-        found = findings(self.model, assess(self.model, self.now), self.now)
-        return "; ".join(str(item.reason) for item in found if item.kind.value == "backup")
+    def backup_warning(self):
+        all_findings = findings(self.model, assess(self.model, self.now), self.now)
+        return "; ".join(
+            str(finding.reason) for finding in all_findings if finding.kind.value == "backup"
+        )
 
-    def repairs(self, why):
-        """Assert that the fault `why` is reported and one backup fixes it.  Return the plan."""
-        assert why in self.finding
-        assert any(why in text for text in self.warnings)
+    def assert_reported_and_repaired(self, fault):
+        """Assert that `fault` is reported and one backup fixes it.  Return the plan."""
+        assert fault in self.backup_warning
+        assert any(fault in text for text in self.warnings)
         self.play("backed-up")
-        self.run(5)
+        self.run_checks(5)
         assert self.stats["newest"]["reason"] == "after failed check"
-        assert (self.finding, self.stats["under_way"]) == ("", None)
+        assert (self.backup_warning, self.stats["under_way"]) == ("", None)
         plan = plan_restore(
             RepositoryView(self.repository.catalogue(), self.repository.log), Request()
         )
@@ -155,7 +167,7 @@ class Site(Stage):
 def site(request, tmp_path, monkeypatch):
     monkeypatch.setattr(os, "fsync", lambda _: None)
     with PLACES[getattr(request, "param", "file")](tmp_path) as place:
-        yield Site(tmp_path, place)
+        yield BackupSite(tmp_path, place)
 
 
 both_listings = pytest.mark.parametrize("site", ["file", "http"], indirect=True)
@@ -163,163 +175,174 @@ both_listings = pytest.mark.parametrize("site", ["file", "http"], indirect=True)
 
 @both_listings
 def test_checking_intact_backups_causes_no_warning_and_no_extra_backup(site):
-    site.begin()
-    site.write(14)
-    assert (site.warnings, site.stats["under_way"], site.windows) == ([], None, [(9, 23)])
+    site.start_with_backup()
+    site.write_revisions(14)
+    assert (site.warnings, site.stats["under_way"], site.restorable_ranges) == ([], None, [(9, 23)])
 
 
 @both_listings
 @pytest.mark.parametrize("pattern", ["*", "*.db", "*-e1.json"])
 def test_a_deleted_backup_is_no_longer_shown_and_is_replaced(site, pattern):
-    site.begin()
+    site.start_with_backup()
     name = site.stats["newest"]["name"]
     site.feed(e.BackupDrilled(drill=Drill(backup=name, at=site.unix_time(), seconds=1.0)))
-    site.write(2)
-    for path in site.files(pattern):
+    site.write_revisions(2)
+    for path in site.files_oldest_first(pattern):
         path.unlink()
-    site.write(6)
-    assert (site.stats["newest"], site.stats["last_drill"], site.windows) == (None, None, [])
-    site.repairs(name)
-    assert site.windows == [(17, 17)]
+    site.write_revisions(6)
+    assert (site.stats["newest"], site.stats["last_drill"], site.restorable_ranges) == (
+        None,
+        None,
+        [],
+    )
+    site.assert_reported_and_repaired(name)
+    assert site.restorable_ranges == [(17, 17)]
 
 
 def test_a_damaged_backup_manifest_is_detected_even_if_the_change_log_is_disabled(site):
-    site.begin(change_log=0)
+    site.start_with_backup(change_log=0)
     site.back_up()
-    site.files("*.json")[-1].write_text("{")
-    site.run(65)
-    site.repairs("its manifest is unreadable")
+    site.files_oldest_first("*.json")[-1].write_text("{")
+    site.run_checks(65)
+    site.assert_reported_and_repaired("its manifest is unreadable")
 
 
 @both_listings
-@pytest.mark.parametrize(("number", "left"), [(2, 10), (-1, 11)])
-def test_a_deleted_change_log_segment_shortens_the_restorable_range(site, number, left):
-    site.begin()
-    site.write(3)
-    site.files("*.seg")[number].unlink()
+@pytest.mark.parametrize(("number", "last_revision"), [(2, 10), (-1, 11)])
+def test_a_deleted_change_log_segment_shortens_the_restorable_range(site, number, last_revision):
+    site.start_with_backup()
+    site.write_revisions(3)
+    site.files_oldest_first("*.seg")[number].unlink()
     site.play("target down")  # or the follower would store it again
-    site.run(40)
-    assert site.windows == [(9, left)]
+    site.run_checks(40)
+    assert site.restorable_ranges == [(9, last_revision)]
     site.play("target up")
-    site.repairs(f"missing or damaged after revision {left}")
+    site.assert_reported_and_repaired(f"missing or damaged after revision {last_revision}")
 
 
-@pytest.mark.parametrize("unfit", [{"etcd_version": "3.9.0"}, {"size": 2**40}])
-def test_a_new_backup_is_taken_if_the_latest_cannot_be_restored(site, unfit):
-    site.begin(more="etcd=3.5.30")
+@pytest.mark.parametrize("unrestorable_fields", [{"etcd_version": "3.9.0"}, {"size": 2**40}])
+def test_a_new_backup_is_taken_if_the_latest_cannot_be_restored(site, unrestorable_fields):
+    site.start_with_backup(options="etcd=3.5.30")
     backup = site.model.backups.last
-    site.put(evolve(backup, **unfit))
-    site.run(65)
-    site.repairs(backup.name)
+    site.store_backup(evolve(backup, **unrestorable_fields))
+    site.run_checks(65)
+    site.assert_reported_and_repaired(backup.name)
 
 
 def test_a_truncated_last_change_log_file_causes_a_warning_and_a_new_backup(site):
-    site.begin()
-    site.write(1)
-    site.files("*.seg")[-1].write_bytes(b"{")
-    site.run(60)
-    site.repairs("missing or damaged after revision 9")
+    site.start_with_backup()
+    site.write_revisions(1)
+    site.files_oldest_first("*.seg")[-1].write_bytes(b"{")
+    site.run_checks(60)
+    site.assert_reported_and_repaired("missing or damaged after revision 9")
 
 
 def test_each_change_of_encryption_keys_triggers_one_backup(site):
-    site.begin()
-    for keys, why in (([OLD_KEY], "not encrypted"), ([NEW_KEY], "other keys"), ([], "other keys")):
-        site.restart(*keys)
+    site.start_with_backup()
+    for keys, fault in (
+        ([OLD_KEY], "not encrypted"),
+        ([NEW_KEY], "other keys"),
+        ([], "other keys"),
+    ):
+        site.restart_scheduler(*keys)
         site.play("acknowledge protection")
-        site.write(1)
-        site.repairs(why)
+        site.write_revisions(1)
+        site.assert_reported_and_repaired(fault)
 
 
-def encrypted_site(site):
-    site.begin()
-    site.restart(OLD_KEY)
-    site.write(1)
-    site.repairs("not encrypted")
+def start_with_encryption(site):
+    site.start_with_backup()
+    site.restart_scheduler(OLD_KEY)
+    site.write_revisions(1)
+    site.assert_reported_and_repaired("not encrypted")
 
 
 def newest_log_is_encrypted(site):
-    segments = site.files(f"{site.stats['newest']['name']}.log/*.seg")
+    segments = site.files_oldest_first(f"{site.stats['newest']['name']}.log/*.seg")
     [encrypted] = {path.read_bytes().startswith(age.MAGIC) for path in segments}
     return encrypted
 
 
 @pytest.mark.parametrize("record", ["current", "of an earlier version"])
 def test_turning_off_backup_encryption_needs_operator_confirmation(site, record):
-    encrypted_site(site)
+    start_with_encryption(site)
     if record != "current":
         site.stored = evolve(site.stored, protections=UNPROTECTED)
-    site.restart()
-    site.write(2)
+    site.restart_scheduler()
+    site.write_revisions(2)
     assert newest_log_is_encrypted(site)
     assert f"-backup-public-key={OLD_KEY.to_public()}" in site.play("findings")
     site.back_up()
-    site.write(1)
-    assert (site.stats["newest"]["recipients"], site.finding) == ([str(OLD_KEY.to_public())], "")
+    site.write_revisions(1)
+    assert (site.stats["newest"]["recipients"], site.backup_warning) == (
+        [str(OLD_KEY.to_public())],
+        "",
+    )
 
     site.play("acknowledge protection")
-    site.restart()
-    site.write(2)
+    site.restart_scheduler()
+    site.write_revisions(2)
     assert newest_log_is_encrypted(site)  # it still belongs to the encrypted backup
-    site.repairs("other keys")
-    site.write(1)
+    site.assert_reported_and_repaired("other keys")
+    site.write_revisions(1)
     assert not newest_log_is_encrypted(site)
 
 
 def test_writes_stay_restorable_while_backup_encryption_is_being_turned_off(site):
-    encrypted_site(site)
-    site.restart()
-    site.write(1)
+    start_with_encryption(site)
+    site.restart_scheduler()
+    site.write_revisions(1)
     site.play("acknowledge protection")
-    site.run(3)
-    assert "other keys" in site.finding
+    site.run_checks(3)
+    assert "other keys" in site.backup_warning
     snapshot_revision = site.revision
-    site.write(2)
+    site.write_revisions(2)
     site.play(f"backed-up {snapshot_revision}")
-    site.run(70)
+    site.run_checks(70)
     assert not newest_log_is_encrypted(site)
-    assert (site.finding, site.windows) == ("", [(9, site.revision)])
+    assert (site.backup_warning, site.restorable_ranges) == ("", [(9, site.revision)])
 
 
 def test_a_wrong_backup_decryption_key_causes_a_warning_but_no_new_backup(site):
-    site.begin()
-    site.restart(NEW_KEY)
-    site.run(9)
-    site.repairs("not encrypted")
+    site.start_with_backup()
+    site.restart_scheduler(NEW_KEY)
+    site.run_checks(9)
+    site.assert_reported_and_repaired("not encrypted")
     site.private_keys = [str(OLD_KEY)]
-    site.run(65)
-    assert f"add the private key for {NEW_KEY.to_public()}" in site.finding
+    site.run_checks(65)
+    assert f"add the private key for {NEW_KEY.to_public()}" in site.backup_warning
     site.private_keys.append(str(NEW_KEY))
-    site.run(60)
-    assert (site.finding, site.stats["under_way"]) == ("", None)
+    site.run_checks(60)
+    assert (site.backup_warning, site.stats["under_way"]) == ("", None)
 
 
 @pytest.mark.parametrize("new_url", [False, True])
 def test_a_read_only_cluster_is_backed_up_again_if_its_backups_are_missing(site, new_url):
-    site.begin()
+    site.start_with_backup()
     site.play("close\nstopped\ntick 5")
     shutil.rmtree(site.root / "backups")
     if new_url:
-        site.restart()
-    site.run(65)
-    assert site.repairs("is missing").closed
+        site.restart_scheduler()
+    site.run_checks(65)
+    assert site.assert_reported_and_repaired("is missing").closed
 
 
 def test_turning_off_auto_reseed_triggers_one_backup_that_records_the_setting(site):
-    site.begin()
+    site.start_with_backup()
     site.settings = evolve(site.settings, auto_reseed=False)
-    site.restart()
-    site.run(5)
+    site.restart_scheduler()
+    site.run_checks(5)
     site.play("backed-up")
-    site.run(65)
+    site.run_checks(65)
     assert site.repository.catalogue().backups[0].protections["manual_reseed"]
     assert (site.stats["count"], site.stats["under_way"], site.warnings) == (2, None, [])
 
 
 @both_listings
 def test_the_error_for_a_missing_backup_says_the_storage_may_be_unmounted(site):
-    site.begin()
+    site.start_with_backup()
     name = site.stats["newest"]["name"]
-    for path in site.files("*"):
+    for path in site.files_oldest_first("*"):
         path.unlink()
     check = c.CheckBackup(source=Source(), origin="", refused=(), seconds=1.0, expected=name)
     with pytest.raises(TargetFailed, match="may not be mounted"):
@@ -330,48 +353,48 @@ def test_the_error_for_a_missing_backup_says_the_storage_may_be_unmounted(site):
 
 
 def test_the_scheduler_stops_replacing_backups_that_keep_disappearing(site):
-    site.begin()
+    site.start_with_backup()
     for _ in range(5):
-        for path in site.files("*.db"):
+        for path in site.files_oldest_first("*.db"):
             path.unlink()
-        site.run(65)
+        site.run_checks(65)
         if site.stats["under_way"]:
             site.play("backed-up")
     assert site.stats["taken"] == 3
-    assert "snapshot is missing" in site.finding
+    assert "snapshot is missing" in site.backup_warning
 
 
 def test_unreadable_backup_storage_causes_a_warning_and_known_backups_stay_listed(site):
-    site.begin(change_log=0)
+    site.start_with_backup(change_log=0)
     shutil.rmtree(site.root / "backups")
     (site.root / "backups").write_text("not a directory")
-    site.run(100)
-    assert "cannot be checked" in site.finding
+    site.run_checks(100)
+    assert "cannot be checked" in site.backup_warning
     assert (site.stats["count"], site.stats["under_way"]) == (1, None)
 
 
 def test_the_restorable_range_excludes_damaged_or_deleted_backup_files(site):
-    site.begin()
+    site.start_with_backup()
     for _ in range(2):
-        site.write(1)
+        site.write_revisions(1)
         site.back_up()
     _, second, first = site.repository.catalogue().backups
-    assert site.windows == [(9, 11)]
+    assert site.restorable_ranges == [(9, 11)]
     shutil.rmtree(next(site.root.rglob(f"{first.name}.log")))
-    site.run(125)
-    assert site.windows == [(10, 11)]
+    site.run_checks(125)
+    assert site.restorable_ranges == [(10, 11)]
     site.repository.save_drill(Drill(backup=second.name, at=1.0, seconds=1.0, failure="is damaged"))
-    site.run(60)
-    assert (site.windows, site.stats["under_way"]) == ([(11, 11)], None)
+    site.run_checks(60)
+    assert (site.restorable_ranges, site.stats["under_way"]) == ([(11, 11)], None)
 
 
 def test_another_frameworks_backups_are_not_counted(site):
-    site.begin()
-    [ours] = site.repository.catalogue().backups
+    site.start_with_backup()
+    [own_backup] = site.repository.catalogue().backups
     name = backed_up.name_at(-60, "0a0b0c0d")
-    site.put(evolve(ours, name=name, taken_at=ours.taken_at + 60, revision=99))
+    site.store_backup(evolve(own_backup, name=name, taken_at=own_backup.taken_at + 60, revision=99))
     site.play("listed")
-    assert (site.stats["newest"]["name"], site.stats["count"]) == (ours.name, 1)
+    assert (site.stats["newest"]["name"], site.stats["count"]) == (own_backup.name, 1)
 
 
 def calls_while_idle(site):
@@ -381,27 +404,27 @@ def calls_while_idle(site):
     try:
         for _ in range(8):
             site.do_tick("1")
-            assert site.windows
+            assert site.restorable_ranges
     finally:
         sys.setprofile(None)
     return len(calls)
 
 
 def test_many_old_backups_do_not_slow_down_the_scheduler(site):
-    site.begin()
-    young, [first] = calls_while_idle(site), site.repository.catalogue().backups
+    site.start_with_backup()
+    calls_with_one_backup, [first] = calls_while_idle(site), site.repository.catalogue().backups
     for seconds in range(1800, 300 * 1800, 1800):
         name, at = backed_up.name_at(seconds), backed_up.READ_AT - seconds
-        site.put(evolve(first, name=name, taken_at=at))
+        site.store_backup(evolve(first, name=name, taken_at=at))
         extent = Extent(after=9, last=9, since=at, until=at + 1800)
         site._target().below(f"{name}.log").write(extent.file_name, b"")
-    site.restart()
+    site.restart_scheduler()
     site.play("etcd etcd-1 etcd-2 etcd-3 revision=10\ntick 10")
-    assert site.windows == [(9, 10)]
+    assert site.restorable_ranges == [(9, 10)]
     assert len(site.model.follower.logs) == 2
-    site.run(25)
+    site.run_checks(25)
     assert site.stats["change_log"]["windows"][0]["since"] == iso(at)
-    assert calls_while_idle(site) < 1.2 * young
+    assert calls_while_idle(site) < 1.2 * calls_with_one_backup
 
 
 def test_a_former_members_data_is_backed_up_again_if_its_backup_is_lost():
@@ -411,8 +434,18 @@ def test_a_former_members_data_is_backed_up_again_if_its_backup_is_lost():
     stage.play("running etcd-2\nreport etcd-2 held commit=47 snapshot=47\ntick 2")
     stage.play("backup opened\nbackup sent revision=137\nbackup counted")
     assert leftovers.leftover_stats(stage.model)[0]["backup"]
-    lines = stage.play("catalogue\noffers b:mem=1\ntick 2\nbackup opened\nbackup failed no room")
+    output = stage.play("""\
+        catalogue
+        offers b:mem=1
+        tick 2
+        backup opened
+        backup failed no room""")
     assert not leftovers.leftover_stats(stage.model)[0]["backup"]
-    lines += stage.play("tick 60\nbackup opened\nbackup failed no room\ntick 2\nbackup opened")
-    assert "kill etcd-2" not in lines
-    assert "backup_kept etcd-2" in lines
+    output += stage.play("""\
+        tick 60
+        backup opened
+        backup failed no room
+        tick 2
+        backup opened""")
+    assert "kill etcd-2" not in output
+    assert "backup_kept etcd-2" in output

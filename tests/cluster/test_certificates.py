@@ -35,16 +35,16 @@ def stage() -> Stage:
     return stage
 
 
-def asks(stage, task, executor=""):
+def request_certificate(stage, task, executor=""):
     """Return the event and the step in which `executor` requests a certificate for `task`."""
     request = CertificateRequest(task_id=task, epoch=1, public_key="PEM")
-    said = e.ExecutorSaid(agent_id="a", executor_id=executor or task, data=encode(request))
-    return said, make.CONTROLLER.step(stage.model, said, stage.now)
+    event = e.ExecutorSaid(agent_id="a", executor_id=executor or task, data=encode(request))
+    return event, make.CONTROLLER.step(stage.model, event, stage.now)
 
 
 def test_a_certificate_names_the_members_address_and_hostname(stage) -> None:
     """Both come from the record, not from the executor."""
-    _, step = asks(stage, "etcd-2-1")
+    _, step = request_certificate(stage, "etcd-2-1")
     [sign] = [c for c in step.commands if isinstance(c, SignCertificate)]
     member = stage.model.record.member("etcd-2")
     assert sign.contents.addresses + sign.contents.names[1:] == tuple(
@@ -57,13 +57,13 @@ def test_a_certificate_names_the_members_address_and_hostname(stage) -> None:
 def test_a_certificate_names_the_dns_domain_and_its_wildcard(stage) -> None:
     tls = TlsSettings(lifetime=DAY, domain="etcd-c.mesos")
     stage.model = evolve(stage.model, settings=evolve(stage.model.settings, tls=tls))
-    _, step = asks(stage, "etcd-2-1")
+    _, step = request_certificate(stage, "etcd-2-1")
     [sign] = [c for c in step.commands if isinstance(c, SignCertificate)]
     assert sign.contents.names[-2:] == ("etcd-c.mesos", "*.etcd-c.mesos")
 
 
 @pytest.mark.parametrize(
-    ("task", "executor", "said"),
+    ("task", "executor", "message"),
     [
         (
             "etcd-2-1",
@@ -78,20 +78,22 @@ def test_a_certificate_names_the_dns_domain_and_its_wildcard(stage) -> None:
     ],
 )
 def test_a_certificate_request_for_a_foreign_task_is_refused_and_logged(
-    stage, task, executor, said
+    stage, task, executor, message
 ) -> None:
-    event, step = asks(stage, task, executor)
+    event, step = request_certificate(stage, task, executor)
     assert not [c for c in step.commands if isinstance(c, SignCertificate)]
-    told = history_of(event, stage.model, step, stage.now)
-    assert [(one.text[: len(said)], one.warning) for one in told] == [(said, True)]
+    entries = history_of(event, stage.model, step, stage.now)
+    assert [(entry.text[: len(message)], entry.warning) for entry in entries] == [(message, True)]
 
 
-@pytest.mark.parametrize(("left", "renew_after"), [(3 * DAY, DAY), (60.0, 30.0), (-5.0, 30.0)])
+@pytest.mark.parametrize(
+    ("seconds_left", "renew_after"), [(3 * DAY, DAY), (60.0, 30.0), (-5.0, 30.0)]
+)
 def test_a_certificate_is_renewed_after_a_third_of_its_remaining_life(
-    stage, left, renew_after
+    stage, seconds_left, renew_after
 ) -> None:
     """The CA may expire sooner.  A minimum interval prevents ever faster renewals until then."""
-    until = stage.model.unix_time(stage.now) + left
+    until = stage.model.unix_time(stage.now) + seconds_left
     signed = e.CertificateSigned(task_id="etcd-1-1", certificate="c", authorities="a", until=until)
     step = make.CONTROLLER.step(stage.model, signed, stage.now)
     [sent] = [c for c in step.commands if isinstance(c, SendMessage)]
@@ -106,24 +108,24 @@ def test_a_scheduler_without_the_ca_exits_if_the_cluster_uses_tls(stage) -> None
     model = make.CONTROLLER.start(make.settings())
     model = make.CONTROLLER.step(model, e.TimerFired(), 0.0).model
     step = make.CONTROLLER.step(model, e.RecordLoaded(record=record), 0.0)
-    [end] = step.commands
-    assert end.status == 2
-    assert "-ca-cert-file" in end.reason
+    [exit_command] = step.commands
+    assert exit_command.status == 2
+    assert "-ca-cert-file" in exit_command.reason
 
 
 def test_the_member_spec_has_tls_fields_only_if_tls_is_on(stage) -> None:
     """Older executors reject unknown fields."""
     plain = Stage()
     plain.play("given started")
-    for one, secure in ((stage, True), (plain, False)):
-        [launch, *_] = [c for c in one.asked if type(c).__name__ == "Launch"]
-        told = json.loads(launch.tasks[0].data)
-        assert (told["scheme"], "members_name" in told) == (
+    for cluster, secure in ((stage, True), (plain, False)):
+        [launch, *_] = [c for c in cluster.asked if type(c).__name__ == "Launch"]
+        spec = json.loads(launch.tasks[0].data)
+        assert (spec["scheme"], "members_name" in spec) == (
             ("https", True) if secure else ("http", False)
         )
 
 
-def newcomer(record, tls):
+def tls_of_new_member(record, tls):
     """Return the scheme and the `certified` flag that a new member would get."""
     member = with_launch_tls(record.members[0], record, make.settings(tls=tls))
     return member.scheme, member.has_optional_tls
@@ -132,13 +134,16 @@ def newcomer(record, tls):
 def test_new_members_are_tls_only_once_all_members_have_certificates(stage) -> None:
     record, tls = stage.model.record, TlsSettings(lifetime=DAY)
     plain = evolve(record, members=tuple(evolve(m, scheme="http") for m in record.members))
-    assert newcomer(plain, tls) == ("http", True)
+    assert tls_of_new_member(plain, tls) == ("http", True)
     settings = make.settings(tls=tls)
     first, *others = (with_restart_tls(member, settings) for member in plain.members)
-    assert newcomer(evolve(plain, members=(first, *plain.members[1:])), tls) == ("http", True)
+    assert tls_of_new_member(evolve(plain, members=(first, *plain.members[1:])), tls) == (
+        "http",
+        True,
+    )
     certified = evolve(plain, members=(first, *others))
-    assert newcomer(certified, tls) == ("https", False)
-    assert newcomer(certified, evolve(tls, optional=True)) == ("http", True)
+    assert tls_of_new_member(certified, tls) == ("https", False)
+    assert tls_of_new_member(certified, evolve(tls, optional=True)) == ("http", True)
 
 
 def test_changing_the_ca_marks_members_as_needing_a_rollout(stage) -> None:
@@ -153,14 +158,18 @@ def test_changing_the_ca_marks_members_as_needing_a_rollout(stage) -> None:
 
 
 def test_status_warns_of_a_ca_that_expires_soon(stage) -> None:
-    """It appears in a running scheduler, long before members' certificates get shorter."""
-    left = 70 * DAY
-    tls = TlsSettings(lifetime=30 * DAY, until=stage.model.unix_time(stage.now) + left)
+    """The warning appears without a restart, long before members' certificates get shorter."""
+    seconds_left = 70 * DAY
+    tls = TlsSettings(lifetime=30 * DAY, until=stage.model.unix_time(stage.now) + seconds_left)
     model = evolve(stage.model, settings=evolve(stage.model.settings, tls=tls))
     for later, kinds in ((0.0, []), (11 * DAY, ["certificate"])):
         now = stage.now + later
-        said = [one for one in findings(model, assess(model, now), now) if "expires" in one.text]
-        assert [one.kind.value for one in said] == kinds
+        warnings = [
+            finding
+            for finding in findings(model, assess(model, now), now)
+            if "expires" in finding.text
+        ]
+        assert [finding.kind.value for finding in warnings] == kinds
 
 
 def test_an_external_member_needs_https_if_any_member_is_tls_only(stage) -> None:
@@ -177,17 +186,17 @@ def test_recovering_lost_scheduler_state_detects_which_members_use_tls(
     tls,
 ) -> None:
     """The cluster is moving to TLS.  A scheduler without a CA contacts members over HTTP."""
-    stage, gang = Stage(), "etcd-1 etcd-2 etcd-3"
+    stage, members = Stage(), "etcd-1 etcd-2 etcd-3"
     stage.settings = make.settings(tls=TlsSettings(lifetime=DAY, optional=True))
     for line in ("start", "record none", "subscribed fw-1", "state", "offers a b c"):
         stage.play(line)
-    for line in (f"starting {gang}", f"running {gang}", f"etcd {gang}", "tick 1", "wiped"):
+    for line in (f"starting {members}", f"running {members}", f"etcd {members}", "tick 1", "wiped"):
         stage.play(line)
     stage.settings = make.settings(tls=tls, run_mode=RunMode.REBUILD)
     for line in ("start", "record none", "state fw-1=etcd-1-1,etcd-2-1,etcd-3-1", "tick 1"):
         stage.play(line)
-    asked = [command for command in stage.asked if isinstance(command, ListMembers)]
-    assert asked[-1].client_url.startswith("https:" if tls else "http:")
+    list_commands = [command for command in stage.asked if isinstance(command, ListMembers)]
+    assert list_commands[-1].client_url.startswith("https:" if tls else "http:")
     assert [m.has_optional_tls for m in stage.model.record.members] == [tls is not None] * 3
 
 
@@ -197,11 +206,11 @@ def test_a_scheduler_without_certificates_does_not_cancel_the_move_to_tls() -> N
     The final rollout must still make the members TLS-only.
     """
     stage, tls = Stage(), TlsSettings(lifetime=DAY, optional=True)
-    gang = "etcd-1 etcd-2 etcd-3"
+    members = "etcd-1 etcd-2 etcd-3"
     stage.settings = make.settings(tls=tls)
     for line in ("start", "record none", "subscribed fw-1", "state", "offers a b c"):
         stage.play(line)
-    for line in (f"starting {gang}", f"running {gang}", f"etcd {gang}", "tick 1"):
+    for line in (f"starting {members}", f"running {members}", f"etcd {members}", "tick 1"):
         stage.play(line)
     for settings in (make.settings(), make.settings(tls=evolve(tls, optional=False))):
         stage.settings = settings
@@ -210,7 +219,7 @@ def test_a_scheduler_without_certificates_does_not_cancel_the_move_to_tls() -> N
         assert {m.has_optional_tls for m in stage.model.record.members} == {
             settings.tls is not None
         }
-    assert outdated_voters(stage.model) == dict.fromkeys(gang.split(), ("tls optional -> only",))
+    assert outdated_voters(stage.model) == dict.fromkeys(members.split(), ("tls optional -> only",))
 
 
 @pytest.mark.parametrize("optional", [True, False])
@@ -219,16 +228,16 @@ def test_a_tls_rollout_stops_if_a_scheduler_with_other_tls_flags_takes_over(
 ) -> None:
     """A standby takes over with the flags of the previous or the next stage of the move to TLS.
 
-    It must neither undo TLS nor cut off clients that do not use TLS yet.
+    That scheduler must neither undo TLS nor cut off clients that do not use TLS yet.
     """
     stage, tls = Stage(), TlsSettings(lifetime=DAY, optional=optional)
-    gang = "etcd-1 etcd-2 etcd-3"
+    members = "etcd-1 etcd-2 etcd-3"
     stage.play("given healthy")
     for settings in (make.settings(tls=tls), make.settings(tls=evolve(tls, optional=not optional))):
         stage.settings = settings
-        for line in ("start", "record stored", "subscribed fw-1", f"running {gang} reconciled"):
+        for line in ("start", "record stored", "subscribed fw-1", f"running {members} reconciled"):
             stage.play(line)
-        for line in ("state", f"etcd {gang}", "tick 20", "rollout start"):
+        for line in ("state", f"etcd {members}", "tick 20", "rollout start"):
             if settings.tls == tls or line != "rollout start":
                 stage.play(line)
     assert stage.model.record.rollout.stop_reason == STOPPED_BY_OTHER_FLAGS
@@ -236,15 +245,19 @@ def test_a_tls_rollout_stops_if_a_scheduler_with_other_tls_flags_takes_over(
 
 def test_status_warns_if_a_members_certificate_cannot_be_signed(stage) -> None:
     """The member keeps waiting.  The next successful signing clears the finding."""
-    _, step = asks(stage, "etcd-2-1")
+    _, step = request_certificate(stage, "etcd-2-1")
     [sign] = [c for c in step.commands if isinstance(c, SignCertificate)]
     failed = e.CommandFailed(command=sign, reason="permitted subtree violation")
     model = make.CONTROLLER.step(step.model, failed, stage.now).model
-    told = (
+    warning = (
         "the CA cannot issue a certificate that the other members would accept: permitted "
         "subtree violation"
     )
-    assert told in {one.text for one in findings(model, assess(model, stage.now), stage.now)}
+    assert warning in {
+        finding.text for finding in findings(model, assess(model, stage.now), stage.now)
+    }
     signed = e.CertificateSigned(task_id="etcd-2-1", certificate="c", authorities="a", until=9e9)
     model = make.CONTROLLER.step(model, signed, stage.now).model
-    assert told not in {one.text for one in findings(model, assess(model, stage.now), stage.now)}
+    assert warning not in {
+        finding.text for finding in findings(model, assess(model, stage.now), stage.now)
+    }

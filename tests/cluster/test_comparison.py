@@ -22,5 +22,5 @@ def test_a_members_revision_counts_as_wrong_only_if_a_majority_agrees_on_another
     revisions, hashed, differing, split
 ):
     positions = {name: Position(revision=at) for name, at in zip("abc", revisions, strict=False)}
-    found = compare(dict.fromkeys(hashed, HASH), 2, positions)
-    assert (found.differing, found.differs_without_majority) == (set(differing), split)
+    comparison = compare(dict.fromkeys(hashed, HASH), 2, positions)
+    assert (comparison.differing, comparison.differs_without_majority) == (set(differing), split)

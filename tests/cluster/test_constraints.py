@@ -15,18 +15,18 @@ from tests.cluster import make
 
 
 def agent(hostname: str = "h", region: str = "", zone: str = "", **attributes: str) -> Offer:
-    made = make.offer("a-1", "a")
-    return evolve(made, hostname=hostname, region=region, zone=zone, attributes=attributes)
+    offer = make.offer("a-1", "a")
+    return evolve(offer, hostname=hostname, region=region, zone=zone, attributes=attributes)
 
 
-def admits(text: str, one: Offer, *placed: Offer) -> bool:
+def admits(text: str, candidate: Offer, *placed: Offer) -> bool:
     """Return whether the constraints in `text` allow the agent, given the `placed` members."""
-    return first_violated(parse(text), one, placed) is None
+    return first_violated(parse(text), candidate, placed) is None
 
 
 @pytest.mark.parametrize("field", ["hostname", "@hostname", "@region", "@zone", "rack"])
 @pytest.mark.parametrize(
-    ("asked", "placed", "allowed"),
+    ("rule", "placed", "allowed"),
     [
         ("UNIQUE", "", "abc"),
         ("UNIQUE", "a", "bc"),
@@ -52,29 +52,29 @@ def admits(text: str, one: Offer, *placed: Offer) -> bool:
     ],
 )
 def test_each_constraint_operator_admits_the_expected_agents_for_every_field(
-    field: str, asked: str, placed: str, allowed: str
+    field: str, rule: str, placed: str, allowed: str
 ) -> None:
     names = {"hostname": "hostname", "@hostname": "hostname", "rack": "rack"}
     name = names.get(field, field.removeprefix("@"))
-    there = [agent(**{name: value}) for value in placed]
-    found = [v for v in "abc" if admits(f"{field}:{asked}", agent(**{name: v}), *there)]
-    assert "".join(found) == allowed
+    occupied = [agent(**{name: value}) for value in placed]
+    admitted = [v for v in "abc" if admits(f"{field}:{rule}", agent(**{name: v}), *occupied)]
+    assert "".join(admitted) == allowed
 
 
 @pytest.mark.parametrize(
-    "asked",
+    "rule",
     ["UNIQUE", "CLUSTER", "CLUSTER:x", "GROUP_BY", "GROUP_BY:2", "LIKE:.*", "MAX_PER:9"],
 )
 @pytest.mark.parametrize("field", ["@zone", "@region", "rack"])
 def test_only_the_unlike_operator_admits_an_agent_that_lacks_the_constrained_field(
-    field: str, asked: str
+    field: str, rule: str
 ) -> None:
-    assert not admits(f"{field}:{asked}", agent())
+    assert not admits(f"{field}:{rule}", agent())
     assert admits(f"{field}:UNLIKE:.*", agent())
 
 
 def test_an_expression_must_match_the_whole_value() -> None:
-    """As Java's String.matches does: as if it stood between ^ and $."""
+    """Java's String.matches, which Marathon uses, anchors the expression at both ends."""
     assert admits("hostname:LIKE:node", agent("node"))
     assert not admits("hostname:LIKE:node", agent("node-1"))
     assert not admits("hostname:LIKE:node", agent("a-node"))
@@ -84,28 +84,28 @@ def test_an_expression_must_match_the_whole_value() -> None:
 
 def test_group_by_counts_members_that_lack_the_attribute_as_a_separate_group() -> None:
     """Such members were recorded by an older version, or placed under other constraints."""
-    there = [agent(zone="a"), agent()]
-    assert admits("@zone:GROUP_BY:2", agent(zone="a"), *there)
-    assert not admits("@zone:GROUP_BY:3", agent(zone="a"), *there)
+    placed = [agent(zone="a"), agent()]
+    assert admits("@zone:GROUP_BY:2", agent(zone="a"), *placed)
+    assert not admits("@zone:GROUP_BY:3", agent(zone="a"), *placed)
 
 
 def test_all_constraints_must_be_met() -> None:
     """The first one that is not met is named."""
     constraints = parse("hostname:LIKE:h,@zone:UNIQUE,rack:LIKE:r1")
-    one = agent("h", zone="z", rack="r2")
-    assert str(first_violated(constraints, one, [])) == "rack:LIKE:r1"
-    assert str(first_violated(constraints, one, [agent(zone="z")])) == "@zone:UNIQUE"
+    candidate = agent("h", zone="z", rack="r2")
+    assert str(first_violated(constraints, candidate, [])) == "rack:LIKE:r1"
+    assert str(first_violated(constraints, candidate, [agent(zone="z")])) == "@zone:UNIQUE"
     assert first_violated(constraints, agent("h", zone="z", rack="r1"), []) is None
 
 
 def test_group_by_tolerates_an_imbalance_while_more_members_remain_to_be_placed() -> None:
     """GROUP_BY refuses a zone only until another member is placed; the others refuse for good."""
-    there = [agent(zone="a")]
-    one = agent(zone="a")
+    placed = [agent(zone="a")]
+    candidate = agent(zone="a")
     for text in ("@zone:GROUP_BY:2", "@zone:UNIQUE"):
-        assert first_violated(parse(text), one, there) is not None
-    assert first_violated(parse("@zone:GROUP_BY:2"), one, there, more_to_come=True) is None
-    assert first_violated(parse("@zone:UNIQUE"), one, there, more_to_come=True) is not None
+        assert first_violated(parse(text), candidate, placed) is not None
+    assert first_violated(parse("@zone:GROUP_BY:2"), candidate, placed, more_to_come=True) is None
+    assert first_violated(parse("@zone:UNIQUE"), candidate, placed, more_to_come=True) is not None
     assert first_violated(parse("@zone:GROUP_BY"), agent(), [], more_to_come=True) is not None
 
 
@@ -165,11 +165,11 @@ def test_attributes_are_compared_as_mesos_writes_them(
 )
 def test_valid_constraints_are_parsed_in_both_syntaxes(text: str, rows: list[str]) -> None:
     """Values may contain commas and colons."""
-    assert [str(one) for one in parse(text)] == rows
+    assert [str(constraint) for constraint in parse(text)] == rows
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         ("hostname", "'hostname': must be FIELD:OPERATOR"),
         ("a:UNIQUE,", "'': must be FIELD:OPERATOR"),
@@ -203,21 +203,23 @@ def test_valid_constraints_are_parsed_in_both_syntaxes(text: str, rows: list[str
         ('[["a", "LIKE", "b", "c"]]', "'a:LIKE:b:c': must be FIELD:OPERATOR"),
     ],
 )
-def test_an_invalid_constraint_is_refused_with_a_one_line_explanation(text: str, said: str) -> None:
+def test_an_invalid_constraint_is_refused_with_a_one_line_explanation(
+    text: str, message: str
+) -> None:
     with pytest.raises(ValueError) as caught:
         parse(text)
-    assert said in str(caught.value)
+    assert message in str(caught.value)
     assert "\n" not in str(caught.value)
 
 
 @given(st.text(max_size=40) | st.text("[]\"',:\\\naLIKEUNQ1", max_size=30))
 def test_parsing_any_text_raises_at_most_a_one_line_value_error(text: str) -> None:
-    said = ""
+    message = ""
     try:
         parse(text)
     except ValueError as error:
-        said = str(error)
-    assert "\n" not in said
+        message = str(error)
+    assert "\n" not in message
 
 
 texts = st.text(st.characters(exclude_categories=["Cs", "Z", "Cc"]), min_size=1, max_size=8)
@@ -245,13 +247,11 @@ values = {
 def test_the_json_and_short_syntaxes_parse_to_the_same_constraints(
     rows: list[tuple[str, Operator, str]],
 ) -> None:
-    wanted = tuple(Constraint(*row) for row in rows)
-    given_rows = [[field, operator.value, value] for field, operator, value in rows]
-    assert parse(json.dumps(given_rows)) == wanted
+    expected = tuple(Constraint(*row) for row in rows)
+    json_rows = [[field, operator.value, value] for field, operator, value in rows]
+    assert parse(json.dumps(json_rows)) == expected
     short = ",".join(
-        ":".join(part.replace(",", "\\,").replace(":", "\\:") for part in row) for row in given_rows
+        ":".join(part.replace(",", "\\,").replace(":", "\\:") for part in row) for row in json_rows
     )
-    if "\\" not in "".join(part for row in given_rows for part in row) and not short.startswith(
-        "["
-    ):
-        assert parse(short) == wanted
+    if "\\" not in "".join(part for row in json_rows for part in row) and not short.startswith("["):
+        assert parse(short) == expected

@@ -13,7 +13,7 @@ from etcdmesos.cluster.status.findings import FindingKind, findings
 from etcdmesos.etcd.disk_budget import MEBIBYTE
 from etcdmesos.etcd.member_disk import quota
 from etcdmesos.executor.plans import raft_log_arguments
-from tests.cluster.test_findings import ALL, staged
+from tests.cluster.setups import ALL_SERVE, model_and_time_after
 
 
 @pytest.mark.parametrize("disk", [600, 1024, 2048, 4096, 20_000])
@@ -35,14 +35,16 @@ def test_etcd_keeps_fewer_wal_files_on_a_small_disk():
 
 
 def test_status_warns_once_a_members_disk_has_too_little_space_for_a_reseed():
-    model, now = staged("given healthy")
+    model, now = model_and_time_after("given healthy")
 
     def warnings(mebibytes):
         view = model.member_view("etcd-2")
         view = evolve(view, latest=evolve(view.latest, db_size=mebibytes * MEBIBYTE))
         grown = evolve(model, member_views={**model.member_views, "etcd-2": view})
-        found = findings(grown, assess(grown, now), now)
-        return [finding.text for finding in found if finding.kind is FindingKind.RESEED_SPACE]
+        all_findings = findings(grown, assess(grown, now), now)
+        return [
+            finding.text for finding in all_findings if finding.kind is FindingKind.RESEED_SPACE
+        ]
 
     assert not warnings(1059)
     [warning] = warnings(1060)
@@ -51,11 +53,16 @@ def test_status_warns_once_a_members_disk_has_too_little_space_for_a_reseed():
 
 @pytest.mark.parametrize(("earlier", "kept"), [(1024 * MEBIBYTE, True), (512 * MEBIBYTE, False)])
 def test_a_running_cluster_keeps_the_default_quota_of_an_earlier_version(earlier, kept):
-    """Unless the disk size has changed, too."""
-    model, now = staged(
-        f"given healthy\nstart quota_bytes=10000 earlier_quota_bytes={earlier}\nrecord stored\n"
-        f"subscribed fw-1\nstate\nrunning etcd-1 etcd-2 etcd-3 reconciled\n{ALL}\ntick 1"
-    )
+    """The old default does not apply if the disk size has changed, too."""
+    model, now = model_and_time_after(f"""\
+        given healthy
+        start quota_bytes=10000 earlier_quota_bytes={earlier}
+        record stored
+        subscribed fw-1
+        state
+        running etcd-1 etcd-2 etcd-3 reconciled
+        {ALL_SERVE}
+        tick 1""")
     kinds = [finding.kind for finding in findings(model, assess(model, now), now)]
     assert kinds == ([] if kept else [FindingKind.QUOTA])
     assert bool(outdated_voters(model)) is not kept

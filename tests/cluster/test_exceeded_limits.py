@@ -4,8 +4,8 @@ import pytest
 from attrs import evolve
 
 from tests.cluster import make
+from tests.cluster.example_records import COMPLETED_RESEED
 from tests.cluster.stage import Stage
-from tests.cluster.test_record_migration import RESEEDED
 from tests.cluster.test_scripts import opening
 
 RESEED = opening("leftover_after_a_power_cut", 1)
@@ -30,7 +30,12 @@ def test_an_adopted_cluster_has_at_most_seven_members(size, adopted):
 @pytest.mark.parametrize(
     ("script", "blocks", "field", "entry"),
     [
-        ("leftover_after_a_power_cut", 1, "reseeds", evolve(RESEEDED, generation=1, revision=1)),
+        (
+            "leftover_after_a_power_cut",
+            1,
+            "reseeds",
+            evolve(COMPLETED_RESEED, generation=1, revision=1),
+        ),
         ("restore_auto", 2, "restores", make.restored(1, "etcd-1")),
         ("set_back", 99, "restores", make.restored(1, "etcd-1")),
     ],

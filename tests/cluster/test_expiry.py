@@ -21,22 +21,24 @@ from tests.cluster import make
 from tests.cluster.stage import Stage
 
 SECONDS_LEFT = 100.0
-END = make.UNIX_START + SECONDS_LEFT
+OLD_CA_END = make.UNIX_START + SECONDS_LEFT
 NEXT_MONTH, NEXT_YEAR = make.UNIX_START + 30 * DAY, make.UNIX_START + 365 * DAY
-OLD = TlsSettings(lifetime=30 * DAY, authorities=("old",), until=END)
-NEW = TlsSettings(lifetime=30 * DAY, authorities=("new",), until=NEXT_YEAR)
-ENDING = Expiry(own_until=END, chain_until=END, trusted_until=END, authorities=("old",))
-LASTING = Expiry(
+OLD_CA = TlsSettings(lifetime=30 * DAY, authorities=("old",), until=OLD_CA_END)
+NEW_CA = TlsSettings(lifetime=30 * DAY, authorities=("new",), until=NEXT_YEAR)
+OLD_CA_EXPIRY = Expiry(
+    own_until=OLD_CA_END, chain_until=OLD_CA_END, trusted_until=OLD_CA_END, authorities=("old",)
+)
+NEW_CA_EXPIRY = Expiry(
     own_until=NEXT_MONTH, chain_until=NEXT_YEAR, trusted_until=NEXT_YEAR, authorities=("new",)
 )
-DATE = "2026-11-18T11:08:20Z"
+OLD_CA_END_TEXT = "2026-11-18T11:08:20Z"
 AGENTS = {f"etcd-{number}": agent for number, agent in enumerate("abcde", 1)}
 
 
-class Story(Stage):
-    """A healthy cluster whose CA expires at END."""
+class ExpiringCluster(Stage):
+    """A healthy cluster whose CA expires at OLD_CA_END."""
 
-    def __init__(self, size: int = 3, tls: TlsSettings = OLD, **settings) -> None:
+    def __init__(self, size: int = 3, tls: TlsSettings = OLD_CA, **settings) -> None:
         super().__init__()
         self.names = list(AGENTS)[:size]
         self.settings = make.settings(size, tls=tls, **settings)
@@ -44,21 +46,25 @@ class Story(Stage):
         for name in self.names:
             self.play(f"running {name} healthy=true sandbox=/{name}")
 
-    def task(self, name: str):
+    def latest_task(self, name: str):
         return self.model.record.member(name).tasks[-1]
 
-    def take_over(self, tls: TlsSettings = NEW, **settings) -> None:
+    def fail_over(self, tls: TlsSettings = NEW_CA, **settings) -> None:
+        """Let a scheduler take over that has the CA `tls`, by default the new one."""
         self.settings = evolve(self.settings, tls=tls, **settings)
         self.play("start\nrecord stored\nsubscribed fw-1")
-        running = " ".join(task.id for task in map(self.task, self.names) if not task.final_state)
+        running = " ".join(
+            task.id for task in map(self.latest_task, self.names) if not task.final_state
+        )
         self.play(f"running {running} reconciled healthy=true\nstate\ntick 6")
 
-    def reports(self, expiry: Expiry, *names: str, rejected=False, ahead=0.0) -> None:
-        """Report `expiry` from `names`, or all.
+    def report_expiry(self, expiry: Expiry, *names: str, rejected=False, ahead=0.0) -> None:
+        """Let the executors of `names`, by default all, report `expiry`.
 
-        `rejected` refers to the scheduler's certificate.
+        `rejected` is whether they reject the scheduler's certificate.  `ahead` is how many seconds
+        their clocks are ahead.
         """
-        for task in map(self.task, names or self.names):
+        for task in map(self.latest_task, names or self.names):
             report = CertificateReport(
                 task_id=task.id,
                 expiry=expiry,
@@ -68,13 +74,13 @@ class Story(Stage):
             data = encode(report)
             self.feed(e.ExecutorSaid(agent_id=task.agent_id, executor_id=task.id, data=data))
 
-    def handshakes_fail(self, *names: str) -> None:
+    def fail_handshakes(self, *names: str) -> None:
         self.play(f"etcd {' '.join(self.names)} distrusts={','.join(names or self.names)}\ntick 6")
 
-    def expire(self, *names: str) -> None:
+    def let_certificates_expire(self, *names: str) -> None:
         self.play(f"tick {SECONDS_LEFT}")
-        self.handshakes_fail(*names)
-        self.reports(ENDING, *names, rejected=True)
+        self.fail_handshakes(*names)
+        self.report_expiry(OLD_CA_EXPIRY, *names, rejected=True)
 
     def relaunch(self, name: str) -> None:
         """End the killed task, start the next one, and assert that it uses the same data."""
@@ -84,63 +90,81 @@ class Story(Stage):
         assert (task.id, MemberSpec.from_json(task.data).data_from) == (f"{name}-2", f"/{name}")
         self.play(f"starting {task.id}")
 
-    def killed(self) -> list[str]:
-        return list(dict.fromkeys(x.task_id[:-2] for x in self.asked if isinstance(x, c.Kill)))
+    def killed_members(self) -> list[str]:
+        return list(
+            dict.fromkeys(
+                command.task_id[:-2] for command in self.asked if isinstance(command, c.Kill)
+            )
+        )
 
-    def renewals(self) -> set[str]:
-        sent = (decode(x.data) for x in self.asked if isinstance(x, c.SendMessage))
-        return {x.task_id[:-2] for x in sent if isinstance(x, DescribeCertificates) and x.renew}
+    def members_asked_to_renew(self) -> set[str]:
+        sent = (
+            decode(command.data) for command in self.asked if isinstance(command, c.SendMessage)
+        )
+        return {
+            order.task_id[:-2]
+            for order in sent
+            if isinstance(order, DescribeCertificates) and order.renew
+        }
 
     def warnings(self) -> str:
-        listed = findings(self.model, assess(self.model, self.now), self.now)
-        return "\n".join(x.text for x in listed if x.kind is FindingKind.CERTIFICATE)
+        all_findings = findings(self.model, assess(self.model, self.now), self.now)
+        return "\n".join(
+            finding.text for finding in all_findings if finding.kind is FindingKind.CERTIFICATE
+        )
 
     def headline(self) -> str:
         return verdict(self.model, self.now)["text"]
 
-    def next(self) -> str:
+    def next_action(self) -> str:
         return forecast(self.model, self.now).text
 
 
 def test_the_ca_expiry_warning_stays_until_every_member_has_loaded_the_renewed_ca() -> None:
     """Their own certificates are renewed at once, but that does not end the warning."""
-    story = Story()
-    story.take_over()
-    story.reports(ENDING)
-    story.play("tick 11")
-    assert story.renewals() == set(story.names)
-    story.reports(evolve(ENDING, own_until=NEXT_MONTH))
-    assert f"valid only until {DATE}: run etcd-mesos-ctl rollout start" in story.warnings()
-    assert list(outdated_voters(story.model)) == story.names
-    story.reports(LASTING, "etcd-1", "etcd-2")
-    assert "loaded by etcd-3 is" in story.warnings()
-    story.reports(LASTING, "etcd-3")
-    assert (story.warnings(), story.killed()) == ("", [])
+    cluster = ExpiringCluster()
+    cluster.fail_over()
+    cluster.report_expiry(OLD_CA_EXPIRY)
+    cluster.play("tick 11")
+    assert cluster.members_asked_to_renew() == set(cluster.names)
+    cluster.report_expiry(evolve(OLD_CA_EXPIRY, own_until=NEXT_MONTH))
+    assert (
+        f"valid only until {OLD_CA_END_TEXT}: run etcd-mesos-ctl rollout start"
+        in cluster.warnings()
+    )
+    assert list(outdated_voters(cluster.model)) == cluster.names
+    cluster.report_expiry(NEW_CA_EXPIRY, "etcd-1", "etcd-2")
+    assert "loaded by etcd-3 is" in cluster.warnings()
+    cluster.report_expiry(NEW_CA_EXPIRY, "etcd-3")
+    assert (cluster.warnings(), cluster.killed_members()) == ("", [])
 
 
 def test_a_member_that_reports_an_old_ca_counts_as_outdated() -> None:
     """A standby with the old CA may have signed for a member that another scheduler launched."""
-    story = Story(tls=NEW)
-    story.reports(LASTING)
-    story.reports(ENDING, "etcd-2")
-    assert list(outdated_voters(story.model)) == ["etcd-2"]
+    cluster = ExpiringCluster(tls=NEW_CA)
+    cluster.report_expiry(NEW_CA_EXPIRY)
+    cluster.report_expiry(OLD_CA_EXPIRY, "etcd-2")
+    assert list(outdated_voters(cluster.model)) == ["etcd-2"]
 
 
-@pytest.mark.parametrize("launched_with", [OLD, NEW])
+@pytest.mark.parametrize("launched_with", [OLD_CA, NEW_CA])
 def test_status_warns_if_the_expiry_of_a_members_ca_is_unknown(
     launched_with,
 ) -> None:
     """Executors of earlier versions ignore DescribeCertificates."""
-    story = Story(tls=launched_with)
-    story.take_over()
-    assert ("whose expiry is unknown" in story.warnings()) is (launched_with is OLD)
+    cluster = ExpiringCluster(tls=launched_with)
+    cluster.fail_over()
+    assert ("whose expiry is unknown" in cluster.warnings()) is (launched_with is OLD_CA)
 
 
 def test_status_warns_of_a_member_certificate_that_has_not_been_renewed() -> None:
     """Its CA may be valid for years."""
-    story = Story(tls=NEW)
-    story.reports(evolve(LASTING, own_until=END), "etcd-2")
-    assert f"etcd-2 has not been renewed, and is valid only until {DATE}" in story.warnings()
+    cluster = ExpiringCluster(tls=NEW_CA)
+    cluster.report_expiry(evolve(NEW_CA_EXPIRY, own_until=OLD_CA_END), "etcd-2")
+    assert (
+        f"etcd-2 has not been renewed, and is valid only until {OLD_CA_END_TEXT}"
+        in cluster.warnings()
+    )
 
 
 @pytest.mark.parametrize("size", [1, 3])
@@ -148,24 +172,28 @@ def test_status_advises_a_new_ca_once_the_ca_and_the_members_certificates_have_e
     size,
 ) -> None:
     """Nothing is stopped, and requests that could never finish are refused."""
-    story = Story(size)
-    story.expire()
-    story.play("tick 600")
-    assert story.headline() == "Clients cannot write: the members' certificates have expired."
-    for text in (story.next(), story.play("restart etcd-1"), story.play("rollout start")):
+    cluster = ExpiringCluster(size)
+    cluster.let_certificates_expire()
+    cluster.play("tick 600")
+    assert cluster.headline() == "Clients cannot write: the members' certificates have expired."
+    for text in (
+        cluster.next_action(),
+        cluster.play("restart etcd-1"),
+        cluster.play("rollout start"),
+    ):
         assert "start the schedulers with a renewed or new CA" in text
-    assert story.killed() == []
+    assert cluster.killed_members() == []
 
 
 def test_unresponsive_members_with_expired_certificates_do_not_trigger_a_reseed() -> None:
     """An etcd that restarts after the expiry finds no peers, and so never answers."""
-    story = Story()
-    story.expire()
-    story.play("etcd\nrunning etcd-1 etcd-2 etcd-3 healthy=false")
-    assert "reseeding" not in story.play("tick 600")
-    story.take_over()
-    story.reports(ENDING, rejected=True)
-    assert story.killed() == ["etcd-1"]
+    cluster = ExpiringCluster()
+    cluster.let_certificates_expire()
+    cluster.play("etcd\nrunning etcd-1 etcd-2 etcd-3 healthy=false")
+    assert "reseeding" not in cluster.play("tick 600")
+    cluster.fail_over()
+    cluster.report_expiry(OLD_CA_EXPIRY, rejected=True)
+    assert cluster.killed_members() == ["etcd-1"]
 
 
 @pytest.mark.parametrize("size", [1, 3, 5])
@@ -174,105 +202,109 @@ def test_with_a_valid_ca_members_with_expired_certificates_restart_with_their_da
     size, volumes
 ) -> None:
     """Each restart is saved first, and waits until the previous member has its data again."""
-    story = Story(size, volumes=volumes, role="etcd")
-    story.expire()
-    story.take_over()
-    story.reports(ENDING, rejected=True)
-    for number, name in enumerate(story.names, 1):
-        assert story.stored.member(name).restart_reason == "expiry"
-        story.relaunch(name)
-        assert story.killed() == story.names[:number]
-        story.reports(LASTING, name)
-    tasks = " ".join(story.task(name).id for name in story.names)
-    story.play(f"running {tasks} healthy=true\netcd {' '.join(story.names)}\ntick 20")
-    assert (story.model.phase, story.stored.generation, story.warnings()) == ("healthy", 1, "")
+    cluster = ExpiringCluster(size, volumes=volumes, role="etcd")
+    cluster.let_certificates_expire()
+    cluster.fail_over()
+    cluster.report_expiry(OLD_CA_EXPIRY, rejected=True)
+    for number, name in enumerate(cluster.names, 1):
+        assert cluster.stored.member(name).restart_reason == "expiry"
+        cluster.relaunch(name)
+        assert cluster.killed_members() == cluster.names[:number]
+        cluster.report_expiry(NEW_CA_EXPIRY, name)
+    tasks = " ".join(cluster.latest_task(name).id for name in cluster.names)
+    cluster.play(f"running {tasks} healthy=true\netcd {' '.join(cluster.names)}\ntick 20")
+    assert (cluster.model.phase, cluster.stored.generation, cluster.warnings()) == (
+        "healthy",
+        1,
+        "",
+    )
 
 
-def recovering(size: int = 3, tls: TlsSettings = OLD) -> Story:
-    """Return a story in which the first expired member has just been sent a KILL."""
-    story = Story(size, tls)
-    story.take_over(evolve(NEW, optional=tls.optional))
-    story.expire()
-    assert story.killed() == ["etcd-1"]
-    return story
+def cluster_killing_first_member(size: int = 3, tls: TlsSettings = OLD_CA) -> ExpiringCluster:
+    """Return a cluster in which the first expired member has just been sent a KILL."""
+    cluster = ExpiringCluster(size, tls)
+    cluster.fail_over(evolve(NEW_CA, optional=tls.optional))
+    cluster.let_certificates_expire()
+    assert cluster.killed_members() == ["etcd-1"]
+    return cluster
 
 
 def test_the_next_scheduler_continues_restarting_members_whose_certificates_expired() -> None:
     """The member that was restarted first is silent, because it has no quorum yet."""
-    story = recovering()
-    story.play("etcd etcd-2 etcd-3 distrusts=etcd-2,etcd-3")
-    story.relaunch("etcd-1")
-    story.take_over()
-    story.play("starting etcd-1-2 reconciled")
-    story.reports(ENDING, "etcd-2", "etcd-3", rejected=True)
-    assert story.killed() == ["etcd-1"]
-    story.reports(LASTING, "etcd-1")
-    assert story.killed() == ["etcd-1", "etcd-2"]
+    cluster = cluster_killing_first_member()
+    cluster.play("etcd etcd-2 etcd-3 distrusts=etcd-2,etcd-3")
+    cluster.relaunch("etcd-1")
+    cluster.fail_over()
+    cluster.play("starting etcd-1-2 reconciled")
+    cluster.report_expiry(OLD_CA_EXPIRY, "etcd-2", "etcd-3", rejected=True)
+    assert cluster.killed_members() == ["etcd-1"]
+    cluster.report_expiry(NEW_CA_EXPIRY, "etcd-1")
+    assert cluster.killed_members() == ["etcd-1", "etcd-2"]
 
 
 def test_status_keeps_reporting_the_certificate_outage_while_a_member_is_relaunched() -> None:
     """Otherwise each restart would begin another incident."""
-    story = recovering()
-    story.etcd = None  # no probe has ended yet
-    story.play("killed etcd-1\noffers a")
-    assert story.headline() == "Clients cannot write: the members' certificates have expired."
+    cluster = cluster_killing_first_member()
+    cluster.etcd = None  # no probe has ended yet
+    cluster.play("killed etcd-1\noffers a")
+    assert cluster.headline() == "Clients cannot write: the members' certificates have expired."
 
 
 def test_a_failed_member_restart_does_not_block_the_other_restarts() -> None:
     """The other two are a quorum."""
-    story = recovering()
-    story.play("killed etcd-1\ntick 200")
-    assert story.killed() == ["etcd-1"]
-    story.play("tick 50")
-    assert story.killed() == ["etcd-1", "etcd-2"]
+    cluster = cluster_killing_first_member()
+    cluster.play("killed etcd-1\ntick 200")
+    assert cluster.killed_members() == ["etcd-1"]
+    cluster.play("tick 50")
+    assert cluster.killed_members() == ["etcd-1", "etcd-2"]
 
 
 def test_members_with_expired_certificates_restart_one_at_a_time_if_tls_is_optional() -> None:
     """Clients without TLS can still write."""
-    story = recovering(tls=evolve(OLD, optional=True))
-    assert "cannot write" not in story.headline()
-    story.play("etcd etcd-2 etcd-3 distrusts=etcd-2,etcd-3")
-    story.relaunch("etcd-1")
-    story.reports(LASTING, "etcd-1")
-    assert story.killed() == ["etcd-1"]
-    story.handshakes_fail("etcd-2", "etcd-3")
-    assert story.killed() == ["etcd-1", "etcd-2"]
+    cluster = cluster_killing_first_member(tls=evolve(OLD_CA, optional=True))
+    assert "cannot write" not in cluster.headline()
+    cluster.play("etcd etcd-2 etcd-3 distrusts=etcd-2,etcd-3")
+    cluster.relaunch("etcd-1")
+    cluster.report_expiry(NEW_CA_EXPIRY, "etcd-1")
+    assert cluster.killed_members() == ["etcd-1"]
+    cluster.fail_handshakes("etcd-2", "etcd-3")
+    assert cluster.killed_members() == ["etcd-1", "etcd-2"]
 
 
 @pytest.mark.parametrize("size", [1, 2])
 def test_a_restart_that_would_interrupt_clients_without_tls_is_left_to_the_operator(size) -> None:
     """The other members are not a quorum."""
-    story = Story(size, evolve(OLD, optional=True))
-    story.take_over(evolve(NEW, optional=True))
-    story.expire()
-    story.play("tick 600")
-    assert story.killed() == []
-    assert "run etcd-mesos-ctl restart etcd-1" in story.next()
-    story.play("restart etcd-1")
-    assert story.killed() == ["etcd-1"]
-    story.play("etcd" if size == 1 else "etcd etcd-2 distrusts=etcd-2")
-    story.relaunch("etcd-1")
+    cluster = ExpiringCluster(size, evolve(OLD_CA, optional=True))
+    cluster.fail_over(evolve(NEW_CA, optional=True))
+    cluster.let_certificates_expire()
+    cluster.play("tick 600")
+    assert cluster.killed_members() == []
+    assert "run etcd-mesos-ctl restart etcd-1" in cluster.next_action()
+    cluster.play("restart etcd-1")
+    assert cluster.killed_members() == ["etcd-1"]
+    cluster.play("etcd" if size == 1 else "etcd etcd-2 distrusts=etcd-2")
+    cluster.relaunch("etcd-1")
 
 
 def test_renewing_an_expired_certificate_is_tried_before_restarting_the_member() -> None:
-    """It is enough if only the member's own certificate or an intermediate has expired."""
-    story = Story()
-    story.expire()
-    story.take_over()
-    story.reports(ENDING)
-    story.play("tick 60")
-    assert (story.renewals(), story.killed()) == (set(story.names), [])
+    """A renewal is enough if only the member's own certificate or an intermediate has expired."""
+    cluster = ExpiringCluster()
+    cluster.let_certificates_expire()
+    cluster.fail_over()
+    cluster.report_expiry(OLD_CA_EXPIRY)
+    cluster.play("tick 60")
+    assert (cluster.members_asked_to_renew(), cluster.killed_members()) == (set(cluster.names), [])
 
 
 def test_members_with_expired_certificates_are_not_restarted_while_paused() -> None:
     """A paused scheduler kills no member."""
-    story = Story()
-    story.take_over()
-    story.play("pause")
-    story.expire()
-    assert story.killed() == []
-    story.play("resume")
-    assert story.killed() == ["etcd-1"]
+    cluster = ExpiringCluster()
+    cluster.fail_over()
+    cluster.play("pause")
+    cluster.let_certificates_expire()
+    assert cluster.killed_members() == []
+    cluster.play("resume")
+    assert cluster.killed_members() == ["etcd-1"]
 
 
 @pytest.mark.parametrize(
@@ -282,44 +314,44 @@ def test_tls_failures_from_a_wrong_ca_or_clock_do_not_make_the_scheduler_restart
     scheduler_ahead, agents_ahead
 ) -> None:
     """Handshakes fail and certificates are rejected, exactly as after an expiry."""
-    story = Story()
-    story.take_over(wall_clock=make.UNIX_START + scheduler_ahead)
-    story.handshakes_fail()
-    story.reports(ENDING, rejected=True, ahead=agents_ahead)
-    story.play("tick 30")
-    assert story.headline() == "Cannot test writes: etcd rejects this scheduler."
+    cluster = ExpiringCluster()
+    cluster.fail_over(wall_clock=make.UNIX_START + scheduler_ahead)
+    cluster.fail_handshakes()
+    cluster.report_expiry(OLD_CA_EXPIRY, rejected=True, ahead=agents_ahead)
+    cluster.play("tick 30")
+    assert cluster.headline() == "Cannot test writes: etcd rejects this scheduler."
     for request in ("restart etcd-1", "rollout start"):
-        assert "certificate verification" in story.play(request)
-    assert (story.killed(), story.stored.rollout) == ([], None)
+        assert "certificate verification" in cluster.play(request)
+    assert (cluster.killed_members(), cluster.stored.rollout) == ([], None)
 
 
 def test_a_scheduler_whose_clock_is_a_day_ahead_restarts_no_members() -> None:
     """The members could not start again."""
-    story = Story()
-    story.take_over(wall_clock=make.UNIX_START + DAY)
-    story.expire()
-    assert story.killed() == []
-    assert "differ by 86400 s" in story.next()
+    cluster = ExpiringCluster()
+    cluster.fail_over(wall_clock=make.UNIX_START + DAY)
+    cluster.let_certificates_expire()
+    assert cluster.killed_members() == []
+    assert "differ by 86400 s" in cluster.next_action()
 
 
 def test_certificate_expiry_triggers_no_restart_while_the_cluster_may_be_serving() -> None:
     """This scheduler has the wrong CA for etcd-3, whose certificates are valid."""
-    story = Story()
-    story.take_over()
-    story.play(f"tick {SECONDS_LEFT}")
-    story.handshakes_fail()
-    story.reports(LASTING, "etcd-3", rejected=True)
-    story.reports(ENDING, "etcd-1", "etcd-2", rejected=True)
-    story.play("tick 600")
-    assert story.killed() == []
-    assert "etcd-3 may still serve" in story.next()
+    cluster = ExpiringCluster()
+    cluster.fail_over()
+    cluster.play(f"tick {SECONDS_LEFT}")
+    cluster.fail_handshakes()
+    cluster.report_expiry(NEW_CA_EXPIRY, "etcd-3", rejected=True)
+    cluster.report_expiry(OLD_CA_EXPIRY, "etcd-1", "etcd-2", rejected=True)
+    cluster.play("tick 600")
+    assert cluster.killed_members() == []
+    assert "etcd-3 may still serve" in cluster.next_action()
 
 
 def test_one_member_with_an_expired_certificate_is_restarted_while_the_others_serve() -> None:
     """A rollout did not finish in time."""
-    story = Story()
-    story.take_over()
-    story.expire("etcd-3")
-    assert story.headline().startswith("Clients can write")
-    assert story.killed() == ["etcd-3"]
-    story.relaunch("etcd-3")
+    cluster = ExpiringCluster()
+    cluster.fail_over()
+    cluster.let_certificates_expire("etcd-3")
+    assert cluster.headline().startswith("Clients can write")
+    assert cluster.killed_members() == ["etcd-3"]
+    cluster.relaunch("etcd-3")

@@ -11,7 +11,7 @@ from tests.cluster.stage_moving import listed
 
 
 @pytest.mark.parametrize(
-    ("peer", "clients", "asked"),
+    ("peer", "clients", "expected_url"),
     [
         ("http://x:2380", ("http://x:2379",), "http://x:2379"),
         ("http://x:2380", ("http://localhost:2379", "http://y:2379"), "http://y:2379"),
@@ -20,11 +20,11 @@ from tests.cluster.stage_moving import listed
     ],
 )
 def test_an_external_member_is_contacted_at_a_reachable_client_url(
-    peer: str, clients: tuple[str, ...], asked: str
+    peer: str, clients: tuple[str, ...], expected_url: str
 ) -> None:
     """etcd's default client URL, http://localhost:2379, works only on its own machine."""
     entry = evolve(listed("x"), peer_urls=(peer,), client_urls=clients)
     member = updated_from_member_list(
         advance_member(new_external_member("x", (peer,), 1), "launched"), entry
     )
-    assert member.client_url == asked
+    assert member.client_url == expected_url

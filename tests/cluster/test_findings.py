@@ -11,27 +11,17 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quota import backup_size_blocker
 from etcdmesos.cluster.state.elections import FLAPPING_WINDOW_SECONDS, MAX_TERM_RISES, TermHistory
 from etcdmesos.cluster.state.events import TaskUpdated
-from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import VolumeSettings
 from etcdmesos.cluster.status.findings import MAX_APPLY_LAG_ENTRIES, FindingKind, findings
 from etcdmesos.etcd.members import UNKNOWN_MEMBER_ID, Alarm
 from etcdmesos.mesos.tasks import TaskState
 from tests.cluster import make
+from tests.cluster.setups import ALL_SERVE, model_and_time_after
 from tests.cluster.stage import Stage
 
-ALL = "etcd etcd-1 etcd-2 etcd-3"
 
-
-def staged(story: str) -> tuple[Model, float]:
-    """Run the directives in `story`, and return the resulting model and time."""
-    stage = Stage()
-    stage.play(story)
-    assert stage.model is not None
-    return stage.model, stage.now
-
-
-def found(story: str) -> list[tuple[FindingKind, str]]:
-    model, now = staged(story)
+def findings_after(story: str) -> list[tuple[FindingKind, str]]:
+    model, now = model_and_time_after(story)
     return [(f.kind, f.member) for f in findings(model, assess(model, now), now)]
 
 
@@ -41,23 +31,23 @@ def found(story: str) -> list[tuple[FindingKind, str]]:
         ("failed etcd-2\netcd etcd-1 etcd-3\ntick 1", FindingKind.DEAD, "etcd-2"),
         ("etcd etcd-1 etcd-3\nunreachable etcd-2\ntick 20", FindingKind.OUT_OF_REACH, "etcd-2"),
         ("etcd etcd-1 etcd-3\ntick 20", FindingKind.SILENT, "etcd-2"),
-        (f"{ALL} learner=etcd-2\ntick 3", FindingKind.LEARNER, "etcd-2"),
-        (f"{ALL} leaderless=etcd-2\ntick 3", FindingKind.NO_LEADER, "etcd-2"),
-        (f"{ALL} follows-2=etcd-2\ntick 3", FindingKind.DIVERGING_LEADERS, "etcd-2"),
-        (f"{ALL} foreign=etcd-2\ntick 3", FindingKind.CLUSTER_ID_MISMATCH, "etcd-2"),
-        (f"{ALL} cluster=c9\ntick 12", FindingKind.CLUSTER_ID_MISMATCH, ""),
-        (f"{ALL} term=9\ntick 9", FindingKind.TERM_FLAPPING, ""),
-        (f"{ALL} progress=stuck\ntick 20", FindingKind.STUCK_COMMIT_INDEX, ""),
-        (f"{ALL} stuck=etcd-2\ntick 20", FindingKind.STUCK_APPLIED_INDEX, "etcd-2"),
-        (f"{ALL} nospace=etcd-2\ntick 3", FindingKind.NOSPACE, "etcd-2"),
-        (f"{ALL} corrupt=etcd-2\ntick 3", FindingKind.CORRUPT, "etcd-2"),
-        (f"{ALL} corrupt=etcd-9\ntick 3", FindingKind.CORRUPT, ""),
+        (f"{ALL_SERVE} learner=etcd-2\ntick 3", FindingKind.LEARNER, "etcd-2"),
+        (f"{ALL_SERVE} leaderless=etcd-2\ntick 3", FindingKind.NO_LEADER, "etcd-2"),
+        (f"{ALL_SERVE} follows-2=etcd-2\ntick 3", FindingKind.DIVERGING_LEADERS, "etcd-2"),
+        (f"{ALL_SERVE} foreign=etcd-2\ntick 3", FindingKind.CLUSTER_ID_MISMATCH, "etcd-2"),
+        (f"{ALL_SERVE} cluster=c9\ntick 12", FindingKind.CLUSTER_ID_MISMATCH, ""),
+        (f"{ALL_SERVE} term=9\ntick 9", FindingKind.TERM_FLAPPING, ""),
+        (f"{ALL_SERVE} progress=stuck\ntick 20", FindingKind.STUCK_COMMIT_INDEX, ""),
+        (f"{ALL_SERVE} stuck=etcd-2\ntick 20", FindingKind.STUCK_APPLIED_INDEX, "etcd-2"),
+        (f"{ALL_SERVE} nospace=etcd-2\ntick 3", FindingKind.NOSPACE, "etcd-2"),
+        (f"{ALL_SERVE} corrupt=etcd-2\ntick 3", FindingKind.CORRUPT, "etcd-2"),
+        (f"{ALL_SERVE} corrupt=etcd-9\ntick 3", FindingKind.CORRUPT, ""),
     ],
 )
 def test_each_fault_causes_exactly_one_matching_status_warning(
     trouble: str, kind: FindingKind, member: str
 ) -> None:
-    assert found(f"given healthy\n{trouble}") == [(kind, member)]
+    assert findings_after(f"given healthy\n{trouble}") == [(kind, member)]
 
 
 @pytest.mark.parametrize(
@@ -67,7 +57,7 @@ def test_an_alarm_without_a_member_id_is_attributed_using_other_members_reports(
     others: str, member: str, subject: str
 ) -> None:
     """A member that does not know the scheduler's token reports only that an alarm exists."""
-    model, now = staged(f"given healthy\n{ALL}{others}\ntick 3")
+    model, now = model_and_time_after(f"given healthy\n{ALL_SERVE}{others}\ntick 3")
     view = model.member_view("etcd-2")
     assert view.latest is not None
     latest = evolve(view.latest, alarms=(Alarm(UNKNOWN_MEMBER_ID, "NOSPACE"),))
@@ -86,32 +76,37 @@ def test_a_finding_quotes_the_executors_reason_for_a_crash_loop(
     """The reason and the advice are shown until the executor reports the member as healthy."""
     stage = Stage()
     stage.play("given healthy\netcd etcd-1 etcd-3\ntick 20")
-    ended = "etcd exited with status 1 (file descriptor limit of etcd process is too low)"
+    exit_message = "etcd exited with status 1 (file descriptor limit of etcd process is too low)"
     for healthy, uuid in ((False, "u"), (True, "v")):
-        said = make.status("etcd-2-1", state, uuid=uuid, healthy=healthy, message=ended)
-        stage.feed(TaskUpdated(status=said))
+        status = make.status("etcd-2-1", state, uuid=uuid, healthy=healthy, message=exit_message)
+        stage.feed(TaskUpdated(status=status))
         assert stage.model is not None
         [finding] = findings(stage.model, assess(stage.model, stage.now), stage.now)
-        assert (ended in finding.text, "LimitNOFILE" in finding.text) == (not healthy, not healthy)
+        assert (exit_message in finding.text, "LimitNOFILE" in finding.text) == (
+            not healthy,
+            not healthy,
+        )
 
 
 def test_a_healthy_cluster_has_no_findings() -> None:
     """This also holds after an hour, which is longer than any observation window."""
-    assert found("given healthy") == []
-    assert found("given healthy\ntick 3600") == []
+    assert findings_after("given healthy") == []
+    assert findings_after("given healthy\ntick 3600") == []
 
 
 def test_status_warns_of_a_member_whose_applied_index_lags_too_far() -> None:
     """The member makes progress, but lags more than etcd itself tolerates."""
-    model, now = staged("given healthy\ntick 10")
+    model, now = model_and_time_after("given healthy\ntick 10")
     latest = model.member_view("etcd-2").latest
     assert latest is not None
-    for lag, wrong in ((MAX_APPLY_LAG_ENTRIES, False), (MAX_APPLY_LAG_ENTRIES + 1, True)):
+    for lag, warned in ((MAX_APPLY_LAG_ENTRIES, False), (MAX_APPLY_LAG_ENTRIES + 1, True)):
         slow = evolve(latest, commit_index=99999, applied_index=99999 - lag)
         views = {**model.member_views, "etcd-2": evolve(model.member_view("etcd-2"), latest=slow)}
-        other = evolve(model, member_views=views)
-        kinds = [f.kind for f in findings(other, assess(other, now), now) if f.member == "etcd-2"]
-        assert kinds == ([FindingKind.STUCK_APPLIED_INDEX] if wrong else [])
+        lagging = evolve(model, member_views=views)
+        kinds = [
+            f.kind for f in findings(lagging, assess(lagging, now), now) if f.member == "etcd-2"
+        ]
+        assert kinds == ([FindingKind.STUCK_APPLIED_INDEX] if warned else [])
 
 
 @pytest.mark.parametrize(
@@ -122,7 +117,7 @@ def test_the_advice_for_a_small_quota_names_the_matching_disk_flag(
     volumes: VolumeSettings | None, flag: str
 ) -> None:
     """The quota is a quarter of the volume, or of the sandbox if there is no volume."""
-    model, now = staged("given healthy")
+    model, now = model_and_time_after("given healthy")
     small = evolve(model, settings=evolve(model.settings, quota_bytes=2, volumes=volumes))
     [finding] = findings(small, assess(small, now), now)
     assert finding.kind is FindingKind.QUOTA
@@ -134,9 +129,9 @@ def test_the_advice_for_a_small_quota_names_the_matching_disk_flag(
 
 def test_a_reconnected_member_is_not_immediately_reported_as_stuck() -> None:
     silent = "given healthy\netcd etcd-1 etcd-3 stuck=etcd-2\ntick 40"
-    back = f"{silent}\n{ALL} stuck=etcd-2"
-    assert found(f"{back}\ntick 5") == []
-    assert found(f"{back}\ntick 8") == [(FindingKind.STUCK_APPLIED_INDEX, "etcd-2")]
+    back = f"{silent}\n{ALL_SERVE} stuck=etcd-2"
+    assert findings_after(f"{back}\ntick 5") == []
+    assert findings_after(f"{back}\ntick 8") == [(FindingKind.STUCK_APPLIED_INDEX, "etcd-2")]
 
 
 @given(st.lists(st.tuples(st.floats(0, 300), st.integers(0, 3)), min_size=1, max_size=30))
@@ -162,11 +157,11 @@ def test_an_older_raft_term_from_a_lagging_member_is_not_counted_as_a_term_chang
 
 def test_a_task_restart_clears_the_warning_about_frequent_raft_elections() -> None:
     """A task that starts or ends explains elections.  A reconciliation response does not."""
-    flaps = f"{ALL} term=9\ntick 9"
-    assert found(f"given healthy\n{flaps}\nrunning etcd-1 reconciled") == [
+    flaps = f"{ALL_SERVE} term=9\ntick 9"
+    assert findings_after(f"given healthy\n{flaps}\nrunning etcd-1 reconciled") == [
         (FindingKind.TERM_FLAPPING, "")
     ]
-    assert found(f"given healthy\n{flaps}\nrunning etcd-1") == []
+    assert findings_after(f"given healthy\n{flaps}\nrunning etcd-1") == []
 
 
 def test_the_identifiers_of_status_warnings_never_change() -> None:

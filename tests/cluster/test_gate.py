@@ -21,16 +21,11 @@ from etcdmesos.etcd.members import Alarm
 from etcdmesos.etcd.raft_log import LogPosition
 from etcdmesos.statemachine.step import Step, TimerFired
 from tests.cluster import backed_up, make
+from tests.cluster.setups import HELD_SURVIVOR, stage_after
 from tests.cluster.stage import Stage
 
 ROOT = Path(__file__).parents[2]
 DAY = 86400.0
-
-
-def played(*lines: str) -> Stage:
-    stage = Stage()
-    stage.play("\n".join(lines))
-    return stage
 
 
 def test_the_lint_check_finds_code_that_creates_commands_to_kill_or_stop_members() -> None:
@@ -48,13 +43,13 @@ def test_the_lint_check_finds_code_that_drops_former_members_data_or_disarms_ala
 
 
 def test_the_corrupt_alarm_is_not_disarmed_until_the_voters_data_matches() -> None:
-    stage = played("given healthy")
+    stage = stage_after("given healthy")
     model = evolve(stage.model, record=evolve(stage.model.record, corrupt_removed="etcd-0"))
     assert not gate.allows(model, acts.DisarmEtcdAlarm(Alarm("0", "CORRUPT")), stage.now)
     assert gate.allows(model, acts.DisarmEtcdAlarm(Alarm("0", "NOSPACE")), stage.now)
 
 
-def expired(stage: Stage, number: int = 9, **fields) -> Leftover:
+def expired_leftover(stage: Stage, number: int = 9, **fields) -> Leftover:
     member = evolve(stage.model.record.members[0], name=f"etcd-{number}")
     return Leftover(
         member=member,
@@ -68,8 +63,8 @@ def expired(stage: Stage, number: int = 9, **fields) -> Leftover:
 
 
 def test_removing_a_member_keeps_the_data_of_previously_removed_members() -> None:
-    stage = played("given healthy")
-    old = tuple(expired(stage, number, revision=6) for number in range(10, 40))
+    stage = stage_after("given healthy")
+    old = tuple(expired_leftover(stage, number, revision=6) for number in range(10, 40))
     model = evolve(stage.model, record=evolve(stage.model.record, leftovers=old))
     corrupt = evolve(model.record.members[1], corrupt=True, sandbox="/sandbox")
     after = remove_from_record(Context(model=model, event=TimerFired(), now=stage.now), corrupt)
@@ -88,15 +83,15 @@ def test_removing_a_member_keeps_the_data_of_previously_removed_members() -> Non
     ],
 )
 def test_a_former_members_data_is_deleted_only_if_no_writes_would_be_lost(fields, dropped) -> None:
-    stage = played("given healthy backups=yes", "catalogue 60")
-    act = acts.DropLeftover(expired(stage, **fields))
+    stage = stage_after("given healthy backups=yes", "catalogue 60")
+    act = acts.DropLeftover(expired_leftover(stage, **fields))
     assert gate.allows(stage.model, act, stage.now) is dropped
 
 
 @pytest.mark.parametrize("count", [1, 3])
 def test_voters_of_a_healthy_cluster_are_not_killed(count: int) -> None:
     """The gate refuses it, and the invariants do so without the gate."""
-    stage = played("given healthy")
+    stage = stage_after("given healthy")
     tasks = [member.tasks[-1] for member in stage.model.record.members[:count]]
     assert not any(gate.allows(stage.model, acts.StopTask.of(task), stage.now) for task in tasks)
     kills = tuple(Kill(task_id=task.id, agent_id=task.agent_id) for task in tasks)
@@ -106,31 +101,23 @@ def test_voters_of_a_healthy_cluster_are_not_killed(count: int) -> None:
 
 def test_retention_never_deletes_the_backup_needed_to_undo_a_restore() -> None:
     """It is kept although it has expired under -backup-keep."""
-    stage = played("given healthy backups=yes keep=1")
-    undoing, other = backed_up.name_at(2 * DAY), backed_up.name_at(3 * DAY)
-    record = evolve(stage.model.record, restores=(make.restored(1, "etcd-1", undo_backup=undoing),))
+    stage = stage_after("given healthy backups=yes keep=1")
+    undo_backup, other = backed_up.name_at(2 * DAY), backed_up.name_at(3 * DAY)
+    record = evolve(
+        stage.model.record, restores=(make.restored(1, "etcd-1", undo_backup=undo_backup),)
+    )
     catalogue = backed_up.catalogue(ages=(60.0, DAY, 2 * DAY, 3 * DAY))
     model = evolve(stage.model, record=record)
     model = evolve(model, backups=evolve(model.backups, catalogue=catalogue))
     assert gate.allows(model, acts.DeleteOldBackup(other), stage.now)
-    assert not gate.allows(model, acts.DeleteOldBackup(undoing), stage.now)
+    assert not gate.allows(model, acts.DeleteOldBackup(undo_backup), stage.now)
     with pytest.raises(InvariantBroken, match="undoes a restore"):
-        check_invariants(model, Step(model=model, commands=(DeleteBackup(name=undoing),)))
-
-
-HELD_SURVIVOR = (
-    "etcd etcd-3 leader=none progress=lost",
-    "failed etcd-1 etcd-2",
-    "tick 3",
-    "report etcd-3 unheld snapshot=10",
-    "tick 0.01",
-    "report etcd-3 held commit=10 snapshot=10",
-)
+        check_invariants(model, Step(model=model, commands=(DeleteBackup(name=undo_backup),)))
 
 
 def test_reseeding_from_a_corrupt_member_is_allowed_only_if_the_operator_names_it() -> None:
     """The gate refuses it even if a planner proposes it."""
-    stage = played("given healthy backups=yes", *HELD_SURVIVOR)
+    stage = stage_after("given healthy backups=yes", *HELD_SURVIVOR)
     corrupt = evolve(stage.model.record.member("etcd-3"), corrupt=True)
     record = stage.model.record.with_member(corrupt)
     act = acts.ChooseSeed(
@@ -144,7 +131,9 @@ def test_reseeding_from_a_corrupt_member_is_allowed_only_if_the_operator_names_i
 
 def test_changes_count_as_backed_up_only_once_stored_and_not_while_only_in_memory() -> None:
     """The scheduler's memory is no reason to release the sandbox of a former member."""
-    stage = played("given healthy backups=yes change_log=10", "catalogue 60@50", "followed 130")
+    stage = stage_after(
+        "given healthy backups=yes change_log=10", "catalogue 60@50", "followed 130"
+    )
     assert copies.newest_kept_revision(stage.model) == 50
     stage.play("log-opened 120")
     assert copies.newest_kept_revision(stage.model) == 120
@@ -152,7 +141,7 @@ def test_changes_count_as_backed_up_only_once_stored_and_not_while_only_in_memor
 
 @pytest.mark.parametrize(("revision", "killed"), [(50, True), (51, False)])
 def test_without_a_quorum_a_stray_task_stays_for_one_write_that_no_backup_has(revision, killed):
-    stage = played(
+    stage = stage_after(
         "given healthy backups=yes",
         "catalogue 60@50",
         "etcd",
@@ -165,7 +154,7 @@ def test_without_a_quorum_a_stray_task_stays_for_one_write_that_no_backup_has(re
 
 
 def test_the_last_intact_voter_is_not_removed_although_corrupt_ones_would_be_a_quorum() -> None:
-    stage = played("given healthy", "etcd etcd-2 etcd-3 leader=etcd-2", "tick 10")
+    stage = stage_after("given healthy", "etcd etcd-2 etcd-3 leader=etcd-2", "tick 10")
     intact, *others = stage.model.record.members
     record = evolve(
         stage.model.record, members=(intact, *(evolve(m, corrupt=True) for m in others))
@@ -176,15 +165,17 @@ def test_the_last_intact_voter_is_not_removed_although_corrupt_ones_would_be_a_q
 
 
 def test_retention_keeps_the_backup_of_a_former_member_until_that_is_released() -> None:
-    stage = played("given healthy backups=yes keep=1", f"catalogue 60 {DAY} {2 * DAY}")
+    stage = stage_after("given healthy backups=yes keep=1", f"catalogue 60 {DAY} {2 * DAY}")
     act = acts.DeleteOldBackup(backed_up.name_at(2 * DAY))
     assert gate.allows(stage.model, act, stage.now)
-    record = evolve(stage.model.record, leftovers=(expired(stage, backup=act.name),))
+    record = evolve(stage.model.record, leftovers=(expired_leftover(stage, backup=act.name),))
     assert not gate.allows(evolve(stage.model, record=record), act, stage.now)
 
 
 def test_no_voter_is_restarted_while_another_is_being_killed_but_still_serves() -> None:
-    stage = played("given healthy", "running etcd-2 sandbox=/sandbox", "restart etcd-2", "tick 5")
+    stage = stage_after(
+        "given healthy", "running etcd-2 sandbox=/sandbox", "restart etcd-2", "tick 5"
+    )
     _, stopping, other = stage.model.record.members
     assert stage.model.is_being_killed(stopping)
     record = stage.model.record.with_member(evolve(other, restart_reason=stopping.restart_reason))
@@ -194,13 +185,22 @@ def test_no_voter_is_restarted_while_another_is_being_killed_but_still_serves() 
 
 @pytest.mark.parametrize(("writes", "discarded"), [(0, True), (1, False)])
 def test_the_unverified_seed_of_a_restore_stays_after_a_single_write(writes, discarded) -> None:
-    stage = played(
-        "given healthy backups=yes",
-        "etcd\nfailed etcd-1 etcd-2 etcd-3\ntick 8",
-        "restore\ntick 0.1\nchecked 0 9\ntick 2",
-        "offers d\nstarting etcd-4\ntick 0.1",
-        "lent\nfetched etcd-4\nreport etcd-4 seeded\ntick 6",
-    )
+    stage = stage_after("""\
+        given healthy backups=yes
+        etcd
+        failed etcd-1 etcd-2 etcd-3
+        tick 8
+        restore
+        tick 0.1
+        checked 0 9
+        tick 2
+        offers d
+        starting etcd-4
+        tick 0.1
+        lent
+        fetched etcd-4
+        report etcd-4 seeded
+        tick 6""")
     revision = 9 + stage.model.record.restore.bump + writes
     stage.play(f"copy etcd-4 cluster_id=c2 generation=2 revision={revision}")
     act = acts.DiscardSeed(stage.model.record.member("etcd-4"), 0.0)

@@ -12,8 +12,12 @@ from tests.cluster import make
 from tests.cluster.stage import Stage
 
 ADOPT = "adopt=http://a:2379"
-UNINSTALLED = "given healthy\noperator uninstall\ntick 1\nfinished etcd-1 etcd-2 etcd-3"
-DELETE_IT = (
+UNINSTALLED = """\
+    given healthy
+    operator uninstall
+    tick 1
+    finished etcd-1 etcd-2 etcd-3"""
+DELETE_RECORD_FIRST = (
     "-adopt has no effect on this cluster: it was uninstalled, so first delete its record with "
     "-uninstall=c"
 )
@@ -22,8 +26,8 @@ DELETE_IT = (
 @pytest.mark.parametrize(
     ("earlier", "warnings"),
     [
-        (UNINSTALLED, [DELETE_IT]),
-        ("given connected\noperator uninstall", [DELETE_IT]),
+        (UNINSTALLED, [DELETE_RECORD_FIRST]),
+        ("given connected\noperator uninstall", [DELETE_RECORD_FIRST]),
         ("given healthy", ["-adopt has no effect on this cluster: it is not new"]),
         ("given connected", []),
         ("given-outside a b c", []),
@@ -47,19 +51,29 @@ def test_a_warning_is_logged_if_the_adopt_flag_is_ignored(
 def test_the_status_of_an_uninstalled_cluster_explains_why_the_adopt_flag_is_ignored() -> None:
     """The operator is waiting for an adoption that will never start."""
     stage = Stage()
-    stage.play(f"{UNINSTALLED}\noutcome done tear\nstart {ADOPT}\nrecord stored")
+    stage.play(f"""\
+        {UNINSTALLED}
+        outcome done tear
+        start {ADOPT}
+        record stored""")
     stage.play("framework-refused Framework has been removed")
     assert stage.model is not None
-    assert DELETE_IT in why(stage.model, stage.now)
+    assert DELETE_RECORD_FIRST in why(stage.model, stage.now)
 
 
 @pytest.mark.parametrize("optional", [False, True])
 def test_the_status_says_that_an_adopted_plain_cluster_does_not_enforce_tls(optional: bool) -> None:
-    """With -tls-optional that is what the operator asked for."""
+    """There is no warning with -tls-optional, because the operator then expects plain HTTP."""
     stage = Stage()
     tls = TlsSettings(lifetime=86400.0, optional=optional)
     stage.settings = make.settings(adopt=("http://a:2379",), tls=tls)
-    stage.play("start\nrecord none\nsubscribed fw-1\nstate\noutside a b c\ntick 1")
+    stage.play("""\
+        start
+        record none
+        subscribed fw-1
+        state
+        outside a b c
+        tick 1""")
     assert stage.model is not None
     assert stage.model.record.members
     assert ("-ca-cert-file does not enforce TLS" in why(stage.model, stage.now)) is not optional

@@ -15,11 +15,11 @@ from etcdmesos.mesos.tasks import TaskState
 from tests.cluster import make
 from tests.cluster.stage import Stage
 
-FRAMEWORK = "slaves/a/frameworks/fw-1"
-RUN = f"{FRAMEWORK}/executors/etcd-1-1/runs/latest"
+FRAMEWORK_DIR = "slaves/a/frameworks/fw-1"
+RUN_DIR = f"{FRAMEWORK_DIR}/executors/etcd-1-1/runs/latest"
 
 
-def cluster(sandbox: str, configured: str = "old") -> Stage:
+def cluster_with_old_image(sandbox: str, configured: str = "old") -> Stage:
     """Return a cluster that runs the image `old`, under a scheduler with the `configured` one."""
     stage = Stage()
     stage.play(f"given healthy 'container_image=\"old\"'\nrunning etcd-1 sandbox={sandbox}")
@@ -28,36 +28,38 @@ def cluster(sandbox: str, configured: str = "old") -> Stage:
     return stage
 
 
-def after_failure(stage: Stage, task: str, **said: str) -> Container:
+def container_after_failure(stage: Stage, task: str, **status_data: str) -> Container:
     """Fail `task`, and return the container of the next task."""
-    data = base64.b64encode(json.dumps(said).encode()).decode()
+    data = base64.b64encode(json.dumps(status_data).encode()).decode()
     stage.play("etcd etcd-2 etcd-3")
     stage.feed(TaskUpdated(status=make.status(task, TaskState.FAILED, uuid="u", data=data)))
     stage.play("tick 5\noffers a")
-    (launched,) = [one for one in stage.asked if isinstance(one, Launch)][-1].tasks
+    (launched,) = [command for command in stage.asked if isinstance(command, Launch)][-1].tasks
     assert launched.id > task
     return launched.container
 
 
 def test_a_failed_member_first_restarts_in_the_image_that_it_had():
-    stage = cluster(f"/mesos/{RUN}", "new")
+    stage = cluster_with_old_image(f"/mesos/{RUN_DIR}", "new")
     assert outdated_voters(stage.model)["etcd-1"] == ("image old -> new",)
-    mounts = (f"/mesos/{FRAMEWORK}",)
-    assert after_failure(stage, "etcd-1-1") == Container(image="old", mounts=mounts)
-    assert after_failure(stage, "etcd-1-2") == Container(image="new", mounts=mounts)
+    mounts = (f"/mesos/{FRAMEWORK_DIR}",)
+    assert container_after_failure(stage, "etcd-1-1") == Container(image="old", mounts=mounts)
+    assert container_after_failure(stage, "etcd-1-2") == Container(image="new", mounts=mounts)
 
 
 def test_the_scheduler_learns_an_agents_unknown_work_directory_from_a_failed_task():
-    stage = cluster(RUN)
-    assert after_failure(stage, "etcd-1-1").mounts == ()
-    failed_in = f"/mesos/{FRAMEWORK}/executors/etcd-1-2/runs/c"
-    assert after_failure(stage, "etcd-1-2", sandbox=failed_in).mounts == (f"/mesos/{FRAMEWORK}",)
-    assert stage.model.record.member("etcd-1").sandbox == f"/mesos/{RUN}"
+    stage = cluster_with_old_image(RUN_DIR)
+    assert container_after_failure(stage, "etcd-1-1").mounts == ()
+    failed_in = f"/mesos/{FRAMEWORK_DIR}/executors/etcd-1-2/runs/c"
+    assert container_after_failure(stage, "etcd-1-2", sandbox=failed_in).mounts == (
+        f"/mesos/{FRAMEWORK_DIR}",
+    )
+    assert stage.model.record.member("etcd-1").sandbox == f"/mesos/{RUN_DIR}"
 
 
 @pytest.mark.parametrize("work_dir", ["/", "/mesos/", "/srv/slaves/1/"])
 def test_old_sandboxes_are_still_mounted_after_an_agent_id_change(work_dir):
-    assert mounts_for_old_sandbox(work_dir + RUN, "other", "fw-1") == (f"{work_dir}slaves",)
+    assert mounts_for_old_sandbox(work_dir + RUN_DIR, "other", "fw-1") == (f"{work_dir}slaves",)
 
 
 @pytest.mark.parametrize(

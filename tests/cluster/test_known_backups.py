@@ -11,15 +11,22 @@ from etcdmesos.cluster.state.events import CatalogueRead
 from etcdmesos.cluster.state.protections import UNPROTECTED, Protections, to_manifest
 from etcdmesos.cluster.state.settings import ReseedPolicy
 from tests.cluster import backed_up
-from tests.cluster.test_earlier_clusters import EARLIER, OURS, staged
+from tests.cluster.earlier_cluster import EARLIER_ORIGIN, OWN_FRAMEWORK
+from tests.cluster.setups import stage_after
 from tests.cluster.test_scripts import opening
 
-RESTART = "start\nrecord stored\nsubscribed fw-1\nrunning etcd-1 etcd-2 etcd-3 reconciled\nstate"
+RESTART = """\
+    start
+    record stored
+    subscribed fw-1
+    running etcd-1 etcd-2 etcd-3 reconciled
+    state"""
 LOSE_QUORUM = "etcd etcd-3 leader=none progress=lost\nfailed etcd-1 etcd-2\ntick 3"
-HOLD = (
-    "report etcd-3 unheld snapshot=10\ntick 0.01\n"
-    "report etcd-3 held commit=10 snapshot=10\ntick 0.01"
-)
+HOLD_SURVIVOR = """\
+    report etcd-3 unheld snapshot=10
+    tick 0.01
+    report etcd-3 held commit=10 snapshot=10
+    tick 0.01"""
 STRICT = Protections(
     public_keys=("age1key",),
     retentions=(Retention(Keep.parse("30d"), 1800.0),),
@@ -30,9 +37,9 @@ STRICT = Protections(
 )
 
 
-def restarted(flags="", **settings):
+def scheduler_expecting_backup(flags="", **settings):
     """Return a restarted scheduler that expects a backup at revision 150.  Members have 100."""
-    stage = staged(f"given healthy backups=yes {flags}\ncatalogue 60@150")
+    stage = stage_after(f"given healthy backups=yes {flags}\ncatalogue 60@150")
     stage.settings = evolve(stage.settings, **settings)
     stage.play(RESTART)
     return stage
@@ -40,38 +47,50 @@ def restarted(flags="", **settings):
 
 @pytest.mark.parametrize("listed", ["", "7200"])
 def test_a_reseed_under_the_strict_policy_waits_until_a_missing_backup_reappears(listed):
-    stage = restarted(reseed_policy=ReseedPolicy.PROVEN)
+    stage = scheduler_expecting_backup(reseed_policy=ReseedPolicy.PROVEN)
     assert "backups_unreadable" in stage.play(f"{LOSE_QUORUM}\ncatalogue {listed}\ntick 600")
-    assert "backup_newer" in stage.play(f"catalogue 60@150\ntick 3\n{HOLD}")
+    assert "backup_newer" in stage.play(f"catalogue 60@150\ntick 3\n{HOLD_SURVIVOR}")
 
 
 def test_a_manual_reseed_does_not_wait_for_missing_backups():
-    stage = restarted(reseed_policy=ReseedPolicy.PROVEN)
+    stage = scheduler_expecting_backup(reseed_policy=ReseedPolicy.PROVEN)
     assert "backups_unreadable" in stage.play(f"catalogue\n{LOSE_QUORUM}")
-    assert "waiting_for_seed" in stage.play(f"reseed\ntick 3\n{HOLD}")
+    assert "waiting_for_seed" in stage.play(f"reseed\ntick 3\n{HOLD_SURVIVOR}")
 
 
 def test_the_default_reseed_policy_waits_for_missing_backups_only_until_its_timeout():
-    stage = restarted()
-    assert "backups_not_read" in stage.play(f"catalogue\n{LOSE_QUORUM}\n{HOLD}\ntick 230")
+    stage = scheduler_expecting_backup()
+    assert "backups_not_read" in stage.play(f"""\
+        catalogue
+        {LOSE_QUORUM}
+        {HOLD_SURVIVOR}
+        tick 230""")
     assert "waiting_for_seed" in stage.play("tick 11")
 
 
 def test_a_reseed_waits_for_the_newest_backup_if_it_goes_missing():
-    stage = restarted()
-    assert "backup_newer" in stage.play(f"catalogue 60@150\n{LOSE_QUORUM}\ncatalogue\n{HOLD}")
+    stage = scheduler_expecting_backup()
+    assert "backup_newer" in stage.play(f"""\
+        catalogue 60@150
+        {LOSE_QUORUM}
+        catalogue
+        {HOLD_SURVIVOR}""")
     assert stage.model.under_way(c.CheckBackup).expected == backed_up.name_at(60)
 
 
 def test_a_reseed_waits_if_a_storage_mount_hides_the_newest_backup():
-    stage = restarted(reseed_policy=ReseedPolicy.PROVEN)
+    stage = scheduler_expecting_backup(reseed_policy=ReseedPolicy.PROVEN)
     assert "may not be mounted" in stage.play("tick 1\ncatalogue\nfindings")
-    stage.play("tick 1\nbackup opened\nbackup sent revision=200\nbackup counted")
+    stage.play("""\
+        tick 1
+        backup opened
+        backup sent revision=200
+        backup counted""")
     assert "backups_unreadable" in stage.play(f"{RESTART}\ncatalogue 60@150\n{LOSE_QUORUM}")
 
 
 def test_an_automatic_restore_waits_if_the_newest_known_backup_is_missing():
-    stage = restarted("restore-policy=auto older=yes")
+    stage = scheduler_expecting_backup("restore-policy=auto older=yes")
     assert "backups_missing" in stage.play("catalogue 7200\nfailed etcd-1 etcd-2 etcd-3\ntick 600")
     assert stage.stored.restore is None
     stage.play("catalogue 60@150\ntick 1")
@@ -79,13 +98,13 @@ def test_an_automatic_restore_waits_if_the_newest_known_backup_is_missing():
 
 
 def test_a_manual_restore_of_an_older_backup_does_not_require_the_missing_newest_one():
-    stage = restarted()
+    stage = scheduler_expecting_backup()
     stage.play(f"catalogue 7200\nfailed etcd-1 etcd-2 etcd-3\nrestore {backed_up.name_at(7200)}")
     stage.play("tick 1")
     assert not stage.model.under_way(c.CheckBackup).expected
 
 
-def list_backups(stage, *protections, origin=backed_up.ORIGIN, owner=OURS):
+def list_backups(stage, *protections, origin=backed_up.ORIGIN, owner=OWN_FRAMEWORK):
     """List one backup for each (protections, time of acknowledgement), newest first."""
     backups = tuple(
         evolve(
@@ -98,15 +117,15 @@ def list_backups(stage, *protections, origin=backed_up.ORIGIN, owner=OURS):
     stage.feed(CatalogueRead(catalogue=evolve(backed_up.catalogue(), backups=backups)))
 
 
-def rebuilt():
+def rebuilt_scheduler():
     script = opening("rebuild_wiped", 99).replace("=rebuild", "=rebuild backups=yes keep=1")
-    stage = staged(script)
+    stage = stage_after(script)
     assert stage.model.phase == "healthy"
     return stage
 
 
 def test_a_scheduler_that_lost_its_state_recovers_its_safety_settings_from_backups():
-    stage = rebuilt()
+    stage = rebuilt_scheduler()
     history = [(UNPROTECTED, 0.0), *[(STRICT, 0.0)] * 5]
     list_backups(stage, *history)
     assert evolve(stage.stored.protections, target="") == STRICT
@@ -118,43 +137,53 @@ def test_a_scheduler_that_lost_its_state_recovers_its_safety_settings_from_backu
 
 
 def test_safety_settings_are_recovered_from_the_newest_backup_only():
-    stage = rebuilt()
+    stage = rebuilt_scheduler()
     list_backups(stage, (UNPROTECTED, 5.0), (STRICT, 0.0))
     assert not missing_flags(stage.model)
 
 
 @pytest.mark.parametrize("answer", ["tick 1", "catalogue", "outcome failed backed"])
 def test_after_scheduler_state_loss_no_reseed_starts_until_backups_are_read(answer):
-    stage = rebuilt()
+    stage = rebuilt_scheduler()
     assert "reseeding" not in stage.play(f"{answer}\n{LOSE_QUORUM}\ntick 300")
     list_backups(stage, (UNPROTECTED, 0.0))
     assert stage.stored.reseed is not None
 
 
 def test_a_reseed_is_abandoned_if_the_backups_show_that_auto_reseed_was_turned_off():
-    stage = restarted()
-    stage.play(f"{LOSE_QUORUM}\n{HOLD}")
+    stage = scheduler_expecting_backup()
+    stage.play(f"{LOSE_QUORUM}\n{HOLD_SURVIVOR}")
     list_backups(stage, (Protections(manual_reseed=True), 0.0))
     assert "order 2.2 seed" not in stage.play("tick 1")
     assert stage.stored.reseed.stage.value == "releasing"
 
 
 def test_a_backup_manifest_cannot_change_the_clusters_encryption_keys():
-    stage = restarted()
+    stage = scheduler_expecting_backup()
     list_backups(stage, (STRICT, 0.0))
     list_backups(stage, (Protections(public_keys=("age1other",)), 0.0))
     assert effective_protections(stage.model).public_keys == STRICT.public_keys
 
 
-@pytest.mark.parametrize("owner", [OURS, "production"])
+@pytest.mark.parametrize("owner", [OWN_FRAMEWORK, "production"])
 def test_a_restore_inherits_encryption_keys_only_from_the_same_framework(owner):
-    stage = staged("given connected backups=yes restore-from=latest\ntick 1\nchecked 100")
-    list_backups(stage, (STRICT, 0.0), origin=EARLIER, owner=owner)
+    stage = stage_after("given connected backups=yes restore-from=latest\ntick 1\nchecked 100")
+    list_backups(stage, (STRICT, 0.0), origin=EARLIER_ORIGIN, owner=owner)
     record = stage.model.record
-    point = evolve(record.restore.point, name=backed_up.name_at(0, EARLIER))
+    point = evolve(record.restore.point, name=backed_up.name_at(0, EARLIER_ORIGIN))
     record = evolve(record, restore=evolve(record.restore, point=point))
     stage.model = evolve(stage.model, record=record)
-    stage.play("tick 0.1\noffers a\nstarting etcd-1 healthy=false\nlent\nfetched etcd-1\ntick 0.1")
-    stage.play("running etcd-1\nrestored etcd-1\nreport etcd-1 seeded\ntick 2")
-    [upload] = (asked for asked in stage.asked if isinstance(asked, c.PrepareUpload))
-    assert upload.public_keys == (STRICT.public_keys if owner == OURS else ())
+    stage.play("""\
+        tick 0.1
+        offers a
+        starting etcd-1 healthy=false
+        lent
+        fetched etcd-1
+        tick 0.1""")
+    stage.play("""\
+        running etcd-1
+        restored etcd-1
+        report etcd-1 seeded
+        tick 2""")
+    [upload] = (command for command in stage.asked if isinstance(command, c.PrepareUpload))
+    assert upload.public_keys == (STRICT.public_keys if owner == OWN_FRAMEWORK else ())

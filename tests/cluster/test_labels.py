@@ -24,40 +24,40 @@ LABELS = dict(labels_of(MEMBER, RECORD))
 
 def test_a_member_can_be_rebuilt_from_its_labels() -> None:
     """The labels lack only the fields that come from the task, etcd or the executor."""
-    read = Labels.parse(LABELS, "c", "fw-1")
-    assert read is not None
+    parsed = Labels.parse(LABELS, "c", "fw-1")
+    assert parsed is not None
     known = evolve(MEMBER, id="", agent_id="", tasks=(), role=Role.VOTER, step=Step.LAUNCHING)
-    assert read.member() == known
-    assert (read.number, read.generation, read.epoch) == (4, 1, 7)
-    assert read.peer_url == MEMBER.peer_url
+    assert parsed.member() == known
+    assert (parsed.number, parsed.generation, parsed.epoch) == (4, 1, 7)
+    assert parsed.peer_url == MEMBER.peer_url
 
 
 def test_labels_carry_the_auto_compaction_setting() -> None:
     """A rebuilt record takes the setting from them.  Older members lack this label."""
     labels = dict(labels_of(MEMBER, evolve(RECORD, auto_compaction="1h")))
-    kept = [Labels.parse(one, "c", "fw-1") for one in (labels, LABELS)]
-    assert [one and one.auto_compaction for one in kept] == ["1h", ""]
+    parsed = [Labels.parse(result, "c", "fw-1") for result in (labels, LABELS)]
+    assert [result and result.auto_compaction for result in parsed] == ["1h", ""]
 
 
 def test_labels_say_whether_the_member_has_a_certificate() -> None:
     """The member may still use plain HTTP.  The labels that older schedulers read are unchanged."""
     labels = dict(labels_of(evolve(MEMBER, has_optional_tls=True), RECORD))
-    kept = [Labels.parse(one, "c", "fw-1") for one in (labels, LABELS)]
-    assert [one and one.member().has_optional_tls for one in kept] == [True, False]
+    parsed = [Labels.parse(result, "c", "fw-1") for result in (labels, LABELS)]
+    assert [result and result.member().has_optional_tls for result in parsed] == [True, False]
     assert set(LABELS.items()) < set(labels.items())
 
 
 def test_labels_carry_the_metrics_port() -> None:
     labels = dict(labels_of(evolve(MEMBER, metrics_port=31002), RECORD))
-    kept = [Labels.parse(one, "c", "fw-1") for one in (labels, LABELS)]
-    assert [one and one.member().metrics_port for one in kept] == [31002, 0]
+    parsed = [Labels.parse(result, "c", "fw-1") for result in (labels, LABELS)]
+    assert [result and result.member().metrics_port for result in parsed] == [31002, 0]
 
 
 def test_labels_carry_the_volume_size() -> None:
     """Otherwise the member would be restarted without its volume."""
     labels = dict(labels_of(evolve(MEMBER, volume_size=4096.0), RECORD))
-    kept = [Labels.parse(one, "c", "fw-1") for one in (labels, LABELS)]
-    assert [one and one.member().volume_size for one in kept] == [4096.0, 0.0]
+    parsed = [Labels.parse(result, "c", "fw-1") for result in (labels, LABELS)]
+    assert [result and result.member().volume_size for result in parsed] == [4096.0, 0.0]
 
 
 @pytest.mark.parametrize(

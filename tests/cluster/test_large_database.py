@@ -11,7 +11,11 @@ def test_a_learner_gets_more_time_to_receive_a_large_database() -> None:
     """Otherwise every learner would be removed, and the next one would start from scratch."""
     stage = Stage()
     stage.play(f"given healthy quota_bytes={2 * LARGE}\netcd etcd-1 etcd-3 db={LARGE}\ntick 2")
-    stage.play("failed etcd-2\noutcome done remove etcd-2\noffers d\noutcome done add etcd-4")
+    stage.play("""\
+        failed etcd-2
+        outcome done remove etcd-2
+        offers d
+        outcome done add etcd-4""")
     stage.play(f"starting etcd-4\netcd etcd-1 etcd-3 etcd-4 behind=etcd-4 db={LARGE}\ntick 900")
     assert "  remove etcd-4 (id-4)" not in stage.lines
     stage.play("tick 300")

@@ -8,10 +8,10 @@ from etcdmesos import cluster
 CLUSTER = Path(cluster.__file__).parent
 
 
-def files_that_mention(word: str, folder: Path) -> list[Path]:
+def files_that_mention(name: str, folder: Path) -> list[Path]:
     paths = sorted(folder.rglob("*.py"))
     assert paths
-    return [path for path in paths if re.search(rf"{word}\b", path.read_text(encoding="utf-8"))]
+    return [path for path in paths if re.search(rf"{name}\b", path.read_text(encoding="utf-8"))]
 
 
 def test_queries_cannot_change_the_model_or_send_commands():

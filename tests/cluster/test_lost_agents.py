@@ -15,17 +15,17 @@ from tests.cluster.stage import Stage
 TWO_SILENT = "etcd etcd-3 leader=none"
 
 
-def commands(stage: Stage) -> list[list[str]]:
+def suggested_commands(stage: Stage) -> list[list[str]]:
     advice = v1.status(stage.model, stage.now)["mark_gone"]
     return [shlex.split(command) for command in advice["commands"]] if advice else []
 
 
-def agents(stage: Stage) -> list[str]:
-    calls = (json.loads(words[-1]) for words in commands(stage))
+def suggested_agents(stage: Stage) -> list[str]:
+    calls = (json.loads(words[-1]) for words in suggested_commands(stage))
     return [call["mark_agent_gone"]["agent_id"]["value"] for call in calls]
 
 
-def played(story: str) -> Stage:
+def cluster_15_seconds_after(story: str) -> Stage:
     stage = Stage()
     stage.play(f"given healthy\n{story}\ntick 15")
     return stage
@@ -49,19 +49,23 @@ def played(story: str) -> Stage:
 def test_status_suggests_marking_agents_gone_only_if_quorum_is_lost_and_a_member_survives(
     story, suggested
 ):
-    assert agents(played(story)) == suggested
+    assert suggested_agents(cluster_15_seconds_after(story)) == suggested
 
 
 def test_status_does_not_suggest_marking_an_agent_gone_if_a_member_on_it_responds():
-    stage = played(TWO_SILENT)
+    stage = cluster_15_seconds_after(TWO_SILENT)
     record = stage.model.record
     survivor = evolve(record.member("etcd-3"), agent_id="b")
     stage.model = evolve(stage.model, record=record.with_member(survivor))
-    assert agents(stage) == ["a"]
+    assert suggested_agents(stage) == ["a"]
 
 
 def test_the_suggested_command_to_mark_agents_gone_has_the_current_masters_url():
-    stage = played("disconnected closed")
+    stage = cluster_15_seconds_after("disconnected closed")
     stage.feed(Subscribed(framework_id="fw-1", master="other:5050", secure=True))
-    stage.play(f"record stored\nrunning etcd-1 etcd-2 etcd-3 reconciled\n{TWO_SILENT}\ntick 15")
-    assert "https://other:5050/api/v1" in commands(stage)[0]
+    stage.play(f"""\
+        record stored
+        running etcd-1 etcd-2 etcd-3 reconciled
+        {TWO_SILENT}
+        tick 15""")
+    assert "https://other:5050/api/v1" in suggested_commands(stage)[0]

@@ -20,20 +20,20 @@ def test_a_member_leaves_before_maintenance_even_if_the_clock_was_corrected() ->
         hostname="host-b", window=Unavailability(start=NOON + 60, end=NOON + 3600)
     )
 
-    def leaving(wall_clock: float) -> str:
+    def replace_reason_at(wall_clock: float) -> str:
         stage.feed(MaintenanceRead(machines=(machine,), wall_clock=wall_clock))
         assert stage.model is not None
         return stage.model.record.members[1].replace_reason
 
-    assert leaving(NOON - 7200) == ""
-    assert leaving(NOON) == "maintenance"
+    assert replace_reason_at(NOON - 7200) == ""
+    assert replace_reason_at(NOON) == "maintenance"
 
 
 def test_a_clock_jump_does_not_shorten_the_retention_of_a_volume() -> None:
     stage = Stage()
     stage.play(f"given healthy wall_clock={NOON}")
     assert stage.model is not None
-    left = FormerMemberVolume(
+    retained = FormerMemberVolume(
         member="etcd-9",
         framework_id="fw",
         size=512.0,
@@ -43,8 +43,11 @@ def test_a_clock_jump_does_not_shorten_the_retention_of_a_volume() -> None:
         keep_until=NOON + 86400,
     )
     record = evolve(
-        stage.model.record, former_volumes=(left, evolve(left, member="x", keep_until=0.0))
+        stage.model.record, former_volumes=(retained, evolve(retained, member="x", keep_until=0.0))
     )
     stage.model = evolve(stage.model, record=record)
     stage.feed(MaintenanceRead(machines=(), wall_clock=NOON + 100_000))
-    assert [one.keep_until for one in stage.model.record.former_volumes] == [NOON + 186_400, 0.0]
+    assert [volume.keep_until for volume in stage.model.record.former_volumes] == [
+        NOON + 186_400,
+        0.0,
+    ]

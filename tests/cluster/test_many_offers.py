@@ -16,7 +16,7 @@ from etcdmesos.cluster.state.events import OfferRescinded, OffersReceived
 from etcdmesos.cluster.state.record import FormerMemberVolume
 from etcdmesos.mesos.offers import Offer
 from tests.cluster import make
-from tests.cluster.stage import Stage
+from tests.cluster.setups import stage_after
 
 AGENTS = 1000
 MAX_LINES_PER_OFFER = 500
@@ -34,7 +34,7 @@ class TracedId(str):
         return str.__eq__(self, other)
 
 
-def lines_run(action: Callable[[], object]) -> int:
+def count_lines_run(action: Callable[[], object]) -> int:
     """Return how many lines of Python `action` runs."""
     count = 0
 
@@ -52,7 +52,7 @@ def lines_run(action: Callable[[], object]) -> int:
     return count
 
 
-def offers(count: int = AGENTS, **amounts: Any) -> tuple[Offer, ...]:
+def many_offers(count: int = AGENTS, **amounts: Any) -> tuple[Offer, ...]:
     """Return offers from `count` agents, which are in two zones and a hundred racks."""
     return tuple(
         make.offer(
@@ -63,12 +63,6 @@ def offers(count: int = AGENTS, **amounts: Any) -> tuple[Offer, ...]:
         )
         for number in range(count)
     )
-
-
-def stage_after(script: str) -> Stage:
-    stage = Stage()
-    stage.play(script)
-    return stage
 
 
 @pytest.mark.parametrize(
@@ -85,8 +79,8 @@ def stage_after(script: str) -> Stage:
 )
 def test_each_offer_costs_a_fixed_amount_of_work(script: str, cpus: float) -> None:
     stage = stage_after(script)
-    event = OffersReceived(offers=offers(cpus=cpus))
-    assert lines_run(lambda: stage.feed(event)) < AGENTS * MAX_LINES_PER_OFFER
+    event = OffersReceived(offers=many_offers(cpus=cpus))
+    assert count_lines_run(lambda: stage.feed(event)) < AGENTS * MAX_LINES_PER_OFFER
 
 
 def test_the_volumes_of_former_members_do_not_multiply_the_work() -> None:
@@ -105,35 +99,40 @@ def test_the_volumes_of_former_members_do_not_multiply_the_work() -> None:
     )
     record = evolve(stage.model.record, former_volumes=volumes, next_member=200)
     stage.model = evolve(stage.model, record=record)
-    event = OffersReceived(offers=offers(cpus=0.4))
-    assert lines_run(lambda: stage.feed(event)) < AGENTS * MAX_LINES_PER_OFFER
+    event = OffersReceived(offers=many_offers(cpus=0.4))
+    assert count_lines_run(lambda: stage.feed(event)) < AGENTS * MAX_LINES_PER_OFFER
 
 
 def test_later_steps_do_not_loop_over_the_agents_that_were_too_small() -> None:
     def lines_of_next_step(agents: int) -> int:
         stage = stage_after(GROWING)
-        stage.feed(OffersReceived(offers=offers(agents, cpus=0.4)))
-        return lines_run(lambda: stage.feed(OfferRescinded(offer_id="s0-1")))
+        stage.feed(OffersReceived(offers=many_offers(agents, cpus=0.4)))
+        return count_lines_run(lambda: stage.feed(OfferRescinded(offer_id="s0-1")))
 
     assert lines_of_next_step(AGENTS) < lines_of_next_step(10) + AGENTS / 2
 
 
 def test_a_search_that_cannot_succeed_is_limited_on_many_agents() -> None:
     """The third zone has one agent, so only five of seven members can be spread evenly."""
-    agents = (*offers(), make.offer("lonely-1", zone="z2", attributes={"rack": "other"}))
+    agents = (*many_offers(), make.offer("lonely-1", zone="z2", attributes={"rack": "other"}))
     settings = make.settings(7, constraints=parse("@zone:GROUP_BY:3"))
     assert count_placements(agents, 7, settings) == 5
-    assert lines_run(lambda: count_placements(agents, 7, settings)) < AGENTS * 200
+    assert count_lines_run(lambda: count_placements(agents, 7, settings)) < AGENTS * 200
 
 
 def test_only_a_cluster_that_has_members_subscribes_with_offers_suppressed() -> None:
-    stage = stage_after("given healthy\ndisconnected\ntick 2\nstart\nrecord stored")
+    stage = stage_after("""\
+        given healthy
+        disconnected
+        tick 2
+        start
+        record stored""")
     subscriptions = [command for command in stage.asked if isinstance(command, Subscribe)]
     assert [command.suppressed for command in subscriptions] == [False, True, True]
 
 
 def test_a_new_cluster_that_cannot_start_yet_holds_one_agent_for_each_member() -> None:
     stage = stage_after("given looking backups=yes")
-    stage.feed(OffersReceived(offers=offers(20)))
+    stage.feed(OffersReceived(offers=many_offers(20)))
     assert stage.model is not None
     assert (len(stage.model.offers), stage.model.record.members) == (3, ())

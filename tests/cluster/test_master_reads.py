@@ -54,9 +54,11 @@ def test_an_interruption_of_the_search_for_room_keeps_the_backoff() -> None:
 
 
 def test_new_clusters_that_wait_for_the_operator_read_rarely_and_at_different_times() -> None:
-    one, other = (answer_reads(new_cluster(name), NAME_TAKEN, 720, 10) for name in "ab")
-    assert 4 <= len([time for time in one if time > 3600]) <= 6
-    assert one != other
+    first_times, second_times = (
+        answer_reads(new_cluster(name), NAME_TAKEN, 720, 10) for name in "ab"
+    )
+    assert 4 <= len([time for time in first_times if time > 3600]) <= 6
+    assert first_times != second_times
 
 
 def test_a_new_cluster_that_waits_for_agents_reads_every_30_seconds() -> None:

@@ -10,7 +10,11 @@ from etcdmesos.protocol.orders import CopyReport, encode
 from tests.cluster.stage import Stage
 from tests.cluster.stage_history import StageWithHistory
 
-LEARNER = "replace etcd-3\noffers d\noutcome done add learner\nstarting etcd-4\n"
+ADD_LEARNER = """\
+    replace etcd-3
+    offers d
+    outcome done add learner
+    starting etcd-4"""
 
 
 @pytest.mark.parametrize(
@@ -18,8 +22,8 @@ LEARNER = "replace etcd-3\noffers d\noutcome done add learner\nstarting etcd-4\n
     [
         ("by-hand remove etcd-2", "etcd-2 was removed from etcd by another client"),
         ("by-hand add x", "member id-x was added but never started"),
-        (LEARNER + "replace etcd-3 undo", "etcd-4 is no longer needed"),
-        (LEARNER + "etcd etcd-1 etcd-2 etcd-3 etcd-4", "etcd-4 has caught up"),
+        (f"{ADD_LEARNER}\nreplace etcd-3 undo", "etcd-4 is no longer needed"),
+        (f"{ADD_LEARNER}\netcd etcd-1 etcd-2 etcd-3 etcd-4", "etcd-4 has caught up"),
     ],
 )
 def test_the_history_gives_the_reason_for_a_change_once(story: str, reason: str) -> None:
@@ -30,8 +34,15 @@ def test_the_history_gives_the_reason_for_a_change_once(story: str, reason: str)
 
 def test_a_voter_that_was_added_by_hand_to_a_cluster_of_one_is_named() -> None:
     stage = Stage()
-    stage.play("given healthy size=1\nby-hand add x\netcd etcd-1 leader=none progress=no\ntick 10")
-    assert any(isinstance(x, SendMessage) and b"with_members" in x.data for x in stage.asked)
+    stage.play("""\
+        given healthy size=1
+        by-hand add x
+        etcd etcd-1 leader=none progress=no
+        tick 10""")
+    assert any(
+        isinstance(command, SendMessage) and b"with_members" in command.data
+        for command in stage.asked
+    )
     assert stage.etcd is not None
     report = CopyReport(task_id="etcd-1-1", epoch=1, generation=1, members=stage.etcd.members)
     stage.feed(ExecutorSaid(agent_id="a", executor_id="etcd-1-1", data=encode(report)))

@@ -8,14 +8,18 @@ import pytest
 
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.cluster.status.why import why
+from tests.cluster.setups import model_and_time_after
 from tests.cluster.stage_history import StageWithHistory
-from tests.cluster.test_report import staged
 from tests.cluster.test_scripts import opening
 
-RESTARTING = "given healthy\nrunning etcd-2 sandbox=/b\nrestart etcd-2\nkilled etcd-2"
+RESTARTING = """\
+    given healthy
+    running etcd-2 sandbox=/b
+    restart etcd-2
+    killed etcd-2"""
 
 
-def events(story: str) -> list[dict]:
+def events_after(story: str) -> list[dict]:
     stage = StageWithHistory()
     stage.play(story)
     return [entry.to_v1_json() for entry in stage.events.since(None)[0]]
@@ -28,7 +32,12 @@ def events(story: str) -> list[dict]:
         (opening("restore_of_a_closed_cluster", 1), "a planned move restored the backup of .*"),
         (opening("defrag", 1), r"etcd has raised NOSPACE for etcd-\d on host-\w"),
         (
-            "given healthy size=1\ndefrag\ntick 2\netcd\ntick 30",
+            """\
+            given healthy size=1
+            defrag
+            tick 2
+            etcd
+            tick 30""",
             "etcd-1 on host-a is being defragmented",
         ),
         (
@@ -45,14 +54,14 @@ def events(story: str) -> list[dict]:
 def test_the_cause_of_an_incident_names_the_hosts_and_any_planned_operation(
     story: str, cause: str
 ) -> None:
-    causes = [event["about"]["cause"] for event in events(story) if "cause" in event["about"]]
+    causes = [event["about"]["cause"] for event in events_after(story) if "cause" in event["about"]]
     assert re.fullmatch(cause, causes[-1]), causes
 
 
 def test_a_defrag_during_which_the_database_grew_is_reported_as_freeing_no_space() -> None:
     steps = ("defrag", "defragmented etcd-2 120", "defragmented etcd-3 8", "defragmented etcd-1 1")
     story = "given healthy" + "".join(f"\n{step}\ntick 4" for step in steps)
-    assert [event["text"] for event in events(story) if event["kind"] == "defrag"][1:] == [
+    assert [event["text"] for event in events_after(story) if event["kind"] == "defrag"][1:] == [
         (
             "etcd-2 freed no space: its database grew from 8.0 MiB to 120.0 MiB, which includes "
             "any new writes"
@@ -65,17 +74,25 @@ def test_a_defrag_during_which_the_database_grew_is_reported_as_freeing_no_space
 
 @pytest.mark.parametrize(("third_member", "must_wait"), [("etcd-3", False), ("", True)])
 def test_nospace_advice_says_when_defrag_would_be_refused(third_member, must_wait):
-    text = why(*staged(f"given healthy\netcd etcd-1 etcd-2 {third_member} nospace=etcd-1\ntick 12"))
+    text = why(
+        *model_and_time_after(
+            f"given healthy\netcd etcd-1 etcd-2 {third_member} nospace=etcd-1\ntick 12"
+        )
+    )
     assert "run etcd-mesos-ctl defrag" in text
     assert ("defragmentation must wait (not all 3 members serve" in text) == must_wait
 
 
 def test_status_reports_writable_while_a_test_write_has_recently_succeeded():
-    assert verdict(*staged("given healthy\netcd\ntick 6"))["text"] == (
+    assert verdict(*model_and_time_after("given healthy\netcd\ntick 6"))["text"] == (
         "Clients can write: a recent test write succeeded, but too few members are up."
     )
 
 
 def test_status_names_the_host_and_volume_that_hold_a_failed_members_data():
-    story = "given healthy role=etcd volume=4000\nfailed etcd-1 etcd-2 etcd-3\netcd\ntick 400"
-    assert "etcd-1 on host-a in the volume etcd-1.fw-1;" in why(*staged(story))
+    story = """\
+        given healthy role=etcd volume=4000
+        failed etcd-1 etcd-2 etcd-3
+        etcd
+        tick 400"""
+    assert "etcd-1 on host-a in the volume etcd-1.fw-1;" in why(*model_and_time_after(story))

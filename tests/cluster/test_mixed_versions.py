@@ -6,79 +6,91 @@ import pytest
 
 from etcdmesos.cluster.state.events import MemberProbed
 from tests.cluster import make
+from tests.cluster.setups import ALL_SERVE
 from tests.cluster.stage import Stage
 
-CONFIRMED = "allow_mixed_versions=true"
-OLD = "runs=3.4.23 version=3.4.0"
-ALL = "etcd etcd-1 etcd-2 etcd-3"
+ALLOW_MIXED = "allow_mixed_versions=true"
+RUNS_3_4 = "runs=3.4.23 version=3.4.0"
 
 
-def with_new_etcd(flags: str = "", auth: str = "token=t") -> Stage:
+def old_cluster_with_new_scheduler(flags: str = "", auth: str = "token=t") -> Stage:
     """Return a cluster of etcd 3.4 that a scheduler with etcd 3.5 has taken over."""
     stage = Stage()
     stage.play(f"given healthy etcd=3.4.23\nstart etcd=3.5.30 {flags}\nrecord stored")
-    stage.play(f"subscribed fw-1\nrunning etcd-1 etcd-2 etcd-3\n{ALL} {OLD} {auth}\ntick 5")
+    stage.play(f"""\
+        subscribed fw-1
+        running etcd-1 etcd-2 etcd-3
+        {ALL_SERVE} {RUNS_3_4} {auth}
+        tick 5""")
     return stage
 
 
 def test_a_rollout_that_mixes_etcd_versions_is_refused_without_the_allow_flag() -> None:
     """The answer names the danger and the flag."""
-    said = with_new_etcd().play("rollout start")
-    (answer,) = (line for line in said.splitlines() if "answer refused" in line)
+    output = old_cluster_with_new_scheduler().play("rollout start")
+    (answer,) = (line for line in output.splitlines() if "answer refused" in line)
     assert "store new passwords as empty" in answer
     assert "-allow-mixed-versions" in answer
 
 
-@pytest.mark.parametrize(("flags", "auth"), [(CONFIRMED, "token=t"), ("", "")])
+@pytest.mark.parametrize(("flags", "auth"), [(ALLOW_MIXED, "token=t"), ("", "")])
 def test_a_rollout_may_mix_etcd_versions_if_that_is_allowed_or_authentication_is_off(
     flags: str, auth: str
 ) -> None:
     """The first member is about to be replaced."""
-    assert "(leaving)" in with_new_etcd(flags, auth).play("rollout start\ntick 30")
+    assert "(leaving)" in old_cluster_with_new_scheduler(flags, auth).play("rollout start\ntick 30")
 
 
 @pytest.mark.parametrize("confirmed", [False, True])
 def test_an_automatic_rollout_waits_until_mixed_etcd_versions_are_allowed(confirmed: bool) -> None:
     """Until then the status says why."""
-    said = with_new_etcd(f"rolling_update=auto {CONFIRMED * confirmed}").play("tick 30")
-    assert ("(leaving)" in said) is confirmed
-    assert ("etcd_mix_unconfirmed" in said) is not confirmed
+    output = old_cluster_with_new_scheduler(f"rolling_update=auto {ALLOW_MIXED * confirmed}").play(
+        "tick 30"
+    )
+    assert ("(leaving)" in output) is confirmed
+    assert ("etcd_mix_unconfirmed" in output) is not confirmed
 
 
 @pytest.mark.parametrize("confirmed", [False, True])
 def test_replacing_a_member_waits_until_mixed_etcd_versions_are_allowed(confirmed: bool) -> None:
-    """It would mix the versions as a rollout does."""
-    stage = with_new_etcd(CONFIRMED * confirmed)
-    said = stage.play("replace etcd-3\ntick 5\noffers d\ntick 5")
-    assert ("etcd-4" in said) is confirmed
+    """A replacement would mix the versions, as a rollout does."""
+    stage = old_cluster_with_new_scheduler(ALLOW_MIXED * confirmed)
+    output = stage.play("""\
+        replace etcd-3
+        tick 5
+        offers d
+        tick 5""")
+    assert ("etcd-4" in output) is confirmed
 
 
 @pytest.mark.parametrize(
     ("flags", "auth", "adopted"),
-    [("", "token=t", False), (CONFIRMED, "token=t", True), ("", "", True)],
+    [("", "token=t", False), (ALLOW_MIXED, "token=t", True), ("", "", True)],
 )
 def test_adopting_a_cluster_waits_until_mixed_etcd_versions_are_allowed(
     flags: str, auth: str, adopted: bool
 ) -> None:
     """No member is saved before that."""
     stage = Stage()
-    stage.play(
-        f"start adopt=http://a:2379 etcd=3.5.30 {flags}\nrecord none\nsubscribed fw-1\nstate"
-    )
-    said = stage.play(f"outside a b c runs=3.4.23 {auth}")
+    stage.play(f"""\
+        start adopt=http://a:2379 etcd=3.5.30 {flags}
+        record none
+        subscribed fw-1
+        state""")
+    output = stage.play(f"outside a b c runs=3.4.23 {auth}")
     assert stage.model is not None
     assert bool(stage.model.record.members) is adopted
-    assert ("etcd_mix_unconfirmed" in said) is not adopted
+    assert ("etcd_mix_unconfirmed" in output) is not adopted
 
 
-@pytest.mark.parametrize("flags", ["", CONFIRMED])
+@pytest.mark.parametrize("flags", ["", ALLOW_MIXED])
 def test_status_warns_while_members_run_different_etcd_versions(flags: str) -> None:
     """Nothing is refused then, so that the upgrade can be finished."""
-    stage = with_new_etcd(flags)
+    stage = old_cluster_with_new_scheduler(flags)
     assert "etcd_versions_mixed" not in stage.play("")
     stage.feed(MemberProbed(member="etcd-2", health=make.health("etcd-2", version="3.5.30")))
-    said = stage.play("findings")
-    assert "finding mixed_versions: etcd_versions_mixed(old=etcd-1+etcd-3, new=etcd-2)" in said
-    assert "etcd_mix_unconfirmed" not in said
-    stage.play(f"{ALL} runs=3.5.30 token=t\ntick 5")
+    output = stage.play("findings")
+    assert "finding mixed_versions: etcd_versions_mixed(old=etcd-1+etcd-3, new=etcd-2)" in output
+    assert "etcd_mix_unconfirmed" not in output
+    stage.play(f"{ALL_SERVE} runs=3.5.30 token=t\ntick 5")
     assert "mixed" not in stage.play("findings")

@@ -9,11 +9,11 @@ from etcdmesos.cluster.status.why import why
 from tests.cluster.stage import Stage
 
 PATH_BROKEN = "{} works with its peers, but the scheduler cannot reach it at {}"
-THIRD = "http://10.0.0.99:31001 (connection refused)"
-FOURTH = "http://10.0.0.100:31001 (connection refused)"
+ETCD_3_REFUSES = "http://10.0.0.99:31001 (connection refused)"
+ETCD_4_REFUSES = "http://10.0.0.100:31001 (connection refused)"
 
 
-def status(stage: Stage) -> str:
+def status_line(stage: Stage) -> str:
     assert stage.model is not None
     return why(stage.model, stage.now)
 
@@ -23,9 +23,9 @@ def first_member_behind_a_firewall(leader: str = "etcd-1") -> Stage:
     stage.play("given started join_limit=10 member_timeout=20")
     stage.play("running etcd-1 etcd-2 etcd-3 healthy=true sandbox=/1")
     stage.play(f"etcd etcd-1 etcd-2 replicated=etcd-3 leader={leader}\ntick 5")
-    assert f"etcd-3 does not answer at {THIRD}" in status(stage)
+    assert f"etcd-3 does not answer at {ETCD_3_REFUSES}" in status_line(stage)
     stage.play("tick 40")
-    assert PATH_BROKEN.format("etcd-3", THIRD) in status(stage)
+    assert PATH_BROKEN.format("etcd-3", ETCD_3_REFUSES) in status_line(stage)
     return stage
 
 
@@ -55,7 +55,11 @@ def test_an_unreachable_first_leader_is_restarted_once_and_replaced_as_a_followe
 ) -> None:
     stage = first_member_behind_a_firewall(leader="etcd-3")
     assert "kill etcd-3-1" in stage.play("outcome failed transfer\ntick 2\n" * 3)
-    assert "launch etcd-3-2" in stage.play("killed etcd-3\netcd etcd-1 etcd-2\ntick 3\noffers c")
+    assert "launch etcd-3-2" in stage.play("""\
+        killed etcd-3
+        etcd etcd-1 etcd-2
+        tick 3
+        offers c""")
     stage.play(f"etcd etcd-1 etcd-2 replicated=etcd-3 leader={next_leader}")
     assert "scheduler_path_broken" in stage.play("running etcd-3-2 healthy=true\ntick 12")
     output = stage.play("tick 30\noffers d")
@@ -79,12 +83,16 @@ def test_an_unreachable_learner_is_explained_and_tried_on_another_agent(has_join
     if has_joined:
         stage.play("etcd etcd-1 etcd-2 etcd-3 etcd-4\netcd etcd-1 etcd-2 etcd-3 replicated=etcd-4")
     stage.play("tick 65")
-    assert FOURTH in status(stage)
-    assert (PATH_BROKEN.format("etcd-4", FOURTH) in status(stage)) is has_joined
-    stage.play("tick 20\noutcome done remove\nkilled etcd-4\ntick 30")
+    assert ETCD_4_REFUSES in status_line(stage)
+    assert (PATH_BROKEN.format("etcd-4", ETCD_4_REFUSES) in status_line(stage)) is has_joined
+    stage.play("""\
+        tick 20
+        outcome done remove
+        killed etcd-4
+        tick 30""")
     assert "etcd-5=adding@e" in stage.play("offers d e")
     stage.play("outcome done add learner")
-    assert f"etcd-4 on host-d never served at {FOURTH}" in status(stage)
+    assert f"etcd-4 on host-d never served at {ETCD_4_REFUSES}" in status_line(stage)
 
 
 @pytest.mark.parametrize(
@@ -115,13 +123,25 @@ def refuse_addition(stage: Stage) -> str:
 def test_a_first_member_leaves_first_if_its_peers_cannot_connect_to_it_either() -> None:
     stage = first_member_behind_a_firewall()
     assert "remove etcd-3" in refuse_addition(stage)
-    assert "etcd-5=adding@d" in stage.play("outcome done remove\nkilled etcd-3\noffers c d\ntick 5")
+    assert "etcd-5=adding@d" in stage.play("""\
+        outcome done remove
+        killed etcd-3
+        offers c d
+        tick 5""")
 
 
 def test_an_addition_that_etcd_refuses_beside_an_unreachable_voter_is_not_repeated() -> None:
     stage = Stage()
-    stage.play("given healthy\netcd etcd-1 etcd-2 replicated=etcd-3\ntick 70\nreplace etcd-2")
+    stage.play("""\
+        given healthy
+        etcd etcd-1 etcd-2 replicated=etcd-3
+        tick 70
+        replace etcd-2""")
     assert "remove" not in refuse_addition(stage)
     assert "add learner" not in stage.play("tick 30\noffers d\ntick 12")
-    assert "unhealthy cluster" in status(stage)
-    assert "add learner" in stage.play("etcd etcd-1 etcd-2 etcd-3\ntick 5\noffers d\ntick 12")
+    assert "unhealthy cluster" in status_line(stage)
+    assert "add learner" in stage.play("""\
+        etcd etcd-1 etcd-2 etcd-3
+        tick 5
+        offers d
+        tick 12""")

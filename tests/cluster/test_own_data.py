@@ -25,21 +25,25 @@ from tests.cluster.stage import Stage
 
 
 def test_an_oom_killed_member_restarts_with_twice_the_memory_if_the_agent_has_room() -> None:
-    """The agent must have room for it.  A rollout does not treat the member as outdated."""
-    assert memory_after("REASON_CONTAINER_LIMITATION_MEMORY", "mem=8192") == 4096
-    assert memory_after("REASON_CONTAINER_LIMITATION_MEMORY", "mem=3000") == 2048
-    assert memory_after("REASON_EXECUTOR_TERMINATED", "mem=8192") == 2048
+    """A rollout does not treat the member as outdated."""
+    assert memory_after_failure("REASON_CONTAINER_LIMITATION_MEMORY", "mem=8192") == 4096
+    assert memory_after_failure("REASON_CONTAINER_LIMITATION_MEMORY", "mem=3000") == 2048
+    assert memory_after_failure("REASON_EXECUTOR_TERMINATED", "mem=8192") == 2048
 
 
-def memory_after(reason: str, room: str) -> float:
-    """Return etcd-1's total memory after its task failed for `reason` and `room` was offered."""
+def memory_after_failure(reason: str, offered: str) -> float:
+    """Return etcd-1's total memory after its task failed for `reason` and `offered` was offered."""
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 sandbox=/1")
-    ended = make.status("etcd-1-1", TaskState.FAILED, uuid="u", reason=reason)
-    stage.feed(TaskUpdated(status=ended))
-    stage.play(f"offers a:{room}")
+    failure = make.status("etcd-1-1", TaskState.FAILED, uuid="u", reason=reason)
+    stage.feed(TaskUpdated(status=failure))
+    stage.play(f"offers a:{offered}")
     task = next(c for c in reversed(stage.asked) if isinstance(c, Launch)).tasks[0]
-    stage.play("starting etcd-1-2\nrunning etcd-1-2 sandbox=/1\ntick 1\nrollout start")
+    stage.play("""\
+        starting etcd-1-2
+        running etcd-1-2 sandbox=/1
+        tick 1
+        rollout start""")
     assert "no member differs from the current flags" in stage.lines[-2]
     return sum(r.amount for r in (*task.resources, *task.executor_resources) if r.name == "mem")
 
@@ -50,7 +54,11 @@ def test_a_member_restarted_with_its_old_etcd_version_keeps_its_old_etcd_options
     stage.play("""given healthy etcd=3.5.30 'etcd_options=["--experimental-x=1"]'""")
     stage.play("running etcd-1 etcd-2 etcd-3 sandbox=/1")
     stage.play("""start etcd=3.6.14 kept=3.5.30 'etcd_options=["--x=1","--y=2"]'""")
-    stage.play("record stored\nsubscribed fw-1\nrunning etcd-1 etcd-2 etcd-3 reconciled\nstate")
+    stage.play("""\
+        record stored
+        subscribed fw-1
+        running etcd-1 etcd-2 etcd-3 reconciled
+        state""")
     stage.play("failed etcd-1 etcd-2 etcd-3\noffers a b c")
     launched = [task for c in stage.asked if isinstance(c, Launch) for task in c.tasks][-3:]
     for task in launched:
@@ -73,14 +81,22 @@ def test_a_member_restarted_with_its_old_etcd_version_keeps_its_old_etcd_options
 def test_the_status_names_the_resources_that_a_restart_lacks(offered: str, lacking: str) -> None:
     """This also holds in a lost cluster, and after the offer was declined."""
     stage = Stage()
-    stage.play("given healthy size=1\nrunning etcd-1 sandbox=/1\netcd\nfailed etcd-1")
+    stage.play("""\
+        given healthy size=1
+        running etcd-1 sandbox=/1
+        etcd
+        failed etcd-1""")
     for wait in ("", "tick 60\n", "tick 600\n"):
         stage.play(f"{wait}offers {offered}\ntick 15")
-        told = f"too_little_offered(member=etcd-1, hostname=host-a, lacking={lacking})"
-        assert (told in stage.lines[-1]) is bool(lacking)
+        reason = f"too_little_offered(member=etcd-1, hostname=host-a, lacking={lacking})"
+        assert (reason in stage.lines[-1]) is bool(lacking)
     assert stage.model is not None
     assert stage.model.phase == "lost"
-    stage.play("start size=1 memory=8192\nrecord stored\nsubscribed fw-1\nstate")
+    stage.play("""\
+        start size=1 memory=8192
+        record stored
+        subscribed fw-1
+        state""")
     stage.play("offers a:mem=1000")
     assert "lacking=mem < 2048" in stage.lines[-1]
     stage.play("offers a")
@@ -89,10 +105,14 @@ def test_the_status_names_the_resources_that_a_restart_lacks(offered: str, lacki
 
 def test_a_member_restarts_as_the_user_that_owns_its_data() -> None:
     """Another user could not read the data after a power cut.  A rollout replaces the member."""
-    stage, all_of_them = Stage(), "etcd-1 etcd-2 etcd-3"
+    stage, members = Stage(), "etcd-1 etcd-2 etcd-3"
     stage.play("given healthy task_user='\"old\"'\nrunning etcd-1 sandbox=/1")
     stage.play("start task_user='\"new\"'\nrecord stored\nsubscribed fw-1")
-    stage.play(f"running {all_of_them} reconciled\nstate\netcd {all_of_them}\ntick 2")
+    stage.play(f"""\
+        running {members} reconciled
+        state
+        etcd {members}
+        tick 2""")
     stage.play("failed etcd-1\noffers a")
     (task,) = next(c for c in reversed(stage.asked) if isinstance(c, Launch)).tasks
     assert (task.id, task.user) == ("etcd-1-2", "old")
@@ -107,9 +127,17 @@ def test_a_member_restarts_with_its_old_resources_if_the_new_do_not_fit() -> Non
     """This happens after a power cut before a rollout.  The member stays outdated."""
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1\nstart memory=8192")
-    stage.play("record stored\nsubscribed fw-1\nrunning etcd-1 etcd-2 etcd-3 reconciled\nstate")
+    stage.play("""\
+        record stored
+        subscribed fw-1
+        running etcd-1 etcd-2 etcd-3 reconciled
+        state""")
     stage.play("failed etcd-1 etcd-2 etcd-3\noffers a:mem=3000 b:mem=3000 c:mem=9000")
-    assert [task.id for task in launched_last(stage, 3)] == ["etcd-1-2", "etcd-2-2", "etcd-3-2"]
+    assert [task.id for task in last_launched_tasks(stage, 3)] == [
+        "etcd-1-2",
+        "etcd-2-2",
+        "etcd-3-2",
+    ]
     assert stage.model is not None
     assert outdated_voters(stage.model) == {
         "etcd-1": ("mem 2048 -> 8192",),
@@ -129,9 +157,9 @@ def test_the_highest_revision_is_remembered_when_all_members_restart() -> None:
 
 def test_a_member_restarts_on_its_machine_after_a_hostname_change() -> None:
     """DNS may be down after a power cut.  Peers know the member by its address."""
-    stage = after_a_power_cut()
+    stage = cluster_after_power_cut()
     stage.play("offers a:id=a2:name=node-1")
-    assert [task.id for task in launched_last(stage, 1)] == ["etcd-1-2"]
+    assert [task.id for task in last_launched_tasks(stage, 1)] == ["etcd-1-2"]
     stage.play("starting etcd-1-2")
     assert stage.model is not None
     assert stage.model.record.members[0].hostname == "node-1"
@@ -145,66 +173,78 @@ def test_all_members_of_one_machine_restart_after_a_hostname_change() -> None:
     stage.play("running etcd-1 etcd-2 etcd-3 sandbox=/1\nfailed etcd-1 etcd-2 etcd-3")
     for number in (1, 2, 3):
         stage.play(f"offers a:id=a2:name=node-1:{room}")
-        assert [task.id for task in launched_last(stage, 1)] == [f"etcd-{number}-2"]
+        assert [task.id for task in last_launched_tasks(stage, 1)] == [f"etcd-{number}-2"]
         stage.play(f"starting etcd-{number}-2")
 
 
 def test_a_member_restart_is_retried_if_another_host_took_its_ip_address() -> None:
     """The machine that has the data may still return to that address."""
-    stage = after_a_power_cut()
+    stage = cluster_after_power_cut()
     stage.play("offers a:id=b2:name=host-b")
-    assert [task.id for task in launched_last(stage, 2)] == ["etcd-3-1", "etcd-2-2"]
+    assert [task.id for task in last_launched_tasks(stage, 2)] == ["etcd-3-1", "etcd-2-2"]
     stage.play("offers a:id=a2:name=host-z")
-    assert [task.id for task in launched_last(stage, 1)] == ["etcd-1-2"]
+    assert [task.id for task in last_launched_tasks(stage, 1)] == ["etcd-1-2"]
     gone = base64.b64encode(b'{"ended": "for good"}').decode()
     stage.feed(TaskUpdated(status=make.status("etcd-1-2", TaskState.FAILED, uuid="u", data=gone)))
     stage.play("tick 60\noffers a")
-    assert [task.id for task in launched_last(stage, 1)] == ["etcd-1-3"]
+    assert [task.id for task in last_launched_tasks(stage, 1)] == ["etcd-1-3"]
 
 
-@pytest.mark.parametrize("ended", ["etcd-1", "etcd-1 etcd-2 etcd-3"])
-def test_a_restarted_member_keeps_its_quota_if_the_new_one_is_too_small(ended: str) -> None:
+@pytest.mark.parametrize("failing", ["etcd-1", "etcd-1 etcd-2 etcd-3"])
+def test_a_restarted_member_keeps_its_quota_if_the_new_one_is_too_small(failing: str) -> None:
     """The smaller quota would stop all writes.  A rollout to it is refused."""
     stage, gib = Stage(), 1024**3
     stage.play(f"given healthy quota_bytes={4 * gib}\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     stage.play(f"etcd etcd-1 etcd-2 etcd-3 db={2 * gib}\nstart quota_bytes={gib}")
-    stage.play("record stored\nsubscribed fw-1\nrunning etcd-1 etcd-2 etcd-3 reconciled\nstate")
-    stage.play(f"tick 20\nrollout start\nfailed {ended}\noffers a b c")
-    launched = launched_last(stage, len(ended.split()))
-    assert [task.id for task in launched] == [f"{name}-2" for name in ended.split()]
+    stage.play("""\
+        record stored
+        subscribed fw-1
+        running etcd-1 etcd-2 etcd-3 reconciled
+        state""")
+    stage.play(f"""\
+        tick 20
+        rollout start
+        failed {failing}
+        offers a b c""")
+    launched = last_launched_tasks(stage, len(failing.split()))
+    assert [task.id for task in launched] == [f"{name}-2" for name in failing.split()]
     assert {MemberSpec.from_json(task.data).quota_bytes for task in launched} == {4 * gib}
 
 
-def taken_over_from_4a3379c(began: str, now: str, was: str = "running") -> Stage:
-    """Return a scheduler with the options `now`, over a cluster that release 4a3379c started.
+def cluster_of_old_release(
+    old_options: str, new_options: str, task_state: str = "running"
+) -> Stage:
+    """Return a cluster that release 4a3379c started, under a scheduler with `new_options`.
 
     That release did not record the members' launch configuration, but Mesos knows it.
     """
     stage = Stage()
-    stage.play(f"given healthy {began}\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
+    stage.play(f"given healthy {old_options}\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     assert stage.stored is not None
-    stage.stored = without_given(stage.stored)
-    stage.play(f"start {now}\nrecord stored\nsubscribed fw-1")
-    stage.play(f"{was} etcd-1 etcd-2 etcd-3 reconciled\noffers a b c")
+    stage.stored = without_launch_configs(stage.stored)
+    stage.play(f"start {new_options}\nrecord stored\nsubscribed fw-1")
+    stage.play(f"{task_state} etcd-1 etcd-2 etcd-3 reconciled\noffers a b c")
     state = make.master_state(others={"fw-1": ("etcd-1-1", "etcd-2-1", "etcd-3-1")})
-    (ours,) = state.frameworks
+    (framework,) = state.frameworks
     amounts = {"cpus": 0.9, "mem": 1984.0, "disk": 4096.0}
-    ours = evolve(ours, user="old", tasks=[evolve(task, amounts=amounts) for task in ours.tasks])
+    framework = evolve(
+        framework, user="old", tasks=[evolve(task, amounts=amounts) for task in framework.tasks]
+    )
     assert stage.model is not None
     assert stage.model.under_way(ReadMasterState)
     number = stage.model.mesos.subscription_number
-    stage.feed(MasterStateRead(state=evolve(state, frameworks=(ours,)), subscription=number))
+    stage.feed(MasterStateRead(state=evolve(state, frameworks=(framework,)), subscription=number))
     return stage
 
 
-def without_given(record: Record) -> Record:
+def without_launch_configs(record: Record) -> Record:
     for member in record.members:
         (task,) = member.tasks
         record = record.with_member(evolve(member, tasks=(evolve(task, launch_config={}),)))
     return record
 
 
-def after_a_power_cut() -> Stage:
+def cluster_after_power_cut() -> Stage:
     """Return a cluster whose members have all failed and left their data."""
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
@@ -212,17 +252,21 @@ def after_a_power_cut() -> Stage:
     return stage
 
 
-def launched_last(stage: Stage, count: int) -> list[Task]:
+def last_launched_tasks(stage: Stage, count: int) -> list[Task]:
     return [task for c in stage.asked if isinstance(c, Launch) for task in c.tasks][-count:]
 
 
 def test_a_member_whose_options_are_unknown_gets_the_current_ones_with_the_current_etcd() -> None:
-    stage = taken_over_from_4a3379c("", """'etcd_options=["--x=1"]'""")
+    stage = cluster_of_old_release("", """'etcd_options=["--x=1"]'""")
     stage.play("etcd")
     for tries in (1, 2):
-        ended = " ".join(f"etcd-{number}-{tries}" for number in (1, 2, 3))
-        stage.play(f"starting {ended}\nfailed {ended}\ntick 30\noffers a b c")
-        for task in launched_last(stage, 3):
+        failing = " ".join(f"etcd-{number}-{tries}" for number in (1, 2, 3))
+        stage.play(f"""\
+            starting {failing}
+            failed {failing}
+            tick 30
+            offers a b c""")
+        for task in last_launched_tasks(stage, 3):
             assert task.id.endswith(f"-{tries + 1}")
             assert "--x=1" in MemberSpec.from_json(task.data).options
 
@@ -235,64 +279,76 @@ def test_an_only_member_that_has_exited_gets_new_options_on_request(
     stage = Stage()
     stage.play("""given healthy size=1 'etcd_options=["--x=1"]'\nrunning etcd-1 sandbox=/1""")
     stage.play("""start size=1 'etcd_options=["--x=2"]'""")
-    stage.play("record stored\nsubscribed fw-1\nrunning etcd-1 reconciled\nstate")
+    stage.play("""\
+        record stored
+        subscribed fw-1
+        running etcd-1 reconciled
+        state""")
     stage.play(f"etcd\nfailed etcd-1\ntick {outage}")
     assert stage.model is not None
     assert stage.model.phase == phase
     stage.play(f"{line}\noffers a")
-    (task,) = launched_last(stage, 1)
+    (task,) = last_launched_tasks(stage, 1)
     assert (task.id, MemberSpec.from_json(task.data).options[-1]) == ("etcd-1-2", option)
 
 
 def test_a_failed_restart_is_retried_without_newly_added_etcd_options() -> None:
     """The member keeps its etcd version, which may reject the current options."""
-    stage = taken_over_from_4a3379c(
+    stage = cluster_of_old_release(
         "etcd=3.4.23", """etcd=3.5.30 kept=3.4.23 'etcd_options=["--x=1"]'"""
     )
     stage.play("etcd")
     for tries in (1, 2, 3):
-        ended = " ".join(f"etcd-{number}-{tries}" for number in (1, 2, 3))
-        stage.play(f"starting {ended}\nfailed {ended}\ntick 30\noffers a b c")
-        for task in launched_last(stage, 3):
+        failing = " ".join(f"etcd-{number}-{tries}" for number in (1, 2, 3))
+        stage.play(f"""\
+            starting {failing}
+            failed {failing}
+            tick 30
+            offers a b c""")
+        for task in last_launched_tasks(stage, 3):
             assert task.id.endswith(f"-{tries + 1}")
             assert ("--x=1" in MemberSpec.from_json(task.data).options) is (tries == 1)
 
 
 def test_a_member_keeps_its_user_and_resources_after_a_scheduler_upgrade() -> None:
     """The agent has no room for more, and no other user can read the data."""
-    stage = taken_over_from_4a3379c("", """memory=8192 'task_user="new"'""")
+    stage = cluster_of_old_release("", """memory=8192 'task_user="new"'""")
     assert stage.model is not None
     wanted = current_launch_config(stage.model.record, stage.model.settings)
     assert all(
         needs_replacement(stage.model, member, wanted) for member in stage.model.record.members
     )
     stage.play("failed etcd-1 etcd-2 etcd-3\noffers a:mem=3000 b:mem=3000 c:mem=3000")
-    assert_as_old(stage)
+    assert_restarted_as_old_user(stage)
 
 
 def test_a_member_that_died_during_a_scheduler_upgrade_keeps_its_settings() -> None:
     """Members that ended while no scheduler ran are restarted as soon as there is one."""
-    stage = taken_over_from_4a3379c("", """'task_user="new"'""", was="failed")
+    stage = cluster_of_old_release("", """'task_user="new"'""", task_state="failed")
     stage.play("offers a b c")
-    assert_as_old(stage)
+    assert_restarted_as_old_user(stage)
 
 
-@pytest.mark.parametrize("needed", ["failed etcd-1", "unknown etcd-1 etcd-2 etcd-3"])
+@pytest.mark.parametrize("failure", ["failed etcd-1", "unknown etcd-1 etcd-2 etcd-3"])
 def test_failed_reads_of_the_master_state_are_retried_slowly_unless_urgent(
-    needed: str,
+    failure: str,
 ) -> None:
     """Each read can be expensive for the master.  Retries speed up once a member needs one."""
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     assert stage.stored is not None
-    stage.stored = without_given(stage.stored)
-    stage.play("start\nrecord stored\nsubscribed fw-1\nrunning etcd-1 etcd-2 etcd-3 reconciled")
-    assert readings_in_vain(stage, 900) < 15
-    stage.play(f"etcd\n{needed}")
-    assert readings_in_vain(stage, 60) > 1
+    stage.stored = without_launch_configs(stage.stored)
+    stage.play("""\
+        start
+        record stored
+        subscribed fw-1
+        running etcd-1 etcd-2 etcd-3 reconciled""")
+    assert count_failed_reads(stage, 900) < 15
+    stage.play(f"etcd\n{failure}")
+    assert count_failed_reads(stage, 60) > 1
 
 
-def readings_in_vain(stage: Stage, seconds: float) -> int:
+def count_failed_reads(stage: Stage, seconds: float) -> int:
     """Fail every read of the master's state for `seconds`, and return how many there were."""
     count, end = 0, stage.now + seconds
     while stage.now < end:
@@ -304,24 +360,24 @@ def readings_in_vain(stage: Stage, seconds: float) -> int:
     return count
 
 
-def assert_as_old(stage: Stage) -> None:
-    launched = launched_last(stage, 3)
+def assert_restarted_as_old_user(stage: Stage) -> None:
+    launched = last_launched_tasks(stage, 3)
     assert [(task.id, task.user) for task in launched] == [
         (f"etcd-{number}-2", "old") for number in (1, 2, 3)
     ]
 
 
 def test_a_member_keeps_its_etcd_quota_after_a_scheduler_upgrade() -> None:
-    stage = taken_over_from_4a3379c("", f"quota_bytes={1024**2}")
+    stage = cluster_of_old_release("", f"quota_bytes={1024**2}")
     stage.play(f"etcd etcd-1 etcd-2 etcd-3 db={512 * 1024**2}\ntick 20")
     stage.play("failed etcd-1 etcd-2 etcd-3\noffers a b c")
-    for task in launched_last(stage, 3):
+    for task in last_launched_tasks(stage, 3):
         assert (task.id[-2:], MemberSpec.from_json(task.data).quota_bytes) == ("-2", 1024**3)
 
 
 def test_a_restarted_members_sandbox_disk_size_excludes_its_persistent_volume() -> None:
     """Mesos reports the sum of both.  A rebuilt record has the volume's size."""
-    stage = taken_over_from_4a3379c("", f"disk=1024 quota_bytes={1024**2}")
+    stage = cluster_of_old_release("", f"disk=1024 quota_bytes={1024**2}")
     stage.play(f"etcd etcd-1 etcd-2 etcd-3 db={512 * 1024**2}\ntick 20")
     assert stage.model is not None
     member = evolve(stage.model.record.members[0], volume_size=3072.0)
@@ -337,8 +393,15 @@ def test_restarting_a_member_does_not_wait_for_task_reconciliation() -> None:
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1\netcd")
     for task in ("etcd-1-2", "etcd-1-3"):
-        stage.play("start\nrecord stored\nsubscribed fw-1\netcd\ntick 20\noffers a:id=a2\nstate")
-        assert [one.id for one in launched_last(stage, 1)] == [task]
+        stage.play("""\
+            start
+            record stored
+            subscribed fw-1
+            etcd
+            tick 20
+            offers a:id=a2
+            state""")
+        assert [launched.id for launched in last_launched_tasks(stage, 1)] == [task]
         stage.play(f"failed {task}")
 
 
@@ -353,38 +416,42 @@ def test_machines_with_the_same_hostname_are_told_apart_by_their_ip_address() ->
     stage.play("failed etcd-1 etcd-2 etcd-3\noffers b:name=debian:mem=1000")
     assert "lacking=mem < 2048" in stage.lines[-1]
     stage.play("offers d:name=debian")
-    assert [task.id for task in launched_last(stage, 1)] == ["etcd-3-1"]
+    assert [task.id for task in last_launched_tasks(stage, 1)] == ["etcd-3-1"]
 
 
 def test_a_member_restart_is_retried_if_another_host_took_its_hostname() -> None:
     """No etcd starts at the new address, and the machine with the data may still return."""
-    stage = after_a_power_cut()
+    stage = cluster_after_power_cut()
     stage.play("offers d:name=host-a")
-    spec = MemberSpec.from_json(launched_last(stage, 1)[0].data)
+    spec = MemberSpec.from_json(last_launched_tasks(stage, 1)[0].data)
     assert (spec.name, spec.host, spec.restores) == ("etcd-1", "10.0.0.100", True)
     gone = base64.b64encode(b'{"ended": "for good"}').decode()
     stage.feed(TaskUpdated(status=make.status("etcd-1-2", TaskState.FAILED, uuid="u", data=gone)))
     stage.play("tick 60\noffers a")
-    spec = MemberSpec.from_json(launched_last(stage, 1)[0].data)
+    spec = MemberSpec.from_json(last_launched_tasks(stage, 1)[0].data)
     assert (spec.name, spec.host, spec.restores) == ("etcd-1", "10.0.0.97", False)
 
 
 def test_a_new_scheduler_retries_a_member_restart_that_ran_on_the_wrong_host() -> None:
     """When the new scheduler receives the task's failure, it does not declare the data lost."""
-    stage = after_a_power_cut()
+    stage = cluster_after_power_cut()
     stage.play("offers a:id=a2:name=host-z")
-    assert [task.id for task in launched_last(stage, 1)] == ["etcd-1-2"]
+    assert [task.id for task in last_launched_tasks(stage, 1)] == ["etcd-1-2"]
     stage.play("start\nrecord stored\nsubscribed fw-1")
     gone = base64.b64encode(b'{"ended": "for good"}').decode()
     stage.feed(TaskUpdated(status=make.status("etcd-1-2", TaskState.FAILED, uuid="u", data=gone)))
     stage.play("tick 60\noffers a")
-    assert [task.id for task in launched_last(stage, 1)] == ["etcd-1-3"]
+    assert [task.id for task in last_launched_tasks(stage, 1)] == ["etcd-1-3"]
 
 
 def test_a_restore_is_refused_while_exited_members_are_expected_back():
     stage = Stage()
     stage.play("given healthy size=1 backups=yes\ncatalogue 60\nrunning etcd-1 sandbox=/1")
-    stage.play("etcd\nfailed etcd-1\ntick 20\nrestore")
+    stage.play("""\
+        etcd
+        failed etcd-1
+        tick 20
+        restore""")
     assert stage.model.record.restore is None
     stage.play("tick 240\nrestore")
     assert stage.model.phase == "restoring"

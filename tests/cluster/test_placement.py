@@ -46,42 +46,42 @@ ranges = st.lists(
 @st.composite
 def resources(draw: st.DrawFn) -> tuple[Resource, ...]:
     """Draw the resources of one offer, including repeated, reserved and unusable ones."""
-    made: list[Resource] = []
+    drawn: list[Resource] = []
     for kind in draw(st.lists(st.sampled_from(["cpus", "mem", "disk", "ports"]), max_size=7)):
         tags = draw(st.sampled_from(TAGS))
         if kind == "ports":
-            made.append(Resource(name=kind, ranges=draw(ranges), tags=tags))
+            drawn.append(Resource(name=kind, ranges=draw(ranges), tags=tags))
         else:
-            made.append(Resource(name=kind, amount=draw(amounts[kind]), tags=tags))
-    return tuple(made)
+            drawn.append(Resource(name=kind, amount=draw(amounts[kind]), tags=tags))
+    return tuple(drawn)
 
 
 @st.composite
 def many_offers(draw: st.DrawFn) -> list[Offer]:
     """Draw offers from up to four agents.  Many are large enough for a member."""
-    made: list[Offer] = []
+    offers: list[Offer] = []
     for number in range(draw(st.integers(0, 6))):
         agent = draw(st.sampled_from("abcd"))
         offer = make.offer(
             f"{agent}-{number}", agent, ports=((31000 + 50 * number, 31020 + 50 * number),)
         )
-        held: tuple[Resource, ...] = draw(
+        offered: tuple[Resource, ...] = draw(
             st.one_of(resources(), st.just(offer.resources), resources().map(lambda r: r * 2))
         )
-        made.append(
+        offers.append(
             Offer(
                 id=offer.id,
                 agent_id=agent,
                 hostname=offer.hostname,
                 address=offer.address,
-                resources=held,
+                resources=offered,
                 attributes={},
             )
         )
-    return made
+    return offers
 
 
-settings_of = st.builds(
+any_settings = st.builds(
     make.settings,
     st.sampled_from([1, 3, 5]),
     single_instance_per_agent=st.booleans(),
@@ -92,20 +92,20 @@ settings_of = st.builds(
 )
 
 
-def key(resource: Resource) -> tuple[str, str]:
+def resource_key(resource: Resource) -> tuple[str, str]:
     return resource.name, repr(sorted(resource.tags.items()))
 
 
-def scalars(parts: Any) -> Counter[tuple[str, str]]:
+def scalar_totals(parts: Any) -> Counter[tuple[str, str]]:
     """Sum the scalar resources by name and tags, in thousandths to keep the sums exact."""
     counted: Counter[tuple[str, str]] = Counter()
     for part in parts:
         if part.name != "ports":
-            counted[key(part)] += round(part.amount * 1000)
+            counted[resource_key(part)] += round(part.amount * 1000)
     return counted
 
 
-def ports(parts: Any) -> list[int]:
+def port_numbers(parts: Any) -> list[int]:
     return [p for part in parts for rng in part.ranges for p in range(rng.begin, rng.end + 1)]
 
 
@@ -116,45 +116,45 @@ def by_agent(places: tuple[Placement, ...]) -> dict[str, list[Placement]]:
     return grouped
 
 
-@given(many_offers(), settings_of, st.integers(1, 6))
+@given(many_offers(), any_settings, st.integers(1, 6))
 def test_placements_never_use_more_than_an_agent_offered(
     offers: list[Offer], settings: Settings, count: int
 ) -> None:
     places = choose_placements(offers, count, settings)
     assert len(places) <= count
-    for agent, cut in by_agent(places).items():
-        theirs = [offer for offer in offers if offer.agent_id == agent]
-        offered = [r for offer in theirs for r in offer.resources if r.usable]
-        taken = [r for p in cut for r in (*p.resources, *p.executor_resources)]
-        held = scalars(offered)
-        assert all(amount <= held[name] for name, amount in scalars(taken).items())
-        assert set(ports(taken)) <= set(ports(offered))
-        assert all({*p.offer_ids} == {o.id for o in theirs} for p in cut)
+    for agent, placements in by_agent(places).items():
+        agent_offers = [offer for offer in offers if offer.agent_id == agent]
+        offered = [r for offer in agent_offers for r in offer.resources if r.usable]
+        taken = [r for p in placements for r in (*p.resources, *p.executor_resources)]
+        available = scalar_totals(offered)
+        assert all(amount <= available[name] for name, amount in scalar_totals(taken).items())
+        assert set(port_numbers(taken)) <= set(port_numbers(offered))
+        assert all({*p.offer_ids} == {o.id for o in agent_offers} for p in placements)
 
 
-@given(many_offers(), settings_of, st.integers(1, 6))
+@given(many_offers(), any_settings, st.integers(1, 6))
 def test_each_placement_has_the_configured_resources_and_its_own_ports(
     offers: list[Offer], settings: Settings, count: int
 ) -> None:
     places = choose_placements(offers, count, settings)
     for place in places:
-        total = scalars((*place.resources, *place.executor_resources))
+        total = scalar_totals((*place.resources, *place.executor_resources))
         for name, wanted in (
             ("cpus", settings.cpus),
             ("mem", settings.memory),
             ("disk", settings.disk),
         ):
-            held = sum(amount for (kind, _), amount in total.items() if kind == name)
-            assert held >= round(wanted * 1000)
-        own = [place.peer_port, place.client_port, place.metrics_port]
-        assert sorted(ports(place.resources)) == sorted(port for port in own if port)
-        assert min(own[:2]) > 0
+            total_amount = sum(amount for (kind, _), amount in total.items() if kind == name)
+            assert total_amount >= round(wanted * 1000)
+        own_ports = [place.peer_port, place.client_port, place.metrics_port]
+        assert sorted(port_numbers(place.resources)) == sorted(port for port in own_ports if port)
+        assert min(own_ports[:2]) > 0
         assert (place.metrics_port > 0) is settings.plain_metrics
-    used = [(p.agent_id, port) for p in places for port in ports(p.resources)]
+    used = [(p.agent_id, port) for p in places for port in port_numbers(p.resources)]
     assert len(set(used)) == len(used)
 
 
-@given(many_offers(), settings_of, st.integers(1, 6), st.sets(st.sampled_from("abcd")))
+@given(many_offers(), any_settings, st.integers(1, 6), st.sets(st.sampled_from("abcd")))
 def test_an_agent_gets_at_most_one_member_unless_sharing_is_allowed(
     offers: list[Offer], settings: Settings, count: int, occupied: set[str]
 ) -> None:
@@ -166,7 +166,7 @@ def test_an_agent_gets_at_most_one_member_unless_sharing_is_allowed(
         assert not occupied & set(agents)
 
 
-@given(many_offers(), settings_of, st.integers(1, 6), st.randoms(use_true_random=False))
+@given(many_offers(), any_settings, st.integers(1, 6), st.randoms(use_true_random=False))
 def test_the_order_of_offers_does_not_matter(
     offers: list[Offer], settings: Settings, count: int, shuffler: random.Random
 ) -> None:
@@ -177,7 +177,7 @@ def test_the_order_of_offers_does_not_matter(
     )
 
 
-@given(many_offers(), settings_of, st.integers(1, 4), st.sets(st.sampled_from("abcd")))
+@given(many_offers(), any_settings, st.integers(1, 4), st.sets(st.sampled_from("abcd")))
 def test_backed_off_agents_are_chosen_last(
     offers: list[Offer], settings: Settings, count: int, backed_off: set[str]
 ) -> None:
@@ -190,7 +190,7 @@ def test_backed_off_agents_are_chosen_last(
     assert len(places) == len(choose_placements(offers, count, settings))
 
 
-def fits(offers: list[Offer], settings: Settings) -> bool:
+def member_fits(offers: list[Offer], settings: Settings) -> bool:
     """Return whether one member fits on the agent of `offers`.  This is the naive oracle."""
     plain = [r for offer in offers for r in offer.resources if r.usable]
     for name, wanted in (
@@ -201,35 +201,35 @@ def fits(offers: list[Offer], settings: Settings) -> bool:
         if sum(round(r.amount * 1000) for r in plain if r.name == name) < round(wanted * 1000):
             return False
     return any(
-        one != other and one > 0 and other > 0
-        for one, other in combinations(sorted({*ports(plain)}), 2)
+        first != second and first > 0 and second > 0
+        for first, second in combinations(sorted({*port_numbers(plain)}), 2)
     )
 
 
-@given(many_offers(), settings_of, st.integers(1, 6))
+@given(many_offers(), any_settings, st.integers(1, 6))
 def test_every_agent_with_room_can_get_a_placement(
     offers: list[Offer], settings: Settings, count: int
 ) -> None:
     agents = {offer.agent_id for offer in offers}
-    with_room = sum(fits([o for o in offers if o.agent_id == a], settings) for a in agents)
+    with_room = sum(member_fits([o for o in offers if o.agent_id == a], settings) for a in agents)
     places = choose_placements(offers, count, settings)
     if settings.single_instance_per_agent:
         assert len(places) == min(count, with_room)
     else:
         assert len(places) >= min(count, with_room)
     assert [member_fits_offer(offer, settings) for offer in offers] == [
-        fits([offer], settings) for offer in offers
+        member_fits([offer], settings) for offer in offers
     ]
 
 
-@given(many_offers(), settings_of)
+@given(many_offers(), any_settings)
 def test_shortages_name_exactly_the_agents_on_which_no_member_fits(
     offers: list[Offer], settings: Settings
 ) -> None:
     shortages = shortages_by_agent(offers, settings)
     for agent in {offer.agent_id for offer in offers}:
-        theirs = [offer for offer in offers if offer.agent_id == agent]
-        assert (agent in shortages) is not fits(theirs, settings)
+        agent_offers = [offer for offer in offers if offer.agent_id == agent]
+        assert (agent in shortages) is not member_fits(agent_offers, settings)
 
 
 def test_every_agent_gets_one_member_before_any_gets_a_second() -> None:
@@ -251,8 +251,8 @@ def test_reserved_resources_are_taken_first() -> None:
         attributes={},
     )
     (place,) = choose_placements([roomy], 1, make.settings())
-    taken = scalars((*place.resources, *place.executor_resources))
-    assert taken[key(reserved)] == 400
+    taken = scalar_totals((*place.resources, *place.executor_resources))
+    assert taken[resource_key(reserved)] == 400
     assert taken["cpus", repr(sorted(make.PLAIN.items()))] == 600
 
 
@@ -262,7 +262,7 @@ def test_reserved_resources_are_taken_first() -> None:
         (((31000, 31009),), (), (31000, 31001)),
         (((31000, 31009),), (31000,), (31001, 31002)),
         (((31000, 31009),), (31000, 31001, 31003), (31002, 31004)),
-        # Rather a port that failed than none.
+        # A port that has failed is still better than none.
         (((31000, 31002),), (31000, 31001), (31002, 31000)),
         (((31000, 31001),), (31000, 31001), (31000, 31001)),
         (((31000, 31001),), (40000,), (31000, 31001)),

@@ -39,86 +39,179 @@ from tests.cluster import backed_up, make
 from tests.cluster.stage import Stage
 from tests.cluster.stage_moving import discovered_member, listed
 
-WITHOUT_QUORUM = (
-    "given healthy\netcd etcd-1 leader=none progress=lost\ntick 20\n"
-    "unreachable etcd-2 etcd-3\nrunning etcd-1 healthy=false"
-)
-MEASURING = (
-    "given healthy size=5\netcd etcd-1 etcd-2 leader=none progress=lost\n"
-    "failed etcd-3 etcd-4 etcd-5\ntick 2"
-)
-HOLDING = (
-    f"{MEASURING}\nreport etcd-1 unheld snapshot=9\nreport etcd-2 unheld snapshot=8\ntick 0.01"
-)
-SEEDING = (
-    f"{HOLDING}\nreport etcd-1 held snapshot=9 commit=9\nreport etcd-2 held snapshot=8 commit=8\n"
-    "tick 0.01"
-)
+WITHOUT_QUORUM = """\
+    given healthy
+    etcd etcd-1 leader=none progress=lost
+    tick 20
+    unreachable etcd-2 etcd-3
+    running etcd-1 healthy=false"""
+MEASURING = """\
+    given healthy size=5
+    etcd etcd-1 etcd-2 leader=none progress=lost
+    failed etcd-3 etcd-4 etcd-5
+    tick 2"""
+HOLDING = f"""\
+    {MEASURING}
+    report etcd-1 unheld snapshot=9
+    report etcd-2 unheld snapshot=8
+    tick 0.01"""
+SEEDING = f"""\
+    {HOLDING}
+    report etcd-1 held snapshot=9 commit=9
+    report etcd-2 held snapshot=8 commit=8
+    tick 0.01"""
 
 LOST = "given healthy backups=yes\nfailed etcd-1 etcd-2 etcd-3"
-RESTORING = f"{LOST}\nrestore\nchecked\ntick 2\noffers d e\nstarting etcd-4 healthy=false\ntick 0.1"
+RESTORING = f"""\
+    {LOST}
+    restore
+    checked
+    tick 2
+    offers d e
+    starting etcd-4 healthy=false
+    tick 0.1"""
 
-# How each model came to be, in the directives of the scripts.
-REPLACED = (
-    "given healthy\nreplace etcd-2\noffers d\noutcome done add\nstarting etcd-4\n"
-    "etcd etcd-1 etcd-2 etcd-3 etcd-4\ntick 1\noutcome done promote\ntick 3"
-)
+REPLACED = """\
+    given healthy
+    replace etcd-2
+    offers d
+    outcome done add
+    starting etcd-4
+    etcd etcd-1 etcd-2 etcd-3 etcd-4
+    tick 1
+    outcome done promote
+    tick 3"""
 
-ROLLING = (
-    "given healthy\nrunning etcd-2 sandbox=/2\nstart cpus=0.5\nrecord stored\nsubscribed fw-1\n"
-    "running etcd-1 etcd-2 etcd-3 reconciled\nstate\netcd etcd-1 etcd-2 etcd-3\ntick 20\nrollout"
-)
+ROLLING = """\
+    given healthy
+    running etcd-2 sandbox=/2
+    start cpus=0.5
+    record stored
+    subscribed fw-1
+    running etcd-1 etcd-2 etcd-3 reconciled
+    state
+    etcd etcd-1 etcd-2 etcd-3
+    tick 20
+    rollout"""
 
-ADOPTING = "start adopt=http://a:2379\nrecord none\nsubscribed fw-1\nstate"
+ADOPTING = """\
+    start adopt=http://a:2379
+    record none
+    subscribed fw-1
+    state"""
+# The directives that lead to each sample model.
 STORIES: dict[str, str] = {
     "nothing known": "start",
-    "no record in reach": "start\nrecord unavailable away",
-    "record in hand": "start\nrecord none",
+    "record unavailable": "start\nrecord unavailable away",
+    "record loaded": "start\nrecord none",
     "subscribed": "start\nrecord none\nsubscribed fw-1",
     "a standby": "start elected=true\nleader-seen http://x",
     "just elected": "start elected=true\nleadership gained",
     "suspended": "given healthy\nleadership suspended",
-    "restarted beside a cluster": "given healthy\nstart\nrecord stored\nsubscribed fw-1\nstate",
+    "restarted beside a cluster": """\
+        given healthy
+        start
+        record stored
+        subscribed fw-1
+        state""",
     "master lost": "given healthy\ndisconnected cut",
     "save failed": "given healthy\nstore unknown-written\nrunning etcd-1 sandbox=/a",
     "no offers yet": "given connected",
     "gathering": "given connected\noffers a b",
-    "held back": "start\nrecord none\nsubscribed fw-1\nstate fw-0=t-1\noffers a b c",
+    "held back": """\
+        start
+        record none
+        subscribed fw-1
+        state fw-0=t-1
+        offers a b c""",
     "launched": "given launched",
     "launch unknown": "given launched\noutcome unknown launch etcd-2",
     "started": "given started",
     "one served": "given started\nprobed etcd-1",
-    "giving up": "given launched\nstarting etcd-1\ndropped etcd-2\ndropped etcd-3",
+    "giving up": """\
+        given launched
+        starting etcd-1
+        dropped etcd-2
+        dropped etcd-3""",
     "pausing": "given started\nfailed etcd-1 etcd-2 etcd-3",
     "healthy": "given healthy",
     "healthy with a stray": "given healthy\nrunning old-1 agent=z",
     "freeing space": "given healthy\ndefrag\ntick 3",
     "one dead": "given healthy\nfailed etcd-2",
-    "unreachable": "given healthy\nunreachable etcd-1\netcd etcd-2 etcd-3\ntick 20",
+    "unreachable": """\
+        given healthy
+        unreachable etcd-1
+        etcd etcd-2 etcd-3
+        tick 20""",
     "no quorum": "given healthy\netcd\ntick 20",
     "lost": "given healthy\nfailed etcd-1 etcd-2 etcd-3",
     "lost with a stray": "given healthy\nfailed etcd-1 etcd-2 etcd-3\nrunning old-1 agent=z",
     "one member": "given healthy size=1",
     "removing": "given healthy\nfailed etcd-2",
-    "adding": "given healthy\nfailed etcd-2\noutcome done remove\noffers d",
-    "learner launched": "given healthy\nfailed etcd-2\noutcome done remove\noffers d\n"
-    "outcome done add",
-    "learner joining": "given healthy\nfailed etcd-2\noutcome done remove\noffers d\n"
-    "outcome done add\nstarting etcd-4\ntick 1",
-    "promoting": "given healthy\nfailed etcd-2\noutcome done remove\noffers d\n"
-    "outcome done add\nstarting etcd-4\netcd etcd-1 etcd-3 etcd-4\ntick 1",
-    "framework removed": "given healthy\nstart\nrecord stored\nframework-refused has been removed",
-    "uninstalling": "given healthy\nstart run_mode=uninstall\nrecord stored\nsubscribed fw-1\n"
-    "running etcd-1 etcd-2 etcd-3 reconciled\nstate",
-    "all torn down": "given connected\nstart run_mode=uninstall\nrecord stored\n"
-    "framework-refused has been removed",
-    "nothing to tear down": "start\nrecord none\nstart run_mode=uninstall\nrecord stored",
-    "forgetting": "given healthy\nstart run_mode=forget\nrecord stored\n"
-    "framework-refused has been removed",
-    "forgetting what nobody can read": "start run_mode=forget\nrecord unreadable x",
+    "adding": """\
+        given healthy
+        failed etcd-2
+        outcome done remove
+        offers d""",
+    "learner launched": """\
+        given healthy
+        failed etcd-2
+        outcome done remove
+        offers d
+        outcome done add""",
+    "learner joining": """\
+        given healthy
+        failed etcd-2
+        outcome done remove
+        offers d
+        outcome done add
+        starting etcd-4
+        tick 1""",
+    "promoting": """\
+        given healthy
+        failed etcd-2
+        outcome done remove
+        offers d
+        outcome done add
+        starting etcd-4
+        etcd etcd-1 etcd-3 etcd-4
+        tick 1""",
+    "framework removed": """\
+        given healthy
+        start
+        record stored
+        framework-refused has been removed""",
+    "uninstalling": """\
+        given healthy
+        start run_mode=uninstall
+        record stored
+        subscribed fw-1
+        running etcd-1 etcd-2 etcd-3 reconciled
+        state""",
+    "all torn down": """\
+        given connected
+        start run_mode=uninstall
+        record stored
+        framework-refused has been removed""",
+    "nothing to tear down": """\
+        start
+        record none
+        start run_mode=uninstall
+        record stored""",
+    "forgetting": """\
+        given healthy
+        start run_mode=forget
+        record stored
+        framework-refused has been removed""",
+    "forgetting an unreadable record": "start run_mode=forget\nrecord unreadable x",
     "rebuilding": "start run_mode=rebuild\nrecord none",
-    "rebuilding from labels": "given healthy\nwiped\nstart run_mode=rebuild\nrecord none\n"
-    "etcd\nstate fw-1=etcd-1-1,etcd-2-1,etcd-3-1",
+    "rebuilding from labels": """\
+        given healthy
+        wiped
+        start run_mode=rebuild
+        record none
+        etcd
+        state fw-1=etcd-1-1,etcd-2-1,etcd-3-1""",
     "paused": "given healthy\npause 60",
     "paused without a member": "given healthy\npause\nfailed etcd-2",
     "rolling": ROLLING,
@@ -132,59 +225,102 @@ STORIES: dict[str, str] = {
     "holding": HOLDING,
     "copying": f"{HOLDING}\nreport etcd-1 held commit=10\ntick 0.01",
     "seeding": SEEDING,
-    "verifying": f"{SEEDING}\netcd etcd-1 leader=none\nseeded etcd-1\nreport etcd-1 seeded\ntick 1",
-    "reseeded": f"{SEEDING}\netcd etcd-1\nseeded etcd-1\nreport etcd-1 seeded\ntick 1",
+    "verifying": f"""\
+        {SEEDING}
+        etcd etcd-1 leader=none
+        seeded etcd-1
+        report etcd-1 seeded
+        tick 1""",
+    "reseeded": f"""\
+        {SEEDING}
+        etcd etcd-1
+        seeded etcd-1
+        report etcd-1 seeded
+        tick 1""",
     "second seed": f"{SEEDING}\nreport etcd-1 held failed=seed\ntick 0.01",
     "releasing": f"{HOLDING}\netcd etcd-1 etcd-2\ntick 2",
     "backups off": "given healthy\nbackup-now",
     "backup opening": "given healthy backups=yes\ncatalogue",
     "backup sending": "given healthy backups=yes\ncatalogue\nbackup opened",
-    "backup counting": "given healthy backups=yes\ncatalogue\nbackup opened\nbackup sent",
-    "backup failed": "given healthy backups=yes\ncatalogue\nbackup opened\nbackup failed full",
+    "backup counting": """\
+        given healthy backups=yes
+        catalogue
+        backup opened
+        backup sent""",
+    "backup failed": """\
+        given healthy backups=yes
+        catalogue
+        backup opened
+        backup failed full""",
     "lost and backed up": "given healthy backups=yes\ncatalogue 100\nfailed etcd-1 etcd-2 etcd-3",
     "old backups": "given healthy backups=yes\ncatalogue 10 9000 9001 9002 9003",
     "restore to be chosen": f"{LOST}\nrestore",
     "restore to be launched": f"{LOST}\nrestore\nchecked",
     "restore fetching": f"{RESTORING}\nlent",
     "restore seeding": f"{RESTORING}\nlent\nfetched etcd-4",
-    "restore verifying": f"{RESTORING}\nlent\nfetched etcd-4\nrunning etcd-4\n"
-    "etcd etcd-4 leader=none\nreport etcd-4 seeded\ntick 1",
+    "restore verifying": f"""\
+        {RESTORING}
+        lent
+        fetched etcd-4
+        running etcd-4
+        etcd etcd-4 leader=none
+        report etcd-4 seeded
+        tick 1""",
     "restore ending": f"{RESTORING}\nreport etcd-4 held failed=fetch reason=x",
-    "restore given up": f"{LOST}\nrestore\ndamaged",
-    "restored": f"{RESTORING}\nlent\nfetched etcd-4\nrunning etcd-4\nrestored etcd-4\n"
-    "report etcd-4 seeded\ntick 1",
-    "new from a backup": "given connected backups=yes restore-from=latest\ntick 1\nchecked\n"
-    "offers a b c",
+    "restore abandoned": f"{LOST}\nrestore\ndamaged",
+    "restored": f"""\
+        {RESTORING}
+        lent
+        fetched etcd-4
+        running etcd-4
+        restored etcd-4
+        report etcd-4 seeded
+        tick 1""",
+    "new from a backup": """\
+        given connected backups=yes restore-from=latest
+        tick 1
+        checked
+        offers a b c""",
     "new from none": "given connected backups=yes restore-from=latest\ntick 1\ndamaged",
-    "nobody found outside": f"{ADOPTING}\noutcome failed find",
-    "taken in": "given-outside a b c",
+    "no external member found": f"{ADOPTING}\noutcome failed find",
+    "adopted": "given-outside a b c",
     "moving in": "given-outside a b c\noffers d\noutcome done add etcd-1",
-    "last one outside": "given-outside a",
+    "last external member": "given-outside a",
     "moving out": "given healthy\nmove-out x=http://x:2380",
     "to be started outside": "given healthy\nmove-out x=http://x:2380\noutcome done add x",
     "closing": "given-logged\nclose",
-    "closed": "given-logged\nclose\nstopped\ntick 3",
-    "reopening": "given-logged\nclose\nstopped\ntick 3\nreopen\ntick 1",
+    "closed": """\
+        given-logged
+        close
+        stopped
+        tick 3""",
+    "reopening": """\
+        given-logged
+        close
+        stopped
+        tick 3
+        reopen
+        tick 1""",
     "removal unknown": "given healthy\nfailed etcd-2\noutcome unknown remove",
 }
 
 
-def staged(story: str) -> Stage:
+def play_story(story: str) -> Stage:
     stage = Stage()
-    stage.now = 1.0  # the record has no moment 0: there it means never
+    stage.now = 1.0  # in the record, the time 0 means never
     stage.play(story)
     return stage
 
 
 @cache
-def model_of(name: str) -> tuple[Model, float]:
+def model_and_time_of(name: str) -> tuple[Model, float]:
     """Return the model and the time at the end of the story `name`."""
-    stage = staged(STORIES[name])
+    stage = play_story(STORIES[name])
     assert stage.model is not None
     return stage.model, stage.now
 
 
-def commands_of(model: Model) -> Iterator[Command]:
+def sample_commands(model: Model) -> Iterator[Command]:
     """Yield commands of each kind.  They refer to a recorded member if there is one."""
     member = next((m for m in model.record.members if m.tasks), make.member(1, "a"))
     task = member.tasks[0]
@@ -236,7 +372,7 @@ def commands_of(model: Model) -> Iterator[Command]:
     yield c.AnswerOperator(number=1, accepted=False, text="")
 
 
-def listings_of(model: Model) -> Iterator[Event]:
+def sample_member_lists(model: Model) -> Iterator[Event]:
     """Yield member lists: as recorded, with unknown members, of another cluster, and empty."""
     entries = tuple(make.listed(m) for m in model.record.members)
     yield e.MembersListed(members=make.listing(*entries))
@@ -248,14 +384,14 @@ def listings_of(model: Model) -> Iterator[Event]:
     yield e.MembersListed(members=make.listing())
 
 
-def reports_of(model: Model) -> Iterator[Event]:
+def sample_reports(model: Model) -> Iterator[Event]:
     """Yield executor reports for this attempt and for others, with and without a snapshot."""
     record = model.record
-    under_way = record.reseed or record.restore
-    attempt = under_way.generation if under_way else 1
-    taken = SavedSnapshot(sha256="s", size=1, revision=9, applied_index=9, path="p")
+    recovery = record.reseed or record.restore
+    attempt = recovery.generation if recovery else 1
+    saved = SavedSnapshot(sha256="s", size=1, revision=9, applied_index=9, path="p")
     attempts = ((attempt, record.epoch), (0, 0), (attempt + 7, 99))
-    outcomes = ((None, ""), (taken, "seed"), (None, "measure"))
+    outcomes = ((None, ""), (saved, "seed"), (None, "measure"))
     # Cycle through the pairs of attempt and outcome.  Combining each pair with every member and
     # state would give nine times as many events.
     turns = itertools.cycle(itertools.product(attempts, outcomes))
@@ -286,7 +422,7 @@ HASHES = {
 ALARMS = {"alarms": (Alarm(make.member_id("etcd-1"), "CORRUPT"), Alarm("id-77", "NOSPACE"))}
 
 
-def events_of(model: Model) -> Iterator[Event]:
+def sample_events(model: Model) -> Iterator[Event]:
     """Yield events of every class, about known and unknown objects, and with extreme values."""
     yield e.TimerFired()
     yield e.RecordLoaded(record=None)
@@ -320,7 +456,7 @@ def events_of(model: Model) -> Iterator[Event]:
         yield e.LastWordsRead(member="etcd-1", status=ended, text="no room")
         yield e.SandboxListed(task_id=task, entries=("stderr",))
     yield e.AgentLost(agent_id="a")
-    for agent, end in (("a", 0.0), ("a", 1e12), ("nobody's", 1e12)):
+    for agent, end in (("a", 0.0), ("a", 1e12), ("unknown-agent", 1e12)):
         window = Unavailability(start=0.0, end=end)
         offer = InverseOffer(id="i-1", agent_id=agent, window=window)
         yield e.InverseOffersReceived(offers=(offer,))
@@ -328,14 +464,14 @@ def events_of(model: Model) -> Iterator[Event]:
     yield e.InverseOfferRescinded(offer_id="i-1")
     yield e.ExecutorLost(agent_id="a", executor_id="x", wait_status=9)
     yield e.ExecutorSaid(agent_id="a", executor_id="x", data=b"\xff")
-    ours: dict[str, tuple[str, ...]] = {model.record.framework_id: ()}
-    states = (ours, ours | {"fw-0": ("t",)}, {})
+    own_framework: dict[str, tuple[str, ...]] = {model.record.framework_id: ()}
+    states = (own_framework, own_framework | {"fw-0": ("t",)}, {})
     for master in (make.master_state(2 * ("fw-0" in others), others) for others in states):
         for subscription in (model.mesos.subscription_number, model.mesos.subscription_number - 1):
             yield e.MasterStateRead(state=master, subscription=subscription)
     yield e.ProgressMade(member="etcd-1")
     yield e.StopAsked()
-    yield from reports_of(model)
+    yield from sample_reports(model)
     yield e.BackupAsked(number=1)
     yield e.RestoreKeysAsked(number=1, prefix="/a/")
     yield e.RestoreKeysAsked(number=1, prefix="/a/", result="done")
@@ -383,8 +519,8 @@ def events_of(model: Model) -> Iterator[Event]:
     yield e.ChangesMissed(cluster_id="former", tail=tail)
     yield e.ReadingFailed(cluster_id="former", tail=tail, reason="no answer")
     for stored in (False, True):
-        rest = Continuation(after=1, last=9, end=9, size=9, stored=stored)
-        yield e.ChangesFound(cluster_id="c1", found=rest)
+        continuation = Continuation(after=1, last=9, end=9, size=9, stored=stored)
+        yield e.ChangesFound(cluster_id="c1", found=continuation)
     yield e.ChangesPublished(after=1, last=9, url="http://planted")
     yield e.LogsListed(logs={BACKUP: ()})
     yield e.RestorableChecked(catalogue=backed_up.catalogue())
@@ -416,7 +552,7 @@ def events_of(model: Model) -> Iterator[Event]:
     for name in (model.settings.cluster_name, "another"):
         yield e.UninstallAsked(number=1, cluster=name)
         yield e.ForgetAsked(number=1, cluster=name)
-    yield from listings_of(model)
+    yield from sample_member_lists(model)
     for state in TaskState:
         for task in ("etcd-1-1", "old-1"):
             yield e.TaskUpdated(status=make.status(task, state, uuid="u"))
@@ -425,13 +561,13 @@ def events_of(model: Model) -> Iterator[Event]:
         for changes in ({}, {"learner": True}, {"cluster_id": "c9"}, ALARMS):
             yield e.MemberProbed(member=member, health=make.health(member, **changes))
         yield e.MemberProbed(member=member, health=make.health(member, leader=""))
-    for command in commands_of(model):
+    for command in sample_commands(model):
         yield e.CommandDone(command=command)
         yield e.CommandFailed(command=command, reason="x")
         yield e.CommandUnknown(command=command, reason="x")
 
 
-KINDS = {
+COMMAND_CLASSES = {
     kind for kind in vars(c).values() if isinstance(kind, type) and issubclass(kind, Command)
 } | {LoadRecord, Exit, *FollowerCommand.__subclasses__()}
 IMPOSSIBLE = {
@@ -441,27 +577,24 @@ IMPOSSIBLE = {
 }
 
 
-IN_EACH_PHASE = (
-    *("nothing known", "subscribed", "launched", "one served", "healthy", "taken in"),
+TWO_STORIES_PER_PHASE = (
+    *("nothing known", "subscribed", "launched", "one served", "healthy", "adopted"),
     *("unreachable", "no quorum", "removing", "promoting", "measuring", "seeding", "paused"),
     *("paused without a member", "lost", "lost with a stray", "restore to be chosen"),
     *("restore fetching", "uninstalling", "nothing to tear down", "closing", "closed"),
 )
-"""The names of two stories for each phase."""
 
 
 def test_the_sample_models_cover_every_cluster_phase_at_least_twice() -> None:
-    """There are several models of each phase."""
-    phases = [model_of(name)[0].phase for name in IN_EACH_PHASE]
+    phases = [model_and_time_of(name)[0].phase for name in TWO_STORIES_PER_PHASE]
     assert set(phases) == set(make.CONTROLLER.chart.definition.states)
     assert all(phases.count(phase) >= 2 for phase in phases)
 
 
 def test_the_sample_events_cover_every_event_of_the_cluster_statechart() -> None:
-    """Every event of the chart is tried."""
-    model, _ = model_of("healthy")
+    model, _ = model_and_time_of("healthy")
     definition = make.CONTROLLER.chart.definition
-    tried = {event_name(type(event)) for event in events_of(model)}
+    tried = {event_name(type(event)) for event in sample_events(model)}
     assert tried == set(definition.events) - definition.automatic
 
 
@@ -471,7 +604,7 @@ RECORD_EVENTS = (e.RecordLoaded, e.RecordUnavailable)
 def assert_valid_step(event: Event, step: Step, now: float) -> None:
     """Assert the properties that every step must have."""
     assert step.model.phase in make.CONTROLLER.chart.definition.states
-    assert {type(command) for command in step.commands} <= KINDS
+    assert {type(command) for command in step.commands} <= COMMAND_CLASSES
     assert step.wake_at is None or step.wake_at > now
     if step.save is not None:
         assert step.save == step.model.record
@@ -485,16 +618,16 @@ def assert_valid_step(event: Event, step: Step, now: float) -> None:
     assert why(step.model, now).strip()
 
 
-@pytest.mark.parametrize("name", IN_EACH_PHASE)
+@pytest.mark.parametrize("name", TWO_STORIES_PER_PHASE)
 def test_every_event_is_handled_in_every_phase_unless_the_chart_forbids_it(name: str) -> None:
     """A forbidden event raises IllegalEvent and leaves the model unchanged.
 
     The controller is level-triggered, so a repeated observation launches and kills nothing.
     """
-    model, now = model_of(name)
+    model, now = model_and_time_of(name)
     before = make.CONTROLLER.step(model, e.TimerFired(), now)
     repeatable = (e.TaskUpdated, e.MemberProbed, e.ProgressMade, e.OfferRescinded, e.AgentLost)
-    for event in events_of(model):
+    for event in sample_events(model):
         if (model.phase, event_name(type(event))) in IMPOSSIBLE:
             with pytest.raises(IllegalEvent):
                 make.CONTROLLER.step(model, event, now)
@@ -515,14 +648,18 @@ RESPONSE_EVENTS = (
     *(e.RecordLoaded, e.RecordUnavailable, e.RecordPutAside),
 )
 """Events that occur only in response to a pending command."""
-ANYTHING = st.deferred(
+ANY_EVENT = st.deferred(
     lambda: st.sampled_from(
-        [x for x in events_of(model_of("healthy")[0]) if not isinstance(x, RESPONSE_EVENTS)]
+        [
+            x
+            for x in sample_events(model_and_time_of("healthy")[0])
+            if not isinstance(x, RESPONSE_EVENTS)
+        ]
     )
 )
 
 
-REPEATED = (
+REPEATABLE_COMMANDS = (
     *(c.Acknowledge, c.AnswerOperator, c.Decline, c.Kill, c.Reconcile, c.SendMessage, c.Shutdown),
     *(c.AbandonBackup, c.ReadLastWords, c.Revive, c.SignCertificate, c.Suppress),
     *(c.AcceptInverseOffers, c.ListSandbox, c.UnpublishSnapshot),
@@ -532,7 +669,7 @@ REPEATED = (
 
 class AnyEvents(
     faulty_world(
-        make.CONTROLLER, lambda _, now: make.CONTROLLER.start(make.settings(), now), [ANYTHING]
+        make.CONTROLLER, lambda _, now: make.CONTROLLER.start(make.settings(), now), [ANY_EVENT]
     )
 ):
     """Random events after any story, with failed or late commands, failed saves and crashes.
@@ -543,17 +680,19 @@ class AnyEvents(
     faults_stop = None
 
     @initialize(story=st.sampled_from(sorted(STORIES)))
-    def it_is_at_some_point(self, story):
-        model, self.now = model_of(story)
+    def start_after_story(self, story):
+        model, self.now = model_and_time_of(story)
         self.record = model.record if model.store.loaded else None
         self.loop = Loop(make.CONTROLLER.step, model, self.check, self.fail)
-        asked = [one.command for one in model.commands_asked if one.under_way]
+        pending = [entry.command for entry in model.commands_asked if entry.under_way]
         # The runtime answers these itself, and never with a plain CommandDone from a port.
-        of_the_record = (c.LoadRecord, c.DeleteRecord, c.PutRecordAside)
-        self.under_way = [one for one in asked if not isinstance(one, of_the_record)]
+        record_commands = (c.LoadRecord, c.DeleteRecord, c.PutRecordAside)
+        self.under_way = [
+            command for command in pending if not isinstance(command, record_commands)
+        ]
         self.asked_while = [model.phase for _ in self.under_way]
-        for command in asked:
-            if isinstance(command, of_the_record):
+        for command in pending:
+            if isinstance(command, record_commands):
                 self.do(command)
         self.take(e.TimerFired())
 
@@ -587,7 +726,7 @@ class AnyEvents(
     def submit(self, command):
         # Until the record is reloaded, the invariants allow only queries.
         self.unsaved = False
-        if isinstance(command, REPEATED):
+        if isinstance(command, REPEATABLE_COMMANDS):
             self.failed.clear()
             if command in self.under_way:
                 return
@@ -599,5 +738,5 @@ class AnyEvents(
 
 
 TestAnyEvents = pytest.mark.ci(AnyEvents.TestCase)
-# Many points to begin at, and few steps from each.
+# Start from many stories, and take few steps from each.
 TestAnyEvents.settings = settings(max_examples=3 * settings().max_examples, stateful_step_count=12)

@@ -16,20 +16,22 @@ def progress_in(name):
     for directives, expected in blocks((Path(__file__).parent / f"scripts/{name}.txt").read_text()):
         if expected is None:
             continue
-        stage.play("\n".join(x for x in directives.splitlines() if not x.startswith("#")))
+        stage.play("\n".join(line for line in directives.splitlines() if not line.startswith("#")))
         yield progress_of(stage.model, stage.now)
 
 
-def at_hand(name):
+def current_steps(name):
     """Yield the operation and its current step as text, after each block of the script."""
-    for told in progress_in(name):
-        if told is None:
+    for progress in progress_in(name):
+        if progress is None:
             yield ""
             continue
-        steps = told.to_json()["steps"]
+        steps = progress.to_json()["steps"]
         now = [step["text"] for step in steps if step["state"] == "now"]
-        assert [step["state"] for step in steps[: told.steps_done]] == ["done"] * told.steps_done
-        yield f"{told.operation}: {''.join(now)}"
+        assert [step["state"] for step in steps[: progress.steps_done]] == [
+            "done"
+        ] * progress.steps_done
+        yield f"{progress.operation}: {''.join(now)}"
 
 
 HEALING = [
@@ -76,34 +78,51 @@ RESTORING = [
 )
 def test_progress_steps_are_reported_in_order(script, steps):
     """An empty string means that no operation is in progress."""
-    assert [step for step, _ in groupby(at_hand(script))] == steps
+    assert [step for step, _ in groupby(current_steps(script))] == steps
 
 
 def test_a_rollout_counts_the_members_that_are_done():
     """After step 1 of 3 comes step 2 of 3, not step 1 of 2."""
     counted = [
-        (told.steps_done, len(told.steps)) for told in progress_in("rollout") if told is not None
+        (progress.steps_done, len(progress.steps))
+        for progress in progress_in("rollout")
+        if progress is not None
     ]
     assert [step for step, _ in groupby(counted)] == [(0, 3), (1, 3)]
 
 
 @pytest.mark.parametrize("script", ["heal_one_of_three", "rollout", "restart_leader"])
 def test_the_total_number_of_progress_steps_stays_constant_during_an_operation(script):
-    assert len({len(one.steps) for one in progress_in(script) if one is not None}) == 1
+    assert (
+        len({len(progress.steps) for progress in progress_in(script) if progress is not None}) == 1
+    )
 
 
 def test_status_still_shows_the_current_step_of_a_paused_rollout():
     stage = Stage()
-    stage.play("given healthy\nstart cpus=0.5\nrecord stored\nsubscribed fw-1\nstate")
-    stage.play("running etcd-1 etcd-2 etcd-3 reconciled sandbox=/s\ntick 3\nrollout start\ntick 11")
+    stage.play("""\
+        given healthy
+        start cpus=0.5
+        record stored
+        subscribed fw-1
+        state""")
+    stage.play("""\
+        running etcd-1 etcd-2 etcd-3 reconciled sandbox=/s
+        tick 3
+        rollout start
+        tick 11""")
     stage.play("rollout pause")
     assert str(progress_of(stage.model, stage.now)) == "rollout, step 1 of 3: update etcd-2"
 
 
 def test_the_progress_of_a_migration_off_mesos_names_the_member_being_replaced():
     stage = Stage()
-    said = stage.play("given healthy\nmove-out x=http://x:2380\noutcome done add x\ntick 10")
-    assert "etcd-3, etcd-2, etcd-1" in said
+    output = stage.play("""\
+        given healthy
+        move-out x=http://x:2380
+        outcome done add x
+        tick 10""")
+    assert "etcd-3, etcd-2, etcd-1" in output
     announced = progress_of(stage.model, stage.now)
     stage.play("started-outside x\netcd etcd-1 etcd-2 etcd-3 x\ntick 11")
     stage.play("outcome done promote x\ntick 3")

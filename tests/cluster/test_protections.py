@@ -19,11 +19,11 @@ from etcdmesos.cluster.state.settings import BackupSettings, ReseedPolicy
 from tests.cluster import make
 
 
-def backups(keep="48", target="s3://b/etcd", **fields):
+def with_backups(keep="48", target="s3://b/etcd", **fields):
     return {"backups": BackupSettings(target=target, tool="test", keep=Keep.parse(keep), **fields)}
 
 
-def after(*schedulers):
+def model_after_failovers(*schedulers):
     """Let each scheduler take over from the previous one, and return the last one's model."""
     stored = None
     for fields in schedulers:
@@ -35,38 +35,46 @@ def after(*schedulers):
 
 
 CHANGES = [
-    (backups(), {}, "-backup-url=s3://b/etcd"),
-    (backups(), backups(target="file:///tmp"), "-backup-url=s3://b/etcd"),
-    (backups(target="custom"), {}, "the custom backup target"),
-    (backups(s3_endpoint="http://a:1"), backups(), "-backup-s3-endpoint=http://a:1"),
-    (backups(public_keys=("a", "b")), backups(public_keys=("b", "c")), "-backup-public-key=a"),
-    (backups("30d"), backups(), "-backup-keep=30d"),
-    (backups("1d1h1m"), backups(), "-backup-keep=90060s"),
-    (backups("48,monthly=12"), backups("90d"), "-backup-keep=48,monthly=12"),
-    (backups(), backups(interval=60.0), "-backup-interval=30m"),
-    (backups(change_log_interval=10.0), backups(), "-change-log-interval=10s"),
-    (backups(change_log_interval=1.0), backups(change_log_interval=9.0), "-change-log-interval=1s"),
+    (with_backups(), {}, "-backup-url=s3://b/etcd"),
+    (with_backups(), with_backups(target="file:///tmp"), "-backup-url=s3://b/etcd"),
+    (with_backups(target="custom"), {}, "the custom backup target"),
+    (with_backups(s3_endpoint="http://a:1"), with_backups(), "-backup-s3-endpoint=http://a:1"),
+    (
+        with_backups(public_keys=("a", "b")),
+        with_backups(public_keys=("b", "c")),
+        "-backup-public-key=a",
+    ),
+    (with_backups("30d"), with_backups(), "-backup-keep=30d"),
+    (with_backups("1d1h1m"), with_backups(), "-backup-keep=90060s"),
+    (with_backups("48,monthly=12"), with_backups("90d"), "-backup-keep=48,monthly=12"),
+    (with_backups(), with_backups(interval=60.0), "-backup-interval=30m"),
+    (with_backups(change_log_interval=10.0), with_backups(), "-change-log-interval=10s"),
+    (
+        with_backups(change_log_interval=1.0),
+        with_backups(change_log_interval=9.0),
+        "-change-log-interval=1s",
+    ),
     ({"auto_reseed": False}, {}, "-auto-reseed=false"),
     ({"reseed_policy": ReseedPolicy.PROVEN}, {}, "-reseed-policy=proven"),
     ({"reseed_timeout": 3600.0}, {}, "-reseed-timeout=1h"),
-    ({}, backups(), ""),
-    (backups(), backups("7d"), ""),
-    (backups("daily=7"), backups("7d"), ""),
-    (backups("7d"), backups("7d", interval=60.0), ""),
-    (backups(public_keys=("a",)), backups(public_keys=("b", "a")), ""),
-    (backups(change_log_interval=9.0), backups(change_log_interval=1.0), ""),
+    ({}, with_backups(), ""),
+    (with_backups(), with_backups("7d"), ""),
+    (with_backups("daily=7"), with_backups("7d"), ""),
+    (with_backups("7d"), with_backups("7d", interval=60.0), ""),
+    (with_backups(public_keys=("a",)), with_backups(public_keys=("b", "a")), ""),
+    (with_backups(change_log_interval=9.0), with_backups(change_log_interval=1.0), ""),
 ]
 
 
 @pytest.mark.parametrize(("first", "second", "flags"), CHANGES)
 def test_warnings_about_removed_safety_flags_survive_a_scheduler_restart(first, second, flags):
-    assert " ".join(missing_flags(after(first, second))) == flags
-    assert " ".join(missing_flags(after(first, second, second))) == flags
+    assert " ".join(missing_flags(model_after_failovers(first, second))) == flags
+    assert " ".join(missing_flags(model_after_failovers(first, second, second))) == flags
 
 
 @given(st.lists(st.sampled_from([s for change in CHANGES for s in change[:2]]), min_size=1))
 def test_a_scheduler_failover_weakens_no_safety_setting_until_the_operator_confirms(schedulers):
-    model = after(*schedulers)
+    model = model_after_failovers(*schedulers)
     enforced = effective_protections(model)
     for settings in (make.settings(**fields) for fields in schedulers):
         assert settings.auto_reseed or enforced.manual_reseed
@@ -80,10 +88,10 @@ def test_a_scheduler_failover_weakens_no_safety_setting_until_the_operator_confi
     if missing_flags(model):
         step = make.CONTROLLER.step(model, AcknowledgeAsked(number=1, finding="protection"), 0)
         assert not missing_flags(step.model)
-        assert step.save.protections == after(schedulers[-1]).record.protections
+        assert step.save.protections == model_after_failovers(schedulers[-1]).record.protections
 
 
 def test_scheduler_state_is_saved_with_schema_6_only_if_it_has_safety_settings():
     example = (Path(__file__).parents[1] / "data/records/schema-6.json").read_bytes()
     assert json.loads(encode(decode(example))) == json.loads(example)
-    assert json.loads(encode(after({}).record))["schema"] == 4
+    assert json.loads(encode(model_after_failovers({}).record))["schema"] == 4

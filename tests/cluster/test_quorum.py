@@ -15,8 +15,8 @@ def smallest_intersecting(voters: int) -> int:
     """Return the smallest size at which any two sets of voters overlap, by brute force."""
     names = range(voters)
     for size in range(1, voters + 1):
-        sets = [set(some) for some in combinations(names, size)]
-        if all(one & other for one in sets for other in sets):
+        sets = [set(subset) for subset in combinations(names, size)]
+        if all(first & second for first in sets for second in sets):
             return size
     raise AssertionError("all voters together intersect")
 

@@ -37,10 +37,10 @@ def test_a_status_message_is_rendered_from_the_template_for_its_reason_code(reas
 
 
 def test_several_status_messages_are_joined_into_one_line():
-    said = Reason(Code.WAITING_FOR_MASTER, said="line one\n  line two")
-    reasons = [said, Reason(Code.WAITING_FOR_STABLE_LEADER)]
-    told = "waiting for the Mesos master: line one line two; waiting for a stable leader"
-    assert join_reasons(reasons) == told
+    waiting = Reason(Code.WAITING_FOR_MASTER, said="line one\n  line two")
+    reasons = [waiting, Reason(Code.WAITING_FOR_STABLE_LEADER)]
+    expected = "waiting for the Mesos master: line one line two; waiting for a stable leader"
+    assert join_reasons(reasons) == expected
 
 
 def test_a_status_message_shows_unknown_for_a_placeholder_without_a_value():
@@ -49,5 +49,5 @@ def test_a_status_message_shows_unknown_for_a_placeholder_without_a_value():
 
 def test_nested_reasons_serialize_to_json():
     because = (Reason(Code.START_TIMEOUT, started=1, size=3, seconds=60.0),)
-    told = Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=because).to_json()
-    assert json.loads(json.dumps(told))["about"]["because"][0]["about"]["started"] == 1
+    serialized = Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=because).to_json()
+    assert json.loads(json.dumps(serialized))["about"]["because"][0]["about"]["started"] == 1

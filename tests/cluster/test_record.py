@@ -120,7 +120,7 @@ reseeds = st.builds(
     | st.builds(SeedSnapshot, sha256=texts, revision=counts, commit_index=counts, bump=counts),
     proven_stopped=st.booleans(),
 )
-histories = st.builds(
+completed_reseeds = st.builds(
     CompletedReseed,
     generation=counts,
     at=moments,
@@ -203,7 +203,7 @@ records = st.builds(
     reseed=st.none() | reseeds,
     reseed_failures=counts,
     last_reseed_failure=texts,
-    reseeds=st.lists(histories, max_size=2).map(tuple),
+    reseeds=st.lists(completed_reseeds, max_size=2).map(tuple),
     reseed_count=counts,
     restore=st.none() | restores,
     lost_members=st.lists(members, max_size=2).map(tuple),
@@ -222,15 +222,15 @@ RECORD = Record(cluster_name="test", framework_name="etcd-test", target_size=3)
 
 @given(records)
 def test_a_record_is_read_back_as_it_was_written(record: Record) -> None:
-    """decode undoes encode, and the bytes depend on nothing but the record."""
+    """The encoding is also deterministic: equal records have equal bytes."""
     assert decode(encode(record)) == record
     assert encode(decode(encode(record))) == encode(record)
 
 
 @given(records, records)
-def test_different_records_have_different_bytes(one: Record, other: Record) -> None:
-    """Nothing is left out of what is written."""
-    assert (encode(one) == encode(other)) == (one == other)
+def test_different_records_have_different_bytes(first: Record, second: Record) -> None:
+    """The encoding omits no field."""
+    assert (encode(first) == encode(second)) == (first == second)
 
 
 @given(records, st.data())
@@ -261,12 +261,12 @@ def test_stored_scheduler_state_with_a_missing_or_unknown_field_is_rejected(
             decode(json.dumps(damaged).encode())
 
 
-def kept(old: Any, new: Any) -> bool:
+def contains_all(old: Any, new: Any) -> bool:
     """Return whether `new` contains everything in `old`.  It may have more fields."""
     if isinstance(old, dict):
-        return all(name in new and kept(value, new[name]) for name, value in old.items())
+        return all(name in new and contains_all(value, new[name]) for name, value in old.items())
     if isinstance(old, list):
-        return len(old) == len(new) and all(map(kept, old, new))
+        return len(old) == len(new) and all(map(contains_all, old, new))
     return bool(old == new)
 
 
@@ -277,7 +277,7 @@ def test_an_older_record_is_migrated_to_the_current_schema(schema: int) -> None:
     record = decode(old)
     assert (record.schema, record.uninstalling, record.reseed) == (SCHEMA, False, None)
     assert record.attempted_generation == record.generation
-    assert kept({**json.loads(old), "schema": 4}, json.loads(encode(record)))
+    assert contains_all({**json.loads(old), "schema": 4}, json.loads(encode(record)))
     assert decode(encode(record)) == record
 
 
@@ -339,7 +339,7 @@ def test_the_previous_release_can_read_scheduler_state_that_uses_no_new_features
     released = json.loads((EXAMPLES.parent.parent / "released" / "87afa97.json").read_text())
     kinds = released["etcdmesos.cluster.state.record"]
 
-    def new(kind: str, written: dict[str, Any]) -> set[str]:
+    def unknown_fields(kind: str, written: dict[str, Any]) -> set[str]:
         return written.keys() - {name.rstrip("=") for name in kinds[kind]["takes"]}
 
     restored = make.restored(
@@ -347,30 +347,30 @@ def test_the_previous_release_can_read_scheduler_state_that_uses_no_new_features
         "etcd-1",
         former_data_locations=("etcd-1 on a in /sandbox",),
     )
-    whole = evolve(
+    record = evolve(
         RECORD,
         members=(make.member(1, "a"),),
         rollout=Rollout(began=1.0, goal="x=1", former_config={}),
         reseed=Reseed(generation=2, stage=ReseedStage.HOLDING, began=1.0, why=""),
         restores=(restored,),
     )
-    written = json.loads(encode(whole))
-    assert new("Record", written) == set()
-    assert new("Member", written["members"][0]) == set()
-    assert new("Rollout", written["rollout"]) == set()
+    written = json.loads(encode(record))
+    assert unknown_fields("Record", written) == set()
+    assert unknown_fields("Member", written["members"][0]) == set()
+    assert unknown_fields("Rollout", written["rollout"]) == set()
     assert sorted(written["reseed"]) == RESEED_OF_87AFA97.split()
     assert sorted(written["restores"][0]) == RESTORED_OF_87AFA97.split()
     assert written["schema"] == 4
 
 
 def test_a_missing_optional_field_takes_its_default() -> None:
-    """A record from before a field existed reads as if it held the default."""
+    """A record that was written before the field existed stays readable."""
     required = {"schema": SCHEMA, "cluster_name": "test", "framework_name": "etcd-test"}
     assert decode(json.dumps({**required, "target_size": 3}).encode()) == RECORD
 
 
 def test_an_old_member_without_placement_fields_is_still_read() -> None:
-    """Its agent's region, zone and attributes are unknown, and all else is as it was."""
+    """Its agent's region, zone and attributes are empty, and the other fields are unchanged."""
     old = {
         "name": "etcd-1",
         "generation": 1,

@@ -17,21 +17,22 @@ from etcdmesos.cluster.status.reseed import reseed_stats
 from etcdmesos.cluster.status.restore import describe_restore, restore_stats
 from etcdmesos.errors import RecordUnreadable
 from tests.cluster import make
+from tests.cluster.example_records import COMPLETED_RESEED, FULL_RECORD
 from tests.cluster.stage import Stage
 
 DATA = Path(__file__).parents[1] / "data"
-PACKED, UNPACKED = ((DATA / "records" / f"schema-{n}.json").read_bytes() for n in (4, 5))
-FULL = decode(UNPACKED)
-EMPTY = Record(cluster_name="test", framework_name="etcd-test", target_size=3)
-RESTORED = make.restored(1, "etcd-1")
-RESEEDED = evolve(FULL.reseeds[0], unacknowledged=False, survivor_revision=0, log_fault="")
-ROLLBACK = evolve(FULL.reseed, details=RestoreDetails())
+SCHEMA_4_BYTES, SCHEMA_5_BYTES = (
+    (DATA / "records" / f"schema-{n}.json").read_bytes() for n in (4, 5)
+)
+EMPTY_RECORD = Record(cluster_name="test", framework_name="etcd-test", target_size=3)
+COMPLETED_RESTORE = make.restored(1, "etcd-1")
+ROLLBACK = evolve(FULL_RECORD.reseed, details=RestoreDetails())
 
 
 def test_schema_migration_splits_combined_values_into_separate_fields():
-    record = decode(PACKED)
-    assert record == FULL
-    assert json.loads(encode(record)) == json.loads(UNPACKED)
+    record = decode(SCHEMA_4_BYTES)
+    assert record == FULL_RECORD
+    assert json.loads(encode(record)) == json.loads(SCHEMA_5_BYTES)
     members = (*record.members, *record.lost_members, record.leftovers[0].member)
     assert [member.metrics_port for member in members] == [31010, 31020, 31030]
     assert record.restores[1].why == "all members were lost"
@@ -52,7 +53,7 @@ def test_schema_migration_splits_combined_values_into_separate_fields():
 def test_migrating_scheduler_state_from_schema_4_does_not_change_the_reported_stats():
     stage = Stage()
     stage.play("given healthy")
-    model = evolve(stage.model, record=decode(PACKED))
+    model = evolve(stage.model, record=decode(SCHEMA_4_BYTES))
     stats = reseed_stats(model, stage.now) | restore_stats(model)
     expected = json.loads((DATA / "stats-of-schema-4.json").read_text())
     assert {name: stats[name] for name in expected} == expected
@@ -60,7 +61,11 @@ def test_migrating_scheduler_state_from_schema_4_does_not_change_the_reported_st
 
 def test_a_schema_4_record_that_already_has_the_newer_fields_is_read_unchanged():
     """Versions before 63c3eb8 did not pack `metrics_port` and `before`."""
-    record = evolve(EMPTY, members=FULL.members, restores=(evolve(RESTORED, undo_backup="undo"),))
+    record = evolve(
+        EMPTY_RECORD,
+        members=FULL_RECORD.members,
+        restores=(evolve(COMPLETED_RESTORE, undo_backup="undo"),),
+    )
     assert decode(encode(evolve(record, schema=4))) == record
 
 
@@ -68,37 +73,39 @@ def test_a_schema_4_record_that_already_has_the_newer_fields_is_read_unchanged()
 @pytest.mark.parametrize("value", [7, [7], [{}]], ids=str)
 def test_old_scheduler_state_with_a_malformed_field_is_refused_as_damaged(field, value):
     with pytest.raises(RecordUnreadable, match="damaged"):
-        decode(json.dumps({**json.loads(PACKED), field: value}).encode())
+        decode(json.dumps({**json.loads(SCHEMA_4_BYTES), field: value}).encode())
 
 
 def test_a_record_without_new_fields_keeps_schema_4():
     record = evolve(
-        EMPTY,
+        EMPTY_RECORD,
         members=(make.member(1, "a"),),
-        restores=(RESTORED,),
-        reseeds=(RESEEDED,),
+        restores=(COMPLETED_RESTORE,),
+        reseeds=(COMPLETED_RESEED,),
         reseed=ROLLBACK,
     )
     assert json.loads(encode(record))["schema"] == 4
 
 
 NEED_SCHEMA_5 = {
-    "metrics port": {"members": FULL.members},
-    "lost member's metrics port": {"lost_members": FULL.lost_members},
-    "leftover's metrics port": {"leftovers": FULL.leftovers},
-    "rollback's details": {"reseed": FULL.reseed},
-    "unacknowledged reseed": {"reseeds": (evolve(RESEEDED, unacknowledged=True),)},
-    "survivor's revision": {"reseeds": (evolve(RESEEDED, survivor_revision=1),)},
-    "log fault": {"reseeds": (evolve(RESEEDED, log_fault="damaged"),)},
-    "unacknowledged restore": {"restores": (evolve(RESTORED, unacknowledged=True),)},
-    "undo backup": {"restores": (evolve(RESTORED, undo_backup="undo"),)},
-    "former cluster": {"restores": (evolve(RESTORED, former_cluster_state="closed"),)},
-    "restore's details": {"restores": (evolve(RESTORED, details=FULL.reseed.details),)},
+    "metrics port": {"members": FULL_RECORD.members},
+    "lost member's metrics port": {"lost_members": FULL_RECORD.lost_members},
+    "leftover's metrics port": {"leftovers": FULL_RECORD.leftovers},
+    "rollback's details": {"reseed": FULL_RECORD.reseed},
+    "unacknowledged reseed": {"reseeds": (evolve(COMPLETED_RESEED, unacknowledged=True),)},
+    "survivor's revision": {"reseeds": (evolve(COMPLETED_RESEED, survivor_revision=1),)},
+    "log fault": {"reseeds": (evolve(COMPLETED_RESEED, log_fault="damaged"),)},
+    "unacknowledged restore": {"restores": (evolve(COMPLETED_RESTORE, unacknowledged=True),)},
+    "undo backup": {"restores": (evolve(COMPLETED_RESTORE, undo_backup="undo"),)},
+    "former cluster": {"restores": (evolve(COMPLETED_RESTORE, former_cluster_state="closed"),)},
+    "restore's details": {
+        "restores": (evolve(COMPLETED_RESTORE, details=FULL_RECORD.reseed.details),)
+    },
     "extension": {"extensions": {"later": 1}},
-    "text in a restore's why": {"restores": (evolve(RESTORED, why="a (point in time)"),)},
+    "text in a restore's why": {"restores": (evolve(COMPLETED_RESTORE, why="a (point in time)"),)},
     "text in a rollback's why": {"reseed": evolve(ROLLBACK, why="a; warning: b")},
     "text in past": {
-        "restores": (evolve(RESTORED, former_data_locations=("backup on a in /sandbox",)),)
+        "restores": (evolve(COMPLETED_RESTORE, former_data_locations=("backup on a in /sandbox",)),)
     },
     "text in an attribute": {
         "members": (evolve(make.member(1, "a"), attributes={"etcd-mesos/metrics-port": "x"}),)
@@ -108,15 +115,15 @@ NEED_SCHEMA_5 = {
 
 @pytest.mark.parametrize("fields", NEED_SCHEMA_5.values(), ids=NEED_SCHEMA_5)
 def test_scheduler_state_is_saved_with_schema_5_if_a_schema_4_reader_would_misread_it(fields):
-    record = evolve(EMPTY, **fields)
+    record = evolve(EMPTY_RECORD, **fields)
     assert json.loads(encode(record))["schema"] == 5
     assert decode(encode(record)) == record
 
 
 @pytest.mark.parametrize("why", ["a (point in time)", "a; warning: b", "a; skipped: b c"])
 def test_the_free_text_reason_of_a_saved_restore_is_never_parsed_for_its_details(why):
-    plain = evolve(RESTORED, why="REASON", by_operator=False, undo_backup="undo")
-    [loaded] = decode(encode(evolve(EMPTY, restores=(evolve(plain, why=why),)))).restores
+    plain = evolve(COMPLETED_RESTORE, why="REASON", by_operator=False, undo_backup="undo")
+    [loaded] = decode(encode(evolve(EMPTY_RECORD, restores=(evolve(plain, why=why),)))).restores
     assert earlier_restore([loaded], loaded.source, 0) is loaded
     assert describe_restore(loaded) == describe_restore(plain).replace("REASON", why)
     point_in_time = evolve(loaded, details=RestoreDetails(point_in_time=True))
@@ -124,6 +131,9 @@ def test_the_free_text_reason_of_a_saved_restore_is_never_parsed_for_its_details
 
 
 def test_unknown_extension_fields_in_scheduler_state_survive_a_load_and_a_save():
-    stored = {**json.loads(UNPACKED), "extensions": {"later": {"a": [1, 2.5, None, True, "b", {}]}}}
+    stored = {
+        **json.loads(SCHEMA_5_BYTES),
+        "extensions": {"later": {"a": [1, 2.5, None, True, "b", {}]}},
+    }
     assert json.loads(encode(decode(json.dumps(stored).encode()))) == stored
-    assert "extensions" not in json.loads(encode(EMPTY))
+    assert "extensions" not in json.loads(encode(EMPTY_RECORD))

@@ -6,7 +6,7 @@ from etcdmesos.client.closure import is_closed
 from etcdmesos.cluster.status.closing import closure_stats
 from tests.cluster.stage import Stage
 
-USERS = "etcd etcd-1 etcd-2 etcd-3 revision=9 auth-revision="
+SET_AUTH_REVISION = "etcd etcd-1 etcd-2 etcd-3 revision=9 auth-revision="
 
 
 def target_after_close(stage: Stage) -> str:
@@ -24,9 +24,13 @@ def target_after_close(stage: Stage) -> str:
     ("before", "users"),
     [
         pytest.param("tick 1", 1, id="no change"),
-        pytest.param(f"{USERS}2", 2, id="a change that was not read yet"),
-        pytest.param(f"{USERS}2\ntick 2\n{USERS}3", 3, id="a second change during the backup"),
-        pytest.param(f"failover\n{USERS}2", 2, id="a change after a failover"),
+        pytest.param(f"{SET_AUTH_REVISION}2", 2, id="a change that was not read yet"),
+        pytest.param(
+            f"{SET_AUTH_REVISION}2\ntick 2\n{SET_AUTH_REVISION}3",
+            3,
+            id="a second change during the backup",
+        ),
+        pytest.param(f"failover\n{SET_AUTH_REVISION}2", 2, id="a change after a failover"),
         pytest.param("etcd", 1, id="no member answers"),
     ],
 )
@@ -34,6 +38,10 @@ def test_making_a_cluster_read_only_again_backs_up_its_current_users(
     before: str, users: int
 ) -> None:
     stage = Stage()
-    stage.play("given-logged\nclose\nstopped\ntick 3")
+    stage.play("""\
+        given-logged
+        close
+        stopped
+        tick 3""")
     stage.play(before)
     assert f"the target has revision 9, users {users}, closed" in target_after_close(stage)

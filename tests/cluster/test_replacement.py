@@ -16,11 +16,17 @@ from etcdmesos.mesos.tasks import TaskState
 from tests.cluster import make
 
 NOW = 1000.0
-STATES = ["well", "well", "well", "dead", "silent for long", "silent", "away", "away for long"]
-STATES += ["gone and well", "apart", "apart for long", "corrupt"]
+STATES = ["healthy", "healthy", "healthy", "dead", "silent for long", "silent", "unreachable"]
+STATES += [
+    "unreachable for long",
+    "gone but healthy",
+    "leaderless",
+    "leaderless for long",
+    "corrupt",
+]
 
-TO_BE_REPLACED = ("dead", "silent for long", "apart for long", "corrupt")
-SERVING = ("well", "away", "away for long", "gone and well")
+TO_BE_REPLACED = ("dead", "silent for long", "leaderless for long", "corrupt")
+SERVING = ("healthy", "unreachable", "unreachable for long", "gone but healthy")
 
 
 @st.composite
@@ -29,51 +35,55 @@ def situations(draw: st.DrawFn) -> tuple[Model, MemberList, dict[str, str]]:
     size = draw(st.sampled_from([1, 3, 5]))
     count = draw(st.integers(1, size))
     states = {f"etcd-{n}": draw(st.sampled_from(STATES)) for n in range(1, count + 1)}
-    joins = draw(st.booleans()) and count > 1
+    has_learner = draw(st.booleans()) and count > 1
     members = [
         make.member(n, "abcde"[n - 1])
-        if not joins or n < count
+        if not has_learner or n < count
         else make.member(n, "abcde"[n - 1], Step.JOINING, role=Role.LEARNER, id=f"id-{n}")
         for n in range(1, count + 1)
     ]
-    views, tasks, away, apart = {}, {}, {}, {}
+    views, tasks, unreachable_since, disconnected_since = {}, {}, {}, {}
     alarms = tuple(Alarm(m.id, "CORRUPT") for m in members if states[m.name] == "corrupt")
     for member in members:
         state, task = states[member.name], member.tasks[0]
-        leader = "" if state.startswith("apart") else "etcd-1"
+        leader = "" if state.startswith("leaderless") else "etcd-1"
         learning = member.role is Role.LEARNER
-        says = make.health(member.name, leader, learner=learning, alarms=alarms)
+        health = make.health(member.name, leader, learner=learning, alarms=alarms)
         since = {"silent": NOW - 20, "silent for long": NOW - 60}.get(state)
         views[member.name] = MemberView(
-            latest=says if state not in ("dead", "silent", "silent for long") else None,
+            latest=health if state not in ("dead", "silent", "silent for long") else None,
             latest_at=NOW,
             failing_since=since,
         )
-        if state in ("apart", "silent") and not learning:
-            apart[member.name] = NOW - 20
-        if state in ("apart for long", "silent for long") and not learning:
-            apart[member.name] = NOW - 60
-        told = TaskState.FAILED if state == "dead" else TaskState.RUNNING
-        tasks[task.id] = make.status(task.id, told)
-        if state.startswith("away"):
+        if state in ("leaderless", "silent") and not learning:
+            disconnected_since[member.name] = NOW - 20
+        if state in ("leaderless for long", "silent for long") and not learning:
+            disconnected_since[member.name] = NOW - 60
+        task_state = TaskState.FAILED if state == "dead" else TaskState.RUNNING
+        tasks[task.id] = make.status(task.id, task_state)
+        if state.startswith("unreachable"):
             tasks[task.id] = make.status(task.id, TaskState.UNREACHABLE)
-            away[task.id] = NOW - (60 if state == "away for long" else 20)
-        if state == "gone and well":
+            unreachable_since[task.id] = NOW - (60 if state == "unreachable for long" else 20)
+        if state == "gone but healthy":
             tasks[task.id] = make.status(task.id, TaskState.GONE)
-            away[task.id] = NOW - 60
+            unreachable_since[task.id] = NOW - 60
     entries = [make.listed(m) for m in members if draw(st.integers(0, 9))]
     for n in range(draw(st.sampled_from([0, 0, 0, 1]))):
         started, as_learner = draw(st.booleans()), draw(st.booleans())
-        ghost = make.listed(make.member(90 + n, "y"), id="id-x", learner=as_learner)
-        entries.append(evolve(ghost, name="x" if started else ""))
+        unknown = make.listed(make.member(90 + n, "y"), id="id-x", learner=as_learner)
+        entries.append(evolve(unknown, name="x" if started else ""))
     model = evolve(
         make.CONTROLLER.start(make.settings(size)),
         record=make.record(*members, size=size),
         member_views={
-            name: evolve(view, disconnected_since=apart.get(name)) for name, view in views.items()
+            name: evolve(view, disconnected_since=disconnected_since.get(name))
+            for name, view in views.items()
         },
         tasks=tasks,
-        task_views={task_id: TaskView(unreachable_since=since) for task_id, since in away.items()},
+        task_views={
+            task_id: TaskView(unreachable_since=since)
+            for task_id, since in unreachable_since.items()
+        },
         write_probe=WriteProbeView(committed_at=NOW),
     )
     return model, make.listing(*entries), states
@@ -93,9 +103,9 @@ def test_a_removal_leaves_a_quorum_of_healthy_voters(
         return
     entry = listing.by_id(repair.id)
     if entry is None:
-        return  # it is off the list already
+        return  # etcd has already removed it
     if repair.member is None:
-        assert entry.name == "", "a started stranger is only reported"
+        assert entry.name == "", "an unknown member that has started is only reported"
         return
     assert states[repair.member.name] in TO_BE_REPLACED
     if entry.learner:

@@ -8,11 +8,11 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.state.events import TaskUpdated
-from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status import report, v1
 from etcdmesos.cluster.status.history import history_of
 from etcdmesos.mesos.tasks import TaskState
 from tests.cluster import make
+from tests.cluster.setups import model_and_time_after
 from tests.cluster.stage import Stage
 
 STATS_OF_THE_ORIGINAL = (
@@ -26,23 +26,15 @@ STATS_OF_THE_ORIGINAL = (
 MEMBER_OF_THE_ORIGINAL = ("name", "host", "rpcPort", "clientPort", "httpPort", "type", "slaveID")
 
 
-def staged(story: str) -> tuple[Model, float]:
-    """Run the directives in `story`, and return the resulting model and time."""
-    stage = Stage()
-    stage.play(story)
-    assert stage.model is not None
-    return stage.model, stage.now
-
-
 def test_stats_start_with_the_fields_of_the_original_etcd_mesos() -> None:
     """Tools written for the original depend on these fields."""
-    stats = report.stats(*staged("given healthy"))
+    stats = report.stats(*model_and_time_after("given healthy"))
     assert tuple(stats)[: len(STATS_OF_THE_ORIGINAL)] == STATS_OF_THE_ORIGINAL
     assert [stats[name] for name in STATS_OF_THE_ORIGINAL] == [3, 3, 0, 0, 0, 1]
 
 
 def test_members_start_with_the_fields_of_the_original_etcd_mesos() -> None:
-    members = report.members(*staged("given healthy"))
+    members = report.members(*model_and_time_after("given healthy"))
     assert [member["name"] for member in members] == ["etcd-1", "etcd-2", "etcd-3"]
     for member in members:
         assert tuple(member)[: len(MEMBER_OF_THE_ORIGINAL)] == MEMBER_OF_THE_ORIGINAL
@@ -63,7 +55,7 @@ def test_the_status_of_an_idle_cluster_does_not_change_over_time() -> None:
 
 def test_a_member_reports_the_quota_that_it_was_launched_with() -> None:
     """A changed flag applies only to members that are launched afterwards."""
-    model, now = staged("given healthy")
+    model, now = model_and_time_after("given healthy")
     before = [member["dbQuota"] for member in report.members(model, now)]
     other = evolve(model.settings, quota_bytes=2 * model.settings.quota_bytes)
     members = report.members(evolve(model, settings=other), now)
@@ -71,13 +63,17 @@ def test_a_member_reports_the_quota_that_it_was_launched_with() -> None:
 
 
 def test_stats_and_members_report_the_same_single_leader() -> None:
-    model, now = staged("given healthy")
+    model, now = model_and_time_after("given healthy")
     assert report.stats(model, now)["leader"] == "etcd-1"
     assert [m["leader"] for m in report.members(model, now)] == [True, False, False]
 
 
 def test_a_dead_member_is_listed_as_failed_and_not_serving() -> None:
-    model, now = staged('given healthy\netcd etcd-1 etcd-3\nfailed etcd-2 message="gone"\ntick 3')
+    model, now = model_and_time_after("""\
+        given healthy
+        etcd etcd-1 etcd-3
+        failed etcd-2 message="gone"
+        tick 3""")
     stats = report.stats(model, now)
     assert (stats["running_servers"], stats["failed_servers"], stats["healthy"]) == (2, 1, 1)
     second = report.members(model, now)[1]
@@ -88,10 +84,13 @@ def test_a_dead_member_is_listed_as_failed_and_not_serving() -> None:
 
 
 def test_quorum_loss_is_reported_first_and_with_the_planned_reseed() -> None:
-    lost = staged(
-        "given healthy\netcd etcd-1 leader=none progress=lost\ntick 20\nunreachable etcd-2 etcd-3\n"
-        "running etcd-1 healthy=false\ntick 10"
-    )
+    lost = model_and_time_after("""\
+        given healthy
+        etcd etcd-1 leader=none progress=lost
+        tick 20
+        unreachable etcd-2 etcd-3
+        running etcd-1 healthy=false
+        tick 10""")
     stats = report.stats(*lost)
     assert stats["why"].startswith(
         "no quorum: writes have been unavailable since 2026-11-18T11:06:4"
@@ -103,10 +102,12 @@ def test_quorum_loss_is_reported_first_and_with_the_planned_reseed() -> None:
 
 def test_members_that_have_not_responded_yet_are_not_an_outage() -> None:
     """Mesos reports a running task, but no probe has finished yet."""
-    story = (
-        "given launched reseed_timeout=10\nstarting etcd-1 etcd-2 etcd-3\ntick 70\nrunning etcd-1"
-    )
-    stats = report.stats(*staged(story))
+    story = """\
+        given launched reseed_timeout=10
+        starting etcd-1 etcd-2 etcd-3
+        tick 70
+        running etcd-1"""
+    stats = report.stats(*model_and_time_after(story))
     assert stats["why"].startswith("checking whether the members are serving")
     assert "writes have stopped" not in stats["why"]
 
@@ -115,31 +116,41 @@ def test_members_yet_to_be_added_are_not_reported_as_missing() -> None:
     """After `resize 5` all three serve."""
     assert (
         "3 of 3 members are serving; the target size is 5"
-        in report.stats(*staged("given healthy\nresize 5\ntick 1"))["why"]
+        in report.stats(*model_and_time_after("given healthy\nresize 5\ntick 1"))["why"]
     )
 
 
 def test_a_planned_member_removal_causes_no_warning_in_events_or_status() -> None:
     """The removed etcd exits at once, often before the scheduler has the response."""
     stage = Stage()
-    stage.play("given healthy size=5\netcd etcd-1 etcd-2 etcd-3 etcd-4 etcd-5\ntick 3\nresize 3")
+    stage.play("""\
+        given healthy size=5
+        etcd etcd-1 etcd-2 etcd-3 etcd-4 etcd-5
+        tick 3
+        resize 3""")
     assert stage.model is not None
-    ends = TaskUpdated(status=make.status("etcd-5-1", TaskState.FINISHED))
-    step = make.CONTROLLER.step(stage.model, ends, stage.now)
-    told = [(one.text, one.warning) for one in history_of(ends, stage.model, step, stage.now)]
-    assert told == [("etcd-5-1 is TASK_FINISHED", False)]
+    finished = TaskUpdated(status=make.status("etcd-5-1", TaskState.FINISHED))
+    step = make.CONTROLLER.step(stage.model, finished, stage.now)
+    entries = [
+        (entry.text, entry.warning) for entry in history_of(finished, stage.model, step, stage.now)
+    ]
+    assert entries == [("etcd-5-1 is TASK_FINISHED", False)]
     stats = report.stats(step.model, stage.now)
     assert stats["why"] == (
         "removing etcd-5; 4 of 5 members are serving; the cluster is shrinking to 3 members"
     )
     assert [finding["reason"] for finding in stats["findings"]] == ["size_differs"]  # the flag is 5
     assert stats["under_way"]["what"] == "shrinking the cluster"
-    stage.play("finished etcd-5\noutcome done remove\netcd etcd-1 etcd-2\ntick 10")
+    stage.play("""\
+        finished etcd-5
+        outcome done remove
+        etcd etcd-1 etcd-2
+        tick 10""")
     assert "etcd-4" in str(report.stats(stage.model, stage.now)["findings"])
 
 
 @pytest.mark.parametrize(
-    ("story", "good", "begins"),
+    ("story", "expected_healthy", "line_start"),
     [
         ("start", False, "not serving, recovering: waiting for the record"),
         ("given connected", False, "not serving, bootstrapping: waiting for offers"),
@@ -159,13 +170,13 @@ def test_a_planned_member_removal_causes_no_warning_in_events_or_status() -> Non
     ],
 )
 def test_healthz_reports_the_health_of_the_cluster_in_one_line(
-    story: str, good: bool, begins: str
+    story: str, expected_healthy: bool, line_start: str
 ) -> None:
     """The scheduler's own health, such as its connection to Mesos, does not count."""
-    said, line = report.health(*staged(story))
-    assert said is good
-    assert report.stats(*staged(story))["healthy"] == good
-    assert line.startswith(begins)
+    is_healthy, line = report.health(*model_and_time_after(story))
+    assert is_healthy is expected_healthy
+    assert report.stats(*model_and_time_after(story))["healthy"] == expected_healthy
+    assert line.startswith(line_start)
     assert "\n" not in line
 
 
@@ -174,7 +185,7 @@ def test_healthz_reports_the_health_of_the_cluster_in_one_line(
     ["start", "given connected\noffers a", "given launched", "given healthy", "given started"],
 )
 def test_stats_and_members_serialize_to_json_and_agree(story: str) -> None:
-    model, now = staged(story)
+    model, now = model_and_time_after(story)
     stats = json.loads(json.dumps(report.stats(model, now)))
     assert stats["members"] == json.loads(json.dumps(report.members(model, now)))
     assert stats["phase"] == model.phase

@@ -19,12 +19,12 @@ def request_entries(script: str) -> list[str]:
     for head, expected in blocks(path.read_text(encoding="utf-8")):
         if expected is not None:
             stage.play("\n".join(line for line in head.splitlines() if not line.startswith("#")))
-    found = [entry.event for entry in stage.events.since(None)[0]]
-    return [one.text for one in found if one.kind is HistoryKind.ORDER]
+    events = [entry.event for entry in stage.events.since(None)[0]]
+    return [event.text for event in events if event.kind is HistoryKind.ORDER]
 
 
 @pytest.mark.parametrize(
-    ("script", "how"),
+    ("script", "result"),
     [
         (
             "backup_before_removal_failing",
@@ -61,15 +61,17 @@ def request_entries(script: str) -> list[str]:
         ("rollout_flags_taken_back", "rollout start: all members match the settings"),
     ],
 )
-def test_the_result_of_each_request_is_logged(script: str, how: str) -> None:
-    """A request ends at most once, and after it was made."""
-    what, _, end = how.partition(": ")
+def test_the_result_of_each_request_is_logged(script: str, result: str) -> None:
+    """A request ends at most once, and only after it was made."""
+    request, _, end = result.partition(": ")
     lines = request_entries(script)
-    ending = f"{what}, requested by the operator, has ended: {end}"
+    ending = f"{request}, requested by the operator, has ended: {end}"
     ends = [number for number, line in enumerate(lines) if line.startswith(ending)]
     assert ends
     for count, at in enumerate(ends, 1):
-        requests = sum(line.startswith(f"the operator requested {what}: ") for line in lines[:at])
+        requests = sum(
+            line.startswith(f"the operator requested {request}: ") for line in lines[:at]
+        )
         assert requests >= count
 
 
@@ -95,20 +97,24 @@ def test_repeated_failures_of_a_restore_are_counted_in_a_few_entries() -> None:
 
 def test_repeated_failures_of_a_reseed_are_counted_in_a_few_entries() -> None:
     stage = StageWithHistory()
-    stage.play("given healthy\netcd etcd-3 leader=none progress=lost\nfailed etcd-1 etcd-2\ntick 3")
+    stage.play("""\
+        given healthy
+        etcd etcd-3 leader=none progress=lost
+        failed etcd-1 etcd-2
+        tick 3""")
     for port in range(5):
         stage.play(f"""\
-report etcd-3 unheld snapshot=10
-tick 0.01
-report etcd-3 held commit=10 snapshot=10
-tick 0.01
-report etcd-3 held failed=seed reason=port-{port}-is-taken
-tick 0.1
-report etcd-3 held
-tick 0.1
-report etcd-3 unheld
-tick 1
-reseed""")
+            report etcd-3 unheld snapshot=10
+            tick 0.01
+            report etcd-3 held commit=10 snapshot=10
+            tick 0.01
+            report etcd-3 held failed=seed reason=port-{port}-is-taken
+            tick 0.1
+            report etcd-3 held
+            tick 0.1
+            report etcd-3 unheld
+            tick 1
+            reseed""")
     entries = [e for e in stage.events.since(None)[0] if e.event.kind is HistoryKind.RESEED]
     assert [e.count for e in entries if e.event.text.startswith("etcd-3 ")] == [5]
     assert len(entries) < 12

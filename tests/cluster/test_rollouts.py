@@ -12,20 +12,30 @@ from etcdmesos.mesos.resources import Resource
 from tests.cluster import make
 from tests.cluster.stage import Stage
 
-ALL = "etcd-1 etcd-2 etcd-3"
-STORAGE = pytest.mark.parametrize("storage", ["size=3", "role=etcd volume=512"])
+ALL_MEMBERS = "etcd-1 etcd-2 etcd-3"
+with_and_without_volumes = pytest.mark.parametrize("storage", ["size=3", "role=etcd volume=512"])
 
 
-def rollout_of(before: str, after: str) -> Stage:
+def start_rollout(before: str, after: str) -> Stage:
     stage = Stage()
-    stage.play(f"given healthy {before}\nrunning {ALL} sandbox=/1\nstart {before} {after}")
-    stage.play(f"record stored\nsubscribed fw-1\nrunning {ALL} reconciled\nstate\ntick 12")
+    stage.play(f"given healthy {before}\nrunning {ALL_MEMBERS} sandbox=/1\nstart {before} {after}")
+    stage.play(f"""\
+        record stored
+        subscribed fw-1
+        running {ALL_MEMBERS} reconciled
+        state
+        tick 12""")
     stage.play("rollout start")
     return stage
 
 
 def resources_of(stage: Stage, task_id: str) -> tuple[Resource, ...]:
-    tasks = {t.id: t for x in stage.asked if isinstance(x, Launch) for t in x.tasks}
+    tasks = {
+        task.id: task
+        for command in stage.asked
+        if isinstance(command, Launch)
+        for task in command.tasks
+    }
     return (*tasks[task_id].resources, *tasks[task_id].executor_resources)
 
 
@@ -37,7 +47,7 @@ def stop_second_member(stage: Stage, end: str = "killed etcd-2", spare_memory: f
     stage.feed(OffersReceived(offers=(evolve(make.offer("freed", "b"), resources=freed),)))
 
 
-@STORAGE
+@with_and_without_volumes
 @pytest.mark.parametrize(
     ("setting", "name", "amount"),
     [("memory", "mem", 3072), ("cpus", "cpus", 2), ("disk", "disk", 5000)],
@@ -46,25 +56,25 @@ def test_a_member_gets_more_resources_in_place_if_its_agent_offers_the_differenc
     storage: str, setting: str, name: str, amount: int
 ) -> None:
     spare = "b:cpus=1:mem=1024:disk=1000:ports="
-    stage = rollout_of(storage, f"{setting}={amount}")
+    stage = start_rollout(storage, f"{setting}={amount}")
     assert "kill etcd-2-1" in stage.play(f"offers d {spare}")
     stop_second_member(stage)
     stage.play(f"tick 2\noffers {spare}")
-    given = [r for r in resources_of(stage, "etcd-2-2") if "disk" not in r.tags]
-    assert sum(r.amount for r in given if r.name == name) == amount
+    resources = [r for r in resources_of(stage, "etcd-2-2") if "disk" not in r.tags]
+    assert sum(r.amount for r in resources if r.name == name) == amount
     assert list(outdated_voters(stage.model)) == ["etcd-1", "etcd-3"]
 
 
 @pytest.mark.parametrize(("change", "offer"), [("", "b:mem=1000"), ("task_user='\"new\"'", "b")])
 def test_a_member_is_replaced_if_a_restart_cannot_update_it(change: str, offer: str) -> None:
-    stage = rollout_of("", f"memory=3072 {change}")
+    stage = start_rollout("", f"memory=3072 {change}")
     assert "kill" not in stage.play(f"offers a {offer} c\ntick 5")
     assert "add learner etcd-4" in stage.play("offers d")
 
 
-@STORAGE
+@with_and_without_volumes
 def test_a_member_is_restarted_only_once_if_another_framework_takes_the_room(storage: str) -> None:
-    stage = rollout_of(storage, "memory=3072")
+    stage = start_rollout(storage, "memory=3072")
     assert "kill etcd-2-1" in stage.play("offers b")
     stop_second_member(stage)
     assert "launch etcd-2-2" in stage.play("tick 8")
@@ -74,16 +84,16 @@ def test_a_member_is_restarted_only_once_if_another_framework_takes_the_room(sto
 
 
 def test_an_oom_killed_member_gets_its_setting_if_twice_as_much_does_not_fit() -> None:
-    stage = rollout_of("role=etcd volume=512", "memory=3072")
+    stage = start_rollout("role=etcd volume=512", "memory=3072")
     stage.play("rollout stop")
     stop_second_member(stage, "failed etcd-2 reason=REASON_CONTAINER_LIMITATION_MEMORY", 1024)
     assert sum(r.amount for r in resources_of(stage, "etcd-2-2") if r.name == "mem") == 3072
 
 
 def test_undo_does_not_advise_an_etcd_that_the_cluster_would_refuse() -> None:
-    stage = rollout_of("etcd=3.4.23", "etcd=3.5.30")
-    stage.play(f"etcd {ALL} version=3.4.0\ntick 12")
+    stage = start_rollout("etcd=3.4.23", "etcd=3.5.30")
+    stage.play(f"etcd {ALL_MEMBERS} version=3.4.0\ntick 12")
     assert "has not kept etcd 3.4.23" in stage.play("rollout undo")
-    stage.play(f"etcd {ALL} version=3.5.0\ntick 12")
+    stage.play(f"etcd {ALL_MEMBERS} version=3.5.0\ntick 12")
     assert "etcd 3.4.23 can no longer join it" in stage.play("rollout undo")
     assert "cannot return to an earlier minor version" in stage.play("rollout stop\nrollout undo")

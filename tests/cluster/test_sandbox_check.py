@@ -10,7 +10,7 @@ from etcdmesos.cluster.status.why import why
 from tests.cluster.stage import Stage
 
 
-def after_exit(name: str = "etcd-3", options: str = "") -> Stage:
+def cluster_after_member_exit(name: str = "etcd-3", options: str = "") -> Stage:
     """Return a cluster, led by etcd-1, in which the member has just exited."""
     stage = Stage()
     stage.play(f"given healthy {options}\nagents-list-sandboxes")
@@ -20,82 +20,103 @@ def after_exit(name: str = "etcd-3", options: str = "") -> Stage:
     return stage
 
 
-def actions(stage: Stage) -> list[str]:
-    launched = [f"launch {x.tasks[0].id}" for x in stage.asked if isinstance(x, c.Launch)]
-    return launched + [f"remove {x.member}" for x in stage.asked if isinstance(x, c.RemoveMember)]
+def launches_and_removals(stage: Stage) -> list[str]:
+    launched = [
+        f"launch {command.tasks[0].id}" for command in stage.asked if isinstance(command, c.Launch)
+    ]
+    return launched + [
+        f"remove {command.member}" for command in stage.asked if isinstance(command, c.RemoveMember)
+    ]
 
 
-def listings(stage: Stage) -> list[c.ListSandbox]:
+def sandbox_listings(stage: Stage) -> list[c.ListSandbox]:
     return [command for command in stage.asked if isinstance(command, c.ListSandbox)]
 
 
 def test_a_failed_member_whose_sandbox_has_no_data_is_removed_instead_of_relaunched():
-    stage = after_exit()
+    stage = cluster_after_member_exit()
     stage.play("offers c\nsandbox etcd-3 stderr stdout")
-    assert listings(stage) == [c.ListSandbox(task_id="etcd-3-1", agent_id="c", path="/s")]
-    assert actions(stage) == ["remove etcd-3"]
+    assert sandbox_listings(stage) == [c.ListSandbox(task_id="etcd-3-1", agent_id="c", path="/s")]
+    assert launches_and_removals(stage) == ["remove etcd-3"]
 
 
 @pytest.mark.parametrize("entries", ["data stderr", "aside stderr", "MOVED stderr", ""])
 def test_a_member_that_may_have_data_restarts_at_once(entries):
-    stage = after_exit()
+    stage = cluster_after_member_exit()
     stage.play(f"offers c\nsandbox etcd-3 {entries}")
-    assert actions(stage) == ["launch etcd-3-2"]
+    assert launches_and_removals(stage) == ["launch etcd-3-2"]
 
 
 @pytest.mark.parametrize("outcome", [e.CommandFailed, e.CommandUnknown, e.CommandDone])
 def test_a_member_restarts_at_once_if_its_sandbox_cannot_be_listed(outcome):
     """An adapter that does not know the command may answer in any of these ways."""
-    stage = after_exit()
+    stage = cluster_after_member_exit()
     stage.play("offers c")
     details = {} if outcome is e.CommandDone else {"reason": "404"}
-    stage.feed(outcome(command=listings(stage)[0], **details))
-    assert actions(stage) == ["launch etcd-3-2"]
+    stage.feed(outcome(command=sandbox_listings(stage)[0], **details))
+    assert launches_and_removals(stage) == ["launch etcd-3-2"]
 
 
 def test_a_slow_sandbox_listing_does_not_delay_a_member_restart():
-    stage = after_exit()
+    stage = cluster_after_member_exit()
     stage.play("offers c\ntick 1")
-    assert actions(stage) == ["launch etcd-3-2"]
+    assert launches_and_removals(stage) == ["launch etcd-3-2"]
     stage.play("failed etcd-3-2\nsandbox etcd-3-1 stderr\ntick 1")
-    assert actions(stage) == ["launch etcd-3-2"]
+    assert launches_and_removals(stage) == ["launch etcd-3-2"]
 
 
 def test_a_sandbox_listing_that_arrives_too_late_does_not_get_the_member_removed():
-    stage = after_exit()
+    stage = cluster_after_member_exit()
     stage.play("tick 11\nsandbox etcd-3 stderr\noffers c")
-    assert actions(stage) == ["launch etcd-3-2"]
+    assert launches_and_removals(stage) == ["launch etcd-3-2"]
 
 
 def test_failed_members_are_relaunched_instead_of_removed_without_quorum():
-    stage = after_exit()
-    stage.play("etcd etcd-1 progress=timeout\nsandbox etcd-3 stderr\nfailed etcd-2\noffers b c")
-    assert actions(stage) == ["launch etcd-2-2", "launch etcd-3-2"]
-    assert len(listings(stage)) == 1
+    stage = cluster_after_member_exit()
+    stage.play("""\
+        etcd etcd-1 progress=timeout
+        sandbox etcd-3 stderr
+        failed etcd-2
+        offers b c""")
+    assert launches_and_removals(stage) == ["launch etcd-2-2", "launch etcd-3-2"]
+    assert len(sandbox_listings(stage)) == 1
 
 
 def test_a_member_is_relaunched_if_quorum_is_lost_during_its_removal():
-    stage = after_exit()
-    stage.play("sandbox etcd-3 stderr\netcd etcd-1 leader=none\nfailed etcd-2\noffers c")
-    assert actions(stage) == ["launch etcd-3-2", "remove etcd-3"]
+    stage = cluster_after_member_exit()
+    stage.play("""\
+        sandbox etcd-3 stderr
+        etcd etcd-1 leader=none
+        failed etcd-2
+        offers c""")
+    assert launches_and_removals(stage) == ["launch etcd-3-2", "remove etcd-3"]
 
 
 def test_the_sandbox_of_a_leader_or_of_a_member_with_a_volume_is_not_listed():
-    assert not listings(after_exit("etcd-1"))
-    assert not listings(after_exit(options="role=etcd volume=512"))
+    assert not sandbox_listings(cluster_after_member_exit("etcd-1"))
+    assert not sandbox_listings(cluster_after_member_exit(options="role=etcd volume=512"))
 
 
-def after_inherited_launch() -> Stage:
+def interrupted_bootstrap() -> Stage:
     """Return a bootstrap whose tasks a new scheduler finds gone, without a saved start."""
     stage = Stage()
-    stage.play("given launched\nagents-list-sandboxes\nstart\nrecord stored\nsubscribed fw-1")
-    stage.play("state\ngone etcd-1 etcd-2 etcd-3 reconciled\netcd\ntick 10")
+    stage.play("""\
+        given launched
+        agents-list-sandboxes
+        start
+        record stored
+        subscribed fw-1""")
+    stage.play("""\
+        state
+        gone etcd-1 etcd-2 etcd-3 reconciled
+        etcd
+        tick 10""")
     stage.asked.clear()
     return stage
 
 
 def test_members_of_an_interrupted_bootstrap_are_restarted_if_any_sandbox_has_data():
-    stage = after_inherited_launch()
+    stage = interrupted_bootstrap()
     stage.play("sandbox etcd-1 stderr\nsandbox etcd-2\ntick 10")
     assert why(stage.model, stage.now) == (
         "checking whether the members that an earlier scheduler launched have run and left data; "
@@ -103,12 +124,12 @@ def test_members_of_an_interrupted_bootstrap_are_restarted_if_any_sandbox_has_da
     )
     stage.play("sandbox etcd-3 data stderr")
     stage.play("tick 3\noffers a b c d e f")
-    assert actions(stage) == ["launch etcd-1-2", "launch etcd-2-2", "launch etcd-3-2"]
+    assert launches_and_removals(stage) == ["launch etcd-1-2", "launch etcd-2-2", "launch etcd-3-2"]
 
 
 @pytest.mark.parametrize("last_answer", ["sandbox etcd-3 stderr", "tick 30"])
 def test_an_interrupted_bootstrap_starts_over_if_no_data_is_found_in_any_sandbox(last_answer):
-    stage = after_inherited_launch()
+    stage = interrupted_bootstrap()
     stage.play(f"sandbox etcd-1 stderr\nsandbox etcd-2\n{last_answer}")
     stage.play("tick 3\noffers a b c d e f")
-    assert actions(stage) == ["launch etcd-4-1", "launch etcd-5-1", "launch etcd-6-1"]
+    assert launches_and_removals(stage) == ["launch etcd-4-1", "launch etcd-5-1", "launch etcd-6-1"]

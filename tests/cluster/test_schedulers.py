@@ -11,7 +11,7 @@ from tests.cluster import make
 from tests.cluster.stage import Stage
 
 
-def news(stage, directive):
+def entries_after(stage, directive):
     before = stage.model
     stage.play(directive)
     return [(entry.text, entry.warning) for entry in scheduler_history(before, stage.model)]
@@ -20,9 +20,9 @@ def news(stage, directive):
 def test_a_warning_is_logged_only_when_the_last_standby_scheduler_is_known_to_be_gone():
     stage = Stage()
     stage.play("given healthy\nschedulers a b c")
-    assert news(stage, "schedulers") == news(stage, "schedulers a b c") == []
-    assert [warning for _, warning in news(stage, "schedulers a b")] == [False]
-    assert news(stage, "schedulers a") == [
+    assert entries_after(stage, "schedulers") == entries_after(stage, "schedulers a b c") == []
+    assert [warning for _, warning in entries_after(stage, "schedulers a b")] == [False]
+    assert entries_after(stage, "schedulers a") == [
         ("the only standby has stopped: b, process 1, admin a:1", True)
     ]
 
@@ -30,20 +30,20 @@ def test_a_warning_is_logged_only_when_the_last_standby_scheduler_is_known_to_be
 def test_a_scheduler_started_without_the_previous_backup_flags_warns_only_once():
     stage = Stage()
     stage.play("given healthy backups=yes\nstart size=3")
-    [(text, warning)] = news(stage, "record stored")
+    [(text, warning)] = entries_after(stage, "record stored")
     assert (text.startswith("backups have stopped"), warning) == (True, True)
-    assert news(stage, "subscribed fw-1") == news(stage, "tick 5") == []
+    assert entries_after(stage, "subscribed fw-1") == entries_after(stage, "tick 5") == []
 
 
-def published(**fields):
+def published_contender(**fields):
     settings = shared_settings(SchedulerConfig(**{"master": "m:1", **fields}), make.settings())
     return Contender(host="h", pid=1, admin="h:1", settings=settings).to_bytes()
 
 
 def test_the_scheduler_list_shows_which_flags_differ_on_a_standby():
-    active = published(admin_token_file="/a", backup_private_key_file="/key")
+    active = published_contender(admin_token_file="/a", backup_private_key_file="/key")
     zookeeper = "zk://user:hunter2@zk:2181/path"
-    standby = published(
+    standby = published_contender(
         master=zookeeper,
         zk_framework_persist=zookeeper,
         admin_port=1,
@@ -67,7 +67,9 @@ def test_the_scheduler_list_shows_which_flags_differ_on_a_standby():
 def test_the_list_warns_of_a_standby_whose_old_size_would_apply_after_a_full_stop(growth, shrinks):
     stage = Stage()
     stage.play(f"given healthy\n{growth}")
-    schedulers = tuple(Contender.from_bytes(published(cluster_size=size)) for size in (5, 3))
+    schedulers = tuple(
+        Contender.from_bytes(published_contender(cluster_size=size)) for size in (5, 3)
+    )
     _, standby = scheduler_list(evolve(stage.model, schedulers=schedulers))
     assert ("resizes the cluster" in standby["differences"][0]["text"]) == shrinks
     stage.play("start size=3\nrecord stored")

@@ -23,52 +23,54 @@ from tests.cluster import make
 FIELDS = ("hostname", "@zone", "rack")
 
 
-def allowed(constraint: Constraint, one: Offer | Member, placed: Sequence[Offer | Member]) -> bool:
+def constraint_admits(
+    constraint: Constraint, candidate: Offer | Member, placed: Sequence[Offer | Member]
+) -> bool:
     """Return whether `constraint` admits the agent.  This oracle follows Marathon's docs."""
 
-    def read(agent: Offer | Member) -> str | None:
+    def field_of(agent: Offer | Member) -> str | None:
         if constraint.field == "hostname":
             return agent.hostname
         if constraint.field == "@zone":
             return agent.zone or None
         return agent.attributes.get(constraint.field)
 
-    mine, theirs = read(one), [read(other) for other in placed]
-    sizes = Counter(theirs)
+    own_value, placed_values = field_of(candidate), [field_of(other) for other in placed]
+    sizes = Counter(placed_values)
     match constraint.operator, constraint.value:
         case Operator.UNLIKE, expression:
-            return mine is None or mine not in expression.split("|")
-        case _ if mine is None:
+            return own_value is None or own_value not in expression.split("|")
+        case _ if own_value is None:
             return False
         case Operator.LIKE, expression:
-            return mine in expression.split("|")
+            return own_value in expression.split("|")
         case Operator.UNIQUE, _:
-            return mine not in theirs
+            return own_value not in placed_values
         case Operator.MAX_PER, number:
-            return sizes[mine] < int(number)
+            return sizes[own_value] < int(number)
         case Operator.CLUSTER, "":
-            return all(other == mine for other in theirs[:1])
+            return all(other == own_value for other in placed_values[:1])
         case Operator.CLUSTER, value:
-            return mine == value
+            return own_value == value
         case Operator.GROUP_BY, number:
             enough = len(sizes) >= int(number or 0)
-            return mine not in sizes or (enough and sizes[mine] == min(sizes.values()))
+            return own_value not in sizes or (enough and sizes[own_value] == min(sizes.values()))
     raise AssertionError(constraint)
 
 
-def kept(
+def meets_constraints(
     chosen: Sequence[Offer | Member], constraints: Sequence[Constraint], placed: Sequence[Member]
 ) -> bool:
     """Return whether placing members on `chosen`, in that order, meets the constraints."""
-    beside: list[Offer | Member] = list(placed)
-    for one in chosen:
-        if not all(allowed(constraint, one, beside) for constraint in constraints):
+    occupied: list[Offer | Member] = list(placed)
+    for agent in chosen:
+        if not all(constraint_admits(constraint, agent, occupied) for constraint in constraints):
             return False
-        beside.append(one)
+        occupied.append(agent)
     return True
 
 
-def most(
+def brute_force_count(
     offers: Sequence[Offer],
     count: int,
     constraints: Sequence[Constraint],
@@ -79,13 +81,15 @@ def most(
     busy = {member.agent_id for member in placed} if copies == 1 else set()
     free = [offer for offer in offers if offer.agent_id not in busy for _ in range(copies)]
     for number in range(min(count, len(free)), 0, -1):
-        if any(kept(order, constraints, placed) for order in permutations(free, number)):
+        if any(
+            meets_constraints(order, constraints, placed) for order in permutations(free, number)
+        ):
             return number
     return 0
 
 
 @st.composite
-def constraints_of(draw: st.DrawFn) -> Constraint:
+def any_constraint(draw: st.DrawFn) -> Constraint:
     operator = draw(st.sampled_from(Operator))
     values = {
         Operator.UNIQUE: st.just(""),
@@ -98,30 +102,30 @@ def constraints_of(draw: st.DrawFn) -> Constraint:
     return Constraint(draw(st.sampled_from(FIELDS)), operator, draw(values[operator]))
 
 
-wherever = st.sampled_from(["a", "a", "b", "b", "c", ""])
+locations = st.sampled_from(["a", "a", "b", "b", "c", ""])
 
 
 @st.composite
-def worlds(draw: st.DrawFn) -> tuple[list[Offer], list[Member]]:
+def offers_and_members(draw: st.DrawFn) -> tuple[list[Offer], list[Member]]:
     """Draw offers from up to five agents, and members already placed on these or others."""
     offers = []
     for agent in "pqrst"[: draw(st.integers(0, 5))]:
-        rack, zone = draw(wherever), draw(wherever)
+        rack, zone = draw(locations), draw(locations)
         attributes = {"rack": rack} if rack else {}
         offers.append(evolve(make.offer(f"{agent}-1", cpus=2.0), zone=zone, attributes=attributes))
     placed = []
     for number, agent in enumerate(draw(st.sets(st.sampled_from("pxyz"), max_size=3)), 1):
-        rack, zone = draw(wherever), draw(wherever)
-        there = make.member(number, agent)
+        rack, zone = draw(locations), draw(locations)
+        member = make.member(number, agent)
         attributes = {"rack": rack} if rack else {}
-        placed.append(evolve(there, zone=zone, attributes=attributes))
+        placed.append(evolve(member, zone=zone, attributes=attributes))
     return offers, placed
 
 
-wanted = st.lists(constraints_of(), max_size=3).map(tuple)
+constraint_sets = st.lists(any_constraint(), max_size=3).map(tuple)
 
 
-@given(worlds(), wanted, st.integers(1, 4))
+@given(offers_and_members(), constraint_sets, st.integers(1, 4))
 def test_selection_meets_all_constraints_and_matches_brute_force(
     world: tuple[list[Offer], list[Member]], constraints: tuple[Constraint, ...], count: int
 ) -> None:
@@ -129,15 +133,15 @@ def test_selection_meets_all_constraints_and_matches_brute_force(
     settings = make.settings(constraints=constraints)
     places = choose_placements(offers, count, settings, placed)
     chosen = [next(o for o in offers if o.agent_id == place.agent_id) for place in places]
-    assert kept(chosen, constraints, placed)
-    assert len(places) == most(offers, count, constraints, placed, 1)
+    assert meets_constraints(chosen, constraints, placed)
+    assert len(places) == brute_force_count(offers, count, constraints, placed, 1)
     assert count_placements(offers, count, settings, placed) == len(places)
     for place, offer in zip(places, chosen, strict=True):
         assert (place.hostname, place.zone) == (offer.hostname, offer.zone)
         assert place.attributes == offer.attributes
 
 
-@given(worlds(), wanted, st.integers(1, 3))
+@given(offers_and_members(), constraint_sets, st.integers(1, 3))
 def test_selection_matches_brute_force_when_members_may_share_an_agent(
     world: tuple[list[Offer], list[Member]], constraints: tuple[Constraint, ...], count: int
 ) -> None:
@@ -146,11 +150,11 @@ def test_selection_matches_brute_force_when_members_may_share_an_agent(
     settings = make.settings(constraints=constraints, single_instance_per_agent=False)
     places = choose_placements(offers[:4], count, settings, placed)
     chosen = [next(o for o in offers if o.agent_id == place.agent_id) for place in places]
-    assert kept(chosen, constraints, placed)
-    assert len(places) == most(offers[:4], count, constraints, placed, 2)
+    assert meets_constraints(chosen, constraints, placed)
+    assert len(places) == brute_force_count(offers[:4], count, constraints, placed, 2)
 
 
-@given(worlds(), wanted, st.integers(1, 4))
+@given(offers_and_members(), constraint_sets, st.integers(1, 4))
 def test_each_excluded_agent_is_reported_with_its_constraint(
     world: tuple[list[Offer], list[Member]], constraints: tuple[Constraint, ...], count: int
 ) -> None:
@@ -158,43 +162,49 @@ def test_each_excluded_agent_is_reported_with_its_constraint(
     offers, placed = world
     settings = make.settings(constraints=constraints)
     places = choose_placements(offers, count, settings, placed)
-    said = excluded_by_constraints(offers, count, settings, placed)
+    excluded = excluded_by_constraints(offers, count, settings, placed)
     used = {place.agent_id for place in places} | {member.agent_id for member in placed}
     if len(places) == count:
-        assert said == {}
+        assert excluded == {}
     else:
-        assert set(said) == {offer.agent_id for offer in offers} - used
-    assert set(said.values()) <= {str(constraint) for constraint in constraints}
+        assert set(excluded) == {offer.agent_id for offer in offers} - used
+    assert set(excluded.values()) <= {str(constraint) for constraint in constraints}
 
 
-@given(worlds(), st.integers(1, 4), st.sets(st.sampled_from("pqrst")))
+@given(offers_and_members(), st.integers(1, 4), st.sets(st.sampled_from("pqrst")))
 @example(([], []), 3, set())
 def test_members_are_spread_across_zones_by_default(
     world: tuple[list[Offer], list[Member]], count: int, backed_off: set[str]
 ) -> None:
-    """Without any rule, each member goes to a zone with the fewest members that still has room,
-    and there to an agent that is not backed off before one that is."""
+    """Each member goes to a zone that has room and the fewest members.
+
+    Agents that are not backed off are preferred among those zones.
+    """
     offers, placed = world
     members = Counter(member.zone for member in placed)
-    left = {o.agent_id: o for o in offers if o.agent_id not in {m.agent_id for m in placed}}
+    free_offers = {o.agent_id: o for o in offers if o.agent_id not in {m.agent_id for m in placed}}
     for place in choose_placements(offers, count, make.settings(), placed, backed_off=backed_off):
-        fewest = min(members[offer.zone] for offer in left.values())
+        fewest = min(members[offer.zone] for offer in free_offers.values())
         assert members[place.zone] == fewest
-        others = [o.agent_id for o in left.values() if members[o.zone] == fewest]
+        others = [o.agent_id for o in free_offers.values() if members[o.zone] == fewest]
         assert place.agent_id not in backed_off or backed_off >= set(others)
         members[place.zone] += 1
-        del left[place.agent_id]
+        del free_offers[place.agent_id]
 
 
 def test_agents_that_seem_broken_are_chosen_last_even_at_the_cost_of_zone_spread() -> None:
     """Avoidance outweighs the spread across zones, but a mere backoff does not."""
     offers = [evolve(make.offer(f"{agent}-1"), zone=zone) for agent, zone in ("pa", "qb", "rb")]
-    there = [evolve(make.member(1, "x"), zone="b")]
-    one = make.settings(1)
-    assert [p.agent_id for p in choose_placements(offers, 1, one, there)] == ["p"]
-    assert [p.agent_id for p in choose_placements(offers, 1, one, there, backed_off={"p"})] == ["p"]
-    assert [p.agent_id for p in choose_placements(offers, 1, one, there, avoided={"p"})] == ["q"]
-    assert [p.agent_id for p in choose_placements(offers, 3, one, there, avoided={"p"})] == [
+    placed = [evolve(make.member(1, "x"), zone="b")]
+    settings = make.settings(1)
+    assert [p.agent_id for p in choose_placements(offers, 1, settings, placed)] == ["p"]
+    assert [
+        p.agent_id for p in choose_placements(offers, 1, settings, placed, backed_off={"p"})
+    ] == ["p"]
+    assert [p.agent_id for p in choose_placements(offers, 1, settings, placed, avoided={"p"})] == [
+        "q"
+    ]
+    assert [p.agent_id for p in choose_placements(offers, 3, settings, placed, avoided={"p"})] == [
         "q",
         "r",
         "p",
@@ -231,10 +241,10 @@ def test_placement_search_terminates_with_100_agents_and_unsatisfiable_constrain
         )
         for number in range(100)
     ]
-    for text, found in (
+    for text, expected in (
         ("hostname:UNIQUE,rack:UNIQUE,@zone:GROUP_BY:3", 2),
         ("hostname:UNIQUE,rack:UNIQUE,@zone:MAX_PER:3", 6),
         ("hostname:GROUP_BY,@zone:UNIQUE", 2),
     ):
         constraints = parse(text)
-        assert count_placements(offers, 7, make.settings(7, constraints=constraints)) == found
+        assert count_placements(offers, 7, make.settings(7, constraints=constraints)) == expected

@@ -15,14 +15,14 @@ from tests.cluster.stage import Stage
 from tests.cluster.stage_etcd import Etcd
 
 NAMES = ("etcd-1", "etcd-2", "etcd-3")
-ALL = ",".join(NAMES)
+ALL_MEMBERS = ",".join(NAMES)
 
 
-def on_all(option, value):
+def on_all_members(option, value):
     return " ".join(f"{option}-{name}={value}" for name in NAMES)
 
 
-class Cluster(Stage):
+class ProbedCluster(Stage):
     """A healthy cluster that etcd-1 leads."""
 
     @classmethod
@@ -31,27 +31,27 @@ class Cluster(Stage):
         cluster.play(f"given healthy {settings}\ntick 30")
         return cluster
 
-    def suffer(self, trouble, seconds):
-        """Let the members behave like this for a while, and return what the scheduler did."""
+    def run_with(self, trouble, seconds):
+        """Let the members have `trouble` for `seconds`, and return what the scheduler did."""
         return self.play(f"etcd {' '.join(NAMES)} {trouble}\ntick {seconds}")
 
     @property
-    def report(self):
+    def status(self):
         return v1.status(self.model, self.now)
 
     @property
-    def state(self):
-        return self.report["verdict"]["state"]
+    def verdict(self):
+        return self.status["verdict"]["state"]
 
     @property
-    def found(self):
-        return {(finding["name"], finding["member"]) for finding in self.report["findings"]}
+    def findings(self):
+        return {(finding["name"], finding["member"]) for finding in self.status["findings"]}
 
     def members_with(self, field):
-        return [member["name"] for member in self.report["members"] if member[field]]
+        return [member["name"] for member in self.status["members"] if member[field]]
 
 
-def actions(log):
+def disruptive_commands(log):
     """Return the commands in `log` that disturb the cluster."""
     verbs = ("transfer", "remove", "kill", "add", "hold", "order", "defragment")
     return [
@@ -63,27 +63,32 @@ def actions(log):
 
 @pytest.mark.parametrize("trouble", ["stuck=etcd-2", "blocked=etcd-2"])
 def test_a_follower_with_a_hung_disk_blocks_a_restart_and_is_replaced(trouble):
-    cluster = Cluster.healthy()
+    cluster = ProbedCluster.healthy()
     cluster.play("running etcd-3 sandbox=/3")
-    cluster.suffer(trouble, 6)
+    cluster.run_with(trouble, 6)
     log = cluster.play("restart etcd-3\ntick 8")
     assert "answer accepted" in log
-    assert (cluster.state, cluster.found) == ("at_risk", {("stuck_applied_index", "etcd-2")})
+    assert (cluster.verdict, cluster.findings) == ("at_risk", {("stuck_applied_index", "etcd-2")})
     assert cluster.members_with("serving") == ["etcd-1", "etcd-3"]
-    assert cluster.report["next"]["text"].startswith("replace etcd-2")
-    assert actions(log) == actions(cluster.play("tick 45")) == []
-    [removal] = actions(cluster.play("tick 15"))
+    assert cluster.status["next"]["text"].startswith("replace etcd-2")
+    assert disruptive_commands(log) == disruptive_commands(cluster.play("tick 45")) == []
+    [removal] = disruptive_commands(cluster.play("tick 15"))
     assert removal.startswith("remove etcd-2")
 
 
 def test_a_large_database_does_not_delay_the_replacement_of_a_stuck_member():
-    [removal] = actions(Cluster.healthy().suffer(f"stuck=etcd-2 db={700 * 2**20}", 80))
+    [removal] = disruptive_commands(
+        ProbedCluster.healthy().run_with(f"stuck=etcd-2 db={700 * 2**20}", 80)
+    )
     assert removal.startswith("remove etcd-2")
 
 
 def test_a_stuck_member_has_time_to_receive_a_large_snapshot():
-    cluster = Cluster.healthy()
-    assert actions(cluster.suffer(f"stuck=etcd-2 snapshot=etcd-2 db={700 * 2**20}", 120)) == []
+    cluster = ProbedCluster.healthy()
+    assert (
+        disruptive_commands(cluster.run_with(f"stuck=etcd-2 snapshot=etcd-2 db={700 * 2**20}", 120))
+        == []
+    )
 
 
 @pytest.mark.parametrize(
@@ -96,17 +101,19 @@ def test_a_stuck_member_has_time_to_receive_a_large_snapshot():
     ],
 )
 def test_a_slow_leader_loses_its_leadership(trouble, finding):
-    cluster = Cluster.healthy()
-    assert actions(cluster.suffer(trouble, 35)) == ["transfer leadership to etcd-2"]
-    assert (cluster.state, cluster.found) == ("at_risk", {(finding, "etcd-1")})
+    cluster = ProbedCluster.healthy()
+    assert disruptive_commands(cluster.run_with(trouble, 35)) == ["transfer leadership to etcd-2"]
+    assert (cluster.verdict, cluster.findings) == ("at_risk", {(finding, "etcd-1")})
 
 
 def test_leadership_does_not_keep_moving_if_the_load_makes_every_leader_slow():
-    cluster = Cluster.healthy("probe_interval=4")
+    cluster = ProbedCluster.healthy("probe_interval=4")
     leader = "etcd-1"
     transfer_times = []
     while cluster.now < 2100:
-        for action in actions(cluster.suffer(f"leader={leader} term=3 delay-{leader}=200", 20)):
+        for action in disruptive_commands(
+            cluster.run_with(f"leader={leader} term=3 delay-{leader}=200", 20)
+        ):
             leader = action.removeprefix("transfer leadership to ")
             cluster.play("outcome done transfer")
             transfer_times.append(cluster.now)
@@ -116,26 +123,26 @@ def test_leadership_does_not_keep_moving_if_the_load_makes_every_leader_slow():
 
 
 def test_a_slow_etcd_leader_loses_leadership_even_right_after_a_manual_leader_transfer():
-    cluster = Cluster.healthy()
+    cluster = ProbedCluster.healthy()
     cluster.play("move-leader etcd-2\noutcome done transfer")
-    log = cluster.suffer("leader=etcd-2 term=3 delay-etcd-2=200", 35)
-    assert actions(log) == ["transfer leadership to etcd-1"]
+    log = cluster.run_with("leader=etcd-2 term=3 delay-etcd-2=200", 35)
+    assert disruptive_commands(log) == ["transfer leadership to etcd-1"]
 
 
 def test_clients_are_drained_from_a_slow_follower_until_it_recovers():
-    cluster = Cluster.healthy()
-    assert actions(cluster.suffer("delay-etcd-2=200", 30)) == []
+    cluster = ProbedCluster.healthy()
+    assert disruptive_commands(cluster.run_with("delay-etcd-2=200", 30)) == []
     assert cluster.members_with("draining") == cluster.members_with("slow") == ["etcd-2"]
-    assert cluster.report["verdict"]["text"].endswith("3 of 3 members up, but etcd-2 is slow.")
+    assert cluster.status["verdict"]["text"].endswith("3 of 3 members up, but etcd-2 is slow.")
     cluster.play("tick 300")
     assert cluster.members_with("leaving") == ["etcd-2"]
-    cluster.suffer("", 30)
+    cluster.run_with("", 30)
     assert cluster.members_with("draining") == cluster.members_with("leaving") == []
-    assert (cluster.state, cluster.found) == ("healthy", set())
+    assert (cluster.verdict, cluster.findings) == ("healthy", set())
 
 
 @pytest.mark.parametrize(
-    ("answers", "seconds", "leaving"),
+    ("responding", "seconds", "leaving"),
     [
         pytest.param("etcd-1 etcd-3", 10, ["etcd-2"], id="it misses probes"),
         pytest.param(" ".join(NAMES), 30, [], id="it recovers"),
@@ -143,30 +150,30 @@ def test_clients_are_drained_from_a_slow_follower_until_it_recovers():
     ],
 )
 def test_a_brief_gap_in_probe_responses_does_not_delay_replacing_a_slow_member(
-    answers, seconds, leaving
+    responding, seconds, leaving
 ):
-    cluster = Cluster.healthy()
-    cluster.suffer("delay-etcd-2=200", 200)
-    cluster.play(f"etcd {answers}\ntick {seconds}")
+    cluster = ProbedCluster.healthy()
+    cluster.run_with("delay-etcd-2=200", 200)
+    cluster.play(f"etcd {responding}\ntick {seconds}")
     assert cluster.members_with("slow") == []
-    cluster.suffer("delay-etcd-2=200", 130)
+    cluster.run_with("delay-etcd-2=200", 130)
     assert cluster.members_with("leaving") == leaving
 
 
 def test_clients_stay_if_the_slowness_has_followed_them():
-    cluster = Cluster.healthy()
-    cluster.suffer("delay-etcd-2=200", 30)
+    cluster = ProbedCluster.healthy()
+    cluster.run_with("delay-etcd-2=200", 30)
     assert cluster.members_with("draining") == ["etcd-2"]
-    cluster.suffer("delay-etcd-3=200", 400)
+    cluster.run_with("delay-etcd-3=200", 400)
     assert cluster.members_with("slow") == ["etcd-3"]
     assert cluster.members_with("draining") == cluster.members_with("leaving") == []
 
 
 def test_clients_are_moved_off_slow_members_only_three_times():
-    cluster = Cluster.healthy()
+    cluster = ProbedCluster.healthy()
     drained = []
     for name in ("etcd-2", "etcd-3") * 2:
-        cluster.suffer(f"delay-{name}=200", 110)
+        cluster.run_with(f"delay-{name}=200", 110)
         drained += cluster.members_with("draining")
     assert drained == ["etcd-2", "etcd-3", "etcd-2"]
 
@@ -178,7 +185,7 @@ def test_clients_are_moved_off_slow_members_only_three_times():
 def test_a_leader_that_responds_late_is_slow_only_if_it_gets_little_cpu(
     leader_cpus, follower_cpus, slow
 ):
-    cluster = Cluster.healthy()
+    cluster = ProbedCluster.healthy()
 
     class WorkingEtcd(Etcd):
         def _fsyncs(self, probe):
@@ -188,25 +195,25 @@ def test_a_leader_that_responds_late_is_slow_only_if_it_gets_little_cpu(
 
     started_at = cluster.now
     cluster.etcd = WorkingEtcd(**asdict(cluster.etcd, recurse=False))
-    log = cluster.suffer("delay-etcd-1=200", 35)
+    log = cluster.run_with("delay-etcd-1=200", 35)
     assert cluster.members_with("slow") == cluster.members_with("draining") == slow
-    assert len(actions(log)) == len(slow)
+    assert len(disruptive_commands(log)) == len(slow)
 
 
 def test_only_two_replacements_are_started_while_members_keep_being_slow():
-    cluster = Cluster.healthy()
+    cluster = ProbedCluster.healthy()
     for name in ("etcd-2", "etcd-3"):
-        cluster.suffer(f"delay-{name}=200", 340)
+        cluster.run_with(f"delay-{name}=200", 340)
         assert cluster.members_with("leaving") == [name]
         cluster.play(f"replace {name} undo\ntick 10")
         assert cluster.members_with("leaving") == []
-    cluster.suffer("leader=etcd-2 term=3 delay-etcd-1=200", 400)
+    cluster.run_with("leader=etcd-2 term=3 delay-etcd-1=200", 400)
     assert (cluster.members_with("slow"), cluster.members_with("leaving")) == (["etcd-1"], [])
 
 
 def test_a_slow_member_is_not_drained_or_replaced_while_another_is_slow_too():
-    cluster = Cluster.healthy()
-    assert actions(cluster.suffer("delay-etcd-2=200 fsync-etcd-3=200", 400)) == []
+    cluster = ProbedCluster.healthy()
+    assert disruptive_commands(cluster.run_with("delay-etcd-2=200 fsync-etcd-3=200", 400)) == []
     assert cluster.members_with("leaving") == cluster.members_with("draining") == []
 
 
@@ -221,27 +228,34 @@ def test_a_slow_member_is_not_drained_or_replaced_while_another_is_slow_too():
 def test_slow_disks_on_all_members_are_reported_but_trigger_no_repair_or_reseed(
     fsync, symptoms, state, ending
 ):
-    cluster = Cluster.healthy("reseed_timeout=30")
+    cluster = ProbedCluster.healthy("reseed_timeout=30")
     cluster.play("\n".join(f"running {name} healthy=false" for name in NAMES))
-    assert actions(cluster.suffer(f"{on_all('fsync', fsync)} blocked={ALL} {symptoms}", 100)) == []
+    assert (
+        disruptive_commands(
+            cluster.run_with(
+                f"{on_all_members('fsync', fsync)} blocked={ALL_MEMBERS} {symptoms}", 100
+            )
+        )
+        == []
+    )
     assert cluster.model.record.reseed is None
-    assert cluster.state == state
-    assert cluster.report["verdict"]["text"].endswith(ending)
-    assert {("slow_disk", name) for name in NAMES} <= cluster.found
-    assert "declare-dead" not in str(cluster.report)
+    assert cluster.verdict == state
+    assert cluster.status["verdict"]["text"].endswith(ending)
+    assert {("slow_disk", name) for name in NAMES} <= cluster.findings
+    assert "declare-dead" not in str(cluster.status)
 
 
 def test_an_alarm_is_not_forgotten_while_it_cannot_be_read():
-    cluster = Cluster.healthy()
-    cluster.suffer("nospace=etcd-1", 4)
-    cluster.suffer(f"nospace=etcd-1 blocked={ALL}", 4)
-    assert ("nospace", "etcd-1") in cluster.found
+    cluster = ProbedCluster.healthy()
+    cluster.run_with("nospace=etcd-1", 4)
+    cluster.run_with(f"nospace=etcd-1 blocked={ALL_MEMBERS}", 4)
+    assert ("nospace", "etcd-1") in cluster.findings
 
 
 @pytest.mark.parametrize(
     ("trouble", "seconds"),
     [
-        pytest.param(on_all("delay", 400), 100, id="slow scheduler"),
+        pytest.param(on_all_members("delay", 400), 100, id="slow scheduler"),
         pytest.param("delay-etcd-1=30", 100, id="small difference"),
         pytest.param("delay-etcd-1=400 fsync-etcd-1=400", 14, id="burst of writes"),
         pytest.param(
@@ -250,23 +264,23 @@ def test_an_alarm_is_not_forgotten_while_it_cannot_be_read():
     ],
 )
 def test_harmless_slowness_causes_no_finding_and_no_action(trouble, seconds):
-    cluster = Cluster.healthy()
+    cluster = ProbedCluster.healthy()
     for behaviour, duration in ((trouble, seconds), ("", 4), ("", 30)):
-        assert actions(cluster.suffer(behaviour, duration)) == []
-        assert (cluster.state, cluster.found) == ("healthy", set())
+        assert disruptive_commands(cluster.run_with(behaviour, duration)) == []
+        assert (cluster.verdict, cluster.findings) == ("healthy", set())
 
 
 @pytest.mark.parametrize("trouble", ["stuck=etcd-2", "delay-etcd-1=200", "fsync-etcd-2=200"])
 def test_with_repairs_disabled_a_slow_member_is_reported_but_left_alone(trouble):
-    cluster = Cluster.healthy("repair_slow_members=false")
-    assert actions(cluster.suffer(trouble, 360)) == []
+    cluster = ProbedCluster.healthy("repair_slow_members=false")
+    assert disruptive_commands(cluster.run_with(trouble, 360)) == []
     assert cluster.members_with("leaving") == cluster.members_with("draining") == []
-    assert cluster.state == "at_risk"
+    assert cluster.verdict == "at_risk"
 
 
 @pytest.fixture(scope="module")
 def model_with_jitter():
-    model = Cluster.healthy().model
+    model = ProbedCluster.healthy().model
     return evolve(model, settings=evolve(model.settings, probe_jitter=PROBE_JITTER))
 
 

@@ -14,24 +14,26 @@ from tests.cluster.stage import Stage
 MIB = 1024 * 1024
 
 
-def probed(sizes: Iterable[tuple[float, float]], more: str = "") -> Stage:
+def cluster_with_sizes(sizes: Iterable[tuple[float, float]], options: str = "") -> Stage:
     """Probe a member with a 1000 MiB quota.  `sizes` has (file, in use) in MiB for each 10 s."""
     stage = Stage()
     stage.play(f"given healthy size=1 probe_interval=5 quota_bytes={1000 * MIB}")
     for size, in_use in sizes:
-        stage.play(f"etcd etcd-1 db={int(size * MIB)} in-use={int(in_use * MIB)} {more}\ntick 10")
+        stage.play(
+            f"etcd etcd-1 db={int(size * MIB)} in-use={int(in_use * MIB)} {options}\ntick 10"
+        )
     return stage
 
 
 def warnings(stage: Stage) -> list[str]:
     assert stage.model is not None
-    found = findings(stage.model, assess(stage.model, stage.now), stage.now)
-    return [f"{finding.kind.value}: {finding.text}" for finding in found]
+    all_findings = findings(stage.model, assess(stage.model, stage.now), stage.now)
+    return [f"{finding.kind.value}: {finding.text}" for finding in all_findings]
 
 
 def test_status_warns_once_the_database_reaches_80_percent_of_its_quota() -> None:
-    assert warnings(probed([(799, 700)])) == []
-    [warning] = warnings(probed([(800, 700)]))
+    assert warnings(cluster_with_sizes([(799, 700)])) == []
+    [warning] = warnings(cluster_with_sizes([(800, 700)]))
     assert warning == (
         "near_quota: the database of etcd-1 uses 800.0 MiB, 80 % of its quota of 1000.0 MiB, and "
         "its growth has not been measured yet (defragmenting would free 100.0 MiB)"
@@ -39,16 +41,18 @@ def test_status_warns_once_the_database_reaches_80_percent_of_its_quota() -> Non
 
 
 def test_the_quota_warning_clears_when_the_database_shrinks() -> None:
-    assert warnings(probed([(900, 500), (500, 500)])) == []
+    assert warnings(cluster_with_sizes([(900, 500), (500, 500)])) == []
 
 
 def test_the_nospace_alarm_replaces_the_quota_warning() -> None:
-    [warning] = warnings(probed([(1000, 1000)], "nospace=etcd-1"))
+    [warning] = warnings(cluster_with_sizes([(1000, 1000)], "nospace=etcd-1"))
     assert warning.startswith("nospace")
 
 
 def test_nothing_is_defragmented_unless_auto_defrag_is_enabled() -> None:
-    assert not any(isinstance(one, Defragment) for one in probed([(900, 100)] * 6).asked)
+    assert not any(
+        isinstance(command, Defragment) for command in cluster_with_sizes([(900, 100)] * 6).asked
+    )
 
 
 # Each growing case has 1 MiB per 10 s and ends at 820 MiB in use, so 30 minutes are left.
@@ -81,12 +85,17 @@ OUTLOOKS = {
 @pytest.mark.parametrize("case", OUTLOOKS)
 def test_the_warning_estimates_the_time_until_the_database_is_full(case: str) -> None:
     sizes, outlook = OUTLOOKS[case]
-    [warning] = warnings(probed(sizes))
+    [warning] = warnings(cluster_with_sizes(sizes))
     assert outlook in warning
 
 
 def test_the_database_growth_estimate_is_reset_when_the_scheduler_restarts() -> None:
-    stage = probed([(n, n) for n in RISE])
-    stage.play("start\nrecord stored\nsubscribed fw-1\nrunning etcd-1 reconciled\ntick 10")
+    stage = cluster_with_sizes([(n, n) for n in RISE])
+    stage.play("""\
+        start
+        record stored
+        subscribed fw-1
+        running etcd-1 reconciled
+        tick 10""")
     [warning] = warnings(stage)
     assert "its growth has not been measured yet" in warning

@@ -9,10 +9,10 @@ from etcdmesos.cluster.state.model import Context, WriteProbeView
 from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.statemachine.step import TimerFired
 from tests.cluster import make
-from tests.cluster.test_volumes import in_charge, record
+from tests.cluster.volume_records import record_with_members, subscribed_model
 
 
-def after_answers(model, revision, answered_at, now):
+def model_after_probes(model, revision, answered_at, now):
     views = {}
     for member in model.record.members:
         health = evolve(make.health(member.name), revision=revision)
@@ -22,6 +22,8 @@ def after_answers(model, revision, answered_at, now):
 
 
 def test_only_later_answers_show_that_revisions_are_lost():
-    model = after_answers(in_charge(record(1, 2, 3)), 13, answered_at=10.0, now=10.0)
-    assert after_answers(model, 12, answered_at=9.9, now=10.1).record.lost_revision == 0
-    assert after_answers(model, 12, answered_at=10.1, now=10.1).record.lost_revision == 13
+    model = model_after_probes(
+        subscribed_model(record_with_members(1, 2, 3)), 13, answered_at=10.0, now=10.0
+    )
+    assert model_after_probes(model, 12, answered_at=9.9, now=10.1).record.lost_revision == 0
+    assert model_after_probes(model, 12, answered_at=10.1, now=10.1).record.lost_revision == 13

@@ -51,10 +51,19 @@ def test_a_starved_scheduler_reports_unknown_and_forecasts_no_reseed(
     ids=["unreachable", "exited", "unhealthy", "probes fail without starvation"],
 )
 def test_a_starved_scheduler_reports_an_outage_once_it_has_evidence(evidence: str) -> None:
-    story = f"given healthy\n{ALL_MISSED}\ntick 30\n{evidence}"
+    story = f"""\
+        given healthy
+        {ALL_MISSED}
+        tick 30
+        {evidence}"""
     assert status_after(Stage(), story)["verdict"]["state"] == "down"
 
 
 def test_starvation_does_not_end_a_reported_outage() -> None:
-    story = f"given healthy\netcd\ntick 30\n{ALL_MISSED}\ntick 30"
+    story = f"""\
+        given healthy
+        etcd
+        tick 30
+        {ALL_MISSED}
+        tick 30"""
     assert status_after(Stage(), story)["verdict"]["state"] == "down"

@@ -10,7 +10,7 @@ from tests.cluster.stage import Stage
 
 
 @pytest.mark.parametrize(
-    ("given", "runs", "cluster", "says"),
+    ("joining", "running", "cluster_version", "message"),
     [
         ("3.5.30", "3.5.30", "3.5.0", ""),
         ("3.5.16", "3.5.30", "3.5.0", ""),
@@ -46,21 +46,23 @@ from tests.cluster.stage import Stage
     ],
 )
 def test_only_a_compatible_etcd_version_may_join(
-    given: str, runs: str, cluster: str, says: str
+    joining: str, running: str, cluster_version: str, message: str
 ) -> None:
     """etcd checks against the cluster version, and upgrades one minor version at a time."""
     stage = Stage()
-    everybody = f"etcd etcd-1 etcd-2 etcd-3 runs={runs.replace(' ', '-')} version={cluster}"
-    stage.play(f"given healthy {f'etcd={given}' if given else ''}\n{everybody}\ntick 15")
+    all_serve = (
+        f"etcd etcd-1 etcd-2 etcd-3 runs={running.replace(' ', '-')} version={cluster_version}"
+    )
+    stage.play(f"given healthy {f'etcd={joining}' if joining else ''}\n{all_serve}\ntick 15")
     stage.play("log etcd-1\nlog etcd-2\nlog etcd-3")
     assert stage.model is not None
-    found = version_blocker(stage.model)
-    assert (found is not None) is bool(says)
-    assert says in str(found)
+    blocker = version_blocker(stage.model)
+    assert (blocker is not None) is bool(message)
+    assert message in str(blocker)
 
 
 @pytest.mark.parametrize(
-    ("given", "taken", "fits"),
+    ("own_version", "backup_version", "accepted"),
     [
         ("3.5.30", "3.4.23", True),
         ("3.6.14", "3.4.23", True),
@@ -69,6 +71,10 @@ def test_only_a_compatible_etcd_version_may_join(
         ("3.4.23", "", True),
     ],
 )
-def test_a_backup_from_a_newer_minor_version_is_refused(given: str, taken: str, fits: bool) -> None:
-    settings = make.settings(artifacts=make.artifacts(etcd_version=given))
-    assert (backup_version_blocker(make.CONTROLLER.start(settings), "b", taken) is None) is fits
+def test_a_backup_from_a_newer_minor_version_is_refused(
+    own_version: str, backup_version: str, accepted: bool
+) -> None:
+    settings = make.settings(artifacts=make.artifacts(etcd_version=own_version))
+    assert (
+        backup_version_blocker(make.CONTROLLER.start(settings), "b", backup_version) is None
+    ) is accepted

@@ -22,27 +22,27 @@ def test_status_says_why_an_agent_is_not_offered() -> None:
     both = "1 agent excluded by GPUs, 1 by deactivation"
     assert stage.lines[-1] == f"why: waiting_for_offers(placed=0, size=3, excluded={both})"
     stage.play("offers b")
-    one = "1 agent excluded by GPUs"
-    assert stage.lines[-1] == f"why: waiting_for_offers(placed=1, size=3, excluded={one})"
+    only_gpus = "1 agent excluded by GPUs"
+    assert stage.lines[-1] == f"why: waiting_for_offers(placed=1, size=3, excluded={only_gpus})"
 
 
 def test_status_says_when_the_mesos_role_quota_blocks_the_offers_needed_to_bootstrap() -> None:
     """The bootstrap would wait forever.  A quota that is large enough is not blamed."""
-    for left, blamed in ((4.0, True), (6.0, False)):
+    for cpus_left, blamed in ((4.0, True), (6.0, False)):
         stage = Stage()
         stage.play("given connected")
         assert stage.model is not None
         mesos = stage.model.mesos
         assert mesos.master_state is not None
-        state = evolve(mesos.master_state, quota_left={"cpus": left})
+        state = evolve(mesos.master_state, quota_left={"cpus": cpus_left})
         stage.model = evolve(stage.model, mesos=evolve(mesos, master_state=state))
         stage.play("offers a:cpus=4\ntick 0.5")
-        told = "quota_ends(role=*, amount=cpus 4, size=3)"
+        reason = "quota_ends(role=*, amount=cpus 4, size=3)"
         assert "too_few_offers" in stage.lines[-1]
-        assert (told in stage.lines[-1]) is blamed
+        assert (reason in stage.lines[-1]) is blamed
 
 
-def lacks_a_member() -> Stage:
+def cluster_lacking_a_member() -> Stage:
     """Return a cluster on the agents a, b and c that needs a fourth member."""
     stage = Stage()
     stage.play("given healthy\nresize 4")
@@ -51,7 +51,7 @@ def lacks_a_member() -> Stage:
 
 def test_the_scheduler_reads_the_masters_agents_to_explain_why_it_gets_no_offers() -> None:
     """Agents may have been drained since the start.  Their list is large, so reads are rare."""
-    stage = lacks_a_member()
+    stage = cluster_lacking_a_member()
     read = "read the master's agents"
     assert read not in stage.play("tick 20")
     assert read in stage.play("tick 20")
@@ -69,6 +69,6 @@ def test_the_scheduler_reads_the_masters_agents_to_explain_why_it_gets_no_offers
 
 def test_an_agent_that_has_a_member_is_not_reported_as_too_small() -> None:
     """More resources on that agent would not help."""
-    stage = lacks_a_member()
+    stage = cluster_lacking_a_member()
     stage.play("offers a:cpus=0.1 b:cpus=0.1 d:cpus=0.1")
     assert "waiting_for_room(excluded=1 agent excluded by cpus < 1)" in stage.lines[-1]

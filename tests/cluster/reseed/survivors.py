@@ -19,7 +19,7 @@ from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import ExecutorState, Report, SavedSnapshot
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import make
-from tests.cluster.crash_world import World, seed_member_id, single_member_list
+from tests.cluster.crash_world import CrashWorld, seed_member_id, single_member_list
 
 
 @define
@@ -28,11 +28,11 @@ class Survivor:
 
     member: Member
     index: int
-    answers: bool = True
+    responds: bool = True
     """Whether etcd responds while it runs on its original data.  A seed always responds."""
     bad_disk: bool = False
     """Whether restoring a snapshot fails on this agent."""
-    deaf: bool = False
+    loses_commands: bool = False
     """Whether all commands to this executor are lost."""
     epoch: int = 0
     generation: int = 0
@@ -45,15 +45,15 @@ class Survivor:
     def task_id(self) -> str:
         return self.member.tasks[-1].id
 
-    def obey(self, order: orders.Order) -> Report | None:
+    def execute(self, order: orders.Order) -> Report | None:
         """Execute `order` as an executor would.  Return the report, or None if there is none."""
-        if self.deaf or not isinstance(order, orders.ReseedOrder):
+        if self.loses_commands or not isinstance(order, orders.ReseedOrder):
             return None
         if order.epoch >= self.epoch and order.generation >= self.generation:
             self.epoch = order.epoch
             if order.generation > self.generation:
                 self.generation, self.failed = order.generation, ""
-            self._carry_out(order)
+            self._apply(order)
         return Report(
             task_id=self.task_id,
             epoch=self.epoch,
@@ -65,10 +65,10 @@ class Survivor:
             failed=self.failed,
         )
 
-    def _carry_out(self, order: orders.ReseedOrder) -> None:
+    def _apply(self, order: orders.ReseedOrder) -> None:
         match order:
             case orders.TakeSnapshot():
-                if self.standing is ExecutorState.UNHELD and self.answers:
+                if self.standing is ExecutorState.UNHELD and self.responds:
                     self._save_snapshot()
             case orders.Hold(in_force=in_force):
                 # Like a real executor, ignore a Hold that arrives after this generation's Seed.
@@ -102,23 +102,23 @@ class Survivor:
 
 
 @define(kw_only=True)
-class Scene(World):
+class ReseedWorld(CrashWorld):
     """One cluster without quorum, and its schedulers."""
 
     survivors: dict[str, Survivor]
     dead: tuple[Member, ...]
-    away: tuple[Member, ...]
-    lose: Callable[[], bool] = lambda: False
+    unreachable: tuple[Member, ...]
+    loses_next_message: Callable[[], bool] = lambda: False
     """A function that returns whether the next message is lost."""
 
     def __attrs_post_init__(self) -> None:
         surviving = [survivor.member for survivor in self.survivors.values()]
-        members = sorted([*surviving, *self.dead, *self.away], key=lambda m: m.name)
+        members = sorted([*surviving, *self.dead, *self.unreachable], key=lambda m: m.name)
         size = len(members)
         self.stored = make.record(*members, size=size, highest_revision=50)
         self.start()
 
-    def check(self) -> None:
+    def assert_invariants(self) -> None:
         """Assert that at most one cluster can serve (invariants 7 and 8)."""
         seeds = [
             survivor
@@ -133,12 +133,12 @@ class Scene(World):
         not_held = {
             n for n, survivor in self.survivors.items() if survivor.standing is ExecutorState.UNHELD
         }
-        not_held |= {m.name for m in self.away}
+        not_held |= {m.name for m in self.unreachable}
         assert not has_quorum(len(voter_names & not_held), len(voter_names)), (
             "a second cluster could serve"
         )
 
-    def answers(self, command: Command) -> list[Event]:
+    def respond(self, command: Command) -> list[Event]:
         match command:
             case c.SendMessage():
                 return self._send(command)
@@ -168,10 +168,10 @@ class Scene(World):
         order = orders.decode(command.data)
         assert isinstance(order, orders.Order)
         owner = next((s for s in self.survivors.values() if s.task_id == order.task_id), None)
-        if owner is None or self.lose():
+        if owner is None or self.loses_next_message():
             return []
-        report = owner.obey(order)
-        if report is None or self.lose():
+        report = owner.execute(order)
+        if report is None or self.loses_next_message():
             return []
         data = orders.encode(report)
         return [
@@ -180,7 +180,7 @@ class Scene(World):
 
     def _statuses(self) -> list[TaskStatus]:
         states = [(m, TaskState.FAILED, None) for m in self.dead]
-        states += [(m, TaskState.UNREACHABLE, None) for m in self.away]
+        states += [(m, TaskState.UNREACHABLE, None) for m in self.unreachable]
         living: list[tuple[Member, TaskState, bool | None]] = [
             (s.member, TaskState.RUNNING, False) for s in self.survivors.values()
         ]
@@ -200,7 +200,7 @@ class Scene(World):
         if survivor is None or not running:
             return e.CommandFailed(command=command, reason="connection refused")
         seeded = survivor.standing is ExecutorState.SEEDED
-        if not seeded and not survivor.answers:
+        if not seeded and not survivor.responds:
             return e.CommandFailed(command=command, reason="timed out")
         name, cluster = survivor.member.name, f"seed-{survivor.seeded_in}"
         if isinstance(command, c.ProbeMember):

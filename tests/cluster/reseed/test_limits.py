@@ -21,7 +21,11 @@ def test_a_reseed_waits_longer_for_the_snapshot_of_a_large_database() -> None:
 def test_a_reseed_waits_longer_for_the_restore_of_a_large_database() -> None:
     """Its disk needs minutes, and there may be no other survivor to try."""
     stage = Stage()
-    stage.play("given healthy\netcd etcd-1 leader=none progress=lost\nfailed etcd-2 etcd-3\ntick 2")
+    stage.play("""\
+        given healthy
+        etcd etcd-1 leader=none progress=lost
+        failed etcd-2 etcd-3
+        tick 2""")
     for standing in ("unheld", "held commit=20"):
         stage.play(f"report etcd-1 {standing} snapshot=20 size={LARGE}\ntick 0.01")
     stage.play(f"report etcd-1 seeding snapshot=20 size={LARGE}\ntick 600")

@@ -9,7 +9,7 @@ from etcdmesos.cluster.state.events import ExecutorSaid
 from etcdmesos.etcd.raft_log import Tail
 from etcdmesos.protocol.orders import ExecutorState, encode
 from tests.cluster import backed_up
-from tests.cluster.test_gate import HELD_SURVIVOR, played
+from tests.cluster.setups import HELD_SURVIVOR, stage_after
 
 BACKUP_TERM = backed_up.manifest("").term
 
@@ -32,7 +32,7 @@ def report_tail(stage, name, last_term, term):
 
 
 def survivor_with_tail(*opening, term=BACKUP_TERM):
-    stage = played(*opening, *HELD_SURVIVOR[:-1])
+    stage = stage_after(*opening, *HELD_SURVIVOR[:-1])
     report_tail(stage, "etcd-3", term, term)
     return stage
 
@@ -42,7 +42,11 @@ def test_the_change_log_is_applied_over_a_survivors_uncommitted_writes():
         "given healthy backups=yes change_log=10", "catalogue 60@50", "followed 103"
     )
     stage.play("found memory 103\ntick 0.01")
-    published = [(x.after, x.last) for x in stage.asked if isinstance(x, c.PublishChanges)]
+    published = [
+        (command.after, command.last)
+        for command in stage.asked
+        if isinstance(command, c.PublishChanges)
+    ]
     assert published == [(100, 103)]
 
 
@@ -52,7 +56,12 @@ def test_a_backup_from_a_later_term_is_preferred_to_a_survivors_uncommitted_writ
         "given healthy backups=yes", "catalogue 60@103", term=BACKUP_TERM - 1
     )
     assert stage.model.record.reseed.seed_snapshot is None
-    stage.play("checked 60 103\ntick 0.01\nlent\nfetched etcd-3\ntick 0.01")
+    stage.play("""\
+        checked 60 103
+        tick 0.01
+        lent
+        fetched etcd-3
+        tick 0.01""")
     assert stage.model.record.reseed.seed_snapshot.revision == 103
 
 
@@ -63,7 +72,7 @@ def test_uncommitted_writes_become_part_of_the_seed_but_not_of_the_old_clusters_
 
 
 def test_a_snapshot_is_extended_again_if_the_target_has_more_of_the_change_log():
-    stage = played(
+    stage = stage_after(
         "given healthy backups=yes change_log=10", "catalogue 60@50", *HELD_SURVIVOR, "tick 0.01"
     )
     for place, revision in (("memory", 120), ("target", 130)):
@@ -77,7 +86,7 @@ def test_a_snapshot_is_extended_again_if_the_target_has_more_of_the_change_log()
 def test_a_backup_that_may_have_newer_users_is_used_only_if_it_loses_no_write(
     revision, uses_backup
 ):
-    stage = played(
+    stage = stage_after(
         "given healthy backups=yes change_log=10",
         "catalogue 60@120",
         "followed 130",
@@ -98,10 +107,14 @@ def rolling_back():
 
     The stored change log ends at revision 100.
     """
-    return played(
+    return stage_after(
         "given-logged",
         "etcd etcd-1 etcd-2 etcd-3 revision=100\ntick 12",
-        "set-back 60\ntick 1\nchecked 60\ntick 1",
+        """\
+        set-back 60
+        tick 1
+        checked 60
+        tick 1""",
         "backed-up\ntick 2",
     )
 

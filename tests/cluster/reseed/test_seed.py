@@ -3,12 +3,12 @@
 import pytest
 from attrs import evolve
 
-from tests.cluster.test_gate import HELD_SURVIVOR, played
+from tests.cluster.setups import HELD_SURVIVOR, stage_after
 
 
 @pytest.mark.parametrize(("others", "cluster_id"), [(0, "c2"), (1, "c1")])
 def test_a_seed_becomes_the_cluster_only_if_it_lists_no_other_member(others, cluster_id):
-    stage = played("given healthy", *HELD_SURVIVOR, "tick 0.01")
+    stage = stage_after("given healthy", *HELD_SURVIVOR, "tick 0.01")
     learner = evolve(stage.etcd.members[0], learner=True)
     stage.play("etcd etcd-3\nseeded etcd-3")
     stage.etcd.members += (learner,) * others

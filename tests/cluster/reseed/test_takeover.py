@@ -1,6 +1,6 @@
 """A scheduler that missed a reseed trusts the stored record, not its view of the old cluster.
 
-Its claim of an epoch fails, and another scheduler takes over and reseeds.  When the first one
+The scheduler fails to claim an epoch, and another one takes over and reseeds.  When the first
 returns, it must not overwrite the new cluster's member with the old one.
 """
 

@@ -20,13 +20,13 @@ from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.orders import ExecutorState, Report, SavedSnapshot
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import backed_up, make
-from tests.cluster.crash_world import World, seed_member_id, single_member_list
+from tests.cluster.crash_world import CrashWorld, seed_member_id, single_member_list
 
 AGENTS = "pqrst"
 
 
 @define
-class Node:
+class RestoringExecutor:
     """An executor that was launched to restore, and its member."""
 
     task: Task
@@ -42,12 +42,12 @@ class Node:
     def cluster(self) -> str:
         return f"seed-{self.spec.generation}"
 
-    def obey(self, order: orders.Order, urls: set[str]) -> Report:
+    def execute(self, order: orders.Order, urls: set[str]) -> Report:
         """Execute `order` as an executor would.  `urls` are the valid download URLs."""
         assert isinstance(order, orders.FetchBackup | orders.Seed)
         if order.epoch >= self.epoch and order.generation == self.spec.generation:
             self.epoch = order.epoch
-            self._carry_out(order, urls)
+            self._apply(order, urls)
         return Report(
             task_id=self.task.id,
             epoch=self.epoch,
@@ -58,10 +58,10 @@ class Node:
             failed=self.failed,
         )
 
-    def _carry_out(self, order: orders.FetchBackup | orders.Seed, urls: set[str]) -> None:
+    def _apply(self, order: orders.FetchBackup | orders.Seed, urls: set[str]) -> None:
         if isinstance(order, orders.FetchBackup):
             if order.url in urls:
-                self.failed, self.snapshot = "", saved(order)
+                self.failed, self.snapshot = "", fetched_snapshot(order)
             elif self.snapshot is None:
                 self.failed = "fetch"
         elif self.standing is ExecutorState.HELD:
@@ -73,7 +73,7 @@ class Node:
                 self.standing = ExecutorState.SEEDED
 
 
-def saved(order: orders.FetchBackup) -> SavedSnapshot:
+def fetched_snapshot(order: orders.FetchBackup) -> SavedSnapshot:
     """Return the snapshot that an executor reports after it has fetched the backup."""
     return SavedSnapshot(
         sha256=order.sha256, size=order.size, revision=order.revision, applied_index=0, path="p"
@@ -81,15 +81,15 @@ def saved(order: orders.FetchBackup) -> SavedSnapshot:
 
 
 @define(kw_only=True)
-class Scene(World):
+class RestoreWorld(CrashWorld):
     """One cluster that was lost, or is new, and its schedulers."""
 
     backups: dict[float, bool]
     """Whether each backup is intact, by its age in seconds."""
     lost: bool = True
-    fails: Callable[[], bool] = lambda: False
+    next_operation_fails: Callable[[], bool] = lambda: False
     """A function that returns whether the next fallible operation fails."""
-    nodes: dict[str, Node] = field(factory=dict)
+    nodes: dict[str, RestoringExecutor] = field(factory=dict)
     generations: list[int] = field(factory=list)
     urls: set[str] = field(factory=set)
     offers: int = 0
@@ -108,7 +108,7 @@ class Scene(World):
         super().start()
         self.urls = set()
 
-    def happens(self) -> Event | None:
+    def next_external_event(self) -> Event | None:
         """Return an offer if the restore is waiting for one."""
         restore = self.model.record.restore
         waits = restore is not None and restore.stage is RestoreStage.LAUNCHING
@@ -118,13 +118,13 @@ class Scene(World):
         agent = AGENTS[self.offers % len(AGENTS)]
         return e.OffersReceived(offers=(make.offer(f"{agent}-{self.offers}"),))
 
-    def check(self) -> None:
+    def assert_invariants(self) -> None:
         """Assert that every member starts from a backup (invariant 9), and at most one serves."""
         assert all(node.spec.restores for node in self.nodes.values())
         seeds = [node for node in self.nodes.values() if node.standing is ExecutorState.SEEDED]
         assert len(seeds) <= 1, "two restored clusters serve at once"
 
-    def answers(self, command: Command) -> list[Event]:
+    def respond(self, command: Command) -> list[Event]:
         match command:
             case c.Reconcile(tasks=tasks):
                 return [self._status(task_id, agent) for task_id, agent in tasks]
@@ -152,12 +152,14 @@ class Scene(World):
         spec = MemberSpec.from_json(task.data)
         assert spec.generation not in self.generations, "a generation was used twice"
         self.generations.append(spec.generation)
-        answered = not self.fails()
-        if self.fails():
+        answered = not self.next_operation_fails()
+        if self.next_operation_fails():
             if answered:
                 return [e.CommandFailed(command=command, reason="refused")]
             return [e.CommandUnknown(command=command, reason="cut")]
-        node = Node(task=task, spec=spec, epoch=spec.epoch, bad_disk=self.fails())
+        node = RestoringExecutor(
+            task=task, spec=spec, epoch=spec.epoch, bad_disk=self.next_operation_fails()
+        )
         self.nodes[task.id] = node
         unknown: list[Event] = [e.CommandUnknown(command=command, reason="cut")]
         return [*([] if answered else unknown), self._status(task.id, task.agent_id)]
@@ -176,10 +178,10 @@ class Scene(World):
         order = orders.decode(command.data)
         assert isinstance(order, orders.Order)
         node = self.nodes.get(order.task_id)
-        if node is None or isinstance(order, orders.DescribeCopy) or self.fails():
+        if node is None or isinstance(order, orders.DescribeCopy) or self.next_operation_fails():
             return []
-        report = node.obey(order, self.urls)
-        if self.fails():
+        report = node.execute(order, self.urls)
+        if self.next_operation_fails():
             return []
         data = orders.encode(report)
         return [
@@ -189,7 +191,7 @@ class Scene(World):
     # The backup target
 
     def _backup_response(self, command: c.CheckBackup | c.PublishSnapshot) -> Event:
-        if self.fails():
+        if self.next_operation_fails():
             return e.CommandFailed(command=command, reason="the target does not answer")
         if isinstance(command, c.PublishSnapshot):
             url = f"http://x/{len(self.records)}-{self.offers}-{self.now}"
@@ -219,7 +221,7 @@ class Scene(World):
         node = next(
             (n for n in self.nodes.values() if n.spec.client_url == command.client_url), None
         )
-        if node is None or node.standing is not ExecutorState.SEEDED or self.fails():
+        if node is None or node.standing is not ExecutorState.SEEDED or self.next_operation_fails():
             return e.CommandFailed(command=command, reason="connection refused")
         name, seed_id = node.spec.name, seed_member_id(node.spec.name)
         if isinstance(command, c.ProbeMember):

@@ -28,7 +28,7 @@ TAKEN, UNTIL = backed_up.READ_AT - 60, backed_up.READ_AT
 LOSS = "failed etcd-1 etcd-2 etcd-3\ntick 5"
 
 
-def logged() -> Stage:
+def cluster_with_change_log() -> Stage:
     """Return a healthy cluster with a backup at revision 50 and a minute of log up to 130."""
     stage = Stage()
     stage.play("given healthy backups=yes change_log=10\ncatalogue 60@50\nfollowed 130")
@@ -38,21 +38,21 @@ def logged() -> Stage:
     return stage
 
 
-def lost() -> Stage:
-    stage = logged()
+def lost_cluster() -> Stage:
+    stage = cluster_with_change_log()
     stage.play(LOSS)
     assert stage.model is not None
     assert stage.model.phase == "lost"
     return stage
 
 
-def answer(stage: Stage, **told: Any) -> c.AnswerOperator:
-    stage.feed(e.RestoreAsked(number=1, **told))
-    return last(stage, c.AnswerOperator)
+def request_restore(stage: Stage, **request: Any) -> c.AnswerOperator:
+    stage.feed(e.RestoreAsked(number=1, **request))
+    return last_command(stage, c.AnswerOperator)
 
 
-def last(stage: Stage, kind: Any) -> Any:
-    return next(one for one in reversed(stage.asked) if isinstance(one, kind))
+def last_command(stage: Stage, kind: Any) -> Any:
+    return next(command for command in reversed(stage.asked) if isinstance(command, kind))
 
 
 def status(stage: Stage) -> dict[str, Any]:
@@ -64,13 +64,13 @@ def status(stage: Stage) -> dict[str, Any]:
     "at", [Moment(time=TAKEN - 1), Moment(time=UNTIL + 1), Moment(revision=131)], ids=str
 )
 def test_a_point_in_time_outside_the_restorable_range_is_refused_at_once(at: Moment) -> None:
-    stage = lost()
+    stage = lost_cluster()
     assert stage.model is not None
-    record, said = stage.model.record, answer(stage, at=at)
-    assert not said.accepted
-    assert f"{iso(TAKEN)} to {iso(UNTIL)} (revisions 50 to 130)" in said.text
+    record, answer = stage.model.record, request_restore(stage, at=at)
+    assert not answer.accepted
+    assert f"{iso(TAKEN)} to {iso(UNTIL)} (revisions 50 to 130)" in answer.text
     assert stage.model.record == record
-    assert dry_run_of_restore(stage.model, now=stage.now, at=at)["refused"] == said.text
+    assert dry_run_of_restore(stage.model, now=stage.now, at=at)["refused"] == answer.text
 
 
 @pytest.mark.parametrize("at", [Moment(time=TAKEN), Moment(revision=7), END], ids=str)
@@ -78,17 +78,17 @@ def test_status_suggests_an_earlier_revision_if_the_change_log_is_damaged(
     at: Moment,
 ) -> None:
     """Revision 7 may be in the backup's own history."""
-    stage = lost()
-    assert answer(stage, at=at).accepted
+    stage = lost_cluster()
+    assert request_restore(stage, at=at).accepted
     stage.play("tick 1")
-    source = last(stage, c.CheckBackup).source
+    source = last_command(stage, c.CheckBackup).source
     assert source == Source(at=at)
     stage.feed(e.BackupDamaged(source=source, name="a.seg", reason="is damaged", sound_until=99))
     assert status(stage)["restore"]["failure"].endswith("run: etcd-mesos-ctl restore -at=99")
 
 
 def test_a_restore_dry_run_shows_the_revision_reached_by_replaying_the_change_log() -> None:
-    stage = lost()
+    stage = lost_cluster()
     assert stage.model is not None
     assert "extends it to revision 130" in dry_run_of_restore(stage.model)["lines"][1]
     named = dry_run_of_restore(stage.model, backed_up.name_at(60))
@@ -99,11 +99,11 @@ def test_a_restore_dry_run_shows_the_revision_reached_by_replaying_the_change_lo
 def test_restoring_a_live_cluster_replays_the_change_log_only_if_given_a_point_in_time(
     at: Moment | None,
 ) -> None:
-    stage = logged()
-    said = answer(stage, over_living=True, at=at)
+    stage = cluster_with_change_log()
+    answer = request_restore(stage, over_living=True, at=at)
     stage.play("tick 1")
-    assert last(stage, c.CheckBackup).with_log == (at is not None)
-    assert ("the newest snapshot is used" in said.text) == (at is None)
+    assert last_command(stage, c.CheckBackup).with_log == (at is not None)
+    assert ("the newest snapshot is used" in answer.text) == (at is None)
 
 
 def test_the_summary_of_a_restore_includes_its_point_in_time_and_its_warnings() -> None:
@@ -125,17 +125,27 @@ def test_the_summary_of_a_restore_includes_its_point_in_time_and_its_warnings() 
         member="etcd-4",
         former_data_locations=(),
     )
-    said = describe_restore(restored)
-    assert f"restored to revision 9 as of {iso(TAKEN)}, from b, at an operator's request" in said
-    assert said.endswith("  Warning: other users.  Skipped: a is damaged.")
+    summary = describe_restore(restored)
+    assert f"restored to revision 9 as of {iso(TAKEN)}, from b, at an operator's request" in summary
+    assert summary.endswith("  Warning: other users.  Skipped: a is damaged.")
 
 
 def test_status_shows_the_reason_for_a_restore() -> None:
     stage = Stage()
     stage.play("given healthy backups=yes\ncatalogue 60 7200")
-    assert answer(stage, over_living=True, older=True, without_leased=True).accepted
-    stage.play("tick 1\ndamaged 60\ntick 1\nchecked 7200\ntick 1")
-    stage.play("backup opened\nbackup sent\ntick 1\nbackup counted\ntick 1")
+    assert request_restore(stage, over_living=True, older=True, without_leased=True).accepted
+    stage.play("""\
+        tick 1
+        damaged 60
+        tick 1
+        checked 7200
+        tick 1""")
+    stage.play("""\
+        backup opened
+        backup sent
+        tick 1
+        backup counted
+        tick 1""")
     stage.model = evolve(stage.model, record=decode(encode(stage.model.record)))
     why = (
         f"the operator requested a rollback to {backed_up.name_at(7200)}; "
@@ -147,7 +157,12 @@ def test_status_shows_the_reason_for_a_restore() -> None:
         stage.play(f"report {name} held commit=10")
     stage.play("tick 0.1\nreport etcd-1 held commit=10 snapshot=10")
     stage.play("backup opened\nbackup sent revision=100\nbackup counted")
-    stage.play("tick 0.1\nlent\ntick 0.1\nfetched etcd-1\ntick 0.1")
+    stage.play("""\
+        tick 0.1
+        lent
+        tick 0.1
+        fetched etcd-1
+        tick 0.1""")
     stage.play("report etcd-1 seeded\nrestored etcd-1\ntick 1")
     assert status(stage)["restores"][-1]["why"] == why
 
@@ -156,13 +171,22 @@ def test_an_ambiguous_time_fails_the_restore_of_a_new_cluster() -> None:
     stage = Stage()
     stage.play("start backups=yes restore-from=latest")
     assert stage.model is not None
-    unclear = RestoreSettings(source=Source(at=Moment(time=TAKEN)), refusal="it occurs twice")
-    stage.model = evolve(stage.model, settings=evolve(stage.model.settings, restore=unclear))
-    stage.play("record none\nsubscribed fw-1\nstate\ncatalogue\noffers a b c\ntick 2")
-    told = status(stage)
-    assert (told["restore"]["stage"], told["restore"]["failure"]) == ("failed", "it occurs twice")
-    assert not told["members"]
-    assert not any(isinstance(one, c.CheckBackup) for one in stage.asked)
+    ambiguous = RestoreSettings(source=Source(at=Moment(time=TAKEN)), refusal="it occurs twice")
+    stage.model = evolve(stage.model, settings=evolve(stage.model.settings, restore=ambiguous))
+    stage.play("""\
+        record none
+        subscribed fw-1
+        state
+        catalogue
+        offers a b c
+        tick 2""")
+    report = status(stage)
+    assert (report["restore"]["stage"], report["restore"]["failure"]) == (
+        "failed",
+        "it occurs twice",
+    )
+    assert not report["members"]
+    assert not any(isinstance(command, c.CheckBackup) for command in stage.asked)
 
 
 LOCKED_OUT = "if root's password has changed since then, the scheduler is locked out"
@@ -181,26 +205,26 @@ def test_the_dry_run_warns_if_a_restore_would_bring_back_outdated_etcd_users(
     former: Users | None, warning: str
 ) -> None:
     """Root's password was changed at revision 100."""
-    stage = lost()
+    stage = lost_cluster()
     old = evolve(backed_up.manifest(backed_up.name_at(60), 60), revision=50, users=former)
     new = evolve(backed_up.manifest(backed_up.name_at(30), 30), revision=100, users=Users(5, True))
     stage.feed(e.CatalogueRead(catalogue=evolve(backed_up.catalogue(), backups=(new, old))))
 
-    def printed(**request: Any) -> str:
+    def dry_run_text(**request: Any) -> str:
         assert stage.model is not None
-        found = dry_run_of_restore(stage.model, now=stage.now, **request)
-        assert not found["refused"]
-        return " ".join(found["lines"])
+        dry_run = dry_run_of_restore(stage.model, now=stage.now, **request)
+        assert not dry_run["refused"]
+        return " ".join(dry_run["lines"])
 
-    assert warning in printed(text=old.name)
+    assert warning in dry_run_text(text=old.name)
     for at in (Moment(revision=100), Moment(time=TAKEN + 1)):
-        assert warning in printed(at=at)
+        assert warning in dry_run_text(at=at)
     for at in (END, Moment(revision=101), Moment(time=UNTIL - 1)):
-        assert "warning" not in printed(at=at)
+        assert "warning" not in dry_run_text(at=at)
 
 
 def test_a_jump_of_the_schedulers_clock_is_reported_as_an_event() -> None:
-    stage = logged()
+    stage = cluster_with_change_log()
     before = stage.model
     stage.feed(e.ChangesRead(cluster_id="c1", tail=evolve(before.follower.tail, clock_step=-30.0)))
     [text] = (entry.text for entry in change_log_history(before, stage.model))

@@ -1,0 +1,26 @@
+"""Records and models of a cluster whose members have persistent volumes."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.cluster.state.model import MesosLink, Model, StoreLink
+from etcdmesos.cluster.state.record import Record
+from tests.cluster import make
+
+MEMBERS = [
+    make.member(n, agent, volume_size=512.0, sandbox="/s") for n, agent in enumerate("abc", 1)
+]
+
+
+def record_with_members(*members: int, **changes: object) -> Record:
+    """Return a record with the MEMBERS that have these numbers."""
+    kept = [member for member in MEMBERS if member.number in members]
+    return make.record(*kept, framework_id="fw", served=True, generation=1, **changes)
+
+
+def subscribed_model(record: Record, **changes: object) -> Model:
+    """Return the model of a subscribed scheduler that has loaded `record`."""
+    model = make.CONTROLLER.start(make.settings())
+    links = {"store": StoreLink(loaded=True), "mesos": MesosLink(subscribed=True)}
+    return evolve(model, record=record, **{**links, **changes})
