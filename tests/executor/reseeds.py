@@ -67,7 +67,7 @@ def discard(before: int, *, in_force: int = 1) -> Discard:
     return Discard(task_id=TASK, epoch=4, before=before, in_force=in_force)
 
 
-def stop(world: World) -> None:
+def finish_stopping(world: World) -> None:
     """Complete all pending commands, and let etcd exit normally unless they killed it."""
     world.settle()
     if world.etcd_run is not None:
@@ -75,30 +75,30 @@ def stop(world: World) -> None:
         world.settle()
 
 
-def surviving() -> World:
+def leaderless_world() -> World:
     """Return a world whose member has served and then lost its leader."""
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.health = health(leader="")
     world.pass_time(31.0)
     world.settle()
     return world
 
 
-def held() -> World:
+def held_world() -> World:
     """Return a world whose member is held and has a snapshot."""
-    world = surviving()
+    world = leaderless_world()
     world.order(snapshot())
     world.settle()
     world.order(hold())
-    stop(world)
+    finish_stopping(world)
     assert world.model.phase == "held"
     return world
 
 
-def seeded() -> World:
+def seeded_world() -> World:
     """Return a world whose member runs as the seed of generation 2."""
-    world = held()
+    world = held_world()
     world.order(seed(world))
     world.settle()
     return world

@@ -22,7 +22,7 @@ from etcdmesos.executor.model import LogEnd
 from etcdmesos.protocol.orders import SavedSnapshot
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 
-Work = ReadLog | RunCopy | FetchSnapshot | WriteExtended | RestoreSeed | PutBack
+DataWork = ReadLog | RunCopy | FetchSnapshot | WriteExtended | RestoreSeed | PutBack
 LOG_END = LogEnd(
     term=4, commit_index=77, cluster_id="00000000000000c1", member_id="00000000000000a1"
 )
@@ -33,8 +33,8 @@ class Sandbox:
 
     def __init__(self) -> None:
         self.own = "own"
-        """The label of the member's own data.  `accept` changes it to the seed's label."""
-        self.place = self.own
+        """The label of the member's own data.  `accept_seed` changes it to the seed's label."""
+        self.data_in_place = self.own
         """The label of the data in the member's data directory."""
         self.aside: dict[str, str] = {}
         self.snapshots: dict[str, str] = {}
@@ -49,7 +49,9 @@ class Sandbox:
                 saved = self._save(command.path, 9)
                 return SnapshotSaved(generation=command.generation, of_copy=False, snapshot=saved)
             case RunCopy():
-                assert self.place == self.own, "a copy of a seed is no measure of the member"
+                assert self.data_in_place == self.own, (
+                    "a seed was copied instead of the member's own data"
+                )
                 saved = self._save(command.path, command.applied_index)
                 return SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved)
             case FetchSnapshot():
@@ -61,7 +63,9 @@ class Sandbox:
                 saved = self._save(command.path, source.applied_index)
                 return SnapshotExtended(snapshot=evolve(saved, revision=command.order.revision))
             case ReadLog():
-                assert self.place == self.own, "a seed's log was read for the member's"
+                assert self.data_in_place == self.own, (
+                    "a seed's log was read instead of the member's"
+                )
                 return LogRead(end=LOG_END)
             case RestoreSeed():
                 return self._restore(command)
@@ -73,9 +77,9 @@ class Sandbox:
                 return CommandDone(command=command)
         raise AssertionError(command)
 
-    def accept(self) -> None:
+    def accept_seed(self) -> None:
         """Treat the seed's data as the member's own, because its cluster is now the current one."""
-        self.own = self.place
+        self.own = self.data_in_place
 
     def _save(self, path: str, applied_index: int) -> SavedSnapshot:
         self.saved += 1
@@ -85,30 +89,30 @@ class Sandbox:
         )
 
     def _restore(self, command: RestoreSeed) -> Event:
-        assert self.place == self.own
+        assert self.data_in_place == self.own
         assert self.snapshots[command.snapshot] == command.sha256
         assert command.generation not in self.restored, "a seed was restored twice"
         self.set_aside(command)
         self.restored.add(command.generation)
-        self.place = f"seed {command.generation}"
+        self.data_in_place = f"seed {command.generation}"
         return SeedRestored(generation=command.generation)
 
     def set_aside(self, command: RestoreSeed) -> None:
         """Move the data directory aside, which is the first step of a restore."""
-        assert command.aside not in self.aside, "something aside was overwritten"
-        self.aside[command.aside] = self.place
-        self.place = ""
+        assert command.aside not in self.aside, "data that was set aside was overwritten"
+        self.aside[command.aside] = self.data_in_place
+        self.data_in_place = ""
 
     def _put_back(self, command: PutBack) -> None:
         for path in command.remove:
             assert self.aside.pop(path, "seed").startswith("seed"), "kept data was removed"
             assert path.startswith("aside/failed-")
         if command.aside in self.aside:
-            if self.place:
-                assert self.place != self.own
-                self.aside[command.failed] = self.place
-            self.place = self.aside.pop(command.aside)
-        assert self.place == self.own
+            if self.data_in_place:
+                assert self.data_in_place != self.own
+                self.aside[command.failed] = self.data_in_place
+            self.data_in_place = self.aside.pop(command.aside)
+        assert self.data_in_place == self.own
 
     def _remove(self, command: RemoveKept) -> None:
         for path in command.paths:
@@ -119,4 +123,4 @@ class Sandbox:
 
     @property
     def own_data_exists(self) -> bool:
-        return self.place == self.own or self.own in self.aside.values()
+        return self.data_in_place == self.own or self.own in self.aside.values()

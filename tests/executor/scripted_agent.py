@@ -154,7 +154,7 @@ class ScriptedAgent:
     def send_bytes(self, record: bytes) -> None:
         framed = b"%d\n%b" % (len(record), record)
         with self._lock:
-            assert self._stream is not None, "nobody is subscribed"
+            assert self._stream is not None, "no executor is subscribed"
             self._stream.wfile.write(b"%x\r\n%b\r\n" % (len(framed), framed))
             self._stream.wfile.flush()
 
@@ -181,18 +181,18 @@ class ScriptedAgent:
     def next_update(self, seconds: float = 90.0, **wanted: object) -> Json:
         """Skip to the next status with these fields."""
 
-        def fits(status: Json) -> bool:
+        def matches(status: Json) -> bool:
             return all(status.get(key) == value for key, value in wanted.items())
 
-        return _next_matching(self.updates, fits, seconds, f"an update with {wanted}")
+        return _next_matching(self.updates, matches, seconds, f"an update with {wanted}")
 
     def next_message(self, seconds: float = 90.0, **wanted: object) -> Json:
         """Skip to the next framework message with these fields."""
 
-        def fits(message: Json) -> bool:
+        def matches(message: Json) -> bool:
             return all(message.get(key) == value for key, value in wanted.items())
 
-        return _next_matching(self.messages, fits, seconds, f"a message with {wanted}")
+        return _next_matching(self.messages, matches, seconds, f"a message with {wanted}")
 
     def next_subscription(self, seconds: float = 90.0) -> Json:
         return _next_matching(self.subscriptions, lambda _: True, seconds, "a SUBSCRIBE")

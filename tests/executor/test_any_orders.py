@@ -28,13 +28,13 @@ from tests.executor.backups import NAME, backup, cancel
 from tests.executor.reseeds import (
     discard,
     extend,
+    finish_stopping,
     hold,
+    leaderless_world,
     measure,
     release,
     seed,
     snapshot,
-    stop,
-    surviving,
 )
 from tests.executor.world import World, health
 
@@ -59,7 +59,7 @@ class AnyOrders(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.world = surviving()
+        self.world = leaderless_world()
         self.crashes = 0
         self.in_force = 1
 
@@ -81,7 +81,7 @@ class AnyOrders(RuleBasedStateMachine):
         world.feed_unsaved(event, failures)
 
     @rule(times=st.integers(1, 4), settled=st.booleans())
-    def go_on(self, times: int, settled: bool) -> None:
+    def send_next_orders(self, times: int, settled: bool) -> None:
         """Send the orders that a scheduler would send next, to reach a seed and then undo it."""
         for _ in range(times):
             world, reseed = self.world, self.world.model.reseed
@@ -105,8 +105,12 @@ class AnyOrders(RuleBasedStateMachine):
         if kind == "seed":
             return seed(self.world, generation) if self.world.reports else measure(generation)
         if kind == "extend":
-            more = self.world.sandbox.saved
-            return extend(generation, revision=9 + more, url=f"http://127.0.0.1:1/{more % 2}")
+            snapshot_count = self.world.sandbox.saved
+            return extend(
+                generation,
+                revision=9 + snapshot_count,
+                url=f"http://127.0.0.1:1/{snapshot_count % 2}",
+            )
         if kind == "hold":
             return hold(generation, in_force=self.in_force)
         if kind == "release":
@@ -125,13 +129,13 @@ class AnyOrders(RuleBasedStateMachine):
 
     @precondition(lambda self: self.world.pending)
     @rule(data=st.data())
-    def end_a_command(self, data: st.DataObject) -> None:
-        self.world.end(data.draw(st.sampled_from(self.world.pending), label="command"))
+    def complete_a_command(self, data: st.DataObject) -> None:
+        self.world.complete(data.draw(st.sampled_from(self.world.pending), label="command"))
 
     @rule()
     def settle(self) -> None:
         """Complete all pending commands, and let etcd exit if it was signalled."""
-        signalled = self.world.of(SignalEtcd)
+        signalled = self.world.pending_of(SignalEtcd)
         self.world.settle()
         if signalled and self.world.etcd_run is not None:
             self.world.etcd_exits(0)
@@ -171,20 +175,20 @@ class AnyOrders(RuleBasedStateMachine):
             self.world.settle()
 
     @precondition(lambda self: self.world.model.reseed.etcd_ran_on_seed)
-    @rule(well=st.booleans())
-    def the_seed_is_in_force(self, well: bool) -> None:
+    @rule(healthy=st.booleans())
+    def accept_the_seed(self, healthy: bool) -> None:
         """Accept the seed's data as the member's own, as a scheduler does after verifying it.
 
-        The executor learns this from a later order.  Unless `well`, a hold follows at once.
+        The executor learns this from a later order.  Unless `healthy`, a hold follows at once.
         """
         world, reseed = self.world, self.world.model.reseed
         if world.model.record.seeded and not reseed.must_undo_seed:
-            world.sandbox.accept()
+            world.sandbox.accept_seed()
             self.in_force = world.model.record.seeded
-            if well:
+            if healthy:
                 return
-            next_one = world.model.record.generation + 1
-            world.order(evolve(hold(next_one, in_force=self.in_force), epoch=self.epoch))
+            next_generation = world.model.record.generation + 1
+            world.order(evolve(hold(next_generation, in_force=self.in_force), epoch=self.epoch))
 
     def teardown(self) -> None:
         world = self.world
@@ -194,10 +198,10 @@ class AnyOrders(RuleBasedStateMachine):
         world.order(evolve(hold(last + 1, in_force=self.in_force), epoch=self.epoch))
         self._run_without_faults(world)
         assert (world.model.phase, world.report.standing) == ("held", ExecutorState.HELD)
-        assert world.sandbox.place == world.sandbox.own
+        assert world.sandbox.data_in_place == world.sandbox.own
         world.order(evolve(release(last + 1, in_force=self.in_force), epoch=self.epoch))
         self._run_without_faults(world)
-        assert world.sandbox.place == world.sandbox.own
+        assert world.sandbox.data_in_place == world.sandbox.own
         assert (world.model.phase, world.report.standing) == ("running", ExecutorState.UNHELD)
 
     @property
@@ -212,7 +216,7 @@ class AnyOrders(RuleBasedStateMachine):
             world.pass_time(40.0)
             world.settle()
             if world.model.phase == "holding" and world.etcd_run is not None:
-                stop(world)
+                finish_stopping(world)
 
 
 TestAnyOrders = AnyOrders.TestCase

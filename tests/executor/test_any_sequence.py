@@ -21,10 +21,10 @@ from tests.executor.world import (
     TASK,
     World,
     health,
-    launched,
+    launch_event,
 )
 
-PATIENCE = 2000
+EXIT_ROUNDS = 2000
 """The number of one-second rounds within which an executor must exit after a shutdown."""
 
 
@@ -50,10 +50,10 @@ class AnySequence(RuleBasedStateMachine):
 
     @precondition(lambda self: self.alive and self.world.pending)
     @rule(data=st.data())
-    def end_a_command(self, data: st.DataObject) -> None:
+    def complete_a_command(self, data: st.DataObject) -> None:
         world = self.world
         command = data.draw(st.sampled_from(world.pending), label="command")
-        world.end(command)
+        world.complete(command)
 
     @precondition(lambda self: self.alive and self.world.pending)
     @rule(data=st.data())
@@ -62,17 +62,19 @@ class AnySequence(RuleBasedStateMachine):
         if commands:
             self.world.fail(data.draw(st.sampled_from(commands), label="command"))
 
-    @precondition(lambda self: self.alive and self.world.of(SendUpdate))
+    @precondition(lambda self: self.alive and self.world.pending_of(SendUpdate))
     @rule(arrived=st.booleans())
     def lose_an_answer(self, arrived: bool) -> None:
         self.world.lose_answer(
-            self.world.of(SendUpdate)[0], arrived=arrived and self.world.subscribed
+            self.world.pending_of(SendUpdate)[0], arrived=arrived and self.world.subscribed
         )
 
-    @precondition(lambda self: self.alive and self.world.of(SendUpdate) and self.world.subscribed)
+    @precondition(
+        lambda self: self.alive and self.world.pending_of(SendUpdate) and self.world.subscribed
+    )
     @rule()
     def refuse_an_update(self) -> None:
-        self.world.refuse(self.world.of(SendUpdate)[0])
+        self.world.refuse(self.world.pending_of(SendUpdate)[0])
 
     @precondition(lambda self: self.alive)
     @rule(seconds=st.sampled_from([0.01, 0.1, 1.0, 5.0, 31.0, 70.0]))
@@ -92,7 +94,7 @@ class AnySequence(RuleBasedStateMachine):
     @precondition(lambda self: self.alive and self.world.subscribed)
     @rule(good=st.booleans(), task_id=st.sampled_from([TASK, TASK, "another"]))
     def launch(self, good: bool, task_id: str) -> None:
-        task = launched(task_id=task_id)
+        task = launch_event(task_id=task_id)
         self.world.feed(task if good else evolve(task, data=b"{"))
 
     @precondition(lambda self: self.alive and self.world.etcd_run is not None)
@@ -132,25 +134,32 @@ class AnySequence(RuleBasedStateMachine):
         """Launch the task and fail the save of that step, which drops its commands."""
         world = self.world
         if world.subscribed and world.model.phase == "waiting":
-            world.feed_unsaved(launched())
+            world.feed_unsaved(launch_event())
 
     def teardown(self) -> None:
         """Check that a shutdown makes the executor report its task's final status and exit."""
         world = self.world
         if self.alive:
             world.feed(ev.ShutdownAsked(by="the test"))
-        for _ in range(PATIENCE):
+        for _ in range(EXIT_ROUNDS):
             if not self.alive:
                 break
             world.settle()
             world.pass_time(1.0)
         assert world.exit is not None, f"still {world.model.phase}"
-        task, leave_at = world.model.task, world.model.exit_deadline
-        if world.refused_end:
+        task, exit_deadline = world.model.task, world.model.exit_deadline
+        if world.refused_final_update:
             return  # the agent reports the final status itself in this case
-        if task is not None and world.subscribed and leave_at is not None and world.now < leave_at:
-            last = [u.state for u in world.at_agent.values() if u.task_id == task.id][-1]
-            assert last in ("TASK_KILLED", "TASK_FAILED")
+        if (
+            task is not None
+            and world.subscribed
+            and exit_deadline is not None
+            and world.now < exit_deadline
+        ):
+            last_state = [u.state for u in world.stored_updates.values() if u.task_id == task.id][
+                -1
+            ]
+            assert last_state in ("TASK_KILLED", "TASK_FAILED")
 
 
 TestAnySequence = AnySequence.TestCase

@@ -15,12 +15,12 @@ from etcdmesos.executor.commands import AwaitedPeer, Prepare, StartEtcd
 from etcdmesos.executor.settings import PEER_WAIT_SECONDS, RESTART_PAUSE_FIRST
 from etcdmesos.protocol.member_spec import MemberSpec
 from tests.adapters.mesos.test_agent import Posted
-from tests.executor.world import SPEC, World, launched
+from tests.executor.world import SPEC, World, launch_event
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import PATIENCE
 
 URLS = {f"etcd-{n}": f"http://127.0.0.1{n}:31000" for n in (1, 2, 3)}
-THIRD = evolve(
+THIRD_MEMBER = evolve(
     SPEC,
     name="etcd-3",
     host="127.0.0.13",
@@ -29,11 +29,11 @@ THIRD = evolve(
 FOREVER = 3600.0
 
 
-def first_start(world: World, spec: MemberSpec) -> StartEtcd:
+def first_start_command(world: World, spec: MemberSpec) -> StartEtcd:
     world.boot()
-    world.feed(launched(spec))
-    world.end(world.of(Prepare)[0])
-    return world.of(StartEtcd)[0]
+    world.feed(launch_event(spec))
+    world.complete(world.pending_of(Prepare)[0])
+    return world.pending_of(StartEtcd)[0]
 
 
 @pytest.mark.parametrize(
@@ -47,26 +47,29 @@ def first_start(world: World, spec: MemberSpec) -> StartEtcd:
 def test_each_member_of_a_new_cluster_starts_etcd_after_the_previous_member(
     name: str, after: AwaitedPeer | None
 ) -> None:
-    assert first_start(World(), evolve(THIRD, name=name)).after == after
+    assert first_start_command(World(), evolve(THIRD_MEMBER, name=name)).after == after
 
 
 @pytest.mark.parametrize(
     "spec",
-    [evolve(THIRD, initial_cluster_state="existing"), evolve(THIRD, data_from="/earlier")],
+    [
+        evolve(THIRD_MEMBER, initial_cluster_state="existing"),
+        evolve(THIRD_MEMBER, data_from="/earlier"),
+    ],
     ids=["joins", "has data"],
 )
 def test_outside_a_bootstrap_etcd_starts_without_waiting_for_a_peer(spec: MemberSpec) -> None:
-    assert first_start(World(), spec).after is None
+    assert first_start_command(World(), spec).after is None
 
 
 def test_a_crashed_etcd_restarts_without_waiting_for_a_peer() -> None:
     world = World()
-    first_start(world, THIRD)
+    first_start_command(world, THIRD_MEMBER)
     world.settle()
     world.etcd_exits(1)
     world.settle()
     world.pass_time(RESTART_PAUSE_FIRST + 0.1)
-    assert world.of(StartEtcd)[0].after is None
+    assert world.pending_of(StartEtcd)[0].after is None
 
 
 def test_etcd_starts_when_the_peer_answers(tmp_path: Path) -> None:

@@ -7,13 +7,13 @@ from attrs import evolve
 
 from etcdmesos.executor.commands import InstallCertificate, MakeKey, StartEtcd
 from etcdmesos.protocol.orders import DescribeCertificates, NewCertificate
-from tests.executor.world import EXPIRY_READ, SPEC, TASK, World, launched
+from tests.executor.world import EXPIRY_READ, SPEC, TASK, World, launch_event
 
-SECURE = evolve(SPEC, scheme="https", members_name="members")
+TLS_SPEC = evolve(SPEC, scheme="https", members_name="members")
 DAY = 86400.0
 
 
-def signed(text="c", renew_after=10 * DAY):
+def new_certificate(text="c", renew_after=10 * DAY):
     return NewCertificate(
         task_id=TASK, epoch=3, certificate=text, authorities="a", renew_after=renew_after
     )
@@ -22,14 +22,14 @@ def signed(text="c", renew_after=10 * DAY):
 def launched_with_tls() -> World:
     world = World()
     world.boot()
-    world.feed(launched(SECURE))
+    world.feed(launch_event(TLS_SPEC))
     world.settle()
     return world
 
 
-def serving() -> World:
+def serving_with_tls() -> World:
     world = launched_with_tls()
-    world.order(signed())
+    world.order(new_certificate())
     world.settle()
     return world
 
@@ -37,10 +37,10 @@ def serving() -> World:
 def test_etcd_waits_for_its_certificate() -> None:
     world = launched_with_tls()
     assert world.started == []
-    assert [one.public_key for one in world.certificate_requests] == ["key 1"]
-    world.order(signed())
-    world.end(world.of(InstallCertificate)[0])
-    [start] = world.of(StartEtcd)
+    assert [request.public_key for request in world.certificate_requests] == ["key 1"]
+    world.order(new_certificate())
+    world.complete(world.pending_of(InstallCertificate)[0])
+    [start] = world.pending_of(StartEtcd)
     assert "--client-cert-auth=true" in start.arguments
     assert "--peer-client-cert-auth=true" in start.arguments
     assert "--key-file=key" in start.arguments
@@ -49,12 +49,12 @@ def test_etcd_waits_for_its_certificate() -> None:
 def test_failed_key_generation_is_retried_every_second() -> None:
     world = World()
     world.boot()
-    world.feed(launched(SECURE))
+    world.feed(launch_event(TLS_SPEC))
     for _ in range(5):
-        [making] = world.of(MakeKey)
+        [making] = world.pending_of(MakeKey)
         world.fail(making, "the disk is full")
         world.pass_time(0.9)
-        assert not world.of(MakeKey)
+        assert not world.pending_of(MakeKey)
         world.pass_time(0.2)
     world.settle()
     assert world.keys_made == 1
@@ -63,7 +63,7 @@ def test_failed_key_generation_is_retried_every_second() -> None:
 
 def test_a_member_without_tls_makes_no_key() -> None:
     world = World()
-    world.serve()
+    world.boot_and_launch()
     assert (world.keys_made, world.certificate_requests) == (0, [])
 
 
@@ -78,62 +78,62 @@ def test_an_unanswered_certificate_request_is_repeated_with_the_same_key() -> No
 
 def test_the_certificate_is_renewed_when_due_without_restarting_etcd() -> None:
     """The key stays the same."""
-    world = serving()
+    world = serving_with_tls()
     world.pass_time(9.9 * DAY)
     world.settle()
     assert len(world.certificate_requests) == 1
     world.pass_time(0.1 * DAY + 1.0)
     world.settle()
     assert world.certificate_requests[-1].public_key == "key 1"
-    world.order(signed("another"))
-    [install] = world.of(InstallCertificate)
+    world.order(new_certificate("another"))
+    [install] = world.pending_of(InstallCertificate)
     assert install.certificate == "another"
     world.settle()
     assert (world.started, world.model.phase) == ([1], "running")
 
 
 def test_an_unanswered_renewal_request_is_repeated_once_a_minute() -> None:
-    world = serving()
+    world = serving_with_tls()
     world.pass_time(10 * DAY)
-    asked = len(world.certificate_requests)
+    earlier_requests = len(world.certificate_requests)
     for _ in range(600):
         world.pass_time(1.0)
         world.settle()
-    assert 8 <= len(world.certificate_requests) - asked <= 12
+    assert 8 <= len(world.certificate_requests) - earlier_requests <= 12
     assert world.model.phase == "running"
 
 
 def test_an_unusable_certificate_is_logged_and_another_is_requested() -> None:
     """etcd keeps running with the previous certificate."""
-    world = serving()
-    world.order(signed("for another key"))
-    world.fail(world.of(InstallCertificate)[0], "key values mismatch")
+    world = serving_with_tls()
+    world.order(new_certificate("for another key"))
+    world.fail(world.pending_of(InstallCertificate)[0], "key values mismatch")
     assert "key values mismatch" in world.model.log_message
-    asked = len(world.certificate_requests)
+    earlier_requests = len(world.certificate_requests)
     world.pass_time(61.0)
     world.settle()
-    assert len(world.certificate_requests) > asked
+    assert len(world.certificate_requests) > earlier_requests
     assert world.model.phase == "running"
 
 
 def test_the_executor_requests_a_certificate_only_once_a_minute_if_the_ca_has_expired() -> None:
     """Each rejected certificate adds a line to the log."""
     world = launched_with_tls()
-    world.order(signed(renew_after=30.0))
+    world.order(new_certificate(renew_after=30.0))
     world.settle()
-    asked = len(world.certificate_requests)
+    earlier_requests = len(world.certificate_requests)
     for _ in range(300):
         world.pass_time(1.0)
         world.settle()
-        if len(world.certificate_requests) > asked:
-            asked = len(world.certificate_requests)
-            world.order(signed("expired", renew_after=30.0))
-            world.fail(world.of(InstallCertificate)[0], "certificate has expired")
+        if len(world.certificate_requests) > earlier_requests:
+            earlier_requests = len(world.certificate_requests)
+            world.order(new_certificate("expired", renew_after=30.0))
+            world.fail(world.pending_of(InstallCertificate)[0], "certificate has expired")
     assert 4 <= len(world.certificate_requests) <= 7
 
 
 def test_a_crashed_etcd_restarts_without_waiting_for_a_new_certificate() -> None:
-    world = serving()
+    world = serving_with_tls()
     world.disconnect()
     world.etcd_exits(1)
     world.pass_time(5.0)
@@ -144,7 +144,7 @@ def test_a_crashed_etcd_restarts_without_waiting_for_a_new_certificate() -> None
 @pytest.mark.parametrize("renew", [False, True])
 def test_the_certificates_expiry_is_reported_to_a_new_scheduler(renew) -> None:
     """That scheduler may also have the certificate renewed early."""
-    world = serving()
+    world = serving_with_tls()
     world.order(DescribeCertificates(task_id=TASK, epoch=4, renew=renew))
     world.settle()
     assert (len(world.certificate_reports), len(world.certificate_requests)) == (2, 1 + renew)
@@ -158,8 +158,8 @@ def test_the_certificates_expiry_is_reported_to_a_new_scheduler(renew) -> None:
 )
 def test_a_certificate_that_the_loaded_cas_reject_is_reported(reason, epoch) -> None:
     """A restart would help then, but not with a full disk."""
-    world = serving()
-    world.order(signed("another"))
-    world.fail(world.of(InstallCertificate)[0], reason)
+    world = serving_with_tls()
+    world.order(new_certificate("another"))
+    world.fail(world.pending_of(InstallCertificate)[0], reason)
     world.settle()
     assert world.certificate_reports[-1].rejected_epoch == epoch

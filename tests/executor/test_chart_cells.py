@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import product
 
 import pytest
@@ -43,119 +43,25 @@ from etcdmesos.protocol.orders import (
 from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.triggers import event_name
 from tests.executor.backups import NAME, UPLOAD_TARGET, backup
+from tests.executor.phases import WORLD_BY_PHASE
 from tests.executor.reseeds import (
     TOOL,
     discard,
     extend,
-    held,
     hold,
     measure,
     release,
     seed,
     snapshot,
-    stop,
-    surviving,
 )
-from tests.executor.world import CONTROLLER, EXPIRY_READ, TASK, World, health, launched
+from tests.executor.world import CONTROLLER, EXPIRY_READ, TASK, World, health, launch_event
 
 DEFINITION = CONTROLLER.chart.definition
 EVENTS = [name for name in DEFINITION.events if name not in DEFINITION.automatic]
 
 
-def in_waiting() -> World:
-    world = World()
-    world.boot()
-    return world
-
-
-def in_preparing() -> World:
-    world = in_waiting()
-    world.feed(launched())
-    return world
-
-
-def in_starting() -> World:
-    world = in_preparing()
-    world.health = health(leader="")
-    world.end(world.of(Prepare)[0])
-    world.end(world.of(StartEtcd)[0])
-    return world
-
-
-def in_running() -> World:
-    world = World()
-    world.serve()
-    return world
-
-
-def in_restarting() -> World:
-    world = in_running()
-    world.etcd_exits(1)
-    return world
-
-
-def in_retired() -> World:
-    world = in_running()
-    world.etcd_exits(0, MEMBER_REMOVED_MESSAGE)
-    return world
-
-
-def in_holding() -> World:
-    world = surviving()
-    world.order(hold())
-    return world
-
-
-def in_measuring() -> World:
-    world = in_holding()
-    stop(world)
-    world.order(measure())
-    return world
-
-
-def in_seeding() -> World:
-    world = held()
-    world.order(seed(world))
-    return world
-
-
-def in_stopping() -> World:
-    world = in_running()
-    world.feed(ev.KillAsked(task_id=TASK, grace_seconds=None))
-    return world
-
-
-def in_reporting() -> World:
-    world = in_stopping()
-    world.etcd_exits(0)
-    return world
-
-
-def in_ended() -> World:
-    world = in_reporting()
-    world.settle()
-    return world
-
-
-WORLDS: dict[str, Callable[[], World]] = {
-    "waiting": in_waiting,
-    "preparing": in_preparing,
-    "starting": in_starting,
-    "running": in_running,
-    "restarting": in_restarting,
-    "retired": in_retired,
-    "holding": in_holding,
-    "held": held,
-    "measuring": in_measuring,
-    "seeding": in_seeding,
-    "stopping": in_stopping,
-    "reporting": in_reporting,
-    "ended": in_ended,
-}
-
-
 SAVED = SavedSnapshot(sha256="aa", size=1, revision=1, applied_index=1, path="reseed/2/s.db")
-WORK: tuple[Command, ...] = (
+SAMPLE_COMMANDS: tuple[Command, ...] = (
     SaveSnapshot(generation=2, client_url="http://127.0.0.11:31001", path="p"),
     ReadLog(data_directory="d"),
     RunCopy(
@@ -184,24 +90,26 @@ WORK: tuple[Command, ...] = (
 )
 
 
-def orders(world: World) -> list[bytes]:
+def sample_orders(world: World) -> list[bytes]:
     """Return encoded orders of the current, an earlier and a later reseed attempt."""
-    made = [snapshot(), hold(), measure(), extend(), release()]
-    made += [seed(world, sha256="aa")] if world.reports else []
+    current = [snapshot(), hold(), measure(), extend(), release()]
+    current += [seed(world, sha256="aa")] if world.reports else []
     later = [hold(3), hold(3, in_force=2), release(3), release(3, in_force=2), snapshot(3)]
     backups = (backup(), backup("another"), CancelBackup(task_id=TASK, epoch=4, name=NAME))
-    old = (CheckLog(task_id=TASK, epoch=4), discard(0), discard(9), discard(9, in_force=9))
-    made.append(DescribeCertificates(task_id=TASK, epoch=1, renew=True))
-    made.append(DescribeCopy(task_id=TASK, epoch=1))
-    return [encode(one) for one in (*backups, *old, *made, *later, hold(1), hold(9, epoch=1))]
+    others = (CheckLog(task_id=TASK, epoch=4), discard(0), discard(9), discard(9, in_force=9))
+    current.append(DescribeCertificates(task_id=TASK, epoch=1, renew=True))
+    current.append(DescribeCopy(task_id=TASK, epoch=1))
+    return [
+        encode(order) for order in (*backups, *others, *current, *later, hold(1), hold(9, epoch=1))
+    ]
 
 
-def examples(name: str, world: World) -> Iterator[Event]:
+def sample_events(name: str, world: World) -> Iterator[Event]:
     """Yield events called `name` that differ in the fields that the chart's conditions read."""
     model: Model = world.model
     run = model.etcd.run
-    failed: list[Command] = [
-        *WORK,
+    commands: list[Command] = [
+        *SAMPLE_COMMANDS,
         Prepare(data_directory="d", host="h", ports=(1,), room_bytes=1),
         StartEtcd(run=run, arguments=()),
         SignalEtcd(run=run, signal=15),
@@ -210,13 +118,13 @@ def examples(name: str, world: World) -> Iterator[Event]:
         Subscribe(tasks=(), updates=()),
         *(SendUpdate(update=update) for update in model.updates),
     ]
-    of_name: dict[str, list[Event]] = {
+    by_name: dict[str, list[Event]] = {
         "timer_fired": [ev.TimerFired()],
         "subscribed": [ev.Subscribed()],
         "disconnected": [ev.Disconnected(reason="gone")],
         "task_launched": [
-            launched(),
-            launched(task_id="another"),
+            launch_event(),
+            launch_event(task_id="another"),
             ev.TaskLaunched(task_id=TASK, data=b"{", task_info="{}"),
         ],
         "kill_asked": [
@@ -234,7 +142,8 @@ def examples(name: str, world: World) -> Iterator[Event]:
             for update in model.updates
         ],
         "message_received": [
-            ev.MessageReceived(data=data) for data in (b"", b"[]", b'{"epoch": 99}', *orders(world))
+            ev.MessageReceived(data=data)
+            for data in (b"", b"[]", b'{"epoch": 99}', *sample_orders(world))
         ],
         "expiry_read": [EXPIRY_READ],
         "key_made": [ev.KeyMade(public_key="k", key_file="f")],
@@ -246,9 +155,9 @@ def examples(name: str, world: World) -> Iterator[Event]:
             for status, log in ((0, ""), (-9, ""), (0, f'{{"error":"{MEMBER_REMOVED_MESSAGE}"}}'))
         ],
         "member_probed": [
-            ev.MemberProbed(run=number, health=one)
+            ev.MemberProbed(run=number, health=result)
             for number in (run, run + 1)
-            for one in (health(), health(leader=""), health(learner=True))
+            for result in (health(), health(leader=""), health(learner=True))
         ],
         "snapshot_saved": [
             ev.SnapshotSaved(generation=number, of_copy=of_copy, snapshot=SAVED)
@@ -258,7 +167,7 @@ def examples(name: str, world: World) -> Iterator[Event]:
         "snapshot_extended": [ev.SnapshotExtended(snapshot=SAVED)],
         "kept_removed": [ev.KeptRemoved(paths=("aside/etcd-1-1",))],
         "log_measured": [ev.LogMeasured(run=run + 1, first_indexes=(0,))],
-        "log_searched": [ev.LogSearched(obstacle=said) for said in ("", "entry 4")],
+        "log_searched": [ev.LogSearched(obstacle=blocker) for blocker in ("", "entry 4")],
         "copy_read": [ev.CopyRead(), ev.CopyRead(cluster_id="c1", revision=7)],
         "log_read": [ev.LogRead(end=LogEnd(commit_index=7))],
         "seed_restored": [ev.SeedRestored(generation=2)],
@@ -268,11 +177,13 @@ def examples(name: str, world: World) -> Iterator[Event]:
             for name in (NAME, "another")
         ],
         "save_failed": [ev.SaveFailed(reason="disk full", conflict=False)],
-        "command_done": [ev.CommandDone(command=command) for command in failed],
-        "command_failed": [ev.CommandFailed(command=command, reason="no") for command in failed],
-        "command_unknown": [ev.CommandUnknown(command=command, reason="cut") for command in failed],
+        "command_done": [ev.CommandDone(command=command) for command in commands],
+        "command_failed": [ev.CommandFailed(command=command, reason="no") for command in commands],
+        "command_unknown": [
+            ev.CommandUnknown(command=command, reason="cut") for command in commands
+        ],
     }
-    yield from of_name[name]
+    yield from by_name[name]
 
 
 @pytest.mark.parametrize(("phase", "name"), list(product(DEFINITION.states, EVENTS)))
@@ -280,11 +191,11 @@ def test_every_event_in_every_phase_is_handled_unless_the_statechart_forbids_it(
     phase: str, name: str
 ) -> None:
     """A legal step ends in a known phase, and its wake-up time, if any, is in the future."""
-    world = WORLDS[phase]()
+    world = WORLD_BY_PHASE[phase]()
     model = world.model
     assert model.phase == phase
     impossible = any(e.trigger == name and phase in e.source for e in DEFINITION.impossible)
-    for event in examples(name, world):
+    for event in sample_events(name, world):
         assert event_name(type(event)) == name
         if impossible:
             with pytest.raises(IllegalEvent):
@@ -298,5 +209,5 @@ def test_every_event_in_every_phase_is_handled_unless_the_statechart_forbids_it(
 
 
 def test_the_test_setups_cover_every_executor_phase() -> None:
-    """The product above covers the whole chart."""
-    assert set(WORLDS) == set(DEFINITION.states)
+    """The parameters of the previous test therefore cover the whole chart."""
+    assert set(WORLD_BY_PHASE) == set(DEFINITION.states)

@@ -15,8 +15,8 @@ from etcdmesos.executor.commands import Prepare, ReadCopy, RestoreSeed
 from etcdmesos.protocol.orders import CopyReport, DescribeCopy
 from tests.adapters.etcd.peers import post
 from tests.adapters.mesos.test_agent import Posted
-from tests.executor.reseeds import held, seed
-from tests.executor.test_chart_cells import WORLDS
+from tests.executor.phases import WORLD_BY_PHASE
+from tests.executor.reseeds import held_world, seed
 from tests.executor.world import CLUSTER_ID, SPEC, TASK, World
 from tests.support.real_etcd import VERSIONS, binary, etcd_cluster
 from tests.support.waiting import until
@@ -26,17 +26,17 @@ DESCRIBE = DescribeCopy(task_id=TASK, epoch=99)
 
 @pytest.mark.parametrize("epoch", [1, 99])
 @pytest.mark.parametrize(
-    "phase", sorted(set(WORLDS) - {"waiting", "preparing", "seeding", "ended"})
+    "phase", sorted(set(WORLD_BY_PHASE) - {"waiting", "preparing", "seeding", "ended"})
 )
 def test_the_executor_describes_its_etcd_data_to_any_scheduler_without_changing_state(
     phase: str, epoch: int
 ) -> None:
     """A scheduler with an old record has a low epoch, and needs the answer most."""
-    world = WORLDS[phase]()
+    world = WORLD_BY_PHASE[phase]()
     record = world.model.record
     world.order(DescribeCopy(task_id=TASK, epoch=epoch))
-    world.end(world.of(ReadCopy)[0])
-    world.end(world.pending[-1])
+    world.complete(world.pending_of(ReadCopy)[0])
+    world.complete(world.pending[-1])
     assert world.model.record == record
     assert world.copy_reports == [
         CopyReport(
@@ -57,19 +57,19 @@ def test_the_executor_describes_its_etcd_data_only_after_a_directory_move_has_fi
     phase: str, move: type[Prepare | RestoreSeed]
 ) -> None:
     """The data directory is empty for a moment, which must not be reported as missing data."""
-    world = WORLDS[phase]()
+    world = WORLD_BY_PHASE[phase]()
     world.order(DESCRIBE)
-    assert world.of(move)
-    assert not world.of(ReadCopy)
+    assert world.pending_of(move)
+    assert not world.pending_of(ReadCopy)
     world.settle()
     assert len(world.copy_reports) == 1
 
 
 def test_the_data_directory_is_read_again_if_a_reseed_began_during_the_read() -> None:
-    world = held()
+    world = held_world()
     world.order(DESCRIBE)
     world.order(seed(world))
-    world.pending.remove(world.of(ReadCopy)[0])
+    world.pending.remove(world.pending_of(ReadCopy)[0])
     world.feed(ev.CopyRead())
     world.settle()
     assert [report.cluster_id for report in world.copy_reports] == [CLUSTER_ID]
@@ -80,7 +80,7 @@ def test_the_executor_reports_having_no_etcd_data_after_an_invalid_task_launch()
     world.boot()
     world.feed(ev.TaskLaunched(task_id=TASK, data=b"{", task_info="{}"))
     world.order(DESCRIBE)
-    world.end(world.pending[-1])
+    world.complete(world.pending[-1])
     assert [(report.cluster_id, report.revision) for report in world.copy_reports] == [("", 0)]
 
 
@@ -89,17 +89,16 @@ def test_the_executor_reports_having_no_etcd_data_after_an_invalid_task_launch()
 def test_the_cluster_id_and_revision_are_read_from_the_data_directory(
     version: str, tmp_path: Path
 ) -> None:
-    """The values equal etcd's own: for an empty database, a large one, a compacted one, and after
-    etcd was killed."""
+    """They equal etcd's own for an empty, a large and a compacted database, and after a kill."""
     posted = Posted()
-    work = Reseed(posted, sandbox=tmp_path, binary=str(binary(version)))
+    adapter = Reseed(posted, sandbox=tmp_path, binary=str(binary(version)))
 
-    def read() -> ev.CopyRead:
-        work.submit(ReadCopy(data_directory="m0/data"))
+    def read_copy() -> ev.CopyRead:
+        adapter.submit(ReadCopy(data_directory="m0/data"))
         return posted.next(ev.CopyRead)
 
-    with closing(work):
-        assert read() == ev.CopyRead()
+    with closing(adapter):
+        assert read_copy() == ev.CopyRead()
         with etcd_cluster(version, 1, tmp_path) as cluster:
             [member] = cluster.members
             cluster_id = member.status().cluster_id
@@ -111,22 +110,22 @@ def test_the_cluster_id_and_revision_are_read_from_the_data_directory(
                 learner=False,
             )
 
-            def reaches(revision: int) -> None:
+            def assert_copy_reaches(revision: int) -> None:
                 assert member.status().revision == revision
                 expected = ev.CopyRead(cluster_id=cluster_id, revision=revision, members=(listed,))
-                until(lambda: read() == expected, f"revision {revision} is in the file")
+                until(lambda: read_copy() == expected, f"revision {revision} is in the file")
 
-            reaches(1)
+            assert_copy_reaches(1)
             value = base64.b64encode(bytes(3000)).decode()
             for _ in range(40):
                 post(member.client_url, "/v3/kv/put", {"key": "eA==", "value": value})
-            reaches(41)
+            assert_copy_reaches(41)
             post(member.client_url, "/v3/kv/deleterange", {"key": "eA=="})
             post(member.client_url, "/v3/kv/compaction", {"revision": 42, "physical": True})
-            reaches(42)
+            assert_copy_reaches(42)
             member.kill()
-            assert read() == ev.CopyRead(cluster_id=cluster_id, revision=42, members=(listed,))
+            assert read_copy() == ev.CopyRead(cluster_id=cluster_id, revision=42, members=(listed,))
             (member.folder / "data/member/snap/db").write_bytes(b"\xff" * 9000)
-            assert read() == ev.CopyRead(cluster_id=cluster_id)
+            assert read_copy() == ev.CopyRead(cluster_id=cluster_id)
             (member.folder / "data/member/snap/tmp123").write_bytes(bytes(500))
-            assert read().incoming_bytes == 500
+            assert read_copy().incoming_bytes == 500

@@ -10,7 +10,7 @@ from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import Prepare
 from etcdmesos.statemachine.step import CommandFailed
 from etcdmesos.statemachine.threads import Functions
-from tests.executor.test_daemon import TASK, Daemon, process_exited
+from tests.executor.executor_process import TASK, ExecutorProcess, process_exited
 from tests.support.process_state import leaves_no_trace
 from tests.support.real_etcd import binary
 from tests.support.waiting import LIMIT
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.real
 @pytest.fixture
 def host(tmp_path, monkeypatch):
     """A sandbox and its agent, whose variables are set in this process."""
-    with closing(Daemon(tmp_path)) as host:
+    with closing(ExecutorProcess(tmp_path)) as host:
         monkeypatch.setenv("MESOS_AGENT_ENDPOINT", host.agent.endpoint)
         monkeypatch.setenv("MESOS_FRAMEWORK_ID", "f")
         monkeypatch.setenv("MESOS_EXECUTOR_ID", "e")
@@ -42,7 +42,7 @@ def test_etcd_outlives_the_thread_that_started_the_executor_and_stops_with_the_e
     def start():
         running.enter_context(Executor(config))
         launch(host)
-        return host.running()
+        return host.wait_until_serving()
 
     with leaves_no_trace():
         with ExitStack() as running:

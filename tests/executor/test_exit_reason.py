@@ -15,9 +15,9 @@ from tests.support.real_etcd import VERSIONS, binary
 from tests.support.waiting import LIMIT
 
 
-def ended(version: str, folder: Path, *options: str) -> str:
+def run_failing_etcd(version: str, folder: Path, *options: str) -> str:
     """Run an etcd that cannot start, and return the description of its exit."""
-    done = subprocess.run(
+    result = subprocess.run(
         [binary(version), "--logger=zap", "--log-outputs=stderr", *options],
         cwd=folder,
         stdout=subprocess.PIPE,
@@ -26,25 +26,25 @@ def ended(version: str, folder: Path, *options: str) -> str:
         timeout=LIMIT,
         check=False,
     )
-    return describe_exit(done.returncode, done.stdout)
+    return describe_exit(result.returncode, result.stdout)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_startup_error_is_extracted_without_stack_trace_or_usage(
     version: str, tmp_path: Path
 ) -> None:
-    unknown = ended(version, tmp_path, "--nonsense=1")
+    unknown = run_failing_etcd(version, tmp_path, "--nonsense=1")
     assert unknown == "exited with status 2 (flag provided but not defined: -nonsense)"
-    contradiction = ended(version, tmp_path, "--heartbeat-interval=5000")
+    contradiction = run_failing_etcd(version, tmp_path, "--heartbeat-interval=5000")
     assert contradiction.startswith("exited with status 1 (failed to verify flags: --election-tim")
     snapshots = tmp_path / "damaged" / "member" / "snap"
     snapshots.mkdir(parents=True)
     (snapshots / "db").write_bytes(b"x" * 65536)
-    panic = ended(version, tmp_path, "--data-dir=damaged", *listening())
+    panic = run_failing_etcd(version, tmp_path, "--data-dir=damaged", *listen_flags())
     assert panic == "exited with status 2 (failed to open database: invalid database)"
 
 
-def listening() -> tuple[str, ...]:
+def listen_flags() -> tuple[str, ...]:
     """Return the flags for a single-member cluster on free ports."""
     client, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
     return (
@@ -60,25 +60,25 @@ def listening() -> tuple[str, ...]:
 def test_a_logged_error_is_escaped_and_truncated() -> None:
     """Control characters must not reach the reader's terminal."""
     log = json.dumps({"level": "fatal", "msg": "no \x1b[31mpeer", "error": "y" * 999, "key": "s"})
-    said = last_error_in_log(log)
-    assert said.startswith(r"no \x1b[31mpeer: yyy")
-    assert len(said) == MAX_ERROR_CHARACTERS
+    error = last_error_in_log(log)
+    assert error.startswith(r"no \x1b[31mpeer: yyy")
+    assert len(error) == MAX_ERROR_CHARACTERS
 
 
 @pytest.mark.parametrize(
-    ("left", "said"),
+    ("length", "expected"),
     [
         (999, "failed to commit tx: write db: no space left on device"),
         (76, "failed to commit tx"),
         (30, "exited with status 1"),
     ],
 )
-def test_a_truncated_log_entry_is_reported_as_text_not_raw_json(left: int, said: str) -> None:
+def test_a_truncated_log_entry_is_reported_as_text_not_raw_json(length: int, expected: str) -> None:
     """A full disk can cut the entry off anywhere."""
     fatal = '{"level":"fatal","caller":"batch_tx.go:282","msg":"failed to commit tx",'
     fatal += '"error":"write db: no space left on device","stacktrace":"go.etcd.io'
-    log = '{"level":"info","msg":"serving"}\n' + fatal[:left]
-    assert said in describe_exit(1, log)
+    log = '{"level":"info","msg":"serving"}\n' + fatal[:length]
+    assert expected in describe_exit(1, log)
     assert "{" not in describe_exit(1, log)
 
 

@@ -43,13 +43,13 @@ class Host(Environment):
 
     def __init__(self, exits):
         self.etcd = 1  # the run number of the live process, or None
-        self.signals = set()  # those that it has received
+        self.signals = set()  # the signals that the process has received
         self.exits_left = exits
         self.disk = ExecutorRecord(epoch=SPEC.epoch, task_id=TASK)
-        self.epoch = SPEC.epoch  # the highest that has arrived
-        self.order = None  # the last valid one
+        self.epoch = SPEC.epoch  # the highest epoch that has arrived
+        self.order = None  # the last valid order
         self.order_unsaved = False  # whether a save has failed since it arrived
-        self.told = None  # the generation and the state in the last report
+        self.last_report = None  # the generation and the state in the last report
         self.confirmed = False  # true from a report of a hold until a valid release
         self.releasing = False  # whether the current step has stored a valid release
         # If that save times out, the executor keeps its hold, and retries saving it.
@@ -59,14 +59,16 @@ class Host(Environment):
 
     def deliver(self, order):
         self.epoch = max(self.epoch, order.epoch)
-        if order.epoch == self.epoch and (self.order is None or rank(order) >= rank(self.order)):
+        if order.epoch == self.epoch and (
+            self.order is None or order_rank(order) >= order_rank(self.order)
+        ):
             self.order, self.order_unsaved = order, False
             if isinstance(order, Release):
                 self.confirmed = False
         return ev.MessageReceived(data=encode(order))
 
     def receive(self, report):
-        self.told = (report.generation, report.standing)
+        self.last_report = (report.generation, report.standing)
         if report.standing is ExecutorState.HELD:
             assert self.disk.held or self.release_in_doubt, "a hold is confirmed but not stored"
             # If a later hold cannot be saved, the stored one still keeps etcd stopped.
@@ -145,25 +147,25 @@ class Host(Environment):
         if self.order is None:
             return serves
         wanted = ExecutorState.HELD if isinstance(self.order, Hold) else ExecutorState.UNHELD
-        if self.told != (self.order.generation, wanted):
+        if self.last_report != (self.order.generation, wanted):
             return self.order_unsaved  # the scheduler repeats the order
         return self.confirmed if isinstance(self.order, Hold) else serves
 
 
-def rank(order):
+def order_rank(order):
     """Return an order's sort key.  A release is the last order of its generation."""
     return order.generation, isinstance(order, Release)
 
 
-def serving(_record, now):
+def serving_model(_record, now):
     world = World()
     world.now = now
-    world.serve()
+    world.boot_and_launch()
     return world.model
 
 
-def search(controller, orders, *, exits, faults, seconds):
-    """Each of `orders` may arrive at any moment, any number of times.
+def explore_orders(controller, orders, *, exits, faults, seconds):
+    """Explore the states in which each of `orders` may arrive at any moment, any number of times.
 
     etcd exits by itself at most `exits` times.  With `seconds=0`, timers fire only in the check
     that the executor settles.
@@ -178,7 +180,7 @@ def search(controller, orders, *, exits, faults, seconds):
         setattr(Scenario, name, arrives)
     return explore(
         controller,
-        serving,
+        serving_model,
         environment=partial(Scenario, exits),
         faults=faults,
         crashes=False,
@@ -209,7 +211,7 @@ TWO_SCHEDULERS = (*ONE_ATTEMPT, hold(2, epoch=5), evolve(release(2), epoch=5))
 def test_commands_to_stop_and_resume_etcd_are_obeyed_in_every_interleaving(
     orders, exits, faults, seconds
 ):
-    result = search(CONTROLLER, orders, exits=exits, faults=faults, seconds=seconds)
+    result = explore_orders(CONTROLLER, orders, exits=exits, faults=faults, seconds=seconds)
     assert result, str(result)
     assert {"starting", "running", "restarting", "holding", "held"}.isdisjoint(result.unreached)
 
@@ -269,6 +271,6 @@ def test_exploring_all_interleavings_finds_a_deliberate_bug_in_the_executor(
     name, bug, orders, seconds, message
 ):
     planted = CONTROLLER.without_invariants().variant(**{name: bug})
-    result = search(planted, orders, exits=1, faults=1, seconds=seconds)
+    result = explore_orders(planted, orders, exits=1, faults=1, seconds=seconds)
     assert result.counterexample is not None, result
     assert message in str(result.counterexample.error), result

@@ -5,56 +5,68 @@ from __future__ import annotations
 from etcdmesos.executor.commands import CancelWork, RestoreSeed, WriteExtended
 from etcdmesos.executor.events import KeptRemoved
 from etcdmesos.protocol.orders import ExecutorState, encode
-from tests.executor.reseeds import extend, held, hold, release, seed, stop, surviving
+from tests.executor.reseeds import (
+    extend,
+    finish_stopping,
+    held_world,
+    hold,
+    leaderless_world,
+    release,
+    seed,
+)
 from tests.executor.world import World
 
 
-def extended() -> World:
-    world = held()
+def world_with_extended_snapshot() -> World:
+    world = held_world()
     world.order(extend())
     world.settle()
     return world
 
 
 def test_a_reseed_uses_the_snapshot_with_replayed_changes_and_keeps_the_original() -> None:
-    world = extended()
-    own, made = world.report.snapshot, world.report.extended
-    assert (world.report.standing, own.revision, made.revision) == (ExecutorState.HELD, 5, 9)
+    world = world_with_extended_snapshot()
+    original, extended = world.report.snapshot, world.report.extended
+    assert (world.report.standing, original.revision, extended.revision) == (
+        ExecutorState.HELD,
+        5,
+        9,
+    )
     world.order(extend())
-    assert not world.of(WriteExtended)
+    assert not world.pending_of(WriteExtended)
     world.order(seed(world))
-    assert [one.snapshot for one in world.of(RestoreSeed)] == [made.path]
+    assert [command.snapshot for command in world.pending_of(RestoreSeed)] == [extended.path]
     world.settle()
     assert world.report.standing is ExecutorState.SEEDED
-    assert set(world.sandbox.snapshots) == {own.path, made.path}
+    assert set(world.sandbox.snapshots) == {original.path, extended.path}
 
 
 def test_executor_reports_omit_an_unset_optional_snapshot_field() -> None:
-    assert b'"extended"' not in encode(held().report)
+    assert b'"extended"' not in encode(held_world().report)
     for order in (release(), hold(3)):
-        world = extended()
+        world = world_with_extended_snapshot()
         world.order(order)
         world.settle()
         assert b'"extended"' not in encode(world.report)
 
 
 def test_replaying_the_change_log_is_refused_unless_etcd_is_stopped_and_has_a_snapshot() -> None:
-    world = surviving()
+    world = leaderless_world()
     world.order(extend())
     world.settle()
     assert (world.report.failed, world.report.reason) == ("extend", "not held")
     world.order(hold())
-    stop(world)
+    finish_stopping(world)
     world.order(extend())
     world.settle()
     assert world.report.reason == "there is no snapshot to extend"
 
 
 def test_a_failed_second_change_log_replay_keeps_the_result_of_the_first() -> None:
-    world = extended()
+    world = world_with_extended_snapshot()
     first = world.report.extended
     world.order(extend(revision=12))
-    [second] = world.of(WriteExtended)
+    [second] = world.pending_of(WriteExtended)
     assert second.path != first.path
     world.fail(second, "the disk is full")
     world.settle()
@@ -64,9 +76,9 @@ def test_a_failed_second_change_log_replay_keeps_the_result_of_the_first() -> No
 def test_a_failed_change_log_replay_is_not_reported_to_the_next_scheduler() -> None:
     """The extension may fail before or after the takeover."""
     for before in (True, False):
-        world = held()
+        world = held_world()
         world.order(extend())
-        [writing] = world.of(WriteExtended)
+        [writing] = world.pending_of(WriteExtended)
         if not before:
             world.order(hold(epoch=5))
         world.fail(writing, "connection refused")
@@ -76,23 +88,23 @@ def test_a_failed_change_log_replay_is_not_reported_to_the_next_scheduler() -> N
 
 
 def test_a_command_to_start_the_new_cluster_cancels_a_running_change_log_replay() -> None:
-    world = held()
-    own = world.report.snapshot
+    world = held_world()
+    original = world.report.snapshot
     world.order(extend())
-    world.order(seed(world, sha256=own.sha256))
-    world.end(*world.of(CancelWork))
+    world.order(seed(world, sha256=original.sha256))
+    world.complete(*world.pending_of(CancelWork))
     world.settle()
     assert world.report.standing is ExecutorState.SEEDED
 
 
 def test_after_a_change_log_replay_the_original_snapshot_may_be_deleted_to_free_space() -> None:
     """If the seed then fails, the member reports no snapshot that it lacks."""
-    world = extended()
-    own = world.report.snapshot
+    world = world_with_extended_snapshot()
+    original = world.report.snapshot
     world.order(seed(world))
-    [restoring] = world.of(RestoreSeed)
-    assert restoring.room.spare == (own.path,)
-    world.feed(KeptRemoved(paths=(own.path,)))
+    [restoring] = world.pending_of(RestoreSeed)
+    assert restoring.room.spare == (original.path,)
+    world.feed(KeptRemoved(paths=(original.path,)))
     world.fail(restoring)
     world.settle()
     assert (world.report.standing, world.report.snapshot) == (ExecutorState.HELD, None)

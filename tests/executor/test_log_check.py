@@ -16,7 +16,7 @@ from etcdmesos.executor.events import LogSearched
 from etcdmesos.protocol.orders import CheckLog, CheckV2Store, LogReport
 from tests.adapters.etcd.peers import post
 from tests.adapters.mesos.test_agent import Posted
-from tests.executor.world import TASK, World, launched
+from tests.executor.world import TASK, World, launch_event
 from tests.support.real_etcd import VERSIONS, binary, etcd_cluster
 from tests.support.waiting import until
 
@@ -24,10 +24,10 @@ from tests.support.waiting import until
 def test_each_request_to_check_the_wal_is_answered_once_the_member_serves() -> None:
     world = World()
     world.boot()
-    world.feed(launched())
+    world.feed(launch_event())
     for answers in (1, 2):
         world.order(CheckLog(task_id=TASK, epoch=4))
-        assert not world.of(SearchLog) or world.model.phase == "running"
+        assert not world.pending_of(SearchLog) or world.model.phase == "running"
         world.settle()
         assert world.log_reports == [LogReport(task_id=TASK, obstacle="entry 4")] * answers
 
@@ -39,7 +39,7 @@ def test_the_wal_check_stops_reporting_v2_requests_after_the_next_raft_snapshot(
 ) -> None:
     """etcd up to 3.5 writes them at each start.  No v3 request is mistaken for a v2 request."""
     posted = Posted()
-    work = Reseed(posted, sandbox=tmp_path, binary=str(binary(version)))
+    adapter = Reseed(posted, sandbox=tmp_path, binary=str(binary(version)))
     with etcd_cluster(version, 1, tmp_path, "--snapshot-count=20") as cluster:
         [member] = cluster.members
         data = member.folder / "data"
@@ -49,17 +49,17 @@ def test_the_wal_check_stops_reporting_v2_requests_after_the_next_raft_snapshot(
             post(member.client_url, "/v3/kv/put", {"key": key, "value": key})
 
         put("x")
-        found = last_v2_entry(data)
-        assert 0 < found < 10
-        work.submit(SearchLog(data_directory="m0/data"))
-        assert posted.next(LogSearched).obstacle == f"entry {found} of its log is a v2 API request"
+        entry = last_v2_entry(data)
+        assert 0 < entry < 10
+        adapter.submit(SearchLog(data_directory="m0/data"))
+        assert posted.next(LogSearched).obstacle == f"entry {entry} of its log is a v2 API request"
         for n in range(20):
             put(f"\x12\x03PUT\x1a{n}")
         until(lambda: list(data.glob("member/snap/*.snap")), "a snapshot")
-        until(lambda: last_v2_entry(data) == 0, "it is in the log")
-        work.submit(SearchLog(data_directory="m0/data"))
+        until(lambda: last_v2_entry(data) == 0, "the snapshot is in the log")
+        adapter.submit(SearchLog(data_directory="m0/data"))
         assert posted.next(LogSearched).obstacle == ""
-    work.close()
+    adapter.close()
     with pytest.raises(UnreadableLog, match="there is no write-ahead log"):
         last_v2_entry(tmp_path)
 
@@ -67,11 +67,13 @@ def test_the_wal_check_stops_reporting_v2_requests_after_the_next_raft_snapshot(
 def test_the_v2_store_is_searched_only_on_request_and_not_by_a_plain_wal_check() -> None:
     world = World()
     world.boot()
-    world.feed(launched())
+    world.feed(launch_event())
     world.settle()
     for order in (CheckV2Store, CheckLog):
         world.order(order(task_id=TASK, epoch=4))
-        assert [search.v2_store for search in world.of(SearchLog)] == [order is CheckV2Store]
+        assert [search.v2_store for search in world.pending_of(SearchLog)] == [
+            order is CheckV2Store
+        ]
         world.settle()
 
 
@@ -85,13 +87,13 @@ def test_etcd_v2_data_is_detected_in_the_wal_and_in_a_raft_snapshot(
 ) -> None:
     """The members' own entries in the v2 store do not count."""
     posted = Posted()
-    work = Reseed(posted, sandbox=tmp_path, binary=str(binary(version)))
+    adapter = Reseed(posted, sandbox=tmp_path, binary=str(binary(version)))
     with etcd_cluster(version, 1, tmp_path, "--snapshot-count=20", "--enable-v2=true") as cluster:
         [member] = cluster.members
         snapshots = member.folder / "data/member/snap"
 
-        def obstacle() -> str:
-            work.submit(SearchLog(data_directory="m0/data", v2_store=True))
+        def find_blocker() -> str:
+            adapter.submit(SearchLog(data_directory="m0/data", v2_store=True))
             return posted.next(LogSearched).obstacle
 
         def take_snapshot() -> None:
@@ -99,17 +101,17 @@ def test_etcd_v2_data_is_detected_in_the_wal_and_in_a_raft_snapshot(
                 post(member.client_url, "/v3/kv/put", {"key": "eA==", "value": "eA=="})
             until(lambda: last_v2_entry(member.folder / "data") == 0, "a snapshot is in the log")
 
-        assert obstacle() == ""
+        assert find_blocker() == ""
         take_snapshot()
         assert list(snapshots.glob("*.snap"))
-        assert obstacle() == ""
+        assert find_blocker() == ""
         urllib.request.urlopen(f"{member.client_url}/health").close()
-        until(lambda: obstacle().endswith("is a v2 API request"), "the health check is found")
+        until(lambda: find_blocker().endswith("is a v2 API request"), "the health check is found")
         take_snapshot()
-        assert obstacle() == ""
+        assert find_blocker() == ""
         url = f"{member.client_url}/v2/{path}"
         urllib.request.urlopen(urllib.request.Request(url, body, method="PUT")).close()
-        until(obstacle, "the request is found")
+        until(find_blocker, "the request is found")
         take_snapshot()
-        assert obstacle() == "its v2 store has keys"
-    work.close()
+        assert find_blocker() == "its v2 store has keys"
+    adapter.close()

@@ -8,16 +8,16 @@ from attrs import evolve
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import MeasureLog, Prepare, SignalEtcd, StartEtcd
 from etcdmesos.executor.plans import raft_log_arguments
-from tests.executor.world import SPEC, World, health, launched
+from tests.executor.world import SPEC, World, health, launch_event
 
 GIB = 1024**3
-LONG, SHORT = 10_000, 500
-SMALL, LARGE = 300_000, 50
+LONG_LOG, SHORT_LOG = 10_000, 500
+SMALL_VALUES, LARGE_VALUES = 300_000, 50
 """How many entries fill a file of the write-ahead log."""
 LOADING_SECONDS = 10
 
 
-class Member(World):
+class LoggingMember(World):
     """An executor whose etcd shares its log with the rest of `cluster`."""
 
     def __init__(self, cluster, name, memory=2 * GIB, version="3.5.30", options=()):
@@ -27,17 +27,17 @@ class Member(World):
         self.catch_up_entries = []
         self.down_until = 0
         self.boot()
-        self.feed(launched(evolve(SPEC, options=options)))
-        self.pending.remove(*self.of(Prepare))
+        self.feed(launch_event(evolve(SPEC, options=options)))
+        self.pending.remove(*self.pending_of(Prepare))
         self.feed(ev.EtcdPrepared(version=version, memory=memory))
         self.settle()
 
-    def end(self, command):
+    def complete(self, command):
         if isinstance(command, MeasureLog):
             self.pending.remove(command)
             self.feed(self.cluster.measure(command))
             return
-        super().end(command)
+        super().complete(command)
         if isinstance(command, StartEtcd):
             options = [option for option in command.arguments if "catchup" in option]
             self.catch_up_entries += [int(option.partition("=")[2]) for option in options]
@@ -48,14 +48,14 @@ class Member(World):
                 self.etcd_exits(-command.signal)
 
 
-class Cluster:
+class LoggingCluster:
     """Members whose leader is "a"."""
 
     def __init__(self, names="abc", **options):
         self.files = [0]
         self.stops = []
         """The member, the signal, and the number of members that still served."""
-        self.members = [Member(self, name, **options) for name in names]
+        self.members = [LoggingMember(self, name, **options) for name in names]
 
     def serving(self):
         return tuple(member.health for member in self.members if member.now >= member.down_until)
@@ -67,7 +67,8 @@ class Cluster:
         voters = tuple(member.name for member in self.members)
         return evolve(event, voters=voters, statuses=self.serving())
 
-    def write(self, files, entries, seconds_each=1):
+    def fill_wal_files(self, files, entries, seconds_each=1):
+        """Add `files` files with `entries` entries each, whenever a quorum serves."""
         for _ in range(files):
             if len(self.serving()) > len(self.members) / 2:
                 self.files.append(self.files[-1] + entries)
@@ -79,50 +80,50 @@ class Cluster:
                 member.pass_time(0.5)
             # All members measure at the same moment, before any of them stops.
             for member in self.members:
-                for command in member.of(MeasureLog):
-                    member.end(command)
+                for command in member.pending_of(MeasureLog):
+                    member.complete(command)
             for member in self.members:
                 member.settle()
 
 
 def test_members_keep_a_long_log_while_large_values_are_rare():
-    cluster = Cluster()
+    cluster = LoggingCluster()
     for _ in range(4):
-        cluster.write(2, SMALL)
-        cluster.write(5, LARGE)
-    assert [member.catch_up_entries for member in cluster.members] == [[LONG]] * 3
+        cluster.fill_wal_files(2, SMALL_VALUES)
+        cluster.fill_wal_files(5, LARGE_VALUES)
+    assert [member.catch_up_entries for member in cluster.members] == [[LONG_LOG]] * 3
 
 
 def test_large_values_restart_each_member_once_and_the_leader_last():
-    cluster = Cluster()
-    cluster.write(3, SMALL)
-    cluster.write(35, LARGE, seconds_each=4)
+    cluster = LoggingCluster()
+    cluster.fill_wal_files(3, SMALL_VALUES)
+    cluster.fill_wal_files(35, LARGE_VALUES, seconds_each=4)
     assert cluster.stops == [(name, signal.SIGTERM, 2) for name in "bca"]
-    assert [member.catch_up_entries for member in cluster.members] == [[LONG, SHORT]] * 3
+    assert [member.catch_up_entries for member in cluster.members] == [[LONG_LOG, SHORT_LOG]] * 3
 
 
 def test_members_wait_for_a_missing_voter_and_then_still_take_turns():
-    cluster = Cluster()
+    cluster = LoggingCluster()
     missing = cluster.members[2]
     missing.down_until = missing.now + 30
-    cluster.write(12, LARGE, seconds_each=2)
+    cluster.fill_wal_files(12, LARGE_VALUES, seconds_each=2)
     assert not cluster.stops
     cluster.wait(40)
     assert cluster.stops == [(name, signal.SIGTERM, 2) for name in "bca"]
 
 
 def test_a_burst_stops_the_followers_before_their_memory_is_full_but_not_the_leader_too():
-    cluster = Cluster()
-    cluster.write(18, LARGE)
+    cluster = LoggingCluster()
+    cluster.fill_wal_files(18, LARGE_VALUES)
     assert cluster.stops == [("b", signal.SIGTERM, 2), ("c", signal.SIGKILL, 1)]
 
 
 def test_a_single_member_restarts_only_at_the_limit():
-    cluster = Cluster("a")
-    cluster.write(18, LARGE)
+    cluster = LoggingCluster("a")
+    cluster.fill_wal_files(18, LARGE_VALUES)
     assert not cluster.stops
-    cluster.write(5, LARGE)
-    assert cluster.members[0].catch_up_entries == [LONG, SHORT]
+    cluster.fill_wal_files(5, LARGE_VALUES)
+    assert cluster.members[0].catch_up_entries == [LONG_LOG, SHORT_LOG]
 
 
 @pytest.mark.parametrize(
@@ -135,8 +136,8 @@ def test_a_single_member_restarts_only_at_the_limit():
     ],
 )
 def test_etcd_is_not_restarted_if_its_log_would_not_get_shorter(options):
-    cluster = Cluster("a", **options)
-    cluster.write(25, LARGE)
+    cluster = LoggingCluster("a", **options)
+    cluster.fill_wal_files(25, LARGE_VALUES)
     assert not cluster.stops
 
 

@@ -14,7 +14,7 @@ import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.protocol.orders import CheckLog, Hold, Order, Seed, TakeSnapshot, Tool, encode
-from tests.executor.test_daemon import TASK, Daemon, process_exited
+from tests.executor.executor_process import TASK, ExecutorProcess, process_exited
 from tests.support.quiet_server import QuietServer
 from tests.support.real_etcd import PATIENCE, VERSIONS, binary, wait_until_idle
 from tests.support.waiting import until
@@ -23,14 +23,14 @@ pytestmark = pytest.mark.real
 
 
 @pytest.fixture(params=VERSIONS)
-def daemon(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Daemon]:
-    daemon = Daemon(tmp_path, str(request.param))
+def daemon(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ExecutorProcess]:
+    daemon = ExecutorProcess(tmp_path, str(request.param))
     yield daemon
     daemon.close()
 
 
 @pytest.fixture
-def tool(daemon: Daemon) -> Iterator[Tool]:
+def tool(daemon: ExecutorProcess) -> Iterator[Tool]:
     """Serve the tool that restores snapshots, as a scheduler does."""
     name = "etcdctl" if daemon.version.startswith("3.4") else "etcdutl"
     path = binary(daemon.version, name)
@@ -48,43 +48,43 @@ def tool(daemon: Daemon) -> Iterator[Tool]:
         thread.join()
 
 
-def served(url: str) -> Callable[[], bool]:
-    def leads() -> bool:
+def serving_check(url: str) -> Callable[[], bool]:
+    def is_serving() -> bool:
         try:
             return Gateway(url, PATIENCE).status().is_serving_voter
         except GatewayError:
             return False
 
-    return leads
+    return is_serving
 
 
 def test_the_executor_starts_a_new_cluster_from_its_snapshot_and_can_undo_that(
-    daemon: Daemon, tool: Tool
+    daemon: ExecutorProcess, tool: Tool
 ) -> None:
-    pid = daemon.run()
+    pid = daemon.start_member()
     daemon.put("before")
     daemon.agent.message(encode(CheckLog(task_id=TASK, epoch=2)))
     assert "a v2 API request" in daemon.agent.next_message(type="log_report")["obstacle"]
-    old = Gateway(daemon.spec.client_url, PATIENCE).status().cluster_id
+    old_cluster_id = Gateway(daemon.spec.client_url, PATIENCE).status().cluster_id
     common: dict[str, Any] = {"task_id": TASK, "epoch": 2, "generation": 2}
 
-    def order(one: Order, **wanted: Any) -> dict[str, Any]:
-        daemon.agent.message(encode(one))
+    def send_order(order: Order, **wanted: Any) -> dict[str, Any]:
+        daemon.agent.message(encode(order))
         report = daemon.agent.next_message(**wanted)
         while wanted.get("standing") == "unheld" and report["snapshot"] is None:
             report = daemon.agent.next_message(**wanted)
         return report
 
     wait_until_idle(daemon.spec.client_url)
-    report = order(TakeSnapshot(**common), standing="unheld")
+    report = send_order(TakeSnapshot(**common), standing="unheld")
     snapshot = report["snapshot"]
     assert (report["type"], report["epoch"], snapshot["revision"]) == ("report", 2, 2)
-    report = order(Hold(**common, in_force=1), standing="held")
+    report = send_order(Hold(**common, in_force=1), standing="held")
     assert process_exited(pid)
     assert report["commit_index"] >= snapshot["applied_index"] > 0
     assert (daemon.sandbox / "HELD").read_text() == "held by epoch 2, generation 2\n"
-    unwell = daemon.agent.next_update(state="TASK_RUNNING", healthy=False)
-    assert unwell["message"] == "held by epoch 2, generation 2"
+    unhealthy = daemon.agent.next_update(state="TASK_RUNNING", healthy=False)
+    assert unhealthy["message"] == "held by epoch 2, generation 2"
     bump = 0 if daemon.version == "3.4.23" else 1_000_000
     seed = Seed(
         **common,
@@ -93,16 +93,16 @@ def test_the_executor_starts_a_new_cluster_from_its_snapshot_and_can_undo_that(
         snapshot_sha256=snapshot["sha256"],
         bump_revision=bump,
     )
-    report = order(seed, standing="seeded")
-    daemon.running()
+    report = send_order(seed, standing="seeded")
+    daemon.wait_until_serving()
     assert report["kept"] == ["reseed/2/snapshot.db", "aside/etcd-1-2"]
-    until(served(daemon.spec.client_url), "the seed serves")
+    until(serving_check(daemon.spec.client_url), "the seed serves")
     assert daemon.has("before")
     status = Gateway(daemon.spec.client_url, PATIENCE).status()
-    assert status.cluster_id != old
+    assert status.cluster_id != old_cluster_id
     assert status.revision >= snapshot["revision"] + bump
     daemon.put("after")
-    order(Hold(**{**common, "generation": 3}, in_force=1), standing="held")
+    send_order(Hold(**{**common, "generation": 3}, in_force=1), standing="held")
     assert (daemon.sandbox / "aside/failed-2").is_dir()
     daemon.agent.kill(TASK)
     daemon.agent.next_update(state="TASK_KILLED")

@@ -31,23 +31,23 @@ from etcdmesos.protocol.orders import ExecutorState, encode
 from etcdmesos.statemachine.step import Step
 from tests.executor.reseeds import (
     discard,
-    held,
+    finish_stopping,
+    held_world,
     hold,
+    leaderless_world,
     measure,
     release,
     seed,
-    seeded,
+    seeded_world,
     snapshot,
-    stop,
-    surviving,
 )
-from tests.executor.world import SPEC, TASK, World, health, launched
+from tests.executor.world import SPEC, TASK, World, health, launch_event
 
 # Orders
 
 
 def test_repeated_snapshot_commands_take_one_snapshot_while_etcd_runs() -> None:
-    world = surviving()
+    world = leaderless_world()
     world.order(snapshot())
     world.order(snapshot())
     world.settle()
@@ -64,7 +64,7 @@ def test_repeated_snapshot_commands_take_one_snapshot_while_etcd_runs() -> None:
 @pytest.mark.parametrize("finished", [True, False])
 def test_a_new_reseed_takes_a_new_snapshot_if_etcd_has_kept_running(finished: bool) -> None:
     """The snapshot for the earlier reseed lacks the writes since then."""
-    world = surviving()
+    world = leaderless_world()
     world.order(snapshot(2))
     if finished:
         world.settle()
@@ -74,9 +74,9 @@ def test_a_new_reseed_takes_a_new_snapshot_if_etcd_has_kept_running(finished: bo
 
 
 def test_a_failed_snapshot_is_reported_and_retried_on_the_next_command() -> None:
-    world = surviving()
+    world = leaderless_world()
     world.order(snapshot())
-    world.fail(world.of(SaveSnapshot)[0], "etcd sent nothing for 5 s")
+    world.fail(world.pending_of(SaveSnapshot)[0], "etcd sent nothing for 5 s")
     world.settle()
     assert (world.report.failed, world.report.reason) == ("snapshot", "etcd sent nothing for 5 s")
     world.order(snapshot())
@@ -87,14 +87,14 @@ def test_a_failed_snapshot_is_reported_and_retried_on_the_next_command() -> None
 
 def test_a_command_to_keep_etcd_stopped_is_saved_to_disk_before_etcd_is_signalled() -> None:
     """The record's save and the signal are one step: commands wait for saves."""
-    world = surviving()
+    world = leaderless_world()
     world.order(hold())
     assert world.saved[-1].held == Held(epoch=4, generation=2)
-    assert [command.signal for command in world.of(SignalEtcd)] == [signal.SIGTERM]
+    assert [command.signal for command in world.pending_of(SignalEtcd)] == [signal.SIGTERM]
     world.settle()
     assert world.report.standing is ExecutorState.HOLDING
     world.pass_time(SPEC.grace_seconds)
-    assert [command.signal for command in world.of(SignalEtcd)] == [signal.SIGKILL]
+    assert [command.signal for command in world.pending_of(SignalEtcd)] == [signal.SIGKILL]
     world.settle()
     assert world.model.phase == "held"
     report = world.report
@@ -105,37 +105,37 @@ def test_a_command_to_keep_etcd_stopped_is_saved_to_disk_before_etcd_is_signalle
 
 
 def test_a_stop_command_kills_etcd_at_once_if_a_snapshot_is_already_saved() -> None:
-    """Without quorum it would wait for proposals that hang; the snapshot has what a kill loses."""
-    world = surviving()
+    """Without quorum, etcd waits for hung proposals.  The snapshot has what a kill loses."""
+    world = leaderless_world()
     world.order(snapshot())
     world.settle()
     world.order(hold())
-    assert [command.signal for command in world.of(SignalEtcd)] == [signal.SIGKILL]
+    assert [command.signal for command in world.pending_of(SignalEtcd)] == [signal.SIGKILL]
 
 
 def test_a_task_whose_etcd_is_kept_stopped_is_reported_as_running_and_unhealthy() -> None:
     """The status update is a second channel besides the framework message."""
-    world = held()
-    last = list(world.at_agent.values())[-1]
+    world = held_world()
+    last = list(world.stored_updates.values())[-1]
     assert (last.state, last.healthy) == ("TASK_RUNNING", False)
     assert last.message == "held by epoch 4, generation 2"
 
 
 def test_a_stop_command_that_cannot_be_saved_fails_and_leaves_etcd_running() -> None:
-    world = surviving()
+    world = leaderless_world()
     world.feed_unsaved(ev.MessageReceived(data=encode(hold())))
-    assert not world.of(SignalEtcd)
+    assert not world.pending_of(SignalEtcd)
     world.settle()
     assert world.model.phase == "starting"
     assert (world.report.standing, world.report.failed) == (ExecutorState.UNHELD, "hold")
     world.order(hold())
-    stop(world)
+    finish_stopping(world)
     assert world.model.phase == "held"
 
 
 def test_a_hung_etcd_is_restarted_even_if_saving_executor_state_fails() -> None:
     """etcd hangs after SIGTERM, so it must still be killed and restarted."""
-    world = surviving()
+    world = leaderless_world()
     for order in (hold(2), release(2)):
         world.order(order)
         world.settle()
@@ -149,32 +149,32 @@ def test_a_hung_etcd_is_restarted_even_if_saving_executor_state_fails() -> None:
 def test_a_kill_request_is_not_lost_while_the_disk_is_full() -> None:
     """An earlier order's epoch cannot be saved.  etcd is signalled once saves work again."""
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.feed_unsaved(ev.MessageReceived(data=encode(snapshot(epoch=9))), failures=99)
     world.feed_unsaved(ev.KillAsked(task_id=TASK, grace_seconds=5.0), failures=99)
     for _ in range(3):
         world.now = max(world.now + 1.0, world.model.kill_at)
         world.feed_unsaved(ev.TimerFired(), failures=99)
     world.pass_time(5.0)
-    assert world.of(SignalEtcd)
+    assert world.pending_of(SignalEtcd)
 
 
 def test_files_that_earlier_tasks_left_on_a_volume_can_be_discarded() -> None:
     """Only the executor knows about these files."""
     world = World()
     world.boot()
-    world.feed(launched())
-    [command] = world.of(Prepare)
+    world.feed(launch_event())
+    [command] = world.pending_of(Prepare)
     world.pending.remove(command)
-    left = ("reseed/2/snapshot.db", "aside/etcd-1-3")
-    world.feed(ev.EtcdPrepared(version="3.5.30", kept=left))
+    leftover_files = ("reseed/2/snapshot.db", "aside/etcd-1-3")
+    world.feed(ev.EtcdPrepared(version="3.5.30", kept=leftover_files))
     world.settle()
     world.order(discard(9, in_force=4))
-    assert [command.paths for command in world.of(RemoveKept)] == [left]
+    assert [command.paths for command in world.pending_of(RemoveKept)] == [leftover_files]
 
 
 def test_a_command_from_an_older_scheduler_epoch_is_refused_with_the_current_epoch() -> None:
-    world = held()
+    world = held_world()
     saves = len(world.saved)
     world.order(hold(generation=9, epoch=3))
     world.settle()
@@ -183,7 +183,7 @@ def test_a_command_from_an_older_scheduler_epoch_is_refused_with_the_current_epo
 
 
 def test_a_resume_command_from_an_earlier_reseed_is_ignored() -> None:
-    world = held()
+    world = held_world()
     world.order(release(generation=1))
     world.settle()
     assert world.report.standing is ExecutorState.HELD
@@ -192,7 +192,7 @@ def test_a_resume_command_from_an_earlier_reseed_is_ignored() -> None:
 @pytest.mark.parametrize("data", [b"\xff{", b"[]", b'{"epoch": 9}', b'{"type": "hold"}'])
 def test_a_framework_message_that_is_not_a_command_is_ignored(data: bytes) -> None:
     """An epoch in such a message is not saved."""
-    world = surviving()
+    world = leaderless_world()
     saves = len(world.saved)
     world.feed(ev.MessageReceived(data=data))
     assert len(world.saved) == saves
@@ -200,7 +200,7 @@ def test_a_framework_message_that_is_not_a_command_is_ignored(data: bytes) -> No
 
 
 def test_a_command_for_another_task_is_ignored_and_its_epoch_is_not_saved() -> None:
-    world = surviving()
+    world = leaderless_world()
     world.order(evolve(hold(epoch=9), task_id="etcd-1-2"))
     assert world.model.phase == "running"
     assert world.model.record.epoch == 3
@@ -212,7 +212,7 @@ def test_a_command_to_stop_etcd_is_ignored_before_the_launch_or_after_a_kill() -
     world.boot()
     world.order(hold())
     assert world.saved == []
-    world.feed(launched())
+    world.feed(launch_event())
     world.settle()
     world.feed(ev.KillAsked(task_id=TASK, grace_seconds=None))
     world.order(hold())
@@ -229,7 +229,7 @@ def test_a_command_to_stop_etcd_is_ignored_before_the_launch_or_after_a_kill() -
 def test_a_stop_command_during_task_setup_keeps_etcd_from_starting_until_resumed() -> None:
     world = World()
     world.boot()
-    world.feed(launched())
+    world.feed(launch_event())
     world.order(hold())
     world.settle()
     assert (world.model.phase, world.started) == ("held", [])
@@ -239,19 +239,19 @@ def test_a_stop_command_during_task_setup_keeps_etcd_from_starting_until_resumed
 
 
 def test_a_stop_command_while_etcd_is_starting_stops_the_new_process() -> None:
-    world = surviving()
+    world = leaderless_world()
     world.etcd_exits(1)
     world.settle()
     world.pass_time(1.0)
-    assert world.of(StartEtcd)
+    assert world.pending_of(StartEtcd)
     world.order(hold())
     world.settle()
-    stop(world)
+    finish_stopping(world)
     assert world.model.phase == "held"
 
 
 def test_a_stop_command_after_a_crash_prevents_the_restart_of_etcd() -> None:
-    world = surviving()
+    world = leaderless_world()
     world.etcd_exits(1)
     world.order(hold())
     world.settle()
@@ -263,12 +263,12 @@ def test_a_stop_command_after_a_crash_prevents_the_restart_of_etcd() -> None:
 
 def test_a_stop_command_succeeds_even_if_the_members_wal_is_unreadable() -> None:
     """Its commit index is unknown, and is reported as 0."""
-    world = surviving()
+    world = leaderless_world()
     world.order(hold())
-    for command in world.of(SignalEtcd):
-        world.end(command)
+    for command in world.pending_of(SignalEtcd):
+        world.complete(command)
     world.etcd_exits(0)
-    world.fail(world.of(ReadLog)[0], "no write-ahead log")
+    world.fail(world.pending_of(ReadLog)[0], "no write-ahead log")
     world.settle()
     report = world.report
     assert (report.standing, report.commit_index) == (ExecutorState.HELD, 0)
@@ -277,24 +277,24 @@ def test_a_stop_command_succeeds_even_if_the_members_wal_is_unreadable() -> None
 
 def test_a_resumed_member_serves_and_ignores_late_commands_of_the_cancelled_reseed() -> None:
     """A hold of the next generation is obeyed."""
-    world = held()
+    world = held_world()
     world.order(release())
     world.health = health()
     world.settle()
     assert world.model.phase == "running"
     assert (world.report.standing, world.report.snapshot) == (ExecutorState.UNHELD, None)
-    assert world.told[-1] == ("TASK_RUNNING", True)
+    assert world.reported_states[-1] == ("TASK_RUNNING", True)
     for late in (hold(), snapshot(), measure(), seed(world)):
         world.order(late)
     world.settle()
     assert world.model.phase == "running"
     world.order(hold(generation=3))
-    stop(world)
+    finish_stopping(world)
     assert world.model.phase == "held"
 
 
 def test_a_resume_command_while_etcd_is_stopping_restarts_it_after_its_exit() -> None:
-    world = surviving()
+    world = leaderless_world()
     world.order(hold())
     world.settle()
     world.order(release())
@@ -307,7 +307,7 @@ def test_a_resume_command_while_etcd_is_stopping_restarts_it_after_its_exit() ->
 
 def test_a_stop_command_from_the_next_scheduler_keeps_the_saved_snapshot() -> None:
     """etcd has not run on the data since, so the snapshot is valid for a new scheduler too."""
-    world = held()
+    world = held_world()
     world.order(hold(generation=3, epoch=5))
     world.settle()
     assert (world.report.generation, world.report.standing) == (3, ExecutorState.HELD)
@@ -320,9 +320,9 @@ def test_a_stop_command_from_the_next_scheduler_keeps_the_saved_snapshot() -> No
 
 def test_a_stopped_member_without_a_snapshot_takes_one_from_a_copy_of_its_data() -> None:
     """An etcd that restarted without quorum cannot provide a snapshot while it runs."""
-    world = surviving()
+    world = leaderless_world()
     world.order(hold())
-    stop(world)
+    finish_stopping(world)
     world.order(measure())
     assert world.model.phase == "measuring"
     world.settle()
@@ -336,7 +336,7 @@ def test_a_stopped_member_without_a_snapshot_takes_one_from_a_copy_of_its_data()
 
 def test_a_snapshot_older_than_the_wal_is_retaken_from_a_copy_of_the_data() -> None:
     """A seed from the old snapshot would lose the entries committed between it and the hold."""
-    world = held()
+    world = held_world()
     assert world.report.snapshot is not None
     assert world.report.snapshot.applied_index < world.report.commit_index
     world.order(measure())
@@ -349,11 +349,11 @@ def test_a_snapshot_older_than_the_wal_is_retaken_from_a_copy_of_the_data() -> N
 
 
 def test_a_failed_snapshot_of_copied_data_is_reported_and_etcd_stays_stopped() -> None:
-    world = surviving()
+    world = leaderless_world()
     world.order(hold())
-    stop(world)
+    finish_stopping(world)
     world.order(measure())
-    world.fail(world.of(RunCopy)[0], "the disk has 1 MiB free")
+    world.fail(world.pending_of(RunCopy)[0], "the disk has 1 MiB free")
     world.settle()
     report = world.report
     assert (report.standing, report.failed) == (ExecutorState.HELD, "measure")
@@ -361,19 +361,19 @@ def test_a_failed_snapshot_of_copied_data_is_reported_and_etcd_stays_stopped() -
 
 def test_cancelling_a_reseed_stops_the_snapshot_job_before_restarting_etcd() -> None:
     """Two etcd processes must never run at once."""
-    world = surviving()
+    world = leaderless_world()
     world.order(hold())
-    stop(world)
+    finish_stopping(world)
     world.order(measure())
     world.order(release())
-    assert world.of(CancelWork)
-    assert not world.of(StartEtcd)
+    assert world.pending_of(CancelWork)
+    assert not world.pending_of(StartEtcd)
     world.settle()
     assert world.model.phase == "starting"
 
 
 def test_commands_to_copy_the_data_or_reseed_are_refused_unless_etcd_is_kept_stopped() -> None:
-    world = surviving()
+    world = leaderless_world()
     world.order(measure())
     world.settle()
     assert (world.report.failed, world.report.reason) == ("measure", "not held")
@@ -387,24 +387,24 @@ def test_commands_to_copy_the_data_or_reseed_are_refused_unless_etcd_is_kept_sto
 
 def test_a_reseeded_member_starts_as_the_only_member_of_a_new_cluster() -> None:
     """The member's own data is set aside, and etcd gets the new token."""
-    world = held()
+    world = held_world()
     world.order(seed(world))
     assert world.saved[-1].seeded == 2
-    (restore,) = world.of(RestoreSeed)
+    (restore,) = world.pending_of(RestoreSeed)
     assert (restore.aside, restore.token) == ("aside/etcd-1-2", "demo/f/2")
-    world.end(restore)
-    (start,) = world.of(StartEtcd)
+    world.complete(restore)
+    (start,) = world.pending_of(StartEtcd)
     assert "--initial-cluster=etcd-1=http://127.0.0.11:31000" in start.arguments
     assert "--initial-cluster-token=demo/f/2" in start.arguments
     world.settle()
     assert world.report.standing is ExecutorState.SEEDED
     assert world.report.kept == ("reseed/2/snapshot.db", "aside/etcd-1-2")
-    assert world.sandbox.place == "seed 2"
+    assert world.sandbox.data_in_place == "seed 2"
 
 
 def test_repeated_or_late_reseed_commands_do_not_restore_the_snapshot_again() -> None:
     """Late orders of the same attempt, including a hold and a second seed, change nothing."""
-    world = seeded()
+    world = seeded_world()
     order = seed(world)
     for late in (hold(), order, measure(), snapshot()):
         world.order(late)
@@ -414,20 +414,20 @@ def test_repeated_or_late_reseed_commands_do_not_restore_the_snapshot_again() ->
 
 
 def test_a_reseed_command_with_the_wrong_snapshot_hash_changes_no_data() -> None:
-    world = held()
+    world = held_world()
     world.order(seed(world, sha256="ff"))
     world.settle()
     assert world.report.failed == "seed"
-    assert world.sandbox.place == world.sandbox.own
+    assert world.sandbox.data_in_place == world.sandbox.own
 
 
 @pytest.mark.parametrize("set_aside", [False, True])
 def test_the_original_data_is_put_back_if_the_snapshot_cannot_be_restored(set_aside: bool) -> None:
     """The seed is retried only in the next attempt."""
-    world = held()
+    world = held_world()
     order = seed(world)
     world.order(order)
-    restore = world.of(RestoreSeed)[0]
+    restore = world.pending_of(RestoreSeed)[0]
     if set_aside:
         world.sandbox.set_aside(restore)
     world.fail(restore, "etcdutl ended with status 1")
@@ -435,7 +435,7 @@ def test_the_original_data_is_put_back_if_the_snapshot_cannot_be_restored(set_as
     report = world.report
     assert (report.standing, report.failed) == (ExecutorState.HELD, "seed")
     assert report.reason == "etcdutl ended with status 1"
-    assert world.sandbox.place == world.sandbox.own
+    assert world.sandbox.data_in_place == world.sandbox.own
     world.order(order)
     world.settle()
     assert world.model.phase == "held"
@@ -447,24 +447,24 @@ def test_the_original_data_is_put_back_if_the_snapshot_cannot_be_restored(set_as
 
 def test_the_next_reseed_first_puts_back_the_data_that_a_failed_reseed_replaced() -> None:
     """etcd is stopped, the seed's data is set aside, and the member's own data is put back."""
-    world = seeded()
+    world = seeded_world()
     world.order(hold(generation=3))
-    stop(world)
+    finish_stopping(world)
     report = world.report
     assert (report.standing, report.generation) == (ExecutorState.HELD, 3)
     assert (report.commit_index, report.cluster_id) == (77, "00000000000000c1")
     assert report.kept == ("reseed/2/snapshot.db", "aside/failed-2")
-    assert world.sandbox.place == world.sandbox.own
+    assert world.sandbox.data_in_place == world.sandbox.own
     world.order(release(generation=3))
-    assert "--initial-cluster-token=demo/f/1" in world.of(StartEtcd)[0].arguments
+    assert "--initial-cluster-token=demo/f/1" in world.pending_of(StartEtcd)[0].arguments
 
 
 def test_a_failure_to_put_the_original_data_back_is_retried_only_on_the_next_command() -> None:
-    world = seeded()
+    world = seeded_world()
     world.order(hold(generation=3))
-    for command in world.of(SignalEtcd):
-        world.end(command)
-    world.fail(world.of(PutBack)[0], "Input/output error")
+    for command in world.pending_of(SignalEtcd):
+        world.complete(command)
+    world.fail(world.pending_of(PutBack)[0], "Input/output error")
     world.settle()
     world.pass_time(100.0)
     world.settle()
@@ -475,14 +475,14 @@ def test_a_failure_to_put_the_original_data_back_is_retried_only_on_the_next_com
 
 
 def test_only_the_data_of_the_last_two_failed_reseeds_is_kept() -> None:
-    world = seeded()
+    world = seeded_world()
     for generation in (3, 4, 5):
         world.order(hold(generation=generation))
-        stop(world)
+        finish_stopping(world)
         world.order(seed(world, generation))
         world.settle()
     world.order(hold(generation=6))
-    stop(world)
+    finish_stopping(world)
     failed = [path for path in world.sandbox.aside if "failed" in path]
     assert failed == ["aside/failed-4", "aside/failed-5"]
     assert [path for path in world.report.kept if "failed" in path] == failed
@@ -490,47 +490,47 @@ def test_only_the_data_of_the_last_two_failed_reseeds_is_kept() -> None:
 
 def test_cancelling_a_reseed_midway_restarts_the_member_on_its_original_data() -> None:
     """This happens when the old quorum returns."""
-    world = held()
+    world = held_world()
     world.order(seed(world))
     world.order(release())
     world.settle()
     assert world.model.phase == "starting"
-    assert world.sandbox.place == world.sandbox.own
+    assert world.sandbox.data_in_place == world.sandbox.own
 
 
 def test_a_restore_that_finishes_after_the_reseed_was_cancelled_is_undone() -> None:
     """The release arrives when the restore can no longer be cancelled."""
-    world = held()
+    world = held_world()
     world.order(seed(world))
-    (restore,) = world.of(RestoreSeed)
+    (restore,) = world.pending_of(RestoreSeed)
     world.order(release())
-    world.end(restore)
-    assert not world.of(StartEtcd)
+    world.complete(restore)
+    assert not world.pending_of(StartEtcd)
     world.settle()
-    assert world.sandbox.place == world.sandbox.own
+    assert world.sandbox.data_in_place == world.sandbox.own
     assert world.report.standing is ExecutorState.UNHELD
 
 
 def test_a_completed_reseed_is_not_undone_by_the_next_reseed() -> None:
     """The seed's data is now the member's own, and the older data stays set aside."""
-    world = seeded()
-    world.sandbox.accept()
+    world = seeded_world()
+    world.sandbox.accept_seed()
     world.order(snapshot(3))
     world.settle()
     world.order(hold(generation=3, in_force=2))
-    stop(world)
+    finish_stopping(world)
     assert world.report.standing is ExecutorState.HELD
-    assert world.sandbox.place == "seed 2"
+    assert world.sandbox.data_in_place == "seed 2"
     world.order(seed(world, 3))
     world.settle()
     assert world.sandbox.aside == {"aside/etcd-1-2": "own", "aside/etcd-1-3": "seed 2"}
     world.order(release(3, in_force=2))
-    stop(world)
-    assert world.sandbox.place == "seed 2"
+    finish_stopping(world)
+    assert world.sandbox.data_in_place == "seed 2"
 
 
 def test_a_reseeded_etcd_that_crashes_is_restarted_like_any_other() -> None:
-    world = seeded()
+    world = seeded_world()
     world.etcd_exits(1)
     world.settle()
     world.pass_time(2.0)
@@ -545,10 +545,10 @@ def test_a_reseeded_etcd_that_crashes_is_restarted_like_any_other() -> None:
 @pytest.mark.parametrize("phase", ["holding", "held", "measuring", "seeding"])
 def test_a_kill_ends_the_task_in_every_reseed_phase(phase: str) -> None:
     """Work in progress is stopped first."""
-    world = surviving()
+    world = leaderless_world()
     world.order(hold())
     if phase != "holding":
-        stop(world)
+        finish_stopping(world)
         world.order(measure())
     if phase in ("held", "seeding"):
         world.settle()
@@ -561,7 +561,7 @@ def test_a_kill_ends_the_task_in_every_reseed_phase(phase: str) -> None:
     if world.etcd_run is not None:
         world.etcd_exits(0)
         world.settle()
-    assert world.told[-1][0] == "TASK_KILLED"
+    assert world.reported_states[-1][0] == "TASK_KILLED"
     assert world.exit is not None
 
 
@@ -569,16 +569,16 @@ def test_a_kill_ends_the_task_in_every_reseed_phase(phase: str) -> None:
 
 
 def test_the_invariant_check_rejects_starting_etcd_while_it_must_stay_stopped() -> None:
-    world = held()
+    world = held_world()
     start = StartEtcd(run=2, arguments=())
     with pytest.raises(InvariantBroken, match="while the member is held"):
         check(world.model, Step(model=world.model, commands=(start,)))
 
 
 def test_the_invariant_check_rejects_restoring_the_wrong_snapshot_or_cluster_generation() -> None:
-    world = held()
+    world = held_world()
     world.order(seed(world))
-    (restore,) = world.of(RestoreSeed)
+    (restore,) = world.pending_of(RestoreSeed)
     check(world.model, Step(model=world.model, commands=(restore,)))
     with pytest.raises(InvariantBroken, match="other than the chosen one"):
         check(world.model, Step(model=world.model, commands=(evolve(restore, sha256="ff"),)))
@@ -589,14 +589,14 @@ def test_the_invariant_check_rejects_restoring_the_wrong_snapshot_or_cluster_gen
 # Retention of snapshots and old data
 
 
-def tried(generation: int) -> World:
+def world_after_cancelled_reseeds(generation: int) -> World:
     """Return a world whose member took a snapshot and was released in each generation so far."""
-    world = surviving()
+    world = leaderless_world()
     for number in range(2, generation + 1):
         world.order(snapshot(number))
         world.settle()
         world.order(hold(number))
-        stop(world)
+        finish_stopping(world)
         world.order(release(number))
         world.settle()
     return world
@@ -604,20 +604,20 @@ def tried(generation: int) -> World:
 
 def test_the_two_newest_snapshots_are_kept() -> None:
     """Older snapshots can be deleted, because the data directory still has their data."""
-    world = tried(5)
+    world = world_after_cancelled_reseeds(5)
     assert world.report.kept == ("reseed/4/snapshot.db", "reseed/5/snapshot.db")
     assert sorted(world.sandbox.snapshots) == ["reseed/4/snapshot.db", "reseed/5/snapshot.db"]
 
 
 def test_a_failed_snapshot_deletion_is_retried_after_the_next_snapshot() -> None:
-    world = tried(3)
+    world = world_after_cancelled_reseeds(3)
     world.order(snapshot(4))
-    world.end(world.of(SaveSnapshot)[0])
-    world.fail(world.of(RemoveKept)[0], "read-only file system")
+    world.complete(world.pending_of(SaveSnapshot)[0])
+    world.fail(world.pending_of(RemoveKept)[0], "read-only file system")
     world.settle()
     assert world.report.kept[0] == "reseed/2/snapshot.db"
     world.order(hold(4))
-    stop(world)
+    finish_stopping(world)
     world.order(release(4))
     world.settle()
     world.order(snapshot(5))
@@ -625,9 +625,9 @@ def test_a_failed_snapshot_deletion_is_retried_after_the_next_snapshot() -> None
     assert world.report.kept == ("reseed/4/snapshot.db", "reseed/5/snapshot.db")
 
 
-def in_its_place() -> World:
+def world_with_serving_seed() -> World:
     """Return a world whose seed is serving."""
-    world = seeded()
+    world = seeded_world()
     world.health = health()
     world.pass_time(31.0)
     world.settle()
@@ -641,8 +641,8 @@ def in_its_place() -> World:
 def test_a_discard_command_deletes_only_the_files_of_earlier_reseeds(
     before: int, kept: tuple[str, ...]
 ) -> None:
-    world = in_its_place()
-    world.sandbox.accept()
+    world = world_with_serving_seed()
+    world.sandbox.accept_seed()
     world.order(discard(before, in_force=2))
     world.settle()
     assert world.report.kept == kept
@@ -651,49 +651,49 @@ def test_a_discard_command_deletes_only_the_files_of_earlier_reseeds(
 
 def test_the_original_data_is_kept_until_the_scheduler_accepts_the_new_cluster() -> None:
     """It is needed to undo the seed."""
-    world = in_its_place()
+    world = world_with_serving_seed()
     world.order(discard(9, in_force=1))
     world.settle()
     assert world.report.kept == ("reseed/2/snapshot.db", "aside/etcd-1-2")
 
 
 def test_the_original_data_of_an_unaccepted_seed_makes_no_room_for_the_next_reseed() -> None:
-    world = in_its_place()
+    world = world_with_serving_seed()
     world.order(snapshot(3))
-    (save,) = world.of(SaveSnapshot)
+    (save,) = world.pending_of(SaveSnapshot)
     assert save.room.set_aside == ()
 
 
 def test_no_saved_file_is_deleted_while_etcd_is_kept_stopped() -> None:
-    world = held()
+    world = held_world()
     world.order(discard(9, in_force=2))
-    assert not world.of(RemoveKept)
+    assert not world.pending_of(RemoveKept)
     assert world.report.standing is ExecutorState.HELD
 
 
 def test_files_left_by_a_reseed_are_deleted_to_make_room_for_a_growing_database() -> None:
     """The oldest file goes first, and only after the scheduler has accepted the seed."""
-    world = held()
+    world = held_world()
     limit = 4096 << 20
     task = evolve(world.model.task, disk_bytes=limit)
     world.model = evolve(world.model, task=task)
     world.order(seed(world))
-    (restore,) = world.of(RestoreSeed)
+    (restore,) = world.pending_of(RestoreSeed)
     assert restore.room == Room(limit=limit, spare=())
     world.health = health()
     world.settle()
     world.pass_time(60.0)
-    assert world.of(RemoveKept) == [], "what undoes the seed would go"
+    assert world.pending_of(RemoveKept) == [], "the data that undoes the seed would be deleted"
     world.order(discard(0, in_force=2))
-    looks = world.of(RemoveKept)
+    space_checks = world.pending_of(RemoveKept)
     spare = ("reseed/2/snapshot.db", "aside/etcd-1-2")
     room = Room(limit=limit, spare=spare[:1], set_aside=spare[1:])
-    assert [(look.paths, look.room) for look in looks] == [((), room)]
+    assert [(command.paths, command.room) for command in space_checks] == [((), room)]
     world.feed(KeptRemoved(paths=spare[:1]))
     world.settle()
     assert world.report.kept == spare[1:]
     world.pass_time(SPACE_CHECK_INTERVAL + 0.1)
-    assert [look.room for look in world.of(RemoveKept)] == [evolve(room, spare=())]
+    assert [command.room for command in world.pending_of(RemoveKept)] == [evolve(room, spare=())]
 
 
 def test_the_disk_limit_is_the_volume_size_or_else_the_task_disk_plus_the_executor_disk() -> None:
@@ -704,5 +704,5 @@ def test_the_disk_limit_is_the_volume_size_or_else_the_task_disk_plus_the_execut
     for resources, mebibytes in (([disk], 2000), ([disk, volume], 1000)):
         world = World()
         world.boot()
-        world.feed(evolve(launched(), task_info=json.dumps({**info, "resources": resources})))
+        world.feed(evolve(launch_event(), task_info=json.dumps({**info, "resources": resources})))
         assert world.model.task.disk_bytes == mebibytes << 20

@@ -23,6 +23,7 @@ from etcdmesos.executor.commands import (
 from etcdmesos.executor.model import ExecutorRecord
 from etcdmesos.executor.plans import command_line
 from etcdmesos.executor.settings import (
+    CRASH_RESET_SECONDS,
     PROBE_INTERVAL,
     RESTARTS_MAX,
     TOOL_FETCH_DELAY,
@@ -33,23 +34,17 @@ from etcdmesos.protocol.member_spec import LOADING
 from tests.executor.reseeds import TOOL
 from tests.executor.world import (
     CLUSTER_ID,
+    KILL,
     MEMBER_ID,
     SETTINGS,
     SPEC,
     TASK,
     World,
     health,
-    launched,
+    last_status,
+    launch_event,
+    serving_world,
 )
-
-KILL = ev.KillAsked(task_id=TASK, grace_seconds=None)
-
-
-def last(world: World) -> tuple[str, str]:
-    """Return the state and the message of the last status update that the agent stored."""
-    update = list(world.at_agent.values())[-1]
-    return update.state, update.message
-
 
 # From LAUNCH to serving
 
@@ -58,19 +53,19 @@ def test_the_task_is_starting_until_etcd_is_a_voter_with_a_leader() -> None:
     world = World()
     world.health = health(leader="")
     world.boot()
-    world.feed(launched())
+    world.feed(launch_event())
     assert world.saved == [ExecutorRecord(epoch=3, task_id=TASK)]
-    world.end(world.of(Prepare)[0])
+    world.complete(world.pending_of(Prepare)[0])
     assert {type(command) for command in world.pending} == {StartEtcd, SendUpdate}
     world.settle()
     world.pass_time(0.2)
     world.settle()
-    assert world.told == [("TASK_STARTING", None)]
+    assert world.reported_states == [("TASK_STARTING", None)]
     world.health = health()
     world.pass_time(0.2)
     world.settle()
-    assert world.told == [("TASK_STARTING", None), ("TASK_RUNNING", True)]
-    data = json.loads(list(world.at_agent.values())[-1].data)
+    assert world.reported_states == [("TASK_STARTING", None), ("TASK_RUNNING", True)]
+    data = json.loads(list(world.stored_updates.values())[-1].data)
     assert data == {
         "member_id": MEMBER_ID,
         "cluster_id": CLUSTER_ID,
@@ -84,47 +79,47 @@ def test_the_restore_tool_is_fetched_before_it_is_needed() -> None:
     """The download waits until other members have had time to start, and is retried on failure."""
     world = World(evolve(SETTINGS, tool=TOOL))
     world.boot()
-    world.feed(launched())
+    world.feed(launch_event())
     world.settle()
-    assert not world.of(FetchTool)
+    assert not world.pending_of(FetchTool)
     world.pass_time(TOOL_FETCH_DELAY)
-    [fetching] = world.of(FetchTool)
+    [fetching] = world.pending_of(FetchTool)
     assert fetching.tool == TOOL
     world.fail(fetching)
     world.pass_time(TOOL_RETRY_SECONDS)
-    world.end(*world.of(FetchTool))
+    world.complete(*world.pending_of(FetchTool))
     world.pass_time(TOOL_RETRY_SECONDS)
-    assert not world.of(FetchTool)
+    assert not world.pending_of(FetchTool)
 
 
 def test_the_task_stays_in_task_starting_while_etcd_is_a_learner() -> None:
     """A learner has a leader, but is not a voter."""
     world = World()
     world.health = health(learner=True)
-    world.serve()
+    world.boot_and_launch()
     for _ in range(50):
         world.pass_time(1.0)
         world.settle()
     assert world.model.phase == "starting"
-    assert world.told == [("TASK_STARTING", None)]
+    assert world.reported_states == [("TASK_STARTING", None)]
 
 
 @pytest.mark.parametrize(
-    ("age", "pace"), [(0.0, 0.05), (2.5, 0.05), (10.0, 0.25), (40.0, 1.0), (70.0, 5.0)]
+    ("age", "interval"), [(0.0, 0.05), (2.5, 0.05), (10.0, 0.25), (40.0, 1.0), (70.0, 5.0)]
 )
-def test_a_starting_member_is_probed_quickly_at_first(age: float, pace: float) -> None:
+def test_a_starting_member_is_probed_quickly_at_first(age: float, interval: float) -> None:
     """Other members wait for RUNNING.  After a minute, a few more seconds matter less."""
     world = World()
     world.health = health(leader="")
-    world.serve()
+    world.boot_and_launch()
     while world.now < 1000.0 + age:
         world.pass_time(0.05)
         world.settle()
-    world.pass_time(max(2.0, pace))
-    probe = world.of(ProbeMember)[0]
-    asked_at = world.now
-    world.end(probe)
-    assert world.wake_at == pytest.approx(asked_at + pace)
+    world.pass_time(max(2.0, interval))
+    probe = world.pending_of(ProbeMember)[0]
+    probed_at = world.now
+    world.complete(probe)
+    assert world.wake_at == pytest.approx(probed_at + interval)
 
 
 def test_an_invalid_member_spec_fails_the_task_and_ends_the_executor() -> None:
@@ -132,7 +127,7 @@ def test_an_invalid_member_spec_fails_the_task_and_ends_the_executor() -> None:
     world.boot()
     world.feed(ev.TaskLaunched(task_id=TASK, data=b'{"name": 1}', task_info="{}"))
     world.settle()
-    state, message = last(world)
+    state, message = last_status(world)
     assert state == "TASK_FAILED"
     assert "does not describe a member" in message
     assert world.exit is not None
@@ -143,19 +138,19 @@ def test_a_task_launched_by_a_superseded_scheduler_fails() -> None:
     """A replaced scheduler cannot launch a task once the executor knows its successor's epoch."""
     world = World(record=ExecutorRecord(epoch=4))
     world.boot()
-    world.feed(launched())
+    world.feed(launch_event())
     world.settle()
-    assert last(world)[0] == "TASK_FAILED"
-    assert "epoch is 3, but the newest is 4" in last(world)[1]
+    assert last_status(world)[0] == "TASK_FAILED"
+    assert "epoch is 3, but the newest is 4" in last_status(world)[1]
 
 
 def test_a_second_task_fails_and_the_first_keeps_running() -> None:
     """An executor runs only one member."""
     world = World()
-    world.serve()
-    world.feed(launched(task_id="another"))
+    world.boot_and_launch()
+    world.feed(launch_event(task_id="another"))
     world.settle()
-    refused = list(world.at_agent.values())[-1]
+    refused = list(world.stored_updates.values())[-1]
     assert (refused.task_id, refused.state) == ("another", "TASK_FAILED")
     assert world.model.phase == "running"
     assert world.etcd_run == 1
@@ -164,47 +159,49 @@ def test_a_second_task_fails_and_the_first_keeps_running() -> None:
 def test_a_setup_error_before_etcd_starts_fails_the_task_with_the_error_message() -> None:
     world = World()
     world.boot()
-    world.feed(launched())
-    world.fail(world.of(Prepare)[0], "cannot listen on 127.0.0.11:31000: Address already in use")
+    world.feed(launch_event())
+    world.fail(
+        world.pending_of(Prepare)[0], "cannot listen on 127.0.0.11:31000: Address already in use"
+    )
     world.settle()
-    assert last(world)[0] == "TASK_FAILED"
-    assert "Address already in use" in last(world)[1]
+    assert last_status(world)[0] == "TASK_FAILED"
+    assert "Address already in use" in last_status(world)[1]
 
 
 def test_a_new_task_takes_over_the_data_of_an_earlier_task() -> None:
     world = World()
     world.boot()
-    world.feed(launched(evolve(SPEC, data_from="/old", member_id=MEMBER_ID)))
-    prepare = world.of(Prepare)[0]
+    world.feed(launch_event(evolve(SPEC, data_from="/old", member_id=MEMBER_ID)))
+    prepare = world.pending_of(Prepare)[0]
     assert prepare.own_data == OwnData(sandbox="/old", member_id=MEMBER_ID, new_sandbox="/sandbox")
-    world.end(prepare)
+    world.complete(prepare)
     world.settle()
-    assert last(world)[0] == "TASK_RUNNING"
+    assert last_status(world)[0] == "TASK_RUNNING"
 
 
 def test_a_member_whose_data_is_gone_is_never_started() -> None:
     """An empty member would have forgotten its votes.  The failure is reported as permanent."""
     world = World()
     world.boot()
-    world.feed(launched(evolve(SPEC, data_from="/old", member_id=MEMBER_ID)))
-    world.pending.remove(world.of(Prepare)[0])
+    world.feed(launch_event(evolve(SPEC, data_from="/old", member_id=MEMBER_ID)))
+    world.pending.remove(world.pending_of(Prepare)[0])
     world.feed(ev.DataMissing(reason="/old has no data of etcd-1"))
     world.settle()
-    assert last(world)[0] == "TASK_FAILED"
-    assert "/old has no data of etcd-1" in last(world)[1]
-    assert json.loads(list(world.at_agent.values())[-1].data)["ended"] == "for good"
+    assert last_status(world)[0] == "TASK_FAILED"
+    assert "/old has no data of etcd-1" in last_status(world)[1]
+    assert json.loads(list(world.stored_updates.values())[-1].data)["ended"] == "for good"
     assert world.model.etcd.run == 0
 
 
 def test_the_task_fails_without_starting_etcd_if_the_executor_cannot_save_its_state() -> None:
     world = World()
     world.boot()
-    world.feed(launched())
-    dropped = world.of(Prepare)[0]
+    world.feed(launch_event())
+    dropped = world.pending_of(Prepare)[0]
     world.feed(ev.SaveFailed(reason="disk full", conflict=False))
     world.fail(dropped)
     world.settle()
-    assert last(world)[0] == "TASK_FAILED"
+    assert last_status(world)[0] == "TASK_FAILED"
     assert world.model.etcd.run == 0
 
 
@@ -214,11 +211,11 @@ def test_the_snapshot_count_is_derived_from_the_disk_size() -> None:
     world.boot()
     disk = {"name": "disk", "scalar": {"value": 4096}}
     info = json.dumps({"resources": [disk], "executor": {"resources": []}})
-    world.feed(evolve(launched(), task_info=info))
-    world.end(world.of(Prepare)[0])
-    [start] = world.of(StartEtcd)
-    counts = [one for one in start.arguments if one.startswith("--snapshot-count=")]
-    assert counts == ["--snapshot-count=341"]  # of 1.5 MiB: an eighth of the disk
+    world.feed(evolve(launch_event(), task_info=info))
+    world.complete(world.pending_of(Prepare)[0])
+    [start] = world.pending_of(StartEtcd)
+    counts = [argument for argument in start.arguments if argument.startswith("--snapshot-count=")]
+    assert counts == ["--snapshot-count=341"]  # entries of 1.5 MiB fill 1/8 of the disk
 
 
 # Crashes
@@ -227,7 +224,7 @@ def test_the_snapshot_count_is_derived_from_the_disk_size() -> None:
 def test_a_crashed_etcd_is_started_again_with_growing_pauses() -> None:
     """The pauses are 1, 2, 4, 8 and 16 s.  Each change of health is reported."""
     world = World()
-    world.serve()
+    world.boot_and_launch()
     for crash in range(RESTARTS_MAX):
         world.etcd_exits(1)
         world.settle()
@@ -239,7 +236,7 @@ def test_a_crashed_etcd_is_started_again_with_growing_pauses() -> None:
         assert len(world.started) == crash + 2
         assert world.model.phase == "running"
     flaps = [("TASK_RUNNING", False), ("TASK_RUNNING", True)] * RESTARTS_MAX
-    assert world.told == [
+    assert world.reported_states == [
         ("TASK_STARTING", None),
         ("TASK_RUNNING", True),
         *flaps,
@@ -249,26 +246,26 @@ def test_a_crashed_etcd_is_started_again_with_growing_pauses() -> None:
 def test_task_status_reports_etcd_as_loading_only_after_a_restart() -> None:
     """The scheduler waits longer for a member that is loading its data."""
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.health = health(leader="")
     world.pass_time(60.0)
     world.settle()
     world.pass_time(UNHEALTHY_AFTER_SECONDS)
     world.settle()
-    assert world.told[-1] == ("TASK_RUNNING", False)
-    assert "loading" not in json.loads(list(world.at_agent.values())[-1].data)
+    assert world.reported_states[-1] == ("TASK_RUNNING", False)
+    assert "loading" not in json.loads(list(world.stored_updates.values())[-1].data)
     world.health = health()
     world.pass_time(5.0)
     world.settle()
     world.etcd_exits(1)
     world.settle()
-    assert world.told[-1] == ("TASK_RUNNING", False)
-    assert json.loads(list(world.at_agent.values())[-1].data)["loading"] == "yes"
+    assert world.reported_states[-1] == ("TASK_RUNNING", False)
+    assert json.loads(list(world.stored_updates.values())[-1].data)["loading"] == "yes"
 
 
 def test_the_crash_count_is_reset_after_a_minute_of_serving() -> None:
     world = World()
-    world.serve()
+    world.boot_and_launch()
     for _ in range(3 * RESTARTS_MAX):
         world.etcd_exits(1)
         world.settle()
@@ -280,9 +277,34 @@ def test_the_crash_count_is_reset_after_a_minute_of_serving() -> None:
     assert world.model.phase == "running"
 
 
+@pytest.mark.parametrize(
+    ("serving_seconds", "pause"),
+    [(CRASH_RESET_SECONDS - 1, 8.0), (CRASH_RESET_SECONDS, 1.0)],
+    ids=["too short", "long enough"],
+)
+def test_earlier_crashes_stop_lengthening_the_pause_once_etcd_has_served_for_a_minute(
+    serving_seconds: float, pause: float
+) -> None:
+    """Otherwise rare crashes would add up to long pauses, and to a report of a crash loop."""
+    world = serving_world()
+    for earlier_pause in (1.0, 2.0, 4.0):
+        world.etcd_exits(1)
+        world.pass_time(earlier_pause)
+        world.settle()
+    assert (world.model.phase, len(world.started)) == ("running", 4)
+    world.pass_time(serving_seconds)
+    world.settle()
+
+    world.etcd_exits(1)
+    world.pass_time(pause - 0.1)
+    assert not world.pending_of(StartEtcd)
+    world.pass_time(0.2)
+    assert world.pending_of(StartEtcd)
+
+
 def test_a_late_probe_result_of_an_earlier_etcd_process_is_ignored() -> None:
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.health = health(leader="")
     world.etcd_exits(-9)
     world.settle()
@@ -296,53 +318,53 @@ def test_a_failure_to_start_etcd_counts_towards_the_restart_limit() -> None:
     """If the binary is missing, the start is retried up to the restart limit."""
     world = World()
     world.boot()
-    world.feed(launched())
-    world.end(world.of(Prepare)[0])
+    world.feed(launch_event())
+    world.complete(world.pending_of(Prepare)[0])
     while world.exit is None:
-        for start in world.of(StartEtcd):
+        for start in world.pending_of(StartEtcd):
             world.fail(start, "No such file or directory")
         world.settle()
         world.pass_time(60.0)
-    assert "could not be started: No such file" in last(world)[1]
+    assert "could not be started: No such file" in last_status(world)[1]
     assert world.model.etcd.run == RESTARTS_MAX + 1
 
 
 def test_a_member_without_a_leader_is_reported_unhealthy_after_a_delay() -> None:
     """A short election is not reported.  Five seconds without a leader are, as is the recovery."""
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.health = health(leader="")
     world.pass_time(PROBE_INTERVAL)
     world.settle()
     for _ in range(4):
         world.pass_time(1.0)
         world.settle()
-    assert world.told[-1] == ("TASK_RUNNING", True)
+    assert world.reported_states[-1] == ("TASK_RUNNING", True)
     for _ in range(8):
         world.pass_time(1.0)
         world.settle()
-    assert world.told[-1] == ("TASK_RUNNING", False)
-    assert last(world)[1] == "etcd has no leader"
+    assert world.reported_states[-1] == ("TASK_RUNNING", False)
+    assert last_status(world)[1] == "etcd has no leader"
     world.health = health()
     world.pass_time(3.0)
     world.settle()
-    assert world.told[-2:] == [("TASK_RUNNING", False), ("TASK_RUNNING", True)]
+    assert world.reported_states[-2:] == [("TASK_RUNNING", False), ("TASK_RUNNING", True)]
 
 
 def test_a_restarted_etcd_is_reported_as_loading_until_it_responds() -> None:
     """A response without a leader counts too."""
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.health = health(leader="")
     world.etcd_exits(1)
     world.settle()
-    assert LOADING in json.loads(list(world.at_agent.values())[-1].data)
+    assert LOADING in json.loads(list(world.stored_updates.values())[-1].data)
     world.pass_time(1.1)
     world.settle()
     world.pass_time(PROBE_INTERVAL)
     world.settle()
-    assert last(world) == ("TASK_RUNNING", "etcd has no leader")
-    assert LOADING not in json.loads(list(world.at_agent.values())[-1].data)
+    assert last_status(world) == ("TASK_RUNNING", "etcd has no leader")
+    assert LOADING not in json.loads(list(world.stored_updates.values())[-1].data)
 
 
 # Termination
@@ -351,35 +373,37 @@ def test_a_restarted_etcd_is_reported_as_loading_until_it_responds() -> None:
 def test_a_kill_sends_sigterm_and_after_the_grace_period_sigkill() -> None:
     """TASK_KILLED is reported only after etcd has been reaped."""
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.feed(KILL)
-    assert [command.signal for command in world.of(SignalEtcd)] == [signal.SIGTERM]
+    assert [command.signal for command in world.pending_of(SignalEtcd)] == [signal.SIGTERM]
     world.settle()
     world.pass_time(2.9)
-    assert world.of(SignalEtcd) == []
+    assert world.pending_of(SignalEtcd) == []
     world.pass_time(0.2)
-    assert [command.signal for command in world.of(SignalEtcd)] == [signal.SIGKILL]
-    assert ("TASK_KILLED", None) not in world.told
+    assert [command.signal for command in world.pending_of(SignalEtcd)] == [signal.SIGKILL]
+    assert ("TASK_KILLED", None) not in world.reported_states
     world.settle()
-    assert last(world) == ("TASK_KILLED", "killed; etcd was killed by signal 9")
+    assert last_status(world) == ("TASK_KILLED", "killed; etcd was killed by signal 9")
     assert world.exit is not None
     assert world.exit.status == 0
 
 
-@pytest.mark.parametrize(("asked", "given"), [(None, 3.0), (1.0, 1.0), (600.0, 8.0), (0.0, 0.0)])
+@pytest.mark.parametrize(
+    ("requested", "expected"), [(None, 3.0), (1.0, 1.0), (600.0, 8.0), (0.0, 0.0)]
+)
 def test_the_grace_period_comes_from_the_kill_or_the_spec_and_is_capped(
-    asked: float | None, given: float
+    requested: float | None, expected: float
 ) -> None:
     """It never exceeds the time that the agent grants an executor."""
     world = World()
-    world.serve()
-    world.feed(ev.KillAsked(task_id=TASK, grace_seconds=asked))
-    assert world.model.kill_at == pytest.approx(world.now + given)
+    world.boot_and_launch()
+    world.feed(ev.KillAsked(task_id=TASK, grace_seconds=requested))
+    assert world.model.kill_at == pytest.approx(world.now + expected)
 
 
 def test_a_second_kill_can_shorten_but_not_extend_the_grace_period() -> None:
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.feed(KILL)
     at = world.model.kill_at
     world.feed(ev.KillAsked(task_id=TASK, grace_seconds=600.0))
@@ -395,23 +419,23 @@ def test_draining_an_agent_does_not_stop_its_member(grace: float | None) -> None
     The executor reports the drain once, and serves until the scheduler sends its own KILL.
     """
     world = World(evolve(SETTINGS, serve_when_drained=True))
-    world.serve()
+    world.boot_and_launch()
     world.feed(ev.KillAsked(task_id=TASK, grace_seconds=grace))
     world.settle()
     assert world.model.phase == "running"
-    assert world.told[-1] == ("TASK_RUNNING", True)
-    assert json.loads(list(world.at_agent.values())[-1].data)["draining"] == "yes"
-    told = len(world.told)
+    assert world.reported_states[-1] == ("TASK_RUNNING", True)
+    assert json.loads(list(world.stored_updates.values())[-1].data)["draining"] == "yes"
+    earlier_updates = len(world.reported_states)
     world.feed(ev.KillAsked(task_id=TASK, grace_seconds=grace))
     world.settle()
-    assert len(world.told) == told
+    assert len(world.reported_states) == earlier_updates
     world.feed(ev.KillAsked(task_id=TASK, grace_seconds=SPEC.grace_seconds))
     assert world.model.phase == "stopping"
 
 
 def test_a_kill_of_another_task_is_ignored() -> None:
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.feed(ev.KillAsked(task_id="another", grace_seconds=None))
     assert world.model.phase == "running"
 
@@ -420,26 +444,26 @@ def test_a_kill_while_etcd_is_being_started_waits_for_the_process() -> None:
     """No final status is reported while an etcd process may exist."""
     world = World()
     world.boot()
-    world.feed(launched())
-    world.end(world.of(Prepare)[0])
-    start = world.of(StartEtcd)[0]
+    world.feed(launch_event())
+    world.complete(world.pending_of(Prepare)[0])
+    start = world.pending_of(StartEtcd)[0]
     world.feed(KILL)
     assert world.model.phase == "stopping"
-    world.end(start)
-    assert [command.signal for command in world.of(SignalEtcd)] == [signal.SIGTERM]
+    world.complete(start)
+    assert [command.signal for command in world.pending_of(SignalEtcd)] == [signal.SIGTERM]
     world.etcd_exits(0)
     world.settle()
-    assert last(world)[0] == "TASK_KILLED"
+    assert last_status(world)[0] == "TASK_KILLED"
 
 
 def test_a_kill_ends_the_task_at_once_if_a_crashed_etcd_has_not_restarted_yet() -> None:
     """etcd is gone already."""
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.etcd_exits(1)
     world.feed(KILL)
     world.settle()
-    assert last(world) == ("TASK_KILLED", "killed")
+    assert last_status(world) == ("TASK_KILLED", "killed")
 
 
 def test_shutdown_before_any_task_exits_without_an_update() -> None:
@@ -448,17 +472,17 @@ def test_shutdown_before_any_task_exits_without_an_update() -> None:
     world.feed(ev.ShutdownAsked(by="SIGTERM"))
     assert world.exit is not None
     assert world.exit.status == 0
-    assert world.at_agent == {}
+    assert world.stored_updates == {}
 
 
 def test_the_executor_waits_five_seconds_for_the_final_acknowledgement() -> None:
     """It then exits anyway, and its agent informs the master."""
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.feed(KILL)
     world.etcd_exits(0)
     while world.pending:
-        world.end(world.pending[0])
+        world.complete(world.pending[0])
     world.pass_time(4.9)
     assert world.exit is None
     world.pass_time(0.2)
@@ -474,17 +498,17 @@ def test_a_reconnected_agent_receives_the_updates_that_it_missed() -> None:
     The rest are sent with UPDATE, because the agent validates only that call.
     """
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.etcd_exits(1)
-    world.end(world.of(SendUpdate)[0])
+    world.complete(world.pending_of(SendUpdate)[0])
     world.disconnect()
     world.feed(KILL)
     world.pass_time(0.2)
-    named = world.of(Subscribe)[0]
-    assert [(u.state, u.healthy) for u in named.updates] == [("TASK_RUNNING", False)]
-    assert named.tasks == ()
+    subscribe = world.pending_of(Subscribe)[0]
+    assert [(u.state, u.healthy) for u in subscribe.updates] == [("TASK_RUNNING", False)]
+    assert subscribe.tasks == ()
     world.settle()
-    assert world.told[-2:] == [("TASK_RUNNING", False), ("TASK_KILLED", None)]
+    assert world.reported_states[-2:] == [("TASK_RUNNING", False), ("TASK_KILLED", None)]
     assert world.model.updates == ()
 
 
@@ -492,14 +516,14 @@ def test_an_update_that_the_agent_refuses_is_dropped() -> None:
     """It is neither resent nor listed in SUBSCRIBE.  Later updates are still sent."""
     world = World()
     world.boot()
-    world.feed(launched())
-    world.end(world.of(Prepare)[0])
-    world.refuse(world.of(SendUpdate)[0])
+    world.feed(launch_event())
+    world.complete(world.pending_of(Prepare)[0])
+    world.refuse(world.pending_of(SendUpdate)[0])
     world.disconnect()
     world.pass_time(0.2)
-    assert world.of(Subscribe)[0].updates == ()
+    assert world.pending_of(Subscribe)[0].updates == ()
     world.settle()
-    assert world.told == [("TASK_RUNNING", True)]
+    assert world.reported_states == [("TASK_RUNNING", True)]
 
 
 def test_resubscribe_pauses_are_jittered_within_half_the_maximum_backoff() -> None:
@@ -511,21 +535,21 @@ def test_resubscribe_pauses_are_jittered_within_half_the_maximum_backoff() -> No
         for name in ("framework/etcd-1-1/c", "framework/etcd-2-1/c")
     }
     longest = SETTINGS.backoff_max / 2
-    for one in pauses.values():
-        assert all(0 <= pause <= longest for pause in one)
-        assert max(one) > 0.9 * longest
-        assert len(set(one)) == len(one)
-    assert len({tuple(one) for one in pauses.values()}) == len(pauses)
+    for series in pauses.values():
+        assert all(0 <= pause <= longest for pause in series)
+        assert max(series) > 0.9 * longest
+        assert len(set(series)) == len(series)
+    assert len({tuple(series) for series in pauses.values()}) == len(pauses)
 
 
 def test_an_unacknowledged_task_is_listed_when_subscribing() -> None:
     """Otherwise the agent would assume that the task was never delivered."""
     world = World()
     world.boot()
-    world.feed(launched())
+    world.feed(launch_event())
     world.disconnect()
     world.pass_time(0.2)
-    assert [json.loads(task) for task in world.of(Subscribe)[0].tasks] == [
+    assert [json.loads(task) for task in world.pending_of(Subscribe)[0].tasks] == [
         {"task_id": {"value": TASK}}
     ]
 
@@ -533,47 +557,47 @@ def test_an_unacknowledged_task_is_listed_when_subscribing() -> None:
 def test_an_update_whose_response_was_lost_is_resent_with_the_same_uuid() -> None:
     """The agent recognizes the duplicate by its UUID."""
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.etcd_exits(1)
-    sent = world.of(SendUpdate)[0]
+    sent = world.pending_of(SendUpdate)[0]
     world.lose_answer(sent, arrived=True)
     world.pass_time(1.5)
-    again = world.of(SendUpdate)[0]
+    again = world.pending_of(SendUpdate)[0]
     assert again.update.uuid == sent.update.uuid
     world.settle()
-    assert world.told.count(("TASK_RUNNING", False)) == 1
+    assert world.reported_states.count(("TASK_RUNNING", False)) == 1
 
 
 def test_a_later_update_never_overtakes_an_earlier_one() -> None:
     """A failed update is retried first."""
     world = World()
     world.boot()
-    world.feed(launched())
-    world.end(world.of(Prepare)[0])
-    starting = world.of(SendUpdate)[0]
-    world.end(world.of(StartEtcd)[0])
-    world.end(world.of(ProbeMember)[0])
+    world.feed(launch_event())
+    world.complete(world.pending_of(Prepare)[0])
+    starting = world.pending_of(SendUpdate)[0]
+    world.complete(world.pending_of(StartEtcd)[0])
+    world.complete(world.pending_of(ProbeMember)[0])
     assert world.model.phase == "running"
     world.fail(starting, "the agent answered 503")
     world.pass_time(1.5)
-    assert [command.update.state for command in world.of(SendUpdate)] == ["TASK_STARTING"]
+    assert [command.update.state for command in world.pending_of(SendUpdate)] == ["TASK_STARTING"]
     world.settle()
-    assert world.told == [("TASK_STARTING", None), ("TASK_RUNNING", True)]
+    assert world.reported_states == [("TASK_STARTING", None), ("TASK_RUNNING", True)]
 
 
 def test_a_serving_etcd_keeps_running_past_the_agent_recovery_timeout() -> None:
     """Otherwise a long outage of all agents would stop the whole cluster."""
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.disconnect()
     while world.now < 1000.0 + 3 * SETTINGS.recovery_timeout:
-        for subscribe in world.of(Subscribe):
+        for subscribe in world.pending_of(Subscribe):
             world.fail(subscribe)
-        for probe in world.of(ProbeMember):
-            world.end(probe)
+        for probe in world.pending_of(ProbeMember):
+            world.complete(probe)
         world.pass_time(1.0)
     assert world.model.phase == "running"
-    assert world.of(SignalEtcd) == []
+    assert world.pending_of(SignalEtcd) == []
 
 
 def test_the_executor_stops_an_unresponsive_etcd_if_the_agent_keeps_rejecting_it() -> None:
@@ -582,14 +606,14 @@ def test_the_executor_stops_an_unresponsive_etcd_if_the_agent_keeps_rejecting_it
     The pause between attempts to subscribe never exceeds the agent's maximum.
     """
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.disconnect()
     attempts = 0
     while world.model.phase == "running" and attempts < 1000:
-        for subscribe in world.of(Subscribe):
+        for subscribe in world.pending_of(Subscribe):
             attempts += 1
             world.fail(subscribe, rejected=True)
-        for probe in world.of(ProbeMember):
+        for probe in world.pending_of(ProbeMember):
             world.fail(probe)
         world.pass_time(0.1)
     assert world.now - 1000.0 == pytest.approx(SETTINGS.recovery_timeout, abs=0.5)
@@ -599,16 +623,16 @@ def test_the_executor_stops_an_unresponsive_etcd_if_the_agent_keeps_rejecting_it
 
 
 def test_the_executor_logs_the_agents_rejection_and_stops_after_the_recovery_timeout() -> None:
-    """Its first answer stops the executor at once, so there is only one line for both."""
+    """The agent's first response stops the executor at once, so one line reports both facts."""
     world = World()
-    world.serve()
+    world.boot_and_launch()
     world.disconnect()
     while world.now < 1000.0 + 2 * SETTINGS.recovery_timeout:
-        for command in (*world.of(Subscribe), *world.of(ProbeMember)):
+        for command in (*world.pending_of(Subscribe), *world.pending_of(ProbeMember)):
             world.fail(command)
         world.pass_time(1.0)
     world.pass_time(SETTINGS.backoff_max)
-    world.fail(world.of(Subscribe)[0], "the agent answered 400", rejected=True)
+    world.fail(world.pending_of(Subscribe)[0], "the agent answered 400", rejected=True)
     assert world.model.phase == "stopping"
     assert (
         world.model.log_message
@@ -619,9 +643,9 @@ def test_the_executor_logs_the_agents_rejection_and_stops_after_the_recovery_tim
 def test_without_checkpointing_the_executor_stops_etcd_as_soon_as_its_agent_disconnects() -> None:
     """Mesos already considers the task lost, so a replacement may start elsewhere."""
     world = World(evolve(SETTINGS, checkpoint=False))
-    world.serve()
+    world.boot_and_launch()
     world.disconnect()
-    assert [command.signal for command in world.of(SignalEtcd)] == [signal.SIGTERM]
+    assert [command.signal for command in world.pending_of(SignalEtcd)] == [signal.SIGTERM]
     world.etcd_exits(0)
     assert world.exit is not None
 
@@ -630,7 +654,7 @@ def test_the_executor_exits_with_1_if_it_never_reaches_its_agent() -> None:
     world = World(evolve(SETTINGS, checkpoint=False))
     world.feed(ev.TimerFired())
     while world.exit is None:
-        for subscribe in world.of(Subscribe):
+        for subscribe in world.pending_of(Subscribe):
             world.fail(subscribe, "could not connect")
         world.pass_time(1.0)
     assert world.exit.status == 1
@@ -641,9 +665,9 @@ def test_operator_options_follow_the_generated_flags_on_the_etcd_command_line() 
     """The operator's options come last, so they take precedence."""
     world = World()
     world.boot()
-    world.feed(launched(evolve(SPEC, options=("--heartbeat-interval=50",))))
-    world.end(world.of(Prepare)[0])
-    assert world.of(StartEtcd)[0].arguments == (
+    world.feed(launch_event(evolve(SPEC, options=("--heartbeat-interval=50",))))
+    world.complete(world.pending_of(Prepare)[0])
+    assert world.pending_of(StartEtcd)[0].arguments == (
         "--auth-token-ttl=604800",
         "--name=etcd-1",
         "--data-dir=data/etcd-1",

@@ -57,12 +57,13 @@ from etcdmesos.protocol.orders import (
     encode,
 )
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event, Exit, Step
-from tests.executor.sandbox import Sandbox, Work
+from tests.executor.sandbox import DataWork, Sandbox
 
 C = TypeVar("C", bound=Command)
 
 CONTROLLER = Controller()
 TASK = "etcd-1-1"
+KILL = ev.KillAsked(task_id=TASK, grace_seconds=None)
 MEMBER_ID = "00000000000000a1"
 EXPIRY_READ = ev.ExpiryRead(
     expiry=Expiry(own_until=1.81e9, chain_until=1.82e9, trusted_until=1.83e9), clock=1.8e9
@@ -91,7 +92,7 @@ SETTINGS = Settings(
 )
 
 
-def launched(spec: MemberSpec = SPEC, task_id: str = TASK) -> ev.TaskLaunched:
+def launch_event(spec: MemberSpec = SPEC, task_id: str = TASK) -> ev.TaskLaunched:
     return ev.TaskLaunched(
         task_id=task_id, data=spec.to_json(), task_info=json.dumps({"task_id": {"value": task_id}})
     )
@@ -129,9 +130,9 @@ class World:
         self.removed = False
         self.health = health()
         self.served_in_run: int | None = None
-        self.at_agent: dict[str, Update] = {}
+        self.stored_updates: dict[str, Update] = {}
         """The updates that the agent has stored, by UUID, in order of arrival."""
-        self.refused_end = False
+        self.refused_final_update = False
         """Whether the agent refused the final status update."""
         self.sandbox = Sandbox()
         self.reports: list[Report] = []
@@ -153,12 +154,12 @@ class World:
         if step.save is not None:
             self.saved.append(step.save)
         for command in step.commands:
-            self._check_command(command)
+            self._assert_command_allowed(command)
             if isinstance(command, Exit):
                 self.exit = command
             else:
                 self.pending.append(command)
-        self._check_invariants(before)
+        self._assert_invariants(before)
         return step
 
     def feed_unsaved(self, event: Event, failures: int = 1) -> None:
@@ -179,75 +180,81 @@ class World:
                 events += [ev.CommandFailed(command=c, reason=reason) for c in dropped]
             if not events:
                 return
-        raise AssertionError("it saves again and again, and hears nothing else")
+        raise AssertionError("the executor keeps saving, and its failure events never end")
 
-    def _check_command(self, command: Command) -> None:
+    def _assert_command_allowed(self, command: Command) -> None:
         """Assert that the controller may issue `command` now."""
         sent_updates: tuple[Update, ...] = ()
         match command:
             case StartEtcd():
                 assert self.etcd_run is None, "two etcds at once"
-                assert not self.of(StartEtcd), "two starts at once"
+                assert not self.pending_of(StartEtcd), "two starts at once"
                 assert not self.removed, "a removed member was started again"
                 assert self.saved, "etcd started before the epoch was durable"
-                assert not self.works, "etcd started on data that is being worked on"
-                assert self.sandbox.place != "nothing", "etcd started empty"
-                self._check_start()
+                assert not self.pending_data_work, (
+                    "etcd started on data that another command is using"
+                )
+                assert self.sandbox.data_in_place != "nothing", "etcd started empty"
+                self._assert_start_allowed()
             case ReadLog() | RunCopy() | FetchSnapshot() | RestoreSeed() | PutBack():
-                assert self.etcd_run is None, "data is worked on that etcd has open"
-                assert not self.of(StartEtcd), "data is worked on that etcd is to open"
-                assert not self.works, "data is worked on twice at once"
+                assert self.etcd_run is None, "a command uses the data while etcd has it open"
+                assert not self.pending_of(StartEtcd), (
+                    "a command uses the data while etcd is starting"
+                )
+                assert not self.pending_data_work, "two commands use the data at once"
             case SaveSnapshot():
-                assert not self.of(SaveSnapshot), "two snapshots under way"
+                assert not self.pending_of(SaveSnapshot), "two snapshots in progress"
             case SendBackup():
-                assert not self.of(SendBackup), "two backups under way"
-                assert self.etcd_run is not None or command.kept, "a backup of nothing"
+                assert not self.pending_of(SendBackup), "two backups in progress"
+                assert self.etcd_run is not None or command.kept, "a backup has no source"
             case SendUpdate(update=update):
-                assert not self.of(SendUpdate), "two updates under way"
+                assert not self.pending_of(SendUpdate), "two updates in progress"
                 sent_updates = (update,)
             case Subscribe(updates=updates):
-                already_stored = {update.uuid for update in updates} <= self.at_agent.keys()
-                assert already_stored, "an agent that does not like such an update ends by it"
+                already_stored = {update.uuid for update in updates} <= self.stored_updates.keys()
+                assert already_stored, "an unvalidated update in SUBSCRIBE could crash the agent"
                 assert not self.subscribed
-                assert not self.of(Subscribe), "two subscriptions under way"
+                assert not self.pending_of(Subscribe), "two subscriptions in progress"
                 sent_updates = updates
             case SignalEtcd(signal=number):
                 assert number in (signal.SIGTERM, signal.SIGKILL)
         if any(update.last for update in sent_updates):
-            assert self.etcd_run is None, "the end was told before etcd was reaped"
-            assert not self.of(StartEtcd), "the end was told while a start was under way"
-            assert not self.works, "the end was told while data was worked on"
+            assert self.etcd_run is None, "the final status was sent before etcd was reaped"
+            assert not self.pending_of(StartEtcd), (
+                "the final status was sent while etcd was starting"
+            )
+            assert not self.pending_data_work, "the final status was sent while the data was in use"
 
-    def _check_start(self) -> None:
+    def _assert_start_allowed(self) -> None:
         """Assert that the saved record allows etcd to start on the data that is in place."""
         record = self.saved[-1]
         assert record.held is None, "a held member was started"
-        assert self.sandbox.place == (
+        assert self.sandbox.data_in_place == (
             f"seed {record.seeded}" if record.seeded else self.sandbox.own
         )
 
     @property
-    def works(self) -> list[Command]:
+    def pending_data_work(self) -> list[Command]:
         """The pending commands that need exclusive access to the member's data."""
-        return [command for command in self.pending if isinstance(command, Work)]
+        return [command for command in self.pending if isinstance(command, DataWork)]
 
-    def _check_invariants(self, before: Model) -> None:
+    def _assert_invariants(self, before: Model) -> None:
         assert self.sandbox.own_data_exists
         assert self.model.record.generation >= before.record.generation
         assert self.wake_at is None or self.wake_at > self.now, "a wake-up in the past"
         assert self.model.record.epoch >= before.record.epoch
         if self.exit is not None:
-            assert self.etcd_run is None, "left before etcd was reaped"
+            assert self.etcd_run is None, "the executor exited before etcd was reaped"
         running = [u for u in self.model.updates if u.state == "TASK_RUNNING"]
         assert not running or self.served_in_run is not None, "RUNNING before it ever served"
 
     # Actions of the environment
 
-    def of(self, kind: type[C]) -> list[C]:
+    def pending_of(self, kind: type[C]) -> list[C]:
         """Return the pending commands of type `kind`."""
         return [command for command in self.pending if isinstance(command, kind)]
 
-    def end(self, command: Command) -> None:
+    def complete(self, command: Command) -> None:
         """Carry out a pending command as the real adapter would, and feed its result."""
         self.pending.remove(command)
         handler: Callable[[Command], None] = {
@@ -281,7 +288,7 @@ class World:
     def refuse(self, command: SendUpdate) -> None:
         """Make the agent reject an update as invalid."""
         self.pending.remove(command)
-        self.refused_end = self.refused_end or command.update.last
+        self.refused_final_update = self.refused_final_update or command.update.last
         self._post(ev.UpdateRefused(uuid=command.update.uuid, reason="the agent answered 400"))
 
     def lose_answer(self, command: SendUpdate, *, arrived: bool) -> None:
@@ -315,12 +322,14 @@ class World:
         queued = [u.uuid for u in self.model.updates]
         assert len(queued) == len(set(queued)), "two updates have the same uuid"
         plain = evolve(update, accepted_at=None, retry_at=0.0)
-        assert self.at_agent.setdefault(update.uuid, plain) == plain, "one uuid, two meanings"
+        assert self.stored_updates.setdefault(update.uuid, plain) == plain, (
+            "two different updates have one UUID"
+        )
 
     def acknowledge(self) -> None:
         """Acknowledge every update that the agent has stored and the executor still keeps."""
         for update in list(self.model.updates):
-            if update.uuid in self.at_agent and self.subscribed:
+            if update.uuid in self.stored_updates and self.subscribed:
                 self._post(ev.UpdateAcknowledged(task_id=update.task_id, uuid=update.uuid))
 
     def _start(self, command: Command) -> None:
@@ -396,7 +405,7 @@ class World:
 
     def _stop_backup(self, command: Command) -> None:
         assert isinstance(command, StopBackup)
-        for sending in self.of(SendBackup):
+        for sending in self.pending_of(SendBackup):
             if sending.name == command.name:
                 self.fail(sending, "it was stopped")
         self._post(CommandDone(command=command))
@@ -408,7 +417,7 @@ class World:
             self._post(self.sandbox.carry_out(command))
 
     def _cancel(self, command: Command) -> None:
-        for work in self.works:
+        for work in self.pending_data_work:
             if isinstance(work, RunCopy | FetchSnapshot | RestoreSeed):
                 self.fail(work, "cancelled")
         self._post(CommandDone(command=command))
@@ -444,6 +453,7 @@ class World:
     # Conveniences for stories
 
     def order(self, order: Order) -> None:
+        """Deliver `order` as a framework message from the scheduler."""
         self.feed(ev.MessageReceived(data=encode(order)))
 
     @property
@@ -457,21 +467,34 @@ class World:
             self.acknowledge()
             if not self.pending or self.exit is not None:
                 return
-            self.end(self.pending[0])
-        raise AssertionError(f"it never comes to rest: {self.pending}")
+            self.complete(self.pending[0])
+        raise AssertionError(f"the commands never end: {self.pending}")
 
     def boot(self) -> None:
         """Start the executor, and let it subscribe."""
         self.feed(ev.TimerFired())
         self.settle()
 
-    def serve(self) -> None:
+    def boot_and_launch(self) -> None:
         """Start the executor, launch its task, and let etcd start."""
         self.boot()
-        self.feed(launched())
+        self.feed(launch_event())
         self.settle()
 
     @property
-    def told(self) -> list[tuple[str, bool | None]]:
+    def reported_states(self) -> list[tuple[str, bool | None]]:
         """The state and health in each update that the agent has stored, oldest first."""
-        return [(update.state, update.healthy) for update in self.at_agent.values()]
+        return [(update.state, update.healthy) for update in self.stored_updates.values()]
+
+
+def serving_world() -> World:
+    """Return a world whose member serves."""
+    world = World()
+    world.boot_and_launch()
+    return world
+
+
+def last_status(world: World) -> tuple[str, str]:
+    """Return the state and the message of the last status update that the agent stored."""
+    update = list(world.stored_updates.values())[-1]
+    return update.state, update.message

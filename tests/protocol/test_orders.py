@@ -71,7 +71,11 @@ def test_each_executor_command_has_a_unique_type_name() -> None:
     assert command_type_name(Hold) == "hold"
     assert len(set(MESSAGE_TYPES.values())) == len(MESSAGE_TYPES)
     # A repeated name would have replaced the earlier class in the mapping.
-    kinds = [x for x in vars(orders).values() if isinstance(x, type) and issubclass(x, Message)]
+    kinds = [
+        value
+        for value in vars(orders).values()
+        if isinstance(value, type) and issubclass(value, Message)
+    ]
     assert {kind for kind in kinds if not kind.__subclasses__()} <= set(MESSAGE_TYPES.values())
 
 
