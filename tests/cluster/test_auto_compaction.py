@@ -57,7 +57,7 @@ def test_members_of_a_new_cluster_keep_an_hour_of_history():
 
 
 def test_an_existing_cluster_gets_no_auto_compaction_by_default():
-    """Its record was written by a scheduler version without this setting."""
+    """The cluster's record was written by a scheduler version without this setting."""
     stage = healthy_cluster('auto_compaction="\\"0\\""')
     assert stage.stored is not None
     assert b'"auto_compaction": "0"' in encode(stage.stored)
@@ -73,6 +73,6 @@ def test_the_compaction_setting_persists_when_a_later_scheduler_omits_the_flag()
 
 
 def test_the_operators_etcd_options_are_passed_after_the_schedulers_own():
-    """That way they override the scheduler's options."""
+    """etcd uses the last value, so the operator's options override the scheduler's."""
     stage = healthy_cluster("etcd_options='[\"--snapshot-count=7\"]'")
     assert launched_options(stage) == [(*KEEP_AN_HOUR, "--snapshot-count=7")] * 3

@@ -158,7 +158,7 @@ def test_status_warns_if_the_expiry_of_a_members_ca_is_unknown(
 
 
 def test_status_warns_of_a_member_certificate_that_has_not_been_renewed() -> None:
-    """Its CA may be valid for years."""
+    """The member's CA may be valid for years."""
     cluster = ExpiringCluster(tls=NEW_CA)
     cluster.report_expiry(evolve(NEW_CA_EXPIRY, own_until=OLD_CA_END), "etcd-2")
     assert (
@@ -171,7 +171,7 @@ def test_status_warns_of_a_member_certificate_that_has_not_been_renewed() -> Non
 def test_status_advises_a_new_ca_once_the_ca_and_the_members_certificates_have_expired(
     size,
 ) -> None:
-    """Nothing is stopped, and requests that could never finish are refused."""
+    """The scheduler stops no member, and refuses requests that could never finish."""
     cluster = ExpiringCluster(size)
     cluster.let_certificates_expire()
     cluster.play("tick 600")

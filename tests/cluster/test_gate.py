@@ -100,7 +100,7 @@ def test_voters_of_a_healthy_cluster_are_not_killed(count: int) -> None:
 
 
 def test_retention_never_deletes_the_backup_needed_to_undo_a_restore() -> None:
-    """It is kept although it has expired under -backup-keep."""
+    """The backup is kept although it has expired under -backup-keep."""
     stage = stage_after("given healthy backups=yes keep=1")
     undo_backup, other = backed_up.name_at(2 * DAY), backed_up.name_at(3 * DAY)
     record = evolve(

@@ -82,6 +82,6 @@ def test_foreign_or_malformed_labels_are_not_parsed_as_a_member(changes: dict[st
 
 @pytest.mark.parametrize("key", sorted(LABELS))
 def test_incomplete_labels_are_not_parsed_as_a_member(key: str) -> None:
-    """Nothing is guessed, even for the tasks of an older scheduler that set fewer labels."""
+    """The parser guesses nothing, even for tasks of an older scheduler that set fewer labels."""
     labels = {k: text for k, text in LABELS.items() if k != key}
     assert Labels.parse(labels, "c", "fw-1") is None

@@ -85,7 +85,7 @@ def test_adopting_a_cluster_waits_until_mixed_etcd_versions_are_allowed(
 
 @pytest.mark.parametrize("flags", ["", ALLOW_MIXED])
 def test_status_warns_while_members_run_different_etcd_versions(flags: str) -> None:
-    """Nothing is refused then, so that the upgrade can be finished."""
+    """The scheduler then refuses nothing, so that the upgrade can be finished."""
     stage = old_cluster_with_new_scheduler(flags)
     assert "etcd_versions_mixed" not in stage.play("")
     stage.feed(MemberProbed(member="etcd-2", health=make.health("etcd-2", version="3.5.30")))

@@ -32,7 +32,7 @@ def test_an_oom_killed_member_restarts_with_twice_the_memory_if_the_agent_has_ro
 
 
 def memory_after_failure(reason: str, offered: str) -> float:
-    """Return etcd-1's total memory after its task failed for `reason` and `offered` was offered."""
+    """Fail etcd-1 for `reason`, offer the resources `offered`, and return its new memory."""
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 sandbox=/1")
     failure = make.status("etcd-1-1", TaskState.FAILED, uuid="u", reason=reason)

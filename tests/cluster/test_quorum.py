@@ -41,7 +41,7 @@ def test_fault_tolerance_is_the_largest_number_of_failures_that_leaves_a_quorum(
 def test_an_even_sized_cluster_tolerates_no_more_failures_than_one_with_a_voter_fewer(
     voters: int,
 ) -> None:
-    """That is why the scheduler warns of even sizes."""
+    """The scheduler therefore warns of even sizes."""
     assert tolerated_failures(voters) == tolerated_failures(voters - 1)
 
 

@@ -370,7 +370,7 @@ def test_a_missing_optional_field_takes_its_default() -> None:
 
 
 def test_an_old_member_without_placement_fields_is_still_read() -> None:
-    """Its agent's region, zone and attributes are empty, and the other fields are unchanged."""
+    """The member's region, zone and attributes are empty, and its other fields are unchanged."""
     old = {
         "name": "etcd-1",
         "generation": 1,

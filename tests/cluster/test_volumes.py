@@ -98,7 +98,7 @@ def test_the_volume_of_a_recorded_member_is_never_destroyed() -> None:
 
 
 def test_without_a_quorum_no_volume_with_data_is_destroyed() -> None:
-    """It may have the only copy that is left."""
+    """The volume may have the only copy that is left."""
     retired = with_retired_volumes(record_with_members(1, 3), 2)
     assert destroyed_on_offer(retired, 1.0, serving=False) == ([], ["cpus"])
     empty = evolve(retired, former_volumes=(evolve(retired.former_volumes[0], disposable=True),))
@@ -138,7 +138,7 @@ def test_a_destroyed_volume_is_forgotten_once_mesos_stops_offering_it() -> None:
 
 
 def test_an_unrecorded_volume_is_destroyed_only_after_its_data_has_been_inspected() -> None:
-    """Its agent was down when the volume should have been destroyed."""
+    """The agent was down when its volume should have been destroyed."""
     with_offered = with_unknown_volumes(
         record_with_members(1, 3), [offer_with_etcd_2_volume(record_with_members())], 5.0, DAY
     )

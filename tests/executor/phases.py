@@ -5,10 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from etcdmesos.executor import events as ev
-from etcdmesos.executor.commands import (
-    Prepare,
-    StartEtcd,
-)
+from etcdmesos.executor.commands import Prepare, StartEtcd
 from etcdmesos.executor.crashes import MEMBER_REMOVED_MESSAGE
 from tests.executor.reseeds import (
     finish_stopping,

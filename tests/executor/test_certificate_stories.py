@@ -143,7 +143,7 @@ def test_a_crashed_etcd_restarts_without_waiting_for_a_new_certificate() -> None
 
 @pytest.mark.parametrize("renew", [False, True])
 def test_the_certificates_expiry_is_reported_to_a_new_scheduler(renew) -> None:
-    """That scheduler may also have the certificate renewed early."""
+    """The new scheduler may also have the certificate renewed early."""
     world = serving_with_tls()
     world.order(DescribeCertificates(task_id=TASK, epoch=4, renew=renew))
     world.settle()

@@ -270,7 +270,7 @@ def test_the_executor_imports_no_large_libraries() -> None:
 def test_the_executor_connects_to_an_agent_over_tls(
     make_daemon: Callable[..., ExecutorProcess], tmp_path: Path
 ) -> None:
-    """It reads the same environment variables as Mesos' own executors."""
+    """The executor reads the same environment variables as Mesos' own executors."""
     daemon = make_daemon()
     (tmp_path / "front").mkdir()
     with tls_front(daemon.agent.endpoint, tmp_path / "front") as front:

@@ -262,7 +262,7 @@ def test_a_stop_command_after_a_crash_prevents_the_restart_of_etcd() -> None:
 
 
 def test_a_stop_command_succeeds_even_if_the_members_wal_is_unreadable() -> None:
-    """Its commit index is unknown, and is reported as 0."""
+    """The member's commit index is unknown, and is reported as 0."""
     world = leaderless_world()
     world.order(hold())
     for command in world.pending_of(SignalEtcd):
@@ -650,7 +650,7 @@ def test_a_discard_command_deletes_only_the_files_of_earlier_reseeds(
 
 
 def test_the_original_data_is_kept_until_the_scheduler_accepts_the_new_cluster() -> None:
-    """It is needed to undo the seed."""
+    """The original data is needed to undo the seed."""
     world = world_with_serving_seed()
     world.order(discard(9, in_force=1))
     world.settle()

@@ -145,7 +145,7 @@ def test_a_failed_restore_leaves_etcd_stopped() -> None:
 
 
 def test_no_command_makes_a_restoring_member_start_empty() -> None:
-    """That includes a release, which is meant for members that have data."""
+    """The commands include a release, which is meant for members that have data."""
     for order in (
         release(),
         release(3),

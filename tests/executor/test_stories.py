@@ -263,7 +263,7 @@ def test_task_status_reports_etcd_as_loading_only_after_a_restart() -> None:
     assert json.loads(list(world.stored_updates.values())[-1].data)["loading"] == "yes"
 
 
-def test_the_crash_count_is_reset_after_a_minute_of_serving() -> None:
+def test_etcd_is_restarted_after_each_of_many_rare_crashes() -> None:
     world = World()
     world.boot_and_launch()
     for _ in range(3 * RESTARTS_MAX):
@@ -394,7 +394,7 @@ def test_a_kill_sends_sigterm_and_after_the_grace_period_sigkill() -> None:
 def test_the_grace_period_comes_from_the_kill_or_the_spec_and_is_capped(
     requested: float | None, expected: float
 ) -> None:
-    """It never exceeds the time that the agent grants an executor."""
+    """The grace period never exceeds the time that the agent grants an executor."""
     world = World()
     world.boot_and_launch()
     world.feed(ev.KillAsked(task_id=TASK, grace_seconds=requested))
@@ -476,7 +476,7 @@ def test_shutdown_before_any_task_exits_without_an_update() -> None:
 
 
 def test_the_executor_waits_five_seconds_for_the_final_acknowledgement() -> None:
-    """It then exits anyway, and its agent informs the master."""
+    """The executor then exits anyway, and its agent informs the master."""
     world = World()
     world.boot_and_launch()
     world.feed(KILL)
@@ -513,7 +513,7 @@ def test_a_reconnected_agent_receives_the_updates_that_it_missed() -> None:
 
 
 def test_an_update_that_the_agent_refuses_is_dropped() -> None:
-    """It is neither resent nor listed in SUBSCRIBE.  Later updates are still sent."""
+    """The update is neither resent nor listed in SUBSCRIBE.  Later updates are still sent."""
     world = World()
     world.boot()
     world.feed(launch_event())

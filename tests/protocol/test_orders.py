@@ -60,7 +60,7 @@ def test_arbitrary_data_is_refused_with_a_one_line_error(data: bytes) -> None:
 
 @given(messages, st.text(min_size=1), st.integers())
 def test_an_unknown_field_is_refused(message: Order | Report, name: str, value: int) -> None:
-    """It may come from a newer version, and ignoring it could be unsafe."""
+    """The field may come from a newer version, and ignoring it could be unsafe."""
     body = {name: value, **json.loads(encode(message))}
     if name not in json.loads(encode(message)):
         with pytest.raises(BadMessage):

@@ -19,7 +19,7 @@ def test_a_reseed_waits_longer_for_the_snapshot_of_a_large_database() -> None:
 
 
 def test_a_reseed_waits_longer_for_the_restore_of_a_large_database() -> None:
-    """Its disk needs minutes, and there may be no other survivor to try."""
+    """The survivor's disk needs minutes, and there may be no other survivor to try."""
     stage = Stage()
     stage.play("""\
         given healthy
