@@ -13,6 +13,8 @@ from tests.end_to_end import diagnosis
 from tests.end_to_end.clusters import Cluster
 from tests.support.fetching import fetched
 
+pytest.register_assert_rewrite("tests.end_to_end.change_logs")
+
 
 @pytest.fixture(scope="module")
 def roots() -> Path:

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.end_to_end.cgroups import removed
+from tests.end_to_end.power_cuts import PERSISTENT_REGISTRY
 from tests.end_to_end.stand import until
-from tests.end_to_end.test_enforced_memory import removed
-from tests.end_to_end.test_power_cut import PERSISTENT_REGISTRY
 from tests.support import real_containerizer, real_mesos
 
 IMAGE = "busy"

@@ -7,6 +7,7 @@ import json
 import os
 import queue
 import signal
+import ssl
 import subprocess
 import tempfile
 import threading
@@ -34,6 +35,8 @@ scheduler.
 """
 PRESENT_MESOS = "real" if real_mesos.is_installed() else "embedded"
 """The Mesos on which all other tests run."""
+THREE_ZONES = tuple(f"-agent-domain=eu/eu-{zone}" for zone in (1, 2, 3))
+"""Agents 1 and 4 in the first zone, 2 and 5 in the second, 3 in the third."""
 on_each_etcd = pytest.mark.parametrize(
     "version", [VERSIONS[-1], pytest.param(VERSIONS[0], marks=pytest.mark.long)]
 )
@@ -173,6 +176,21 @@ def get(address: str, path: str) -> tuple[int, str]:
         connection.request("GET", path)
         response = connection.getresponse()
         return response.status, response.read().decode()
+    finally:
+        connection.close()
+
+
+def version_status(host: str, port: int, context: ssl.SSLContext | None) -> int | None:
+    """Return the status of GET /version, or None if the connection is refused or closed."""
+    if context is None:
+        connection = http.client.HTTPConnection(host, port, timeout=20)
+    else:
+        connection = http.client.HTTPSConnection(host, port, timeout=20, context=context)
+    try:
+        connection.request("GET", "/version")
+        return connection.getresponse().status
+    except (OSError, http.client.HTTPException):
+        return None
     finally:
         connection.close()
 

@@ -17,9 +17,9 @@ from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, file_server
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.commands import run
 from tests.end_to_end.credentials import Certificates
+from tests.end_to_end.power_cuts import PERSISTENT_REGISTRY, power_cut
 from tests.end_to_end.schedulers import healthy, stand_on_master
 from tests.end_to_end.stand import BIN, until
-from tests.end_to_end.test_power_cut import PERSISTENT_REGISTRY, power_cut
 from tests.support import real_mesos
 
 pytestmark = [

@@ -14,6 +14,7 @@ from tests.end_to_end.clusters import cluster
 from tests.end_to_end.credentials import Certificates
 from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.stand import until
+from tests.end_to_end.volumes import FLAGS
 from tests.support.authorities import Ca
 from tests.support.real_etcd import PATIENCE
 from tests.support.waiting import LIMIT
@@ -59,13 +60,10 @@ def test_certificates_are_renewed_under_a_writing_client(tmp_path, renewals) -> 
         until(lambda: set(here.about("loaded_ca_expires")) == set(began), "the warning")
 
 
-VOLUMES = ("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB")
-
-
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("remedy", "size", "flags"),
-    [("renewed", 3, VOLUMES), ("replaced", 3, ()), ("renewed", 1, ()), ("intermediate", 3, ())],
+    [("renewed", 3, FLAGS), ("replaced", 3, ()), ("renewed", 1, ()), ("intermediate", 3, ())],
 )
 def test_a_valid_ca_recovers_a_cluster_whose_certificates_have_expired(
     tmp_path, remedy, size, flags

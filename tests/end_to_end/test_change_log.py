@@ -14,103 +14,37 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from attrs import frozen
 
 from etcdmesos.adapters.etcd.client import etcd3
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.backups import manifest
-from etcdmesos.backups.restored import FALLBACK_TTL_SECONDS
 from etcdmesos.etcd.users import Users
-from tests.end_to_end.clusters import Cluster, cluster
-from tests.end_to_end.credentials import CHEAP_LOGINS, ROOT, Certificates, user_flag
+from tests.end_to_end.change_logs import (
+    ONLY_ROOT,
+    State,
+    backup_with,
+    check_leases,
+    logged_cluster,
+    state_of,
+    stored,
+)
+from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.credentials import ROOT
 from tests.end_to_end.load import load
-from tests.end_to_end.schedulers import SLOW_POLL_SECONDS, names
+from tests.end_to_end.schedulers import names
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import PREFIX, Writer, connected
 from tests.support.age_keys import Key
 from tests.support.real_etcd import PATIENCE, EtcdProcess, binary, etcd_cluster
 from tests.support.waiting import LIMIT
 
-ONLY_ROOT = Users(4, enabled=True)
 INTERVAL = 10.0
 """The default of -change-log-interval: the most seconds of writes that may be lost."""
 rpc = etcd3.etcdrpc
 
 
-@frozen(kw_only=True)
-class State:
-    """A cluster at one revision."""
-
-    revision: int
-    hash: int
-    entries: list[Any]
-    """Every key with its value, revisions, version and lease."""
-
-
-def state_of(client: Any, revision: int) -> State:
-    every = rpc.RangeRequest(key=b"\0", range_end=b"\0", revision=revision)
-    entries = list(client.kvstub.Range(every, PATIENCE).kvs)
-    hashed = client.maintenancestub.HashKV(rpc.HashKVRequest(revision=revision), PATIENCE)
-    return State(revision=revision, hash=hashed.hash, entries=entries)
-
-
 def users_of(client: Any) -> set[str]:
     return set(rpc.AuthStub(client.channel).UserList(rpc.AuthUserListRequest(), PATIENCE).users)
-
-
-def check_leases(client: Any, state: State, writer: Writer) -> None:
-    """Assert that each lease exists with its original TTL or with UNKNOWN_TTL.
-
-    The TTL is unknown if the lease was revoked before a scheduler read it, or the leader was slow.
-    """
-    leases = {one.lease for one in state.entries if one.lease}
-    ttls = {lease: client.get_lease_info(lease).grantedTTL for lease in leases}
-    unknown = {lease for lease, ttl in ttls.items() if ttl != writer.workload.ttls[lease]}
-    assert {ttls[lease] for lease in unknown} <= {FALLBACK_TTL_SECONDS}
-    lasting = leases & set(writer.workload.lasting)
-    assert len(unknown & lasting) < len(lasting) / 2
-
-
-@contextmanager
-def logged_cluster(folder: Path, version: str, key: Key | None) -> Iterator[Cluster]:
-    """Start three members with TLS, users and a change log, which `key` encrypts."""
-    flags = [
-        *("-probe-interval-seconds=2", "-probe-timeout-seconds=5", CHEAP_LOGINS, user_flag(folder)),
-        f"-backup-url=file://{folder}/backups",
-    ]
-    if key:
-        flags.append(f"-backup-public-key={key.public}")
-        flags.append(f"-backup-private-key-file={key.saved(folder / 'key')}")
-    with cluster(folder, *flags, version=version, tls=Certificates.create(folder / "tls")) as here:
-        here.enable_users()
-        backup_with(here, ONLY_ROOT)
-        yield here
-
-
-def stored(here: Cluster, revision: int) -> str:
-    """Wait until the change log has `revision` of this cluster.  Return its base backup's name."""
-
-    def following() -> str:
-        said = here.stats()
-        log = said["backups"]["change_log"]
-        windows = [one for one in log["windows"] if one["cluster_id"] == said["cluster_id"]]
-        reached = windows and windows[-1]["last_revision"] >= revision
-        done = reached and log["state"] == "following"
-        return said["backups"]["newest"]["name"] if done else ""
-
-    return str(until(following, f"revision {revision} is stored", SLOW_POLL_SECONDS))
-
-
-def backup_with(here: Cluster, users: Users) -> str:
-    """Wait until the change log's base backup has `users`, and return its name."""
-
-    def found() -> str:
-        name = stored(here, 1)
-        content = (here.folder / "backups" / "mycluster" / f"{name}.json").read_bytes()
-        return name if manifest.decode(content, "mycluster", name).users == users else ""
-
-    return str(until(found, f"a backup with {users}", SLOW_POLL_SECONDS))
 
 
 def move_leader(here: Cluster) -> None:

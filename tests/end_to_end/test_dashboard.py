@@ -8,6 +8,7 @@ from datetime import datetime
 import pytest
 
 from tests.end_to_end import schedulers
+from tests.end_to_end.dashboards import SHOWN
 from tests.end_to_end.json_api import call, keys, put, to_base64
 from tests.end_to_end.schedulers import SESSION_FLAG, healthy, stand
 from tests.end_to_end.stand import BIN, get, local, until
@@ -15,8 +16,6 @@ from tests.support.browser import browser, needs_browser
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import binary
 from tests.support.real_zookeeper import shared
-
-SHOWN = "document.getElementById('{}').innerText.includes(arguments[0])"
 
 
 @needs_browser

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import os
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -11,6 +10,7 @@ import pytest
 
 from etcdmesos.adapters.etcd.client import CHANNEL_OPTIONS, etcd3, grpc
 from etcdmesos.adapters.sandbox.etcd_process import enforced_memory
+from tests.end_to_end.cgroups import removed
 from tests.end_to_end.schedulers import healthy, stand
 from tests.end_to_end.stand import BIN, etcd_process, until
 from tests.support.waiting import LIMIT
@@ -37,17 +37,6 @@ def memory_group(limit):
         yield group
     finally:
         until(lambda: removed(group), "whoever was killed in there has ended")
-
-
-def removed(group):
-    """Try to remove the cgroup.  Return False if it still has processes."""
-    try:
-        group.rmdir()
-    except OSError as error:
-        if error.errno != errno.EBUSY:
-            raise
-        return False
-    return True
 
 
 @pytest.mark.parametrize(("limit", "restarts"), [(400 * MIB, 0), (1024 * MIB, 1)])

@@ -13,9 +13,10 @@ from etcdmesos.local_mesos import process_tree
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.images import IMAGE, mesos_with_image
 from tests.end_to_end.json_api import keys, put
+from tests.end_to_end.power_cuts import INITIAL_MEMBERS, move, reboot, rename
 from tests.end_to_end.schedulers import healthy, stand_on_master
 from tests.end_to_end.stand import until
-from tests.end_to_end.test_power_cut import INITIAL_MEMBERS, VOLUMES, move, reboot, rename
+from tests.end_to_end.volumes import FLAGS
 from tests.end_to_end.writer import Writer, lost_revisions
 from tests.support import real_mesos
 
@@ -75,7 +76,7 @@ def move_and_link(mesos) -> None:
     [
         pytest.param((reboot, rename), (FLAG,), id="sandboxes"),
         pytest.param((move_and_link,), (FLAG,), id="moved", marks=pytest.mark.long),
-        pytest.param((reboot,), (FLAG, *VOLUMES), id="volumes", marks=pytest.mark.long),
+        pytest.param((reboot,), (FLAG, *FLAGS), id="volumes", marks=pytest.mark.long),
     ],
 )
 def test_members_in_a_container_image_lose_no_data_in_a_power_cut(mesos, here, cuts, flags):
@@ -90,7 +91,7 @@ def test_members_in_a_container_image_lose_no_data_in_a_power_cut(mesos, here, c
         assert after["cluster_id"] == before["cluster_id"]
         assert databases(here) == files, "the data was moved, not copied"
         assert lost_revisions([writer], urls[0]) == []
-    if VOLUMES[0] in flags:
+    if FLAGS[0] in flags:
         return
     # A scheduler that knows only the first sandbox still leads the next task to the data.
     for first, last in zip(before["members"], after["members"], strict=True):

@@ -6,11 +6,8 @@ from pathlib import Path
 
 from tests.end_to_end.clusters import Cluster, local_cluster
 from tests.end_to_end.schedulers import PROBES, VERSION
-from tests.end_to_end.stand import local
+from tests.end_to_end.stand import THREE_ZONES, local
 from tests.support.real_etcd import binary
-
-THREE_ZONES = tuple(f"-agent-domain=eu/eu-{zone}" for zone in (1, 2, 3))
-"""Agents 1 and 4 in the first zone, 2 and 5 in the second, 3 in the third."""
 
 
 def zones(here: Cluster) -> list[int]:

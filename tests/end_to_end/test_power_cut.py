@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import signal
 import time
 from collections.abc import Callable
 from contextlib import closing
@@ -17,8 +15,16 @@ from kazoo.client import KazooClient
 
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.local_mesos.apache import ApacheMesos
-from tests.end_to_end.schedulers import Stand, healthy, stand_on_master
-from tests.end_to_end.stand import executor_process, get, until
+from tests.end_to_end.power_cuts import (
+    PERSISTENT_REGISTRY,
+    move,
+    power_cut,
+    reboot,
+    rename,
+)
+from tests.end_to_end.schedulers import healthy, stand_on_master
+from tests.end_to_end.stand import get, until
+from tests.end_to_end.volumes import FLAGS
 from tests.end_to_end.writer import Writer, lost_revisions
 from tests.support.real_mesos import mesos, needed
 from tests.support.real_zookeeper import line, zookeeper
@@ -26,56 +32,11 @@ from tests.support.waiting import LIMIT
 
 pytestmark = needed
 
-INITIAL_MEMBERS = ("etcd-1", "etcd-2", "etcd-3")
-PERSISTENT_REGISTRY = {"registry": "replicated_log"}
-"""Master flags that keep the agent registry across restarts, as in production."""
 
-
-VOLUMES = ("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB")
 where_the_data_is = pytest.mark.parametrize(
     "flags",
-    [pytest.param((), id="sandboxes"), pytest.param(VOLUMES, id="volumes", marks=pytest.mark.long)],
+    [pytest.param((), id="sandboxes"), pytest.param(FLAGS, id="volumes", marks=pytest.mark.long)],
 )
-
-
-def power_cut(real: ApacheMesos, here: Stand) -> None:
-    """Send SIGKILL to all executors and agents, the master and the scheduler at the same time."""
-    daemons = [daemon.process for daemon in (real.master, *real.agents)]
-    pids = [executor_process(here.folder, name) for name in INITIAL_MEMBERS]
-    pids += [process.pid for process in daemons if process is not None]
-    for pid in pids:
-        os.kill(pid, signal.SIGKILL)
-    here.started[-1].kill()
-    for daemon in (real.master, *real.agents):
-        daemon.kill()
-
-
-def reboot(real: ApacheMesos) -> None:
-    """Simulate a reboot by changing the boot ID that each agent has saved."""
-    for agent in real.agents:
-        (boot_id_file,) = agent.folder.rglob("meta/boot_id")
-        boot_id_file.write_text("another boot")
-
-
-def rename(real: ApacheMesos) -> None:
-    """Give each agent a new ID and a new hostname, but keep its sandboxes.
-
-    An agent gets a new ID when it finds no checkpoint, and a new hostname when DNS is down.
-    """
-    for agent in real.agents:
-        (latest,) = agent.folder.rglob("meta/slaves/latest")
-        latest.unlink()
-        agent.flags["hostname"] = f"{agent.folder.name}.example"
-
-
-def move(real: ApacheMesos) -> None:
-    """Rename the agents and move their work folders, as an operator would for larger disks."""
-    rename(real)
-    for agent in real.agents:
-        larger = agent.folder.with_name(f"{agent.folder.name}-larger")
-        larger.mkdir()
-        (agent.folder / "agents").rename(larger / "agents")
-        agent.flags["work_dir"] = str(larger)
 
 
 def nothing(_real: ApacheMesos) -> None:
@@ -89,9 +50,9 @@ def nothing(_real: ApacheMesos) -> None:
         pytest.param(reboot, (), id="sandboxes-reboot", marks=pytest.mark.long),
         pytest.param(rename, (), id="sandboxes-rename"),
         pytest.param(move, (), id="sandboxes-move", marks=pytest.mark.long),
-        pytest.param(nothing, VOLUMES, id="volumes", marks=pytest.mark.long),
-        pytest.param(reboot, VOLUMES, id="volumes-reboot"),
-        pytest.param(rename, VOLUMES, id="volumes-rename", marks=pytest.mark.long),
+        pytest.param(nothing, FLAGS, id="volumes", marks=pytest.mark.long),
+        pytest.param(reboot, FLAGS, id="volumes-reboot"),
+        pytest.param(rename, FLAGS, id="volumes-rename", marks=pytest.mark.long),
     ],
 )
 def test_a_power_cut_loses_no_member_and_no_acknowledged_write(

@@ -5,9 +5,9 @@ import signal
 import pytest
 
 from tests.end_to_end.clusters import cluster
+from tests.end_to_end.dashboards import SHOWN
 from tests.end_to_end.reseeds import stopped
-from tests.end_to_end.test_dashboard import SHOWN
-from tests.end_to_end.test_placement import THREE_ZONES
+from tests.end_to_end.stand import THREE_ZONES
 from tests.support.browser import browser, needs_browser
 from tests.support.real_mesos import needed
 

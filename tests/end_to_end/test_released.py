@@ -18,7 +18,7 @@ from tests.end_to_end.restores import (
 )
 from tests.end_to_end.schedulers import healthy, names, stand, stand_on_master
 from tests.end_to_end.stand import until
-from tests.end_to_end.test_volumes import FLAGS, volumes
+from tests.end_to_end.volumes import FLAGS, volumes
 from tests.executor.test_daemon import TASK, Daemon
 from tests.support.fetching import released_executables
 from tests.support.real_mesos import mesos, needed

@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from etcdmesos.backups.manifest import MANIFEST_SUFFIX
+from tests.end_to_end.change_logs import State, check_leases, logged_cluster, state_of, stored
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.load import load
 from tests.end_to_end.reseeds import stopped
 from tests.end_to_end.stand import get, until
-from tests.end_to_end.test_change_log import State, check_leases, logged_cluster, state_of, stored
 from tests.end_to_end.writer import Writer
 from tests.support.age_keys import Key
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import http.client
 import shlex
 import ssl
 from collections.abc import Iterator
@@ -16,7 +15,7 @@ from tests.end_to_end.commands import run
 from tests.end_to_end.credentials import CHEAP_LOGINS, user_flag
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.schedulers import VERSION
-from tests.end_to_end.stand import until
+from tests.end_to_end.stand import until, version_status
 from tests.support.real_etcd import binary, etcdctl
 
 PASSWORD = "secret"
@@ -54,21 +53,6 @@ def test_members_reject_connections_without_the_right_certificate(cluster) -> No
             for context in (nobody, None, client if port == member["rpcPort"] else nobody):
                 assert version_status(host, port, context) is None
         assert version_status(host, ports[0], client) == 200
-
-
-def version_status(host: str, port: int, context: ssl.SSLContext | None) -> int | None:
-    """Return the status of GET /version, or None if the connection is refused or closed."""
-    if context is None:
-        connection = http.client.HTTPConnection(host, port, timeout=20)
-    else:
-        connection = http.client.HTTPSConnection(host, port, timeout=20, context=context)
-    try:
-        connection.request("GET", "/version")
-        return connection.getresponse().status
-    except (OSError, http.client.HTTPException):
-        return None
-    finally:
-        connection.close()
 
 
 def test_no_private_key_is_in_a_sandbox(cluster) -> None:

@@ -15,7 +15,7 @@ from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, user_flag
 from tests.end_to_end.proxies import Proxy, proxy
 from tests.end_to_end.schedulers import OLD, VERSION, stand
 from tests.end_to_end.stand import get, until
-from tests.end_to_end.test_volumes import FLAGS as ON_VOLUMES
+from tests.end_to_end.volumes import FLAGS
 from tests.end_to_end.writer import Writer
 from tests.support.fetching import released_executables
 from tests.support.real_etcd import binary
@@ -45,7 +45,7 @@ def switch_everything_on(here: Cluster) -> None:
     """Start the cluster with an older etcd, users, persistent volumes and backups."""
     (here.folder / "backups").mkdir()
     here.flags += (
-        *(*ON_VOLUMES, user_flag(here.folder), CHEAP_LOGINS, "-allow-mixed-versions"),
+        *(*FLAGS, user_flag(here.folder), CHEAP_LOGINS, "-allow-mixed-versions"),
         f"-backup-url=file://{here.folder}/backups",
     )
     here.start(f"-etcd-bin={binary(OLD)}")

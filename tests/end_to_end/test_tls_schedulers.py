@@ -12,8 +12,7 @@ from etcdmesos import discovery
 from tests.end_to_end.commands import CTL, ctl, execute
 from tests.end_to_end.credentials import Certificates, token_flag
 from tests.end_to_end.schedulers import healthy, names, stand
-from tests.end_to_end.stand import executor_process, until
-from tests.end_to_end.test_tls import version_status
+from tests.end_to_end.stand import executor_process, until, version_status
 from tests.support import real_zookeeper
 from tests.support.tls_front import TlsFront, tls_front
 

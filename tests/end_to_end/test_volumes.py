@@ -14,8 +14,9 @@ import pytest
 
 from etcdmesos.local_mesos.apache import ApacheMesos
 from tests.end_to_end.operators import drain, post
-from tests.end_to_end.schedulers import Stand, healthy, names, stand_on_master
+from tests.end_to_end.schedulers import healthy, names, stand_on_master
 from tests.end_to_end.stand import executor_process, get, until
+from tests.end_to_end.volumes import FLAGS, volumes
 from tests.support.fetching import PROJECT
 from tests.support.free_ports import block_of_ports
 from tests.support.real_mesos import mesos, needed
@@ -23,20 +24,12 @@ from tests.support.waiting import LIMIT
 
 pytestmark = needed
 
-FLAGS = ("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB")
-
 
 def reserved(real: ApacheMesos) -> dict[str, float]:
     """Return the disk space that is reserved for the role `etcd`, by host."""
     agents = json.loads(get(real.master.address, "/slaves")[1])["slaves"]
     disks = {a["hostname"]: a["reserved_resources"].get("etcd", {}).get("disk", 0) for a in agents}
     return {host: disk for host, disk in disks.items() if disk}
-
-
-def volumes(here: Stand) -> dict[str, str]:
-    """Return the state of each member's volume, as etcd-mesos-ctl reports it."""
-    output = here.started[-1].ctl("volumes", "-o=json")
-    return {volume["member"]: volume["state"] for volume in json.loads(output)["volumes"]}
 
 
 def test_new_members_get_volumes_that_are_destroyed_on_replacement_or_uninstall(

@@ -1,0 +1,16 @@
+"""Removes the cgroups that tests create."""
+
+from __future__ import annotations
+
+import errno
+
+
+def removed(group):
+    """Try to remove the cgroup.  Return False if it still has processes."""
+    try:
+        group.rmdir()
+    except OSError as error:
+        if error.errno != errno.EBUSY:
+            raise
+        return False
+    return True
