@@ -62,7 +62,7 @@ def etcd(tmp_path_factory):
             cluster.add_history()
             cluster.enable_users()
         yield cluster
-        lines = [line for scheduler in stand.started for line in scheduler.daemon.drain()]
+        lines = [line for scheduler in stand.schedulers for line in scheduler.daemon.drain()]
         (folder / "scheduler.log").write_text("\n".join(lines))
 
 

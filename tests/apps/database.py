@@ -73,7 +73,7 @@ class Database:
             "both nodes apply a setting from etcd",
         )
 
-    def check(self):
+    def assert_working(self):
         """Assert that the original Patroni processes still read from etcd and write to it.
 
         The only primary must hold the lock, and both nodes must have every committed row.

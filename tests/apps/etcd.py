@@ -7,12 +7,12 @@ from contextlib import contextmanager
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from tests.chaos import network
-from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.clusters import RealCluster
 from tests.end_to_end.stand import until
 from tests.support import waiting
 
 
-class Etcd(Cluster):
+class Etcd(RealCluster):
     def __init__(self, stand, machines, *flags, **options):
         super().__init__(stand, *flags, **options)
         self.machines = machines
@@ -50,7 +50,7 @@ class Etcd(Cluster):
         return until(ask_members, "a member leads")
 
     def make_leader(self, member):
-        if self.healthy()["leader"] != member:
+        if self.wait_until_healthy()["leader"] != member:
             self.ctl("move-leader", member, "-wait")
         until(lambda: self.stats()["leader"] == member, f"{member} is the leader")
 

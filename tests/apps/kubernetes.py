@@ -72,22 +72,24 @@ class Kubernetes:
             written = self.writes.acknowledged.items()
             self.writes.acknowledged = {n: at for n, at in written if not after < at < before}
 
-    def check(self):
+    def assert_working(self):
         """Assert that the original server accepts writes, lost none, and serves nothing stale."""
         until(self.server.ready, "kube-apiserver is ready", 0.5, ERRORS)
         self.writes.wait_for_more()
         with self.writes.paused:
             written = {(f"write-{n}", at) for n, at in self.writes.acknowledged.items()}
             assert not (lost := written - self.stored().items()), f"lost objects: {lost}"
-            self._matches_etcd("the watch cache", lambda: self._list("?resourceVersion=0"))
-            self._matches_etcd("a consistent list", self._list)
-            self._matches_etcd("the watch", lambda: self.informer.objects)
+            self._wait_until_matches_etcd(
+                "the watch cache", lambda: self._list("?resourceVersion=0")
+            )
+            self._wait_until_matches_etcd("a consistent list", self._list)
+            self._wait_until_matches_etcd("the watch", lambda: self.informer.objects)
         until(self._lists_from_cache, "etcd answers watch progress requests", 0.5, ERRORS)
 
     def _list(self, query=""):
         return revisions(self.server.get(CONFIG_MAPS + query))
 
-    def _matches_etcd(self, name, view):
+    def _wait_until_matches_etcd(self, name, view):
         until(lambda: view() == self.stored(), f"{name} matches etcd", 0.5, ERRORS)
 
     def _lists_from_cache(self):

@@ -52,8 +52,10 @@ class Node:
         start = len(self.log.read_text())
         return lambda: re.search(pattern, self.log.read_text()[start:], re.DOTALL)
 
-    def patronictl(self, *words):
-        return run(programs("patroni") / "patronictl", "-c", self.folder / "patroni.yaml", *words)
+    def patronictl(self, *arguments):
+        return run(
+            programs("patroni") / "patronictl", "-c", self.folder / "patroni.yaml", *arguments
+        )
 
     def is_primary(self):
         return self.sql("SELECT pg_is_in_recovery()") == "f"

@@ -8,13 +8,13 @@ from tests.apps.apiserver import CONFIG_MAPS
 from tests.apps.database import until
 from tests.apps.kubernetes import PREFIX
 from tests.end_to_end.credentials import user_flag
-from tests.end_to_end.reseeds import stopped
+from tests.end_to_end.reseeds import suspended
 
 pytestmark = pytest.mark.usefixtures("report")
 
 
 @pytest.fixture
-def check_undisturbed(kubernetes, database):
+def assert_undisturbed(kubernetes, database):
     """Return a check that both applications work and that PostgreSQL did not fail over.
 
     It is for events in which etcd keeps its quorum.  Failsafe mode is off: it would hide an outage.
@@ -23,32 +23,32 @@ def check_undisturbed(kubernetes, database):
     before = database.state(), database.lock()
 
     def check():
-        kubernetes.check()
-        database.check()
+        kubernetes.assert_working()
+        database.assert_working()
         assert (database.state(), database.lock()) == before
 
     return check
 
 
-def test_applications_survive_the_replacement_of_all_members(etcd, check_undisturbed):
+def test_applications_survive_the_replacement_of_all_members(etcd, assert_undisturbed):
     """The applications follow the cluster when none of its first addresses is left."""
     for member in etcd.members():
         etcd.ctl("replace", member)
-        etcd.healthy(without=[member])
-    check_undisturbed()
+        etcd.wait_until_healthy(without=[member])
+    assert_undisturbed()
 
 
-def test_applications_survive_a_rolling_restart_of_etcd(etcd, check_undisturbed):
+def test_applications_survive_a_rolling_restart_of_etcd(etcd, assert_undisturbed):
     """The applications work after the scheduler and every member have restarted."""
     etcd.start("-etcd-option=snapshot-count=4321")
     etcd.ctl("rollout", "start", "-wait")
-    etcd.healthy()
-    for pid in etcd.etcds().values():
+    etcd.wait_until_healthy()
+    for pid in etcd.etcd_pids().values():
         assert "--snapshot-count=4321" in Path(f"/proc/{pid}/cmdline").read_text()
-    check_undisturbed()
+    assert_undisturbed()
 
 
-def test_applications_work_while_a_follower_is_cut_off(etcd, check_undisturbed):
+def test_applications_work_while_a_follower_is_cut_off(etcd, assert_undisturbed):
     """The applications work while the fault lasts.  Each member has a turn, so every connection
     is affected, whichever member a proxy chose for it."""
     members = list(etcd.members())
@@ -56,24 +56,24 @@ def test_applications_work_while_a_follower_is_cut_off(etcd, check_undisturbed):
         etcd.make_leader(members[index - 1])
         with etcd.paused():
             with etcd.cut_off(member):
-                check_undisturbed()
+                assert_undisturbed()
             until(lambda: len(etcd.endpoints()) == etcd.size, f"{member} serves again")
-    etcd.healthy()
+    etcd.wait_until_healthy()
 
 
-def test_applications_work_when_the_leaders_machine_vanishes(etcd, check_undisturbed):
+def test_applications_work_when_the_leaders_machine_vanishes(etcd, assert_undisturbed):
     """The applications work before the member is replaced.  Each member has a turn as leader."""
     for member in etcd.members():
         etcd.make_leader(member)
         with etcd.paused():
             etcd.vanish(member)
-            check_undisturbed()
-        etcd.healthy(without=[member])
-    check_undisturbed()
+            assert_undisturbed()
+        etcd.wait_until_healthy(without=[member])
+    assert_undisturbed()
 
 
 def test_one_deleted_kubernetes_object_is_restored_without_changing_others(
-    etcd, kubernetes, check_undisturbed
+    etcd, kubernetes, assert_undisturbed
 ):
     """`app` returns as it was.  `app-2`, whose key has the same prefix, keeps a later change."""
     server = kubernetes.server
@@ -92,17 +92,17 @@ def test_one_deleted_kubernetes_object_is_restored_without_changing_others(
     assert restored["metadata"].pop("resourceVersion") != deleted["metadata"].pop("resourceVersion")
     assert restored == deleted
     assert server.get(f"{CONFIG_MAPS}/app-2") == neighbour
-    check_undisturbed()
+    assert_undisturbed()
 
 
-def reseed(etcd, kubernetes, outage_is_noticed):
+def force_reseed(etcd, kubernetes, outage_is_noticed):
     """Destroy the leader and a follower, and allow the reseed once Patroni has noticed."""
-    before = etcd.healthy()
+    before = etcd.wait_until_healthy()
     lost = [before["leader"], min(etcd.members().keys() - {before["leader"]})]
     with etcd.paused():
         etcd.destroy(*lost)
         until(outage_is_noticed, "Patroni reacts to the outage")
-    after = etcd.healthy(without=lost)
+    after = etcd.wait_until_healthy(without=lost)
     report = after["reseeds"][-1]
     assert report["generation"] > before["generation"]
     kubernetes.allow_loss(report)
@@ -111,19 +111,19 @@ def reseed(etcd, kubernetes, outage_is_noticed):
 def test_applications_recover_after_a_reseed(etcd, kubernetes, database):
     """PostgreSQL is read-only while etcd has no quorum.  Then both applications recover."""
     database.configure(failsafe_mode=False)
-    reseed(etcd, kubernetes, lambda: not database.primaries())
-    kubernetes.check()
-    database.check()
+    force_reseed(etcd, kubernetes, lambda: not database.primaries())
+    kubernetes.assert_working()
+    database.assert_working()
 
 
 def test_failsafe_mode_keeps_the_postgresql_primary_during_a_reseed(etcd, kubernetes, database):
     """With `failsafe_mode`, PostgreSQL keeps its primary even while etcd has no quorum."""
     database.configure(failsafe_mode=True)
-    database.check()
+    database.assert_working()
     before, [primary] = database.state(), database.primaries()
-    reseed(etcd, kubernetes, primary.will_log("leader because failsafe mode is enabled"))
-    kubernetes.check()
-    database.check()
+    force_reseed(etcd, kubernetes, primary.will_log("leader because failsafe mode is enabled"))
+    kubernetes.assert_working()
+    database.assert_working()
     assert database.state() == before
 
 
@@ -136,19 +136,19 @@ def test_restoring_over_a_running_etcd_cluster_keeps_the_postgresql_primary(
     backup = etcd.back_up()
     kubernetes.server.create("newer")
     replica, primary = database.switch_over()
-    database.check()
+    database.assert_working()
     before = database.state()
     database.writes.report()  # leave out the switchover
 
     preview = etcd.ctl("restore", backup, "-over-living", "-without-leased", "-dry-run")
     assert "two holders for up to" in preview
     decided = replica.will_log("Cluster ID changed.*(following|promoted self)")
-    with stopped(primary.proxy.daemon.process.pid):
+    with suspended(primary.proxy.daemon.process.pid):
         etcd.ctl("restore", backup, "-over-living", "-without-leased", "-wait")
         until(decided, "the replica has seen the restored cluster")
 
-    kubernetes.allow_loss(etcd.healthy()["restores"][-1])
+    kubernetes.allow_loss(etcd.wait_until_healthy()["restores"][-1])
     assert "newer" not in kubernetes.stored()
-    kubernetes.check()
-    database.check()
+    kubernetes.assert_working()
+    database.assert_working()
     assert database.state() == before

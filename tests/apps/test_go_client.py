@@ -10,7 +10,7 @@ import pytest
 
 from tests.apps.go_clients import go_clients
 from tests.apps.proxies import proxy_for
-from tests.end_to_end.reseeds import stopped
+from tests.end_to_end.reseeds import suspended
 from tests.end_to_end.stand import until
 
 STALLS = 8
@@ -21,7 +21,7 @@ KILLS = 4
 @pytest.fixture
 def routes(etcd):
     """Yield the clients of each route to etcd, and print their results afterwards."""
-    etcd.healthy()
+    etcd.wait_until_healthy()
     tls = etcd.tls.etcdctl_flags
     with (
         proxy_for("go", etcd) as front,
@@ -40,7 +40,7 @@ def routes(etcd):
 def wait_for_recovery(etcd, routes):
     for clients in routes.values():
         clients.wait_until_served()
-    etcd.healthy()
+    etcd.wait_until_healthy()
 
 
 def assert_order_and_locks_are_kept(routes):
@@ -51,7 +51,7 @@ def assert_order_and_locks_are_kept(routes):
 
 
 def freeze_leader(etcd):
-    return stopped(etcd.etcd(etcd.leader()))
+    return suspended(etcd.etcd_pid(etcd.leader()))
 
 
 def unplug_leader(etcd):
@@ -77,9 +77,9 @@ def test_short_stalls_reorder_no_write_and_cause_only_etcds_own_errors(etcd, rou
 def test_the_client_repeats_the_lease_calls_that_a_killed_leader_has_lost(etcd, routes):
     for _ in range(KILLS):
         leader = etcd.leader()
-        pid = etcd.etcd(leader)
+        pid = etcd.etcd_pid(leader)
         etcd.kill_etcds(leader)
-        until(lambda leader=leader, pid=pid: etcd.restarted(leader, pid), f"{leader} restarts")
+        until(lambda leader=leader, pid=pid: etcd.has_restarted(leader, pid), f"{leader} restarts")
         wait_for_recovery(etcd, routes)
     assert_order_and_locks_are_kept(routes)
     # A repeated LeaseRevoke finds no lease if the first attempt was applied.

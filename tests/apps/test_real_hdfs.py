@@ -10,7 +10,7 @@ from etcdmesos.adapters.backups.targets.datanodes import datanodes_of
 from etcdmesos.contracts.backup_target import BackupTargetContract
 from tests.adapters.backups.places import CLUSTER, access, target_of
 from tests.apps.hdfs import DATANODES, NAMENODE, ask_namenode, live_datanodes, running_hdfs
-from tests.end_to_end.clusters import cluster
+from tests.end_to_end.clusters import running_cluster
 from tests.end_to_end.restores import last_logged_revision
 from tests.support.waiting import until
 
@@ -87,13 +87,15 @@ def test_backups_are_private_until_they_are_shared_as_the_manual_says(hdfs, path
 
 
 def test_a_lost_cluster_is_restored_from_its_backup_and_change_log(path, tmp_path):
-    with cluster(tmp_path, f"-backup-url=hdfs://etcd@{NAMENODE}{path}", size=1) as here:
-        here.etcdctl("put", "in-snapshot", "1")
-        here.back_up()
-        revision = json.loads(here.etcdctl("put", "in-log", "2", "-w=json"))["header"]["revision"]
-        until(lambda: last_logged_revision(here) >= revision, "the change is in HDFS", 0.5)
-        assert here.backups()["failed"] == 0
-        here.lose()
-        here.ctl("restore", "-wait")
-        here.healthy()
-        assert (here.value("in-snapshot"), here.value("in-log")) == ("1", "2")
+    with running_cluster(tmp_path, f"-backup-url=hdfs://etcd@{NAMENODE}{path}", size=1) as cluster:
+        cluster.etcdctl("put", "in-snapshot", "1")
+        cluster.back_up()
+        revision = json.loads(cluster.etcdctl("put", "in-log", "2", "-w=json"))["header"][
+            "revision"
+        ]
+        until(lambda: last_logged_revision(cluster) >= revision, "the change is in HDFS", 0.5)
+        assert cluster.backups()["failed"] == 0
+        cluster.destroy_all_members()
+        cluster.ctl("restore", "-wait")
+        cluster.wait_until_healthy()
+        assert (cluster.value("in-snapshot"), cluster.value("in-log")) == ("1", "2")

@@ -94,7 +94,7 @@ def violations(
     histories: Sequence[History],
     answers: Sequence[Answer],
     watches: Sequence[tuple[int, Sequence[Change]]],
-    truth: FaultLog,
+    fault_log: FaultLog,
 ) -> Iterator[str]:
     """Yield one line for each violated guarantee.
 
@@ -115,7 +115,7 @@ def violations(
         yield from _check_writes(log, cluster_answers)
     for old, succession in enumerate(successions(histories, answers)):
         yield from _check_prefix_kept(histories[old].log, logs[old], logs[old + 1], succession.fork)
-        yield from truth.violations(succession)
+        yield from fault_log.violations(succession)
     yield from _check_real_time_order(histories, answers)
     yield from _check_leases_expired(logs[-1])
 
@@ -342,4 +342,4 @@ def _check_real_time_order(
         if (position[answer.cluster], answer.revision - answer.write) < newest:
             yield f"an answer is older than one before it, of revision {newest[1]}: {answer}"
         elif histories[position[answer.cluster]].raised and answer.revision < highest:
-            yield f"revision {highest} was told before, and is not reached yet: {answer}"
+            yield f"revision {highest} was returned earlier, but this answer is below it: {answer}"

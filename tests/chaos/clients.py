@@ -152,7 +152,7 @@ class ReadWriteClient(Client):
 
 
 class CountingClient(ReadWriteClient):
-    """Writes one value after the other to its own key, and goes on after an error."""
+    """Writes one value after the other to its own key, and continues after an error."""
 
     timeout = PATIENT_SECONDS
 
@@ -315,16 +315,16 @@ class Compactor(Client):
     and a gap in a watch is always a violation.
     """
 
-    def __init__(self, access: Access, seed: str, watching: list[WatchClient]) -> None:
+    def __init__(self, access: Access, seed: str, watchers: list[WatchClient]) -> None:
         self.excerpts: dict[int, list[Excerpt]] = {}
         """The members' data before each compaction, by cluster ID."""
         self.compactions = 0
-        self._watching = watching
+        self._watchers = watchers
         super().__init__("compactor", access, seed, COMPACT_EVERY)
 
     def use(self, etcd: Any) -> None:
         cluster = current_header(etcd).cluster_id
-        last = min(watch.seen.get(cluster, 0) for watch in self._watching)
+        last = min(watch.seen.get(cluster, 0) for watch in self._watchers)
         if last < 2:
             return
         excerpts = []

@@ -26,14 +26,14 @@ from tests.chaos.losses import FaultLog
 from tests.chaos.witness import Witness
 from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, token_flag, user_flag
-from tests.end_to_end.schedulers import Scheduler, Stand, stand_on_master
+from tests.end_to_end.schedulers import SchedulerProcess, Stand, stand_on_master
 from tests.end_to_end.stand import etcd_process, executor_process
 from tests.support.real_etcd import VERSIONS, binary
 from tests.support.real_zookeeper import ZooKeeperServers
 
 HOSTS = 7
 """Enough hosts for five members, one replacement, and one host that is unavailable."""
-HEALED_WITHIN = 600.0
+RECOVERY_SECONDS = 600.0
 """The seconds within which a cluster must recover from any fault."""
 RESEED_TIMEOUT = 120.0
 """Seconds.  Longer than two overlapping outages, so that those never justify a reseed."""
@@ -57,10 +57,12 @@ class ClusterKind:
     volumes: bool
 
     @classmethod
-    def drawn(cls, seed: str) -> ClusterKind:
-        both = (False, True)
-        drawn = random.Random(seed).choice([*product((3, 5), (OLD, NEWEST), both, both)])
-        return cls(*drawn, volumes=random.Random(f"{seed}/volumes").random() < 0.5)
+    def draw(cls, seed: str) -> ClusterKind:
+        off_and_on = (False, True)
+        choice = random.Random(seed).choice(
+            [*product((3, 5), (OLD, NEWEST), off_and_on, off_and_on)]
+        )
+        return cls(*choice, volumes=random.Random(f"{seed}/volumes").random() < 0.5)
 
     def __str__(self) -> str:
         features = {"TLS": self.tls, "users": self.users, "volumes": self.volumes}
@@ -73,21 +75,21 @@ class NotRecovered(Exception):
 
 
 @define(eq=False)
-class Cluster:
+class ChaosCluster:
     """A running cluster, with everything that a fault can hit."""
 
     kind: ClusterKind
-    here: Stand
+    stand: Stand
     machines: Machines
     zookeeper: ZooKeeperServers
     flags: tuple[str, ...]
     """The flags of both schedulers."""
     tls_identity: IdentityProvider | None
-    certificate: tuple[str, ...]
+    proxy_tls_flags: tuple[str, ...]
     """The TLS flags for a proxy."""
     version: str
     witness: Witness
-    schedulers: list[Scheduler] = field(factory=list)
+    schedulers: list[SchedulerProcess] = field(factory=list)
     members: list[dict[str, Any]] = field(factory=list)
     newest_since: float = inf
     """Since when all members run the newest etcd, whose tools raise revisions in a new cluster."""
@@ -99,8 +101,8 @@ class Cluster:
     violations: list[str] = field(factory=list)
     """The violations that were noticed during the run."""
 
-    def _start_scheduler(self, *flags: str) -> Scheduler:
-        return self.here.scheduler(*self.flags, *flags, artifact_port=0)
+    def _start_scheduler(self, *flags: str) -> SchedulerProcess:
+        return self.stand.start_scheduler(*self.flags, *flags, artifact_port=0)
 
     def start_schedulers(self) -> None:
         while len(self.schedulers) < 2:
@@ -121,7 +123,7 @@ class Cluster:
             self.schedulers.pop().daemon.end(signal.SIGTERM)
         self.schedulers.append(self._start_scheduler("-rebuild-record"))
         self.needs_rollout = True
-        self.until("healthy")
+        self.wait_for_phase("healthy")
         self.start_schedulers()
 
     def restart_schedulers(self, flag: str, value: str) -> None:
@@ -139,13 +141,13 @@ class Cluster:
         """Wait for `seconds`, while restarting exited daemons and polling the schedulers."""
         deadline = time.monotonic() + seconds
         while (remaining := deadline - time.monotonic()) > 0:
-            self.tend()
+            self.restart_exited()
             self.stats()
             time.sleep(min(remaining, 1.0))
 
-    def tend(self) -> None:
+    def restart_exited(self) -> None:
         """Restart the agents and schedulers that have exited.  A traceback is a violation."""
-        self.machines.tend()
+        self.machines.restart_exited()
         for number, scheduler in enumerate(self.schedulers):
             if scheduler.daemon.process.poll() is not None:
                 self.schedulers[number] = self._start_scheduler()
@@ -169,12 +171,12 @@ class Cluster:
 
     def wait_for(self, condition: Callable[[], T], what: str) -> T:
         """Wait for a true value of `condition`, and return it.  Raises NotRecovered."""
-        deadline = time.monotonic() + HEALED_WITHIN
+        deadline = time.monotonic() + RECOVERY_SECONDS
         while not (result := condition()):
             if time.monotonic() > deadline:
                 stats = self.stats()
                 why = f"{stats.get('phase', 'no scheduler acts')}: {stats.get('why', '')}"
-                raise NotRecovered(f"{what}: not within {HEALED_WITHIN:g} s; {why}")
+                raise NotRecovered(f"{what}: not within {RECOVERY_SECONDS:g} s; {why}")
             self.wait(0.1)
         return result
 
@@ -198,29 +200,29 @@ class Cluster:
         """Return whether each member's executor and etcd run.  The scheduler's view may lag."""
         try:
             for member in self.members:
-                executor_process(self.here.folder, member["name"])
-                etcd_process(self.here.folder, member["name"])
+                executor_process(self.stand.folder, member["name"])
+                etcd_process(self.stand.folder, member["name"])
         except AssertionError:
             return False
         return True
 
-    def until(self, phase: str) -> None:
+    def wait_for_phase(self, phase: str) -> None:
         """Wait until the cluster is in `phase`.  Raises NotRecovered."""
         self.wait_for(lambda: self.stats().get("phase") == phase, f"the cluster is {phase}")
 
     @contextmanager
-    def replaced(self) -> Iterator[None]:
+    def expecting_new_cluster(self) -> Iterator[None]:
         """Wait, after the block, until a cluster with a new ID answers.  Raises NotRecovered."""
         before = self.cluster_id()
         yield
         self.wait_for(
-            lambda: (header := self.ask(current_header)) and header.cluster_id != before,
+            lambda: (header := self.try_request(current_header)) and header.cluster_id != before,
             "a new cluster answers",
         )
 
     def cluster_id(self) -> int:
         """Return the cluster's ID, according to etcd.  Raises NotRecovered."""
-        return self.wait_for(lambda: self.ask(current_header), "etcd answers").cluster_id
+        return self.wait_for(lambda: self.try_request(current_header), "etcd answers").cluster_id
 
     def leader(self) -> str:
         """Return the name of etcd's leader.  Raises NotRecovered."""
@@ -228,9 +230,9 @@ class Cluster:
 
     def voters(self) -> dict[str, str]:
         """Return the host of each voter, according to etcd.  Raises NotRecovered."""
-        return self.wait_for(lambda: self.ask(voters_of), "etcd lists its members")
+        return self.wait_for(lambda: self.try_request(voters_of), "etcd lists its members")
 
-    def ask(self, request: Callable[[Any], T], member: str = "") -> T | None:
+    def try_request(self, request: Callable[[Any], T], member: str = "") -> T | None:
         """Call `request` with a client of `member`, or by default of each member in turn.
 
         Return the first result, or None if every call fails.
@@ -249,8 +251,8 @@ class Cluster:
     def ctl(self, *arguments: str) -> str:
         """Run etcd-mesos-ctl, and return its output.  Raises NotRecovered if it fails."""
         admin = f"-admin={','.join(scheduler.admin for scheduler in self.schedulers)}"
-        token = f"-token-file={self.here.folder}/token"
-        result = execute(CTL, admin, token, *arguments, seconds=HEALED_WITHIN)
+        token = f"-token-file={self.stand.folder}/token"
+        result = execute(CTL, admin, token, *arguments, seconds=RECOVERY_SECONDS)
         if result.returncode:
             raise NotRecovered(
                 f"`etcd-mesos-ctl {' '.join(arguments)}` failed: {result.stderr.strip()}"
@@ -276,14 +278,14 @@ def _stats(admin: str) -> dict[str, Any]:
 
 
 @contextmanager
-def cluster(folder: Path, kind: ClusterKind, *, apart: bool) -> Iterator[Cluster]:
+def chaos_cluster(folder: Path, kind: ClusterKind, *, apart: bool) -> Iterator[ChaosCluster]:
     """Start a cluster, and yield it once it is healthy.  `apart` gives each host a namespace."""
     backups = folder / "backups"
     backups.mkdir()
-    flags, tls_identity, certificate = (), None, ()
+    flags, tls_identity, proxy_tls_flags = (), None, ()
     if kind.tls:
         tls = Certificates.create(folder / "tls")
-        flags, tls_identity, certificate = tls.scheduler_flags, tls.identity(), tls.client_flags
+        flags, tls_identity, proxy_tls_flags = tls.scheduler_flags, tls.identity(), tls.client_flags
     if kind.volumes:
         flags = (*flags, *VOLUMES)
     if kind.users:
@@ -311,7 +313,7 @@ def cluster(folder: Path, kind: ClusterKind, *, apart: bool) -> Iterator[Cluster
             f"-artifact-dir={folder}/programs",
         )
         witness = Witness(folder, backups, hosts.hosts, FaultLog(RESEED_TIMEOUT))
-        new_cluster = Cluster(
+        new_cluster = ChaosCluster(
             *(
                 kind,
                 stand,
@@ -319,7 +321,7 @@ def cluster(folder: Path, kind: ClusterKind, *, apart: bool) -> Iterator[Cluster
                 servers,
                 (*common_flags, *flags),
                 tls_identity,
-                certificate,
+                proxy_tls_flags,
                 kind.version,
                 witness,
             )

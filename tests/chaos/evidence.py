@@ -23,16 +23,16 @@ from tests.chaos.clients import (
     excerpt_of,
     hash_of,
 )
-from tests.chaos.cluster import Cluster, NotRecovered
+from tests.chaos.cluster import ChaosCluster, NotRecovered
 from tests.chaos.order import late_writes
-from tests.end_to_end.proxies import proxy
+from tests.end_to_end.proxies import running_proxy
 
 SERVED_WITHIN = 60.0
 """Seconds in which a healthy cluster must serve every client."""
 ORDERED_CLIENTS = 3
 """The number of clients that count upwards on each route, and of those that share each lock."""
 ORDERED_PAUSES = 5
-"""These clients wait so many times as long after each response as the others."""
+"""These clients wait this many times as long after each response as the others."""
 
 
 @define(eq=False)
@@ -42,25 +42,25 @@ class Clients:
     Half connect to members, and the others to the tcp or default front.
     """
 
-    cluster: Cluster
-    asking: list[ReadWriteClient]
-    watching: list[WatchClient]
-    compacting: Compactor
-    counting: dict[str, list[CountingClient]]
-    """The clients of each route that count upwards.  They are also in `asking`."""
+    cluster: ChaosCluster
+    requesters: list[ReadWriteClient]
+    watchers: list[WatchClient]
+    compactor: Compactor
+    counters: dict[str, list[CountingClient]]
+    """The clients of each route that count upwards.  They are also in `requesters`."""
 
     def stop(self) -> None:
-        for client in (self.compacting, *self.asking):
+        for client in (self.compactor, *self.requesters):
             client.stop()
 
-    def check_served(self) -> None:
+    def wait_until_served(self) -> None:
         """Wait until every client is served again, or until the cluster is not healthy.
 
         Raises NotRecovered if a client hangs although the cluster stays healthy.
         """
         since = time.monotonic()
         while self.cluster.stats().get("phase") == "healthy":
-            waiting = [c for c in (*self.asking, *self.watching) if c.served_at < since]
+            waiting = [c for c in (*self.requesters, *self.watchers) if c.served_at < since]
             if not waiting:
                 return
             if time.monotonic() > since + SERVED_WITHIN:
@@ -71,22 +71,22 @@ class Clients:
             self.cluster.wait(0.2)
 
     def answers(self) -> list[Answer]:
-        return [answer for client in self.asking for answer in client.answers]
+        return [answer for client in self.requesters for answer in client.answers]
 
     def leases(self, kind: type[LeaseClient] = LeaseClient) -> list[Lease]:
-        lease_clients = [client for client in self.asking if isinstance(client, kind)]
+        lease_clients = [client for client in self.requesters if isinstance(client, kind)]
         return [lease for client in lease_clients for lease in client.leases.values()]
 
     def lock_clients(self) -> list[LockClient]:
-        return [client for client in self.asking if isinstance(client, LockClient)]
+        return [client for client in self.requesters if isinstance(client, LockClient)]
 
     def late_writes(self, route: str, histories: list[History]) -> list[Answer]:
         """Return the failed writes on `route` that replaced a later one of their client."""
-        counting = self.counting[route]
-        return [write for client in counting for write in late_writes(histories, client.answers)]
+        counters = self.counters[route]
+        return [write for client in counters for write in late_writes(histories, client.answers)]
 
     def watches(self) -> list[tuple[int, list[Change]]]:
-        return [item for client in self.watching for item in client.histories.items()]
+        return [item for client in self.watchers for item in client.histories.items()]
 
     def histories(self) -> list[History]:
         """Return the history of every cluster in this run, oldest first.
@@ -105,7 +105,7 @@ class Clients:
         histories = [
             self._watched_history(cluster_id) for cluster_id in sorted(past, key=since.__getitem__)
         ]
-        earlier, final = self.compacting.excerpts.get(present.cluster_id, []), []
+        earlier, final = self.compactor.excerpts.get(present.cluster_id, []), []
         for member in cluster.members:
             with cluster.access.at(member["clientURL"]) as etcd:
                 final.append(excerpt_of(etcd, member["name"], present.cluster_id, present.revision))
@@ -123,8 +123,8 @@ class Clients:
         """Return the history of a past cluster, from the watch that got furthest."""
         logs = [log for cluster_id, log in self.watches() if cluster_id == cluster]
         longest = max(logs, key=lambda log: log[-1].revision if log else 0, default=[])
-        compacted = max(client.compacted.get(cluster, 0) for client in self.watching)
-        excerpts = self.compacting.excerpts.get(cluster, [])
+        compacted = max(client.compacted.get(cluster, 0) for client in self.watchers)
+        excerpts = self.compactor.excerpts.get(cluster, [])
         return History(cluster, {"a watch": longest}, compacted, excerpts=excerpts)
 
     def hashes(self) -> dict[str, int]:
@@ -137,7 +137,7 @@ class Clients:
                 by_member[member["name"]] = hash_of(etcd, last)
         return by_member
 
-    def leases_end(self) -> None:
+    def wait_for_lease_expiry(self) -> None:
         """Wait until all leased keys have expired, for at most a minute."""
         deadline = time.monotonic() + 60.0
         while time.monotonic() < deadline:
@@ -148,12 +148,12 @@ class Clients:
 
 
 @contextmanager
-def clients(cluster: Cluster, seed: str, pause: float) -> Iterator[Clients]:
+def running_clients(cluster: ChaosCluster, seed: str, pause: float) -> Iterator[Clients]:
     """Run two proxies and all clients.  The clients stop at the end of the block at the latest."""
-    flags = ("-cluster-name=mycluster", *cluster.certificate)
+    flags = ("-cluster-name=mycluster", *cluster.proxy_tls_flags)
     with (
-        proxy(cluster.here.master, cluster.kind.version, *flags) as default,
-        proxy(cluster.here.master, cluster.kind.version, *flags, "-front=tcp") as tcp,
+        running_proxy(cluster.stand.master, cluster.kind.version, *flags) as default,
+        running_proxy(cluster.stand.master, cluster.kind.version, *flags, "-front=tcp") as tcp,
         ExitStack() as stack,
     ):
         routes = (
@@ -162,18 +162,25 @@ def clients(cluster: Cluster, seed: str, pause: float) -> Iterator[Clients]:
             cluster.access,
             evolve(cluster.access, urls=lambda: [tcp.url], tls_identity=None),
         )
-        asking = [ReadWriteClient(f"c{n}", route, seed, pause) for n, route in enumerate(routes)]
-        asking += [LeaseClient(f"l{n}", route, seed, pause) for n, route in enumerate(routes)]
+        requesters = [
+            ReadWriteClient(f"c{n}", route, seed, pause) for n, route in enumerate(routes)
+        ]
+        requesters += [LeaseClient(f"l{n}", route, seed, pause) for n, route in enumerate(routes)]
         # One holder connects to the members, and one to the tcp front.
-        asking += [LeaseHolder(f"h{n}", route, seed, pause) for n, route in enumerate(routes[2:])]
-        counting = {}
+        requesters += [
+            LeaseHolder(f"h{n}", route, seed, pause) for n, route in enumerate(routes[2:])
+        ]
+        counters = {}
         slow = seed, pause * ORDERED_PAUSES
         for first, name, route in (0, "direct", routes[2]), (ORDERED_CLIENTS, "proxy", routes[3]):
             numbers = range(first, first + ORDERED_CLIENTS)
-            counting[name] = [CountingClient(f"n{n}", route, *slow) for n in numbers]
-            asking += [*counting[name], *(LockClient(f"m{n}", route, *slow, name) for n in numbers)]
-        watching = [WatchClient(f"w{n}", route, seed, pause) for n, route in enumerate(routes)]
-        compacting = Compactor(cluster.access, seed, watching)
-        for client in (*asking, *watching, compacting):
+            counters[name] = [CountingClient(f"n{n}", route, *slow) for n in numbers]
+            requesters += [
+                *counters[name],
+                *(LockClient(f"m{n}", route, *slow, name) for n in numbers),
+            ]
+        watchers = [WatchClient(f"w{n}", route, seed, pause) for n, route in enumerate(routes)]
+        compactor = Compactor(cluster.access, seed, watchers)
+        for client in (*requesters, *watchers, compactor):
             stack.callback(client.stop)
-        yield Clients(cluster, asking, watching, compacting, counting)
+        yield Clients(cluster, requesters, watchers, compactor, counters)

@@ -22,10 +22,10 @@ from attrs import define, field
 
 from tests.chaos import corruption, network, record
 from tests.chaos.clients import put, value_of
-from tests.chaos.cluster import NEWEST, RESEED_TIMEOUT, Cluster
+from tests.chaos.cluster import NEWEST, RESEED_TIMEOUT, ChaosCluster
 from tests.chaos.hosts import Host
-from tests.end_to_end.operators import drain, drained, reactivate
-from tests.end_to_end.reseeds import stopped
+from tests.end_to_end.operators import drain, drained_agents, reactivate
+from tests.end_to_end.reseeds import suspended
 from tests.end_to_end.stand import etcd_process, executor_process
 from tests.support.gray_failures import hung_disk, slow_disk, slow_disk_blocker, starved
 from tests.support.real_etcd import binary
@@ -107,14 +107,14 @@ _SINGLE_SERVERS = ("master", "zookeeper")
 Fault = Iterator[None]
 
 
-def possible_faults(names: Sequence[str], cluster: Cluster) -> list[str]:
+def possible_faults(names: Sequence[str], cluster: ChaosCluster) -> list[str]:
     """Return the faults among `names` that this machine can produce."""
     impossible = () if cluster.machines.apart else _NEED_NAMESPACES
     impossible += _NEED_STRACE if slow_disk_blocker() else ()
     return [name for name in names if name not in impossible]
 
 
-def accident_during(first: str, cluster: Cluster, draw: random.Random) -> str:
+def accident_during(first: str, cluster: ChaosCluster, draw: random.Random) -> str:
     """Draw a fault that can overlap with `first`."""
     excluded = tuple(part for part in _SINGLE_SERVERS if first.startswith(part))
     return draw.choice(
@@ -126,11 +126,11 @@ def accident_during(first: str, cluster: Cluster, draw: random.Random) -> str:
 class Faults:
     """Injects the faults of one turn.  `random` draws the victims and the durations."""
 
-    cluster: Cluster
+    cluster: ChaosCluster
     random: random.Random
     _hosts_hit: list[Host] = field(factory=list, init=False)
 
-    def strike(self, first: str, second: str = "") -> None:
+    def inject(self, first: str, second: str = "") -> None:
         """Run the fault `first`, and `second` while that lasts."""
         if second:
             self.cluster.settle()
@@ -139,7 +139,7 @@ class Faults:
             if second:
                 self.cluster.wait(self.random.uniform(0.0, 3.0))
                 print("; meanwhile ", end="")
-                self.strike(second)
+                self.inject(second)
 
     # Victims and durations
 
@@ -151,7 +151,7 @@ class Faults:
         self._print_detail(f"{seconds:.0f} s")
         return seconds
 
-    def _last_random_time(self) -> Fault:
+    def _hold_for_random_time(self) -> Fault:
         """Yield to the overlapping fault, if any, and then wait for the rest of a drawn
         duration."""
         deadline = time.monotonic() + self._draw_seconds()
@@ -174,7 +174,7 @@ class Faults:
         def any_process() -> int:
             for name in self._shuffled_members():
                 with suppress(AssertionError):
-                    pid = find(self.cluster.here.folder, name)
+                    pid = find(self.cluster.stand.folder, name)
                     self._print_detail(name)
                     return pid
             return 0
@@ -192,7 +192,7 @@ class Faults:
 
     def _freeze(self, pid: int) -> Fault:
         _signal(pid, signal.SIGSTOP)
-        yield from self._last_random_time()
+        yield from self._hold_for_random_time()
         _signal(pid, signal.SIGCONT)
 
     # Members
@@ -219,7 +219,7 @@ class Faults:
     def majority_and_data_lost(self) -> Fault:
         """Destroy a majority of the members with their data, and wait for the reseed."""
         self.cluster.settle()
-        with self.cluster.replaced():
+        with self.cluster.expecting_new_cluster():
             with self._pick_majority() as (voters, names):
                 self.cluster.witness.destroy(voters, names)
             yield
@@ -231,9 +231,9 @@ class Faults:
         cluster.settle()
         cluster.back_up()
         cluster.wait(self.random.uniform(0.0, 5.0))
-        with cluster.replaced():
+        with cluster.expecting_new_cluster():
             cluster.witness.destroy(cluster.voters(), self._shuffled_members())
-            cluster.until("lost")
+            cluster.wait_for_phase("lost")
             cluster.ctl("restore")
             yield
         cluster.settle()
@@ -247,9 +247,11 @@ class Faults:
         cluster.settle()
         others = set(cluster.voters()) - {name := self._pick_member()}
         key, right = f"{corruption.FLIPPED}{name}", corruption.right_value(name) + _PADDING
-        cluster.wait_for(lambda: cluster.ask(partial(put, key, right)), "etcd takes a write")
+        cluster.wait_for(
+            lambda: cluster.try_request(partial(put, key, right)), "etcd takes a write"
+        )
         cluster.wait(2.0)
-        sandbox = Path(f"/proc/{executor_process(cluster.here.folder, name)}/cwd")
+        sandbox = Path(f"/proc/{executor_process(cluster.stand.folder, name)}/cwd")
         database = (sandbox / "data" / name / "member" / "snap" / "db").resolve()
         cluster.corruption.flipped.add(name)
         cluster.wait_for(partial(self._flip, name, key, database), f"{name} has the wrong value")
@@ -261,7 +263,7 @@ class Faults:
         if gone := others - voters.keys():
             cluster.violations.append(f"{min(gone)} was removed, and {name} had the wrong value")
         for voter in voters:
-            read = partial(cluster.ask, partial(value_of, key), voter)
+            read = partial(cluster.try_request, partial(value_of, key), voter)
             if cluster.wait_for(read, f"{voter} answers") != right:
                 cluster.violations.append(f"{voter} has the wrong value of {name}")
         if not database.exists() or corruption.wrong_value(name) not in database.read_bytes():
@@ -274,12 +276,12 @@ class Faults:
         The right value comes back if etcd was about to rewrite the page.
         """
         cluster = self.cluster
-        pid = etcd_process(cluster.here.folder, name)
+        pid = etcd_process(cluster.stand.folder, name)
         _signal(pid, signal.SIGSTOP)
         corruption.flip(database, name)
         _signal(pid, signal.SIGCONT)
         cluster.wait(0.3)
-        served = cluster.ask(partial(value_of, key), name)
+        served = cluster.try_request(partial(value_of, key), name)
         # It does not answer if it was removed in the meantime.
         return served is None or served.startswith(corruption.wrong_value(name))
 
@@ -294,12 +296,12 @@ class Faults:
         voters, quorum = cluster.voters(), len(names) // 2 + 1
         behind = names[quorum:][: self.random.randint(0, len(names) - quorum)]
         self._print_detail(" ".join(names[:quorum]))
-        executors = [executor_process(cluster.here.folder, name) for name in behind]
+        executors = [executor_process(cluster.stand.folder, name) for name in behind]
         for name, executor in zip(behind, executors, strict=True):
             self._print_detail(f"{name} is behind")
             # A frozen executor cannot restart its etcd.
             _signal(executor, signal.SIGSTOP)
-            _signal(etcd_process(cluster.here.folder, name), signal.SIGKILL)
+            _signal(etcd_process(cluster.stand.folder, name), signal.SIGKILL)
         if behind:
             cluster.wait(self.random.uniform(3.0, 5.0))
             if self.random.random() < 0.5:
@@ -312,7 +314,7 @@ class Faults:
     # Short stalls
 
     def leader_paused(self) -> Fault:
-        yield from self._stall(lambda _, pid: stopped(pid), leader=True)
+        yield from self._stall(lambda _, pid: suspended(pid), leader=True)
 
     def leader_unplugged(self) -> Fault:
         yield from self._stall(lambda name, _: self._cut(name, network.OWN_ADDRESS), leader=True)
@@ -325,7 +327,7 @@ class Faults:
     ) -> Fault:
         """Stall the leader or a follower several times.  `stall` takes a name and a pid."""
         self.cluster.settle()
-        with self._keeps_members(cause="a member stalled briefly"):
+        with self._expecting_members_kept(cause="a member stalled briefly"):
             for _ in range(STALLS_IN_A_ROW):
                 with stall(*self._pick_voter(leader=leader)):
                     seconds = self.random.uniform(*STALL_SECONDS)
@@ -346,7 +348,7 @@ class Faults:
         """Block a follower's disk until the scheduler has removed the member."""
         cluster = self.cluster
         name, pid = self._pick_voter(leader=False)
-        with self._keeps_members(but=name), hung_disk(pid):
+        with self._expecting_members_kept(but=name), hung_disk(pid):
             yield
             cluster.wait_for(lambda: name not in cluster.voters(), f"{name} is removed")
 
@@ -361,7 +363,7 @@ class Faults:
         def is_handled() -> bool:
             return self._is_reported(name) or name not in cluster.voters()
 
-        with self._keeps_members(but=name), starved(pid):
+        with self._expecting_members_kept(but=name), starved(pid):
             yield
             cluster.wait_for(is_handled, f"{name} is reported as slow or removed")
 
@@ -380,9 +382,9 @@ class Faults:
             ((1.5, MAX_SECONDS), (5.0, MAX_SECONDS), (20.0, RESEED_TIMEOUT + 30.0))
         )
         self._print_detail(f"{fsync_seconds:g} s per fsync, {seconds:.0f} s")
-        with self._keeps_members(), ExitStack() as disks:
+        with self._expecting_members_kept(), ExitStack() as disks:
             for name in cluster.voters():
-                pid = etcd_process(cluster.here.folder, name)
+                pid = etcd_process(cluster.stand.folder, name)
                 disks.enter_context(slow_disk(pid, fsync_seconds))
             yield
             cluster.wait(seconds)
@@ -400,7 +402,7 @@ class Faults:
             overdue = time.monotonic() > deadline
             return cluster.leader() != name or (overdue and self._is_reported(name))
 
-        with self._keeps_members(but=name), slow_down(pid):
+        with self._expecting_members_kept(but=name), slow_down(pid):
             yield
             cluster.wait_for(is_handled, f"{name} loses its leadership or is reported as slow")
 
@@ -414,10 +416,12 @@ class Faults:
         leader_name = self.cluster.leader()
         name = next(name for name in self._shuffled_members() if (name == leader_name) == leader)
         self._print_detail(name)
-        return name, etcd_process(self.cluster.here.folder, name)
+        return name, etcd_process(self.cluster.stand.folder, name)
 
     @contextmanager
-    def _keeps_members(self, but: str = "", cause: str = "all disks were slow") -> Iterator[None]:
+    def _expecting_members_kept(
+        self, but: str = "", cause: str = "all disks were slow"
+    ) -> Iterator[None]:
         """Report a violation if the block leads to a reseed, or to another member's removal."""
         cluster = self.cluster
         cluster_id = cluster.cluster_id()
@@ -435,13 +439,13 @@ class Faults:
     def agent_killed(self) -> Fault:
         host = self._pick_host()
         host.agent.kill()
-        yield from self._last_random_time()
+        yield from self._hold_for_random_time()
         host.start()
 
     def agent_frozen(self) -> Fault:
         host = self._pick_host()
         host.agent.pause()
-        yield from self._last_random_time()
+        yield from self._hold_for_random_time()
         host.agent.resume()
 
     def master_fails_over(self) -> Fault:
@@ -451,18 +455,18 @@ class Faults:
     def master_frozen(self) -> Fault:
         master = self.cluster.machines.mesos.master
         master.pause()
-        yield from self._last_random_time()
+        yield from self._hold_for_random_time()
         master.resume()
 
     def zookeeper_killed(self) -> Fault:
         self.cluster.zookeeper.servers[0].kill()
-        yield from self._last_random_time()
+        yield from self._hold_for_random_time()
         self.cluster.zookeeper.start()
 
     def zookeeper_frozen(self) -> Fault:
         server = self.cluster.zookeeper.servers[0]
         server.pause()
-        yield from self._last_random_time()
+        yield from self._hold_for_random_time()
         server.resume()
 
     def schedulers_killed(self) -> Fault:
@@ -524,35 +528,35 @@ class Faults:
         )
         network.cut(host.address, others, hears=hears, speaks=speaks)
         with self.cluster.witness.outage(host):
-            yield from self._last_random_time()
+            yield from self._hold_for_random_time()
         network.mend(host.address)
 
     def disk_full(self) -> Fault:
         host = self._pick_host()
-        host.fill()
-        yield from self._last_random_time()
-        host.free()
+        host.fill_disk()
+        yield from self._hold_for_random_time()
+        host.free_disk()
 
     # Power
 
     def power_cut(self) -> Fault:
         """Switch all machines off, and later start them all together."""
-        starts = self._everything_off()
-        yield from self._last_random_time()
+        starts = self._switch_everything_off()
+        yield from self._hold_for_random_time()
         for start in starts:
             start()
 
     def power_returns_in_turn(self) -> Fault:
         """Switch all machines off, and start them in random order."""
-        starts = self._everything_off()
+        starts = self._switch_everything_off()
         yield
         self._start_in_turn(starts, self.random.uniform(USUAL_SECONDS, MAX_SECONDS))
 
     def majority_loses_power(self) -> Fault:
         """Switch a majority's hosts off, and start them in random order before a reseed is due."""
         self.cluster.settle()
-        starts = self._majority_off()
-        yield from self._last_random_time()
+        starts = self._switch_majority_off()
+        yield from self._hold_for_random_time()
         self._start_in_turn(starts, USUAL_SECONDS)
 
     def majority_stays_off(self) -> Fault:
@@ -561,13 +565,13 @@ class Faults:
         They then return with their data, because the new cluster may need the hosts.
         """
         self.cluster.settle()
-        with self.cluster.replaced():
-            starts = self._majority_off()
+        with self.cluster.expecting_new_cluster():
+            starts = self._switch_majority_off()
             yield
         self._start_in_turn(starts, USUAL_SECONDS)
         self.cluster.settle()
 
-    def _everything_off(self) -> list[Callable[[], None]]:
+    def _switch_everything_off(self) -> list[Callable[[], None]]:
         """Switch all machines off, and return the functions that start them again."""
         cluster, mesos = self.cluster, self.cluster.machines.mesos
         cluster.settle()
@@ -577,7 +581,7 @@ class Faults:
         cluster.zookeeper.servers[0].kill()
         return [cluster.zookeeper.start, mesos.restart_master, *starts, cluster.start_schedulers]
 
-    def _majority_off(self) -> list[Callable[[], None]]:
+    def _switch_majority_off(self) -> list[Callable[[], None]]:
         with self._pick_majority() as (voters, names):
             addresses = {voters[name] for name in names}
             hosts = [host for host in self.cluster.machines.hosts if host.address in addresses]
@@ -647,11 +651,11 @@ class Faults:
         if cluster.newest_since > time.monotonic() or cluster.needs_rollout:
             # This needs the tools of the newer etcd, and executors that are known to support it.
             print("; first ", end="")
-            self.strike("cluster_rolled_out")
+            self.inject("cluster_rolled_out")
             cluster.settle()
         backup = cluster.back_up()
         cluster.wait(self.random.uniform(1.0, 5.0))
-        with cluster.replaced():
+        with cluster.expecting_new_cluster():
             cluster.witness.accept_rollback(backup)
             cluster.ctl("restore", backup.stem, "-over-living")
             yield
@@ -665,7 +669,7 @@ class Faults:
         before = cluster.machines.sandboxes()
         assert before
         _signal(self._pick_process(executor_process), signal.SIGKILL)
-        yield from self._last_random_time()
+        yield from self._hold_for_random_time()
         if launched := cluster.machines.sandboxes() - before:
             cluster.violations.append(f"a paused scheduler launched a task in {min(launched)}")
         cluster.wait_for(lambda: cluster.stats().get("members"), "a scheduler acts")
@@ -679,7 +683,7 @@ class Faults:
         agent = next(member["slaveID"] for member in cluster.members if member["name"] == name)
         drain(master, agent)
         yield
-        cluster.wait_for(lambda: agent in drained(master), f"{name} leaves its host")
+        cluster.wait_for(lambda: agent in drained_agents(master), f"{name} leaves its host")
         reactivate(master, agent)
 
 

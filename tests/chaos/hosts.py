@@ -62,7 +62,7 @@ class Host:
         saved.write_text("an earlier boot")
         self.start()
 
-    def fill(self) -> None:
+    def fill_disk(self) -> None:
         """Fill the host's disk to the last byte."""
         with self.filler.open("ab", buffering=0) as file:
             for size in (1 << 20, 1 << 12, 1):
@@ -73,8 +73,8 @@ class Host:
                     if error.errno != errno.ENOSPC:
                         raise
 
-    def free(self) -> None:
-        """Free the disk space that `fill` took."""
+    def free_disk(self) -> None:
+        """Free the disk space that `fill_disk` took."""
         self.filler.unlink()
 
 
@@ -103,7 +103,7 @@ class Machines:
         runs = "agents/*/work/slaves/*/frameworks/*/executors/*/runs/*-*"
         return {path for host in self.hosts for path in host.agent.folder.glob(runs)}
 
-    def tend(self) -> None:
+    def restart_exited(self) -> None:
         """Restart the agents that exited by themselves, as their supervisors would."""
         for host in self.hosts:
             if host.agent.process is not None and not host.agent.running:

@@ -40,7 +40,7 @@ class Survey:
     """The host of each voter, from etcd's member list."""
     destroyed: frozenset[str]
     """The members whose data the fault destroyed."""
-    left: Sequence[Copy]
+    remaining: Sequence[Copy]
 
 
 @frozen
@@ -139,4 +139,4 @@ class FaultLog:
             ]
             quorum_left = len(voters) - len(taken) > len(voters) // 2
             if succession.last_write < survey.at < succession.new_since and not quorum_left:
-                yield [copy for copy in survey.left if copy.host not in unreachable]
+                yield [copy for copy in survey.remaining if copy.host not in unreachable]

@@ -21,20 +21,20 @@ from tests.chaos.losses import Copy, FaultLog, Outage, Rollback, Survey
 LOG = [Change(revision, f"k{revision % 2}", str(revision)) for revision in range(2, 8)]
 
 
-def written(change, cluster=1, begun=None):
+def acknowledged_write(change, cluster=1, begun=None):
     at = change.revision if begun is None else begun
     return Answer(True, change.key, change.value, at, at + 0.5, cluster, change.revision)
 
 
-WRITES = [written(change) for change in LOG]
+WRITES = [acknowledged_write(change) for change in LOG]
 READ = Answer(False, "k0", "6", 8.0, 8.1, 1, 7)
 
 
-def found(logs=(LOG, LOG), answers=(*WRITES, READ), watches=(LOG[1:4],), leases=()):
+def violations_of(logs=(LOG, LOG), answers=(*WRITES, READ), watches=(LOG[1:4],), leases=()):
     """Return the violations in the history of a single cluster, as one string."""
-    named = {f"etcd-{number}": log for number, log in enumerate(logs, 1)}
+    logs_by_member = {f"etcd-{number}": log for number, log in enumerate(logs, 1)}
     watches = [(1, watch) for watch in watches]
-    history = History(1, named)
+    history = History(1, logs_by_member)
     early = early_lease_expiries([history], answers, leases)
     return " ".join((*violations([history], answers, watches, FaultLog(100)), *early))
 
@@ -42,11 +42,11 @@ def found(logs=(LOG, LOG), answers=(*WRITES, READ), watches=(LOG[1:4],), leases=
 def test_a_correct_history_has_no_violations():
     unknown = (Answer(True, "k0", "never", 2.0), Answer(True, "k1", "7", 2.0))
     before_any = Answer(False, "k0", "", 1.0, 1.1, 1, 1)
-    assert found(answers=(*WRITES[:-1], READ, before_any, *unknown)) == ""
+    assert violations_of(answers=(*WRITES[:-1], READ, before_any, *unknown)) == ""
 
 
 @pytest.mark.parametrize(
-    ("broken", "said"),
+    ("broken", "message"),
     [
         ({"logs": (LOG, LOG[:-1])}, "the logs of etcd-1 and etcd-2 differ"),
         ({"logs": ([*LOG[:2], *LOG[3:]],), "watches": ()}, "an acknowledged write is lost"),
@@ -72,19 +72,21 @@ def test_a_correct_history_has_no_violations():
         "out of order",
     ],
 )
-def test_checker_reports_each_deliberate_inconsistency_in_a_client_history(broken, said):
-    assert said in found(**broken)
+def test_checker_reports_each_deliberate_inconsistency_in_a_client_history(broken, message):
+    assert message in violations_of(**broken)
 
 
 @pytest.mark.parametrize(
-    ("left", "sound"),
+    ("remaining", "is_consistent"),
     [(LOG[2:], True), (LOG[3:], False), ([LOG[0], *LOG[3:]], False)],
     ids=["honest", "lost key", "older value"],
 )
-def test_checker_detects_a_lost_write_even_after_etcd_compacted_its_history(left, sound):
-    excerpts = [Excerpt("etcd-1", 0, 6, LOG[:5]), Excerpt("etcd-2", 5, 7, left)]
+def test_checker_detects_a_lost_write_even_after_etcd_compacted_its_history(
+    remaining, is_consistent
+):
+    excerpts = [Excerpt("etcd-1", 0, 6, LOG[:5]), Excerpt("etcd-2", 5, 7, remaining)]
     history = History(1, {"etcd-2": join_excerpts(excerpts)}, excerpts=excerpts)
-    assert any(violations([history], WRITES, [(1, LOG)], FaultLog(100))) is not sound
+    assert any(violations([history], WRITES, [(1, LOG)], FaultLog(100))) is not is_consistent
 
 
 # A lease of 5 s: its key is written at revision 8, and deleted at 9, which READ_LATER sees.
@@ -94,7 +96,7 @@ READ_LATER = Answer(False, "k0", "6", 20.0, 20.1, 1, 9)
 
 
 @pytest.mark.parametrize(
-    ("log", "kept", "said"),
+    ("log", "kept", "message"),
     [
         (LEASED, 15.0, ""),
         (LEASED, 16.0, "a lease ended 0.9 s early"),
@@ -102,10 +104,10 @@ READ_LATER = Answer(False, "k0", "6", 20.0, 20.1, 1, 9)
     ],
     ids=["in time", "early", "never"],
 )
-def test_checker_rejects_a_lease_that_expires_early_or_never(log, kept, said):
+def test_checker_rejects_a_lease_that_expires_early_or_never(log, kept, message):
     answers = (*WRITES, READ_LATER)
-    told = found(([*LOG, *log],), answers, leases=[Lease(1, "leased-1", 5, kept)])
-    assert (said in told) if said else told == ""
+    reported_text = violations_of(([*LOG, *log],), answers, leases=[Lease(1, "leased-1", 5, kept)])
+    assert (message in reported_text) if message else reported_text == ""
 
 
 @pytest.mark.parametrize(("last_renewal", "reported"), [(19, False), (25, True), (31, False)])
@@ -124,94 +126,108 @@ RAISED = [*LOG[2:4], Change(1006, "k0", "again")]
 VOTERS = {"etcd-1": "a", "etcd-2": "b", "etcd-3": "c"}
 
 
-def copy(host, revision):
+def copy_on(host, revision):
+    """Return a copy on `host`, or a backup if that is empty, with the writes up to `revision`."""
     values = frozenset(change.value for change in LOG if change.revision <= revision)
     return Copy(f"{host}/data" if host else "the backup", host, values)
 
 
-def fault(destroyed, *left, at=10.0):
-    return Survey(at, VOTERS, frozenset(f"etcd-{number}" for number in destroyed), left)
+def fault(destroyed, *remaining, at=10.0):
+    """Return a fault that destroys the members with these numbers, and leaves these copies."""
+    return Survey(at, VOTERS, frozenset(f"etcd-{number}" for number in destroyed), remaining)
 
 
-def off(hosts, begun=10.0, ended=300.0):
+def outages_of(hosts, begun=10.0, ended=300.0):
+    """Return an outage for each host.  A host's name is one letter."""
     return [Outage(host, begun, ended) for host in hosts]
 
 
-MAJORITY_LOST = fault("12", copy("c", 5))
-MAJORITY_OFF = fault("", copy("a", 7), copy("b", 7), copy("c", 5))
+MAJORITY_LOST = fault("12", copy_on("c", 5))
+MAJORITY_OFF = fault("", copy_on("a", 7), copy_on("b", 7), copy_on("c", 5))
 
 
-def replaced(log=FORKED, surveys=(MAJORITY_LOST,), outages=(), rollbacks=(), answers=(), **more):
+def violations_after_replacement(
+    log=FORKED, surveys=(MAJORITY_LOST,), outages=(), rollbacks=(), answers=(), **options
+):
     """Return the violations, as one string, when cluster 2 with `log` replaces cluster 1."""
     past = History(1, {"a watch": LOG[:-1]})
-    present = History(2, {"etcd-4": log}, 1005 if log[-1].revision > 1000 else 0, **more)
-    answers = (*WRITES, READ, written(log[-1], 2, begun=200.0), *answers)
-    truth = FaultLog(100, list(surveys), list(outages), list(rollbacks))
-    return " ".join(violations([past, present], answers, (), truth))
+    present = History(2, {"etcd-4": log}, 1005 if log[-1].revision > 1000 else 0, **options)
+    answers = (*WRITES, READ, acknowledged_write(log[-1], 2, begun=200.0), *answers)
+    fault_log = FaultLog(100, list(surveys), list(outages), list(rollbacks))
+    return " ".join(violations([past, present], answers, (), fault_log))
 
 
 ACCEPTED = {
     "every copy was destroyed": {},
     "revisions are raised": {"log": RAISED, "raised": True},
-    "the survivor had more than was read": {"surveys": [fault("12", copy("c", 3))]},
-    "the backup is older": {"surveys": [fault("12", copy("c", 5), copy("", 3))]},
-    "all are destroyed but the backup": {"surveys": [fault("123", copy("", 5))]},
-    "newer copies stayed unreachable": {"surveys": [MAJORITY_OFF], "outages": off("ab")},
+    "the survivor had more than was read": {"surveys": [fault("12", copy_on("c", 3))]},
+    "the backup is older": {"surveys": [fault("12", copy_on("c", 5), copy_on("", 3))]},
+    "all are destroyed but the backup": {"surveys": [fault("123", copy_on("", 5))]},
+    "newer copies stayed unreachable": {"surveys": [MAJORITY_OFF], "outages": outages_of("ab")},
     "one destroyed and one unreachable": {
-        "surveys": [fault("1", copy("b", 7), copy("c", 5))],
-        "outages": off("b"),
+        "surveys": [fault("1", copy_on("b", 7), copy_on("c", 5))],
+        "outages": outages_of("b"),
     },
-    "the operator rolled back": {"surveys": [], "rollbacks": [Rollback(7.5, copy("", 5))]},
+    "the operator rolled back": {"surveys": [], "rollbacks": [Rollback(7.5, copy_on("", 5))]},
 }
 
 
 @pytest.mark.parametrize("case", ACCEPTED)
 def test_checker_accepts_data_loss_that_the_injected_faults_justify(case):
-    assert replaced(**ACCEPTED[case]) == ""
+    assert violations_after_replacement(**ACCEPTED[case]) == ""
 
 
 INTACT = "majority had intact and reachable disks"
-REFUSED = {
+REJECTED = {
     "no fault": ({"surveys": []}, f"{INTACT}; 2 acknowledged writes"),
     "no fault, and no write lost": (
         {"log": [*LOG, Change(8, "k0", "again")], "surveys": []},
         f"{INTACT}; 0 acknowledged writes",
     ),
-    "a minority was destroyed": ({"surveys": [fault("1", copy("b", 5), copy("c", 5))]}, INTACT),
+    "a minority was destroyed": (
+        {"surveys": [fault("1", copy_on("b", 5), copy_on("c", 5))]},
+        INTACT,
+    ),
     "the cluster outlived the fault": ({"surveys": [fault("12", at=6.0)]}, INTACT),
     "the fault came later": ({"surveys": [fault("12", at=201.0)]}, INTACT),
     "hosts returned in time": (
-        {"surveys": [MAJORITY_OFF], "outages": off("ab", ended=109.0)},
+        {"surveys": [MAJORITY_OFF], "outages": outages_of("ab", ended=109.0)},
         INTACT,
     ),
-    "the reseed came too soon": ({"surveys": [MAJORITY_OFF], "outages": off("ab", 150.0)}, INTACT),
+    "the reseed came too soon": (
+        {"surveys": [MAJORITY_OFF], "outages": outages_of("ab", 150.0)},
+        INTACT,
+    ),
     "the outage was an earlier one": (
-        {"surveys": [MAJORITY_OFF], "outages": off("ab", -200.0, 1.0)},
+        {"surveys": [MAJORITY_OFF], "outages": outages_of("ab", -200.0, 1.0)},
         INTACT,
     ),
     "the rollback was an earlier one": (
-        {"surveys": [], "rollbacks": [Rollback(1.0, copy("", 5))]},
+        {"surveys": [], "rollbacks": [Rollback(1.0, copy_on("", 5))]},
         INTACT,
     ),
     "a survivor had more": (
-        {"surveys": [fault("12", copy("c", 6))]},
+        {"surveys": [fault("12", copy_on("c", 6))]},
         "lacks 1 acknowledged writes, revisions 6 to 6, which c/data held",
     ),
     "a survivor had more, and revisions are raised": (
-        {"log": RAISED, "surveys": [fault("12", copy("c", 7))]},
+        {"log": RAISED, "surveys": [fault("12", copy_on("c", 7))]},
         "revisions 6 to 7, which c/data held",
     ),
     "a backup had more": (
-        {"surveys": [fault("12", copy("c", 5), copy("", 7))]},
+        {"surveys": [fault("12", copy_on("c", 5), copy_on("", 7))]},
         "which the backup held",
     ),
     "a newer copy was away only briefly": (
-        {"surveys": [fault("12", copy("c", 5), copy("d", 7))], "outages": off("d", 150.0)},
+        {
+            "surveys": [fault("12", copy_on("c", 5), copy_on("d", 7))],
+            "outages": outages_of("d", 150.0),
+        },
         "which d/data held",
     ),
     "an empty cluster": ({"log": [Change(2, "k0", "again")]}, "lacks 4 acknowledged writes"),
     "more is lost than the operator accepted": (
-        {"surveys": [], "rollbacks": [Rollback(7.5, copy("", 6))]},
+        {"surveys": [], "rollbacks": [Rollback(7.5, copy_on("", 6))]},
         "which the backup held",
     ),
     "a hole": ({"log": [*LOG[:2], LOG[3], NEXT]}, "an older change is lost"),
@@ -219,23 +235,27 @@ REFUSED = {
         {"answers": [Answer(False, "k0", "6", 210.0, 210.1, 1, 6)]},
         "an answer is older",
     ),
-    "a revision is used twice": ({"raised": True}, "revision 7 was told before"),
+    "a revision is used twice": ({"raised": True}, "revision 7 was returned earlier"),
 }
 
 
-@pytest.mark.parametrize("case", REFUSED)
+@pytest.mark.parametrize("case", REJECTED)
 def test_checker_rejects_a_needless_or_inconsistent_replacement_of_the_cluster(case):
-    history, said = REFUSED[case]
-    assert said in replaced(**history)
+    history, message = REJECTED[case]
+    assert message in violations_after_replacement(**history)
 
 
-@pytest.mark.parametrize(("held", "said"), [(3, ""), (7, "revisions 4 to 5, which c/data held")])
-def test_a_write_that_survived_one_reseed_must_survive_the_next(held, said):
+@pytest.mark.parametrize(("held", "message"), [(3, ""), (7, "revisions 4 to 5, which c/data held")])
+def test_a_write_that_survived_one_reseed_must_survive_the_next(held, message):
     """Revisions 6 and 7 were excused the first time, and do not count again."""
     last = Change(4, "k0", "third")
     logs = (LOG, FORKED, [*LOG[:2], last])
     histories = [History(number, {"a watch": log}) for number, log in enumerate(logs, 1)]
-    answers = (*WRITES, written(NEXT, 2, begun=200.0), written(last, 3, begun=400.0))
-    truth = FaultLog(100, [MAJORITY_LOST, fault("12", copy("c", held), at=210.0)])
-    told = " ".join(violations(histories, answers, (), truth))
-    assert (said in told) if said else told == ""
+    answers = (
+        *WRITES,
+        acknowledged_write(NEXT, 2, begun=200.0),
+        acknowledged_write(last, 3, begun=400.0),
+    )
+    fault_log = FaultLog(100, [MAJORITY_LOST, fault("12", copy_on("c", held), at=210.0)])
+    reported_text = " ".join(violations(histories, answers, (), fault_log))
+    assert (message in reported_text) if message else reported_text == ""

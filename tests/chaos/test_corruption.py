@@ -15,7 +15,8 @@ SPLIT = str(Reason(Code.NO_MAJORITY_AGREES, revision=5, hashes=("a", "b")))
 ALARM = str(Reason(Code.ALARM_CORRUPT, member="etcd-1", remedy="wait"))
 
 
-def compared(*flipped: str, finding: str = "") -> Corruption:
+def after_comparison(*flipped: str, finding: str = "") -> Corruption:
+    """Return a run that flipped these members' bytes, and saw one comparison with `finding`."""
     corruption = Corruption(set(flipped))
     findings = [{"name": "corrupt", "text": finding}] if finding else []
     corruption.note({"findings": findings, "comparison": {"at": "12:00"}})
@@ -23,8 +24,8 @@ def compared(*flipped: str, finding: str = "") -> Corruption:
 
 
 def test_reporting_the_deliberately_corrupted_member_is_not_a_violation(tmp_path: Path) -> None:
-    assert not list(compared("etcd-1", finding=DIFFERS).violations([DIFFERS], tmp_path))
-    assert not list(compared().violations(["etcd-1 leads"], tmp_path))
+    assert not list(after_comparison("etcd-1", finding=DIFFERS).violations([DIFFERS], tmp_path))
+    assert not list(after_comparison().violations(["etcd-1 leads"], tmp_path))
 
 
 @pytest.mark.parametrize("text", [DIFFERS, SPLIT, ALARM])
@@ -32,12 +33,12 @@ def test_reporting_corruption_when_none_was_injected_is_a_violation(
     tmp_path: Path, text: str
 ) -> None:
     expected = [f"a false report of corruption: {text}"]
-    assert list(compared().violations([text], tmp_path)) == expected
-    assert list(compared(finding=text).violations([], tmp_path)) == expected
+    assert list(after_comparison().violations([text], tmp_path)) == expected
+    assert list(after_comparison(finding=text).violations([], tmp_path)) == expected
 
 
 def test_reporting_the_wrong_member_as_corrupt_is_a_violation(tmp_path: Path) -> None:
-    assert list(compared("etcd-10").violations([DIFFERS], tmp_path)) == [
+    assert list(after_comparison("etcd-10").violations([DIFFERS], tmp_path)) == [
         f"a false report of corruption: {DIFFERS}",
         "the wrong value of etcd-10 was never reported",
     ]
@@ -48,11 +49,11 @@ def test_chaos_run_fails_if_the_members_data_was_never_compared(tmp_path: Path) 
 
 
 def test_checker_rejects_a_corrupt_backup_that_was_marked_complete(tmp_path: Path) -> None:
-    snapshot, corruption = tmp_path / f"backup{SNAPSHOT_SUFFIX}", compared("etcd-1")
+    snapshot, corruption = tmp_path / f"backup{SNAPSHOT_SUFFIX}", after_comparison("etcd-1")
     snapshot.write_bytes(b"a" + right_value("etcd-1") + b"b")
     flip(snapshot, "etcd-1")
     assert snapshot.read_bytes() == b"a" + wrong_value("etcd-1") + b"b"
     assert not list(corruption.wrong_backups(tmp_path))
     (tmp_path / f"backup{MANIFEST_SUFFIX}").touch()
-    [said] = corruption.wrong_backups(tmp_path)
-    assert "has the wrong value of etcd-1" in said
+    [violation] = corruption.wrong_backups(tmp_path)
+    assert "has the wrong value of etcd-1" in violation

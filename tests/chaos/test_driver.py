@@ -22,15 +22,17 @@ FAULTS = "host_cut_off,member_restarted,etcd_frozen,disk_full,member_and_data_lo
 def test_a_one_minute_chaos_run_passes_the_consistency_checks():
     """The clients send few requests, because requests take most of the CPU time."""
     command = [sys.executable, "-m", "tests.chaos.driver", "1", "3454", "10", "0.2", FAULTS]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    last = done.stdout.splitlines()[-1]
-    told = re.fullmatch(r"([\d,]+) requests, ([\d,]+) unanswered, \d+ faults, 0 violations", last)
-    assert told, last
-    requests, unanswered = (int(number.replace(",", "")) for number in told.groups())
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
+    last_line = result.stdout.splitlines()[-1]
+    summary = re.fullmatch(
+        r"([\d,]+) requests, ([\d,]+) unanswered, \d+ faults, 0 violations", last_line
+    )
+    assert summary, last_line
+    requests, unanswered = (int(number.replace(",", "")) for number in summary.groups())
     assert requests - unanswered > 300
-    assert re.search("compactions: [1-9]", done.stdout)
-    assert re.search("locks taken: [1-9]", done.stdout)
+    assert re.search("compactions: [1-9]", result.stdout)
+    assert re.search("locks taken: [1-9]", result.stdout)
 
 
 @real_mesos.needed
@@ -38,6 +40,6 @@ def test_a_one_minute_chaos_run_passes_the_consistency_checks():
 @pytest.mark.timeout(900)
 def test_a_member_with_a_flipped_byte_is_reported_and_replaced() -> None:
     command = [sys.executable, "-m", "tests.chaos.driver", "0.1", "3454", "6", "0.2", FLIP]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert "bytes flipped: 1" in done.stdout
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "bytes flipped: 1" in result.stdout

@@ -9,24 +9,26 @@ from tests.support.real_etcd import VERSIONS, etcd_cluster
 from tests.support.waiting import until
 
 
-def failed(seconds):
+def write_failing_after(seconds):
     return Answer(True, "key", "old", begun=1.0, ended=1.0 + seconds)
 
 
-def found(*applied, cluster=1):
+def late_writes_when_applied(*applied, cluster=1):
     """Return the late writes of a client that wrote "old" without success, and then "new"."""
     log = [Change(revision, "key", value) for revision, value in enumerate(applied, 2)]
     acknowledged = Answer(True, "key", "new", 3.0, 3.1, cluster, applied.index("new") + 2)
-    return list(late_writes([History(1, {"etcd-1": log})], [failed(2.0), acknowledged]))
+    return list(
+        late_writes([History(1, {"etcd-1": log})], [write_failing_after(2.0), acknowledged])
+    )
 
 
 def test_a_failed_write_is_late_only_if_it_is_applied_after_the_next_one():
-    assert found("new", "old") == [failed(2.0)]
-    assert found("old", "new") == found("new") == []
+    assert late_writes_when_applied("new", "old") == [write_failing_after(2.0)]
+    assert late_writes_when_applied("old", "new") == late_writes_when_applied("new") == []
 
 
 def test_the_revisions_of_different_clusters_are_not_compared():
-    assert found("new", "old", cluster=2) == []
+    assert late_writes_when_applied("new", "old", cluster=2) == []
 
 
 @pytest.mark.parametrize(
@@ -36,7 +38,9 @@ def test_the_revisions_of_different_clusters_are_not_compared():
 def test_the_proxy_may_not_fail_such_writes_early_more_often_than_the_members_do(
     proxied, direct, is_violation
 ):
-    violations = order_violations([*map(failed, proxied)], [*map(failed, direct)])
+    violations = order_violations(
+        [*map(write_failing_after, proxied)], [*map(write_failing_after, direct)]
+    )
     assert any(violations) is is_violation
 
 

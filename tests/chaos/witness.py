@@ -20,12 +20,12 @@ from tests.end_to_end.stand import etcd_process, executor_process
 
 @define(eq=False)
 class Witness:
-    """Reads and destroys data on the disks of a run, and logs each fault in `truth`."""
+    """Reads and destroys data on the disks of a run, and logs each fault in `fault_log`."""
 
     folder: Path
     backups: Path
     hosts: Sequence[Host]
-    truth: FaultLog
+    fault_log: FaultLog
 
     def destroy(self, voters: Mapping[str, str], members: Sequence[str]) -> None:
         """Kill `members` at the same moment, and delete their data directories."""
@@ -49,18 +49,18 @@ class Witness:
         remaining = [
             _read(path, host) for host, disk in disks.items() for path in copies.below(disk)
         ]
-        self.truth.surveys.append(Survey(at, voters, frozenset(destroyed), remaining))
+        self.fault_log.surveys.append(Survey(at, voters, frozenset(destroyed), remaining))
 
     @contextmanager
     def outage(self, host: Host) -> Iterator[None]:
         """Log the duration of the block as an outage of `host`."""
-        outages, number = self.truth.outages, len(self.truth.outages)
+        outages, number = self.fault_log.outages, len(self.fault_log.outages)
         outages.append(Outage(host.address, time.monotonic()))
         yield
         outages[number] = evolve(outages[number], ended=time.monotonic())
 
     def accept_rollback(self, backup: Path) -> None:
-        self.truth.rollbacks.append(Rollback(time.monotonic(), _read(backup, "")))
+        self.fault_log.rollbacks.append(Rollback(time.monotonic(), _read(backup, "")))
 
 
 def _read(path: Path, host: str) -> Copy:

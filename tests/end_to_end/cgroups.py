@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 
 
-def removed(group):
+def try_remove_cgroup(group):
     """Try to remove the cgroup.  Return False if it still has processes."""
     try:
         group.rmdir()

@@ -1,9 +1,9 @@
 """A real cluster, as its operator and its clients see it.
 
-with cluster(tmp_path, "-member-timeout=10", size=5) as here:
-    here.etcdctl("put", "key", "value")
-    here.destroy("etcd-1")
-    here.healthy(without=["etcd-1"])
+with running_cluster(tmp_path, "-member-timeout=10", size=5) as cluster:
+    cluster.etcdctl("put", "key", "value")
+    cluster.destroy("etcd-1")
+    cluster.wait_until_healthy(without=["etcd-1"])
 """
 
 from __future__ import annotations
@@ -18,22 +18,29 @@ from typing import Any, Self
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from tests.end_to_end.credentials import ROOT, Certificates, token_flag
-from tests.end_to_end.schedulers import SLOW_POLL_SECONDS, VERSION, Scheduler, Stand, healthy, stand
+from tests.end_to_end.schedulers import (
+    SLOW_POLL_SECONDS,
+    VERSION,
+    SchedulerProcess,
+    Stand,
+    running_stand,
+    wait_until_healthy,
+)
 from tests.end_to_end.stand import (
     PRESENT_MESOS,
-    destroy,
+    destroy_members,
+    etcd_mesos_local,
     etcd_process,
     executor_process,
-    local,
     read_mesos_addresses,
     until,
 )
-from tests.end_to_end.writer import Writer, connected
+from tests.end_to_end.writer import Writer, connect_client
 from tests.support import real_etcd
 from tests.support.real_etcd import binary
 
 
-class Cluster:
+class RealCluster:
     """One etcd cluster on a `Stand`, and its current scheduler."""
 
     def __init__(
@@ -64,29 +71,29 @@ class Cluster:
         self.user = ""
         """The name:password with which clients log in."""
         self.urls: dict[str, str] = {}
-        """The client URL of each member, when `healthy` last returned."""
+        """The client URL of each member, when `wait_until_healthy` last returned."""
         self.first_generation = 0
         self.writers: list[Writer] = []
 
     # The scheduler
 
     def restart_scheduler(self, *flags: str, **options: Any) -> None:
-        """Kill the scheduler, if any, and start a new one.  `options` go to `Stand.scheduler`."""
+        """Kill the scheduler, if any, and start another.  `options` go to `start_scheduler`."""
         if self.scheduler is not None:
             self.scheduler.kill()
-        self.scheduler = self.stand.scheduler(*self.flags, *flags, **options)
+        self.scheduler = self.stand.start_scheduler(*self.flags, *flags, **options)
 
     def start(self, *flags: str, **options: Any) -> Self:
         """Start or restart the scheduler, and wait until the cluster is healthy."""
         self.restart_scheduler(*flags, **options)
-        self.healthy()
+        self.wait_until_healthy()
         return self
 
-    def ctl(self, *words: str, **options: Any) -> str:
-        return self.scheduler.ctl(*words, **options)
+    def ctl(self, *arguments: str, **options: Any) -> str:
+        return self.scheduler.ctl(*arguments, **options)
 
-    def ctl_json(self, *words: str) -> Any:
-        return json.loads(self.ctl(*words, "-output=json"))
+    def ctl_json(self, *arguments: str) -> Any:
+        return json.loads(self.ctl(*arguments, "-output=json"))
 
     def stats(self) -> dict[str, Any]:
         return self.scheduler.stats()
@@ -94,14 +101,14 @@ class Cluster:
     def members(self) -> dict[str, dict[str, Any]]:
         return {member["name"]: member for member in self.stats()["members"]}
 
-    def about(self, reason: str) -> list[str]:
+    def members_with_reason(self, reason: str) -> list[str]:
         """Return the names of the members that /stats lists under the code `reason`."""
         details = [entry["about"] for entry in self.stats()["reasons"] if entry["reason"] == reason]
         return [name for about in details for name in about.get("members", [about.get("member")])]
 
-    def healthy(self, without: Collection[str] = ()) -> dict[str, Any]:
+    def wait_until_healthy(self, without: Collection[str] = ()) -> dict[str, Any]:
         """Wait until the cluster is healthy and has no member in `without`.  Return /stats."""
-        stats = healthy(self.scheduler, without)
+        stats = wait_until_healthy(self.scheduler, without)
         self.urls = {member["name"]: member["clientURL"] for member in stats["members"]}
         self.first_generation = self.first_generation or stats["generation"]
         return stats
@@ -135,13 +142,16 @@ class Cluster:
             "a member serves",
         )
 
-    def etcdctl(self, *words: str, through: Collection[str] = (), user: str | None = None) -> str:
+    def etcdctl(
+        self, *arguments: str, through: Collection[str] = (), user: str | None = None
+    ) -> str:
         """Run etcdctl, which must succeed, and return its output.  `through` selects members."""
         endpoints = ",".join(self.endpoints(*through))
         user = self.user if user is None else user
-        return real_etcd.etcdctl(self.version, endpoints, *self._tls_flags, *words, user=user)
+        return real_etcd.etcdctl(self.version, endpoints, *self._tls_flags, *arguments, user=user)
 
     def value(self, key: str) -> str:
+        """Read the key with etcdctl.  Return "" if it does not exist."""
         return self.etcdctl("get", key, "--print-value-only").strip()
 
     def enable_users(self, root: str = ROOT) -> None:
@@ -154,7 +164,7 @@ class Cluster:
 
     def client(self, *members: str) -> Any:
         """Return a python-etcd3 client, to be used in a `with` statement."""
-        return connected(self.endpoints(*members), self.user, self.identity)
+        return connect_client(self.endpoints(*members), self.user, self.identity)
 
     def writing(self, *members: str, **options: Any) -> Writer:
         """Return a `Writer` that rotates through `members`, or by default through all members."""
@@ -165,74 +175,74 @@ class Cluster:
 
     # Processes and faults
 
-    def etcd(self, member: str) -> int:
+    def etcd_pid(self, member: str) -> int:
         """Return the PID of the member's etcd."""
         return etcd_process(self.folder, member)
 
-    def restarted(self, member: str, pid: int) -> bool:
+    def has_restarted(self, member: str, pid: int) -> bool:
         """Return whether the member's etcd is running with a PID other than `pid`."""
         try:
-            return self.etcd(member) != pid
+            return self.etcd_pid(member) != pid
         except AssertionError:
             return False
 
-    def etcds(self, without: Collection[str] = ()) -> dict[str, int]:
+    def etcd_pids(self, without: Collection[str] = ()) -> dict[str, int]:
         """Return the etcd PID of each member that is not in `without`, by name."""
-        return {name: self.etcd(name) for name in self.members() if name not in without}
+        return {name: self.etcd_pid(name) for name in self.members() if name not in without}
 
-    def executor(self, member: str) -> int:
+    def executor_pid(self, member: str) -> int:
         """Return the PID of the member's executor."""
         return executor_process(self.folder, member)
 
     def sandbox(self, member: str) -> Path:
-        return Path(f"/proc/{self.executor(member)}/cwd").readlink()
+        return Path(f"/proc/{self.executor_pid(member)}/cwd").readlink()
 
     def destroy(self, *members: str) -> None:
         """Kill `members` at the same time, and remove their data."""
-        destroy(self.folder, *members)
+        destroy_members(self.folder, *members)
 
-    def lose(self) -> None:
-        """Destroy all members, and wait until the scheduler knows it."""
+    def destroy_all_members(self) -> None:
+        """Destroy all members, and wait until the scheduler reports the cluster as lost."""
         self.destroy(*self.members())
         self.wait_for_phase("lost")
 
     def kill_executors(self, *members: str) -> None:
         """Kill the members' executors at the same time.  etcd exits too, but its data is kept."""
-        for pid in [self.executor(name) for name in members]:
+        for pid in [self.executor_pid(name) for name in members]:
             os.kill(pid, signal.SIGKILL)
 
     def kill_etcds(self, *members: str) -> None:
         """Kill the members' etcd processes, and leave their executors running."""
-        for pid in [self.etcd(name) for name in members]:
+        for pid in [self.etcd_pid(name) for name in members]:
             os.kill(pid, signal.SIGKILL)
 
 
 @contextmanager
-def cluster(
+def running_cluster(
     folder: Path, *flags: str, size: int = 3, mesos: tuple[str, ...] = (), **options: Any
-) -> Iterator[Cluster]:
+) -> Iterator[RealCluster]:
     """Start a cluster on its own Mesos, and yield it once it is healthy.
 
-    `flags` go to the schedulers, `mesos` to etcd-mesos-local, and `options` to `Cluster`.
+    `flags` go to the schedulers, `mesos` to etcd-mesos-local, and `options` to `RealCluster`.
     """
-    with stand(folder, f"-agents={min(size + 2, 5)}", *mesos) as started:
-        yield Cluster(started, *flags, size=size, **options).start()
+    with running_stand(folder, f"-agents={min(size + 2, 5)}", *mesos) as stand:
+        yield RealCluster(stand, *flags, size=size, **options).start()
 
 
 @contextmanager
 def local_cluster(
     folder: Path, *flags: str, size: int = 3, version: str = VERSION, mesos: str = PRESENT_MESOS
-) -> Iterator[Cluster]:
+) -> Iterator[RealCluster]:
     """Start a cluster as `make run` does, and yield it once it is healthy.
 
     etcd-mesos-local gets `flags` and runs the scheduler, so a test cannot restart the scheduler.
     """
     flags = (f"-cluster-size={size}", f"-etcd-bin={binary(version)}", *flags)
-    with local(folder, *flags, mesos=mesos) as daemon:
+    with etcd_mesos_local(folder, *flags, mesos=mesos) as daemon:
         tls = Certificates(folder / "run" / "tls") if "-tls" in flags else None
-        started = Stand(folder, *read_mesos_addresses(daemon))
-        etcd_cluster = Cluster(started, name="default", size=size, version=version, tls=tls)
+        stand = Stand(folder, *read_mesos_addresses(daemon))
+        cluster = RealCluster(stand, name="default", size=size, version=version, tls=tls)
         admin = daemon.wait_for("dashboard: http://").partition("/")[0]
-        etcd_cluster.scheduler = Scheduler(daemon, admin, f"{folder}/run/admin-token")
-        etcd_cluster.healthy()
-        yield etcd_cluster
+        cluster.scheduler = SchedulerProcess(daemon, admin, f"{folder}/run/admin-token")
+        cluster.wait_until_healthy()
+        yield cluster

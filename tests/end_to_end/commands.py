@@ -10,7 +10,7 @@ from pathlib import Path
 from tests.end_to_end.stand import BIN
 from tests.support.waiting import LIMIT, TimedOut, until
 
-REFUSED_FOR_NOW = (
+TEMPORARY_REJECTIONS = (
     "members serve and agree on one leader",
     "no quorum is known to serve",
     "no member can give a backup now",
@@ -31,13 +31,15 @@ def execute(*command: str | Path, seconds: float = LIMIT) -> subprocess.Complete
     )
 
 
-def attempt(
+def try_run(
     *command: str | Path, seconds: float = LIMIT
 ) -> subprocess.CompletedProcess[str] | None:
     """Run the command once, and assert success.  Return None if it is temporarily rejected."""
     result = execute(*command, seconds=seconds)
     transcript = f"{shlex.join(map(str, command))}: {result.stdout}{result.stderr}"
-    if result.returncode == 1 and any(refusal in result.stderr for refusal in REFUSED_FOR_NOW):
+    if result.returncode == 1 and any(
+        rejection in result.stderr for rejection in TEMPORARY_REJECTIONS
+    ):
         print(transcript)
         return None
     if "etcd-mesos-ctl: not healthy within" in result.stderr:
@@ -48,14 +50,14 @@ def attempt(
 
 def run(*command: str | Path, seconds: float = LIMIT) -> str:
     """Run the command, which must succeed, and return its output.  Retry temporary rejections."""
-    result = until(lambda: attempt(*command, seconds=seconds), "the command is accepted", pause=1.0)
+    result = until(lambda: try_run(*command, seconds=seconds), "the command is accepted", pause=1.0)
     return str(result.stdout)
 
 
-def ctl(*words: str, status: int = 0, seconds: float = 2 * LIMIT) -> str:
+def ctl(*arguments: str, status: int = 0, seconds: float = 2 * LIMIT) -> str:
     """Run etcd-mesos-ctl, which must exit with `status`.  Return stdout for 0, otherwise stderr."""
     if status == 0:
-        return run(CTL, *words, seconds=seconds)
-    result = execute(CTL, *words, seconds=seconds)
+        return run(CTL, *arguments, seconds=seconds)
+    result = execute(CTL, *arguments, seconds=seconds)
     assert result.returncode == status, result.stdout + result.stderr
     return result.stderr

@@ -1,3 +1,4 @@
 """A condition on the dashboard's page, for tests that drive a browser."""
 
-SHOWN = "document.getElementById('{}').innerText.includes(arguments[0])"
+ELEMENT_SHOWS = "document.getElementById('{}').innerText.includes(arguments[0])"
+"""JavaScript that tests whether the element with this ID shows the text in its first argument."""

@@ -46,11 +46,11 @@ def diagnostic_lines(
     for daemon in daemons:
         status = daemon.process.poll()
         lines = daemon.drain() if status is not None else _output_with_stacks(daemon)
-        state = "runs" if status is None else f"ended with {status}"
-        yield _title(f"{daemon.program} ({daemon.process.pid}, {state}) said")
+        state = "running" if status is None else f"exited with {status}"
+        yield _title(f"{daemon.program} ({daemon.process.pid}, {state}) printed")
         yield from lines[-OUTPUT_LINES:]
         if status is None and (admin := _admin_address(lines)):
-            yield _title(f"{admin} answers")
+            yield _title(f"the status at {admin}")
             yield from _status_lines(admin)
     for path in _files(folder) if folder else ():
         yield _title(str(path))
@@ -90,7 +90,7 @@ def _status_lines(admin: str) -> Iterator[str]:
         yield from _format_stats(_get(f"http://{admin}/stats"))
         events = _get(f"http://{admin}/events")
     except Exception as error:
-        yield f"nothing more: {error!r}"
+        yield f"the rest of the status is unavailable: {error!r}"
         return
     for event in events[-MAX_EVENTS:]:
         yield f"{event['time']} {event['kind']}: {event['text']}"

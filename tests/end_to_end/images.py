@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.cgroups import removed
+from tests.end_to_end.cgroups import try_remove_cgroup
 from tests.end_to_end.power_cuts import PERSISTENT_REGISTRY
 from tests.end_to_end.stand import until
 from tests.support import real_containerizer, real_mesos
@@ -55,7 +55,7 @@ def freezer_group():
         yield group.name
     finally:
         for path, _, _ in os.walk(group, topdown=False):
-            until(lambda path=path: removed(Path(path)), "the containers have exited")
+            until(lambda path=path: try_remove_cgroup(Path(path)), "the containers have exited")
 
 
 @contextmanager

@@ -6,7 +6,7 @@ import math
 from collections import defaultdict
 from typing import Any
 
-from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.clusters import RealCluster
 from tests.end_to_end.writer import Writer
 
 
@@ -16,7 +16,7 @@ class MixedWorkload:
     def __init__(self) -> None:
         self.ttls: dict[int, int] = {}
         """The TTL of every granted lease, by lease ID."""
-        self.lasting: list[int] = []
+        self.never_revoked: list[int] = []
         """The leases that are never revoked."""
         self._to_revoke: dict[str, list[int]] = defaultdict(list)
 
@@ -30,7 +30,7 @@ class MixedWorkload:
             ttl = 3600 + number % 997
             lease = client.lease(ttl).id
             self.ttls[lease] = ttl
-            (leases if number % 20 else self.lasting).append(lease)
+            (leases if number % 20 else self.never_revoked).append(lease)
             return [txn.put(f"{prefix}leased/{number}", "held", lease=lease)]
         if number % 10 == 5 and len(leases) > 10:
             client.revoke_lease(leases.pop(0))
@@ -40,7 +40,7 @@ class MixedWorkload:
         return []
 
 
-def load(here: Cluster, *members: str, name: str = "load") -> Writer:
+def mixed_load_writer(cluster: RealCluster, *members: str, name: str = "load") -> Writer:
     """Return a `Writer` that sends the mixed workload to `members`, or by default to any member."""
     pace = {"rate": 200, "threads": 4, "timeout": 5.0, "writes_per_connection": math.inf}
-    return here.writing(*members, name=name, workload=MixedWorkload(), **pace)
+    return cluster.writing(*members, name=name, workload=MixedWorkload(), **pace)

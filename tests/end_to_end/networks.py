@@ -42,7 +42,7 @@ def other_network() -> Iterator[tuple[str, ...]]:
         assert holder.stdout is not None
         if holder.stdout.readline() != "up\n":
             assert holder.stderr is not None
-            pytest.skip(f"no network of our own: {holder.stderr.read().strip()}")
+            pytest.skip(f"cannot create a network namespace: {holder.stderr.read().strip()}")
         # unshare execs the script, so the holder's PID identifies the namespace.
         yield ("nsenter", f"--net=/proc/{holder.pid}/ns/net")
         assert holder.stdin is not None
@@ -65,29 +65,29 @@ class PortForwarder:
         self._namespace_path = prefix[1].removeprefix("--net=")
         self._sockets: dict[str, list[socket.socket]] = {}
 
-    def inward(self, address: str) -> None:
+    def forward_inward(self, address: str) -> None:
         """Let processes in the other namespace connect to `address` in the test's namespace."""
         host, port = address.split(":")
         listener = self._socket_in_namespace(lambda: socket.create_server((host, int(port))))
         self._serve(address, listener, lambda: socket.create_connection((host, int(port))))
 
-    def outward(self, address: str) -> None:
+    def forward_outward(self, address: str) -> None:
         """Let processes in the test's namespace connect to `address` in the other namespace."""
         host, port = address.split(":")
         connect = functools.partial(socket.create_connection, (host, int(port)))
         listener = socket.create_server((host, int(port)))
         self._serve(address, listener, lambda: self._socket_in_namespace(connect))
 
-    def shut(self, address: str) -> None:
+    def stop_forwarding(self, address: str) -> None:
         """Stop forwarding `address`, and close its open connections."""
         for sock in self._sockets.pop(address):
             with suppress(OSError):
                 sock.shutdown(socket.SHUT_RDWR)
             sock.close()
 
-    def shut_all(self) -> None:
+    def stop_all(self) -> None:
         for address in list(self._sockets):
-            self.shut(address)
+            self.stop_forwarding(address)
 
     def _socket_in_namespace(self, make: Callable[[], socket.socket]) -> socket.socket:
         """Call `make` in the other namespace.  Use a temporary thread, which setns moves there."""

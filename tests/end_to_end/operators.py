@@ -22,7 +22,7 @@ MAX_ELECTION_SECONDS = 10.0
 """Seconds that a client may wait for a leader on a busy machine; an outage would be far longer."""
 
 
-def another_executor(folder: Path) -> Path:
+def executor_with_new_hash(folder: Path) -> Path:
     """Return a copy of the executor that behaves the same but has a different hash."""
     copy = folder / "etcd-mesos-executor"
     shutil.copy(BIN / copy.name, copy)
@@ -32,20 +32,20 @@ def another_executor(folder: Path) -> Path:
 
 
 @contextmanager
-def writing(through: Proxy) -> Iterator[None]:
+def assert_writes_continue(proxy: Proxy) -> Iterator[None]:
     """Write through the proxy twenty times a second during the block.
 
     Assert that writes fail for no longer than an election, and that no acknowledged write is lost.
     """
-    through.put("key", "once it is there")
-    with Writer([through.url]) as writer:
+    proxy.put("key", "once it is there")
+    with Writer([proxy.url]) as writer:
         yield
         writer.wait_for(1)
     assert writer.longest_pause() < MAX_ELECTION_SECONDS
     assert sum(failure.seconds for failure in writer.failures) < MAX_ELECTION_SECONDS, (
         writer.failures
     )
-    assert lost_revisions([writer], through.url) == []
+    assert lost_revisions([writer], proxy.url) == []
 
 
 def drain(master: str, agent_id: str, *, mark_gone: bool = False) -> None:
@@ -55,10 +55,10 @@ def drain(master: str, agent_id: str, *, mark_gone: bool = False) -> None:
         "max_grace_period": {"nanoseconds": 10**9},
         "mark_gone": mark_gone,
     }
-    post(master, "/api/v1", {"type": "DRAIN_AGENT", "drain_agent": request})
+    post_to_master(master, "/api/v1", {"type": "DRAIN_AGENT", "drain_agent": request})
 
 
-def drained(master: str) -> list[str]:
+def drained_agents(master: str) -> list[str]:
     """Return the IDs of the agents that have finished draining."""
     agents = json.loads(get(master, "/slaves")[1])["slaves"]
     return [a["id"] for a in agents if (a.get("drain_info") or {}).get("state") == "DRAINED"]
@@ -67,7 +67,7 @@ def drained(master: str) -> list[str]:
 def reactivate(master: str, agent_id: str) -> None:
     """Let a drained agent run tasks again."""
     request = {"agent_id": {"value": agent_id}}
-    post(master, "/api/v1", {"type": "REACTIVATE_AGENT", "reactivate_agent": request})
+    post_to_master(master, "/api/v1", {"type": "REACTIVATE_AGENT", "reactivate_agent": request})
 
 
 def schedule_maintenance(master: str, machine: Mapping[str, str]) -> None:
@@ -80,16 +80,16 @@ def schedule_maintenance(master: str, machine: Mapping[str, str]) -> None:
             "duration": {"nanoseconds": 3600 * 10**9},
         },
     }
-    post(master, "/maintenance/schedule", {"windows": [window]})
+    post_to_master(master, "/maintenance/schedule", {"windows": [window]})
 
 
-def answers_to_maintenance(master: str) -> list[str]:
+def maintenance_responses(master: str) -> list[str]:
     """Return the frameworks' responses to the inverse offers for draining machines."""
     machines = json.loads(get(master, "/maintenance/status")[1]).get("draining_machines", [])
     return [response["status"] for machine in machines for response in machine.get("statuses", [])]
 
 
-def post(master: str, path: str, body: Mapping[str, Any]) -> None:
+def post_to_master(master: str, path: str, body: Mapping[str, Any]) -> None:
     """POST `body` to the master, which must accept it but may apply it asynchronously."""
     connection = http.client.HTTPConnection(master, timeout=20)
     with closing(connection):

@@ -14,40 +14,40 @@ PERSISTENT_REGISTRY = {"registry": "replicated_log"}
 """Master flags that keep the agent registry across restarts, as in production."""
 
 
-def power_cut(real: ApacheMesos, here: Stand) -> None:
+def cut_power(apache_mesos: ApacheMesos, stand: Stand) -> None:
     """Send SIGKILL to all executors and agents, the master and the scheduler at the same time."""
-    daemons = [daemon.process for daemon in (real.master, *real.agents)]
-    pids = [executor_process(here.folder, name) for name in INITIAL_MEMBERS]
+    daemons = [daemon.process for daemon in (apache_mesos.master, *apache_mesos.agents)]
+    pids = [executor_process(stand.folder, name) for name in INITIAL_MEMBERS]
     pids += [process.pid for process in daemons if process is not None]
     for pid in pids:
         os.kill(pid, signal.SIGKILL)
-    here.started[-1].kill()
-    for daemon in (real.master, *real.agents):
+    stand.schedulers[-1].kill()
+    for daemon in (apache_mesos.master, *apache_mesos.agents):
         daemon.kill()
 
 
-def reboot(real: ApacheMesos) -> None:
+def reboot_agents(apache_mesos: ApacheMesos) -> None:
     """Simulate a reboot by changing the boot ID that each agent has saved."""
-    for agent in real.agents:
+    for agent in apache_mesos.agents:
         (boot_id_file,) = agent.folder.rglob("meta/boot_id")
         boot_id_file.write_text("another boot")
 
 
-def rename(real: ApacheMesos) -> None:
+def rename_agents(apache_mesos: ApacheMesos) -> None:
     """Give each agent a new ID and a new hostname, but keep its sandboxes.
 
     An agent gets a new ID when it finds no checkpoint, and a new hostname when DNS is down.
     """
-    for agent in real.agents:
+    for agent in apache_mesos.agents:
         (latest,) = agent.folder.rglob("meta/slaves/latest")
         latest.unlink()
         agent.flags["hostname"] = f"{agent.folder.name}.example"
 
 
-def move(real: ApacheMesos) -> None:
+def move_work_folders(apache_mesos: ApacheMesos) -> None:
     """Rename the agents and move their work folders, as an operator would for larger disks."""
-    rename(real)
-    for agent in real.agents:
+    rename_agents(apache_mesos)
+    for agent in apache_mesos.agents:
         larger = agent.folder.with_name(f"{agent.folder.name}-larger")
         larger.mkdir()
         (agent.folder / "agents").rename(larger / "agents")

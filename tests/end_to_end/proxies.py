@@ -59,10 +59,10 @@ class Proxy:
         began = time.monotonic()
         while (result := self.etcdctl(*arguments, seconds=1)).returncode != 0:
             if time.monotonic() - began > LIMIT:
-                raise TimedOut(f"{result.stderr}\n{self.said()}")
+                raise TimedOut(f"{result.stderr}\n{self.output_so_far()}")
         return result.stdout
 
-    def said(self) -> str:
+    def output_so_far(self) -> str:
         """Return the proxy's log so far."""
         return "\n".join(self.daemon.drain())
 
@@ -71,19 +71,21 @@ class Proxy:
 
 
 @contextmanager
-def proxy(master: str, version: str, *flags: str, executables: Path = BIN) -> Iterator[Proxy]:
+def running_proxy(
+    master: str, version: str, *flags: str, executables: Path = BIN
+) -> Iterator[Proxy]:
     """Run a proxy for the duration of the block."""
-    started = Proxy(master, version, *flags, executables=executables)
+    proxy = Proxy(master, version, *flags, executables=executables)
     try:
-        yield started
+        yield proxy
     finally:
-        started.end()
+        proxy.end()
 
 
 @contextmanager
-def watching(through: Proxy, log: Path, *arguments: str) -> Iterator[Path]:
+def watching(proxy: Proxy, log: Path, *arguments: str) -> Iterator[Path]:
     """Run `etcdctl watch` during the block, without restarting it.  Its output goes to `log`."""
-    command = through.command("watch", *arguments)
+    command = proxy.command("watch", *arguments)
     with log.open("wb") as output:
         watcher = subprocess.Popen(
             command, stdout=output, stderr=output, env={**os.environ, "ETCDCTL_API": "3"}

@@ -17,10 +17,10 @@ from tests.end_to_end.stand import (
     BIN,
     Daemon,
     control,
-    destroy,
+    destroy_members,
+    etcd_mesos_local,
     etcd_process,
     get,
-    local,
     read_mesos_addresses,
     stats,
     until,
@@ -29,18 +29,18 @@ from tests.support.free_ports import free_port
 from tests.support.real_etcd import VERSIONS, binary, etcdctl
 from tests.support.waiting import LIMIT
 
-OLD, VERSION = VERSIONS
-PROBES = "-probe-interval-seconds=1"
+OLD_VERSION, VERSION = VERSIONS
+FAST_PROBES = "-probe-interval-seconds=1"
 SLOW_POLL_SECONDS = 0.3
 """The polling interval for a state that lasts.  Each poll costs the scheduler CPU time."""
-SESSION = 10.0
+SESSION_SECONDS = 10.0
 """Seconds after which ZooKeeper lets the next scheduler take over.  A scheduler gives ZooKeeper a
 third of that to answer, which a busy machine needs."""
-SESSION_FLAG = f"-zk-session-timeout-seconds={SESSION:g}"
+SESSION_FLAG = f"-zk-session-timeout-seconds={SESSION_SECONDS:g}"
 
 
 @define(eq=False)
-class Scheduler:
+class SchedulerProcess:
     """A scheduler process, and a client for its admin API."""
 
     daemon: Daemon
@@ -53,8 +53,8 @@ class Scheduler:
         token = (f"-token-file={self.token_file}",) if self.token_file else ()
         return f"-admin={self.admin}", *token
 
-    def ctl(self, *words: str, **options: Any) -> str:
-        return ctl(*self.access, *words, **options)
+    def ctl(self, *arguments: str, **options: Any) -> str:
+        return ctl(*self.access, *arguments, **options)
 
     def kill(self) -> None:
         self.daemon.end(signal.SIGKILL)
@@ -69,7 +69,7 @@ class Scheduler:
     def findings(self) -> list[str]:
         return [finding["name"] for finding in self.stats()["findings"]]
 
-    def members_with(self, finding: str) -> list[str]:
+    def members_with_finding(self, finding: str) -> list[str]:
         """Return the sorted names of the members with `finding`; "" stands for the cluster."""
         return sorted(f["member"] for f in self.stats()["findings"] if f["name"] == finding)
 
@@ -80,7 +80,7 @@ class Scheduler:
         """
         return stats(self.admin)
 
-    def ended(self) -> int:
+    def wait_for_exit(self) -> int:
         """Wait for the scheduler to exit by itself, and return its exit status."""
         self.daemon.read_to_the_end()
         return self.daemon.process.wait(LIMIT)
@@ -94,28 +94,28 @@ class Stand:
     master: str
     control: str
     artifact_port: int = field(factory=free_port)
-    started: list[Scheduler] = field(factory=list)
+    schedulers: list[SchedulerProcess] = field(factory=list)
 
     @property
-    def file(self) -> Path:
+    def record_file(self) -> Path:
         """The path of the record, unless a scheduler's flags override it."""
         return self.folder / "record" / "etcd-mycluster" / "record.json"
 
     def record(self) -> dict[str, Any]:
-        stored: dict[str, Any] = json.loads(self.file.read_text())["record"]
+        stored: dict[str, Any] = json.loads(self.record_file.read_text())["record"]
         return stored
 
     def last_tasks(self) -> list[dict[str, Any]]:
         """Return the record's entry for the latest task of each member."""
         return [member["tasks"][-1] for member in self.record()["members"]]
 
-    def scheduler(
+    def start_scheduler(
         self,
         *flags: str,
         artifact_port: int | None = None,
         prefix: tuple[str, ...] = (),
         executables: Path = BIN,
-    ) -> Scheduler:
+    ) -> SchedulerProcess:
         """Start another scheduler for the cluster.  `flags` override the defaults."""
         admin_port = free_port()
         flag_values = dict(flag.partition("=")[::2] for flag in flags)
@@ -128,46 +128,50 @@ class Stand:
             f"-admin-port={admin_port}",
             f"-artifact-port={self.artifact_port if artifact_port is None else artifact_port}",
             f"-zk-framework-persist=file://{self.folder}/record",
-            PROBES,
+            FAST_PROBES,
             *flags,
             prefix=prefix,
         )
         # The scheduler listens on the address from which it reaches the master.
         address = f"{self.master.partition(':')[0]}:{admin_port}"
-        scheduler = Scheduler(daemon, address, flag_values.get("-admin-token-file", ""))
-        self.started.append(scheduler)
+        scheduler = SchedulerProcess(daemon, address, flag_values.get("-admin-token-file", ""))
+        self.schedulers.append(scheduler)
         return scheduler
 
-    def etcds(self, *names: str) -> dict[str, int]:
+    def etcd_pids(self, *names: str) -> dict[str, int]:
         """Return the etcd PIDs of these members, by name."""
         return {name: etcd_process(self.folder, name) for name in names}
 
-    def end_member(self, name: str) -> None:
-        destroy(self.folder, name)
+    def destroy_member(self, name: str) -> None:
+        """Kill the member, and remove its data."""
+        destroy_members(self.folder, name)
 
     def inject(self, action: str, **body: Any) -> None:
         """Break or repair a part of Mesos, through the control API."""
         status, response = control(self.control, action, **body)
         assert status == 200, response
 
-    def frameworks(self, kind: str = "frameworks") -> list[str]:
+    def framework_ids(self, kind: str = "frameworks") -> list[str]:
+        """Return the IDs of the frameworks that the master's /state lists under `kind`."""
         return [f["id"] for f in json.loads(get(self.master, "/state")[1])[kind]]
 
 
-def names(scheduler: Scheduler) -> list[str]:
+def member_names(scheduler: SchedulerProcess) -> list[str]:
     return [member["name"] for member in scheduler.stats()["members"]]
 
 
-def healthy(scheduler: Scheduler, without: Collection[str] = ()) -> dict[str, Any]:
+def wait_until_healthy(
+    scheduler: SchedulerProcess, without: Collection[str] = ()
+) -> dict[str, Any]:
     """Wait until the cluster is healthy and has no member in `without`.  Return /stats."""
 
-    def when_healthy() -> dict[str, Any] | None:
+    def stats_if_healthy() -> dict[str, Any] | None:
         current = scheduler.stats()
         remaining = [member for member in current["members"] if member["name"] in without]
         return current if current["phase"] == "healthy" and not remaining else None
 
     what = f"healthy without {', '.join(without)}" if without else "healthy"
-    return until(when_healthy, what, SLOW_POLL_SECONDS)
+    return until(stats_if_healthy, what, SLOW_POLL_SECONDS)
 
 
 def poll_without_pause(condition: Callable[[], bool], what: str) -> None:
@@ -175,15 +179,17 @@ def poll_without_pause(condition: Callable[[], bool], what: str) -> None:
     until(condition, what, pause=0.0)
 
 
-def catch_replacement_at(stand: Stand, lost: str, moment: Callable[[dict[str, Any]], bool]) -> bool:
-    """Poll until `moment(record)` holds.  Return False if `lost` is fully replaced first.
+def catch_replacement_at(
+    stand: Stand, lost: str, condition: Callable[[dict[str, Any]], bool]
+) -> bool:
+    """Poll until `condition(record)` holds.  Return False if `lost` is fully replaced first.
 
-    The moment may last only milliseconds, during which this process may not be scheduled.
+    The condition may hold for only milliseconds, during which this process may not be scheduled.
     """
 
     def outcome() -> str:
         record = stand.record()
-        if moment(record):
+        if condition(record):
             return "caught"
         steps = {member["name"]: member["step"] for member in record["members"]}
         complete = len(steps) == record["target_size"] and set(steps.values()) == {"voter"}
@@ -192,7 +198,7 @@ def catch_replacement_at(stand: Stand, lost: str, moment: Callable[[dict[str, An
     return bool(until(outcome, f"{lost} is being replaced", pause=0.0) == "caught")
 
 
-def listed_voters(stand: Stand, scheduler: Scheduler) -> list[str]:
+def listed_voters(stand: Stand, scheduler: SchedulerProcess) -> list[str]:
     """Return the sorted names of the voters in etcd's member list."""
     endpoints = ",".join(m["clientURL"] for m in scheduler.stats()["members"])
     output = etcdctl(VERSION, endpoints, "member", "list", "-w=json")
@@ -200,11 +206,11 @@ def listed_voters(stand: Stand, scheduler: Scheduler) -> list[str]:
 
 
 @contextmanager
-def stand(folder: Path, *flags: str) -> Iterator[Stand]:
+def running_stand(folder: Path, *flags: str) -> Iterator[Stand]:
     """Start Mesos with five agents, and yield its `Stand`.  `flags` go to etcd-mesos-local."""
-    with local(folder, "-mesos-only", "-agents=5", *flags) as mesos:
-        with stand_on_master(folder, *read_mesos_addresses(mesos)) as test_stand:
-            yield test_stand
+    with etcd_mesos_local(folder, "-mesos-only", "-agents=5", *flags) as mesos:
+        with stand_on_master(folder, *read_mesos_addresses(mesos)) as stand:
+            yield stand
 
 
 @contextmanager
@@ -213,14 +219,14 @@ def stand_on_master(folder: Path, master: str, control: str = "") -> Iterator[St
 
     Kill its schedulers on exit.
     """
-    test_stand = Stand(folder, master, control)
+    stand = Stand(folder, master, control)
     try:
-        yield test_stand
+        yield stand
     except BaseException:
-        diagnosis.print_diagnostics([scheduler.daemon for scheduler in test_stand.started])
+        diagnosis.print_diagnostics([scheduler.daemon for scheduler in stand.schedulers])
         raise
     finally:
-        for scheduler in test_stand.started:
+        for scheduler in stand.schedulers:
             if scheduler.daemon.process.poll() is None:
                 scheduler.signal(signal.SIGCONT)
                 scheduler.kill()

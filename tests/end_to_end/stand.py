@@ -90,7 +90,7 @@ class Daemon:
             if part in line:
                 return line
         output = "\n".join(self.lines)
-        raise AssertionError(f"no line holds {part!r}:\n{output}")
+        raise AssertionError(f"no line contains {part!r}:\n{output}")
 
     def read_to_the_end(self) -> list[str]:
         """Return the unread lines, once the process has closed its output.  Raises TimedOut."""
@@ -112,7 +112,9 @@ class Daemon:
             try:
                 line = self._queue.get(timeout=max(0.0, deadline - time.monotonic()))
             except queue.Empty:
-                raise TimedOut(f"still runs after {LIMIT:g} s, and said {self.lines}") from None
+                raise TimedOut(
+                    f"still running after {LIMIT:g} s, with the output {self.lines}"
+                ) from None
             if line is None:
                 return
             self.lines.append(line)
@@ -131,7 +133,7 @@ class Daemon:
 
 
 @contextmanager
-def local(folder: Path, *arguments: str, mesos: str = PRESENT_MESOS) -> Iterator[Daemon]:
+def etcd_mesos_local(folder: Path, *arguments: str, mesos: str = PRESENT_MESOS) -> Iterator[Daemon]:
     """Run etcd-mesos-local on free ports below `folder`.  `mesos` is the value of -mesos."""
     with block_of_ports() as first_port:
         daemon = Daemon(
@@ -259,8 +261,8 @@ def executor_process(folder: Path, member: str) -> int:
     )
 
 
-def destroy(folder: Path, *members: str) -> None:
-    """Take away the data of these members, as if their disks failed, and kill their executors.
+def destroy_members(folder: Path, *members: str) -> None:
+    """Remove the data of these members, as if their disks failed, and kill their executors.
 
     Returns when their etcd processes have exited too.  The kernel kills each one only when its
     executor exits, and until then a leader can still replicate its log to a survivor.
@@ -273,13 +275,13 @@ def destroy(folder: Path, *members: str) -> None:
     for pid in pids:
         os.kill(pid, signal.SIGKILL)
     until(
-        lambda: not any(running(pid) for pid in children),
+        lambda: not any(is_running(pid) for pid in children),
         f"etcd has exited on {', '.join(members)}",
         0.005,
     )
 
 
-def running(pid: int) -> bool:
+def is_running(pid: int) -> bool:
     """Return whether the process exists and is not a zombie."""
     try:
         return ") Z " not in Path(f"/proc/{pid}/stat").read_text()

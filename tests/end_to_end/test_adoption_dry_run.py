@@ -35,16 +35,16 @@ def test_the_dry_run_lists_what_blocks_an_adoption_and_the_operator_can_override
                 ),
                 *("-ca-cert-file=new.crt", "-ca-key-file=new.key", "-adopt-dry-run", *flags),
             ]
-            done = subprocess.run(
+            result = subprocess.run(
                 command, cwd=tmp_path, capture_output=True, text=True, timeout=LIMIT, check=False
             )
-            return done.returncode, done.stdout + done.stderr
+            return result.returncode, result.stdout + result.stderr
 
-        status, said = dry_run()
-        assert status == 1, said
-        assert "blocker: the quota would shrink from 8192.0 MiB" in said
-        assert "blocker: a TLS handshake with m using a new member's certificate failed" in said
-        status, said = dry_run("-adopt-accept=quota,peers")
-        assert status == 0, said
-        assert "note: the quota shrinks from 8192.0 MiB" in said
-        assert "note: a TLS handshake with m using a new member's certificate failed" in said
+        status, output = dry_run()
+        assert status == 1, output
+        assert "blocker: the quota would shrink from 8192.0 MiB" in output
+        assert "blocker: a TLS handshake with m using a new member's certificate failed" in output
+        status, output = dry_run("-adopt-accept=quota,peers")
+        assert status == 0, output
+        assert "note: the quota shrinks from 8192.0 MiB" in output
+        assert "note: a TLS handshake with m using a new member's certificate failed" in output

@@ -11,7 +11,7 @@ import pytest
 from etcdmesos import discovery
 from tests.end_to_end.commands import ctl
 from tests.end_to_end.credentials import token_flag
-from tests.end_to_end.schedulers import healthy, stand_on_master
+from tests.end_to_end.schedulers import stand_on_master, wait_until_healthy
 from tests.end_to_end.stand import get, until
 from tests.support.fetching import PROJECT
 from tests.support.real_mesos import mesos, needed
@@ -19,7 +19,7 @@ from tests.support.waiting import LIMIT
 
 pytestmark = needed
 
-GANG = ("etcd-1", "etcd-2", "etcd-3")
+MEMBERS = ("etcd-1", "etcd-2", "etcd-3")
 
 
 def principals(master: str) -> list[str]:
@@ -28,11 +28,17 @@ def principals(master: str) -> list[str]:
 
 def test_a_wrong_mesos_user_can_be_corrected_by_a_restart(tmp_path: Path) -> None:
     """Mesos never changes a framework's user, so each launch names the user itself."""
-    with mesos(tmp_path) as real, stand_on_master(tmp_path, real.master.address) as here:
-        first = here.scheduler("-mesos-user=nosuch")
-        until(lambda: "-mesos-user must name an account" in first.stats()["why"], "it is said")
+    with (
+        mesos(tmp_path) as apache_mesos,
+        stand_on_master(tmp_path, apache_mesos.master.address) as stand,
+    ):
+        first = stand.start_scheduler("-mesos-user=nosuch")
+        until(
+            lambda: "-mesos-user must name an account" in first.stats()["why"],
+            "the status names the flag",
+        )
         first.kill()
-        healthy(here.scheduler(f"-mesos-user={getpass.getuser()}"))
+        wait_until_healthy(stand.start_scheduler(f"-mesos-user={getpass.getuser()}"))
 
 
 def test_a_running_cluster_gets_a_principal_without_restarting_members(tmp_path: Path) -> None:
@@ -42,42 +48,45 @@ def test_a_running_cluster_gets_a_principal_without_restarting_members(tmp_path:
     require it.
     """
     credentials, secret = tmp_path / "credentials.json", tmp_path / "secret"
-    known = [{"principal": "etcd", "secret": "hush"}]
-    credentials.write_text(json.dumps({"credentials": known}))
+    accounts = [{"principal": "etcd", "secret": "hush"}]
+    credentials.write_text(json.dumps({"credentials": accounts}))
     secret.write_text("hush")
-    named = (
+    principal_flags = (
         "-mesos-authentication-principal=etcd",
         f"-mesos-authentication-secret-file={secret}",
     )
-    with mesos(tmp_path) as real, stand_on_master(tmp_path, real.master.address) as here:
-        first = here.scheduler()
-        healthy(first)
-        etcds = here.etcds(*GANG)
+    with (
+        mesos(tmp_path) as apache_mesos,
+        stand_on_master(tmp_path, apache_mesos.master.address) as stand,
+    ):
+        first = stand.start_scheduler()
+        wait_until_healthy(first)
+        etcd_pids = stand.etcd_pids(*MEMBERS)
         first.kill()
-        second = here.scheduler(*named)
-        healthy(second)
+        second = stand.start_scheduler(*principal_flags)
+        wait_until_healthy(second)
         assert second.findings() == ["principal"]
-        for agent in real.agents:
+        for agent in apache_mesos.agents:
             agent.kill()
-        real.master.kill()
-        real.master.flags |= {
+        apache_mesos.master.kill()
+        apache_mesos.master.flags |= {
             "authenticate_http_frameworks": "true",
             "http_framework_authenticators": "basic",
             "credentials": str(credentials),
         }
-        real.master.start()
-        until(lambda: principals(here.master) == ["etcd"], "it counts")
-        for agent in real.agents:
+        apache_mesos.master.start()
+        until(lambda: principals(stand.master) == ["etcd"], "the master lists the principal")
+        for agent in apache_mesos.agents:
             agent.start()
-        healthy(second)
+        wait_until_healthy(second)
         until(lambda: second.findings() == [], "every agent is back, and nothing else is wrong")
-        assert here.etcds(*GANG) == etcds
+        assert stand.etcd_pids(*MEMBERS) == etcd_pids
 
 
-def only_what_the_manual_names() -> str:
+def documented_acls() -> str:
     """Return ACLs that allow only what the scheduler (`etcd`) and an application (`shop`) need."""
     anything, role = {"type": "ANY"}, {"values": ["infra/etcd"]}
-    scheduler = {
+    scheduler_acls = {
         "register_frameworks": {"roles": role},
         "run_tasks": {"users": {"values": [getpass.getuser()]}},
         "view_frameworks": {"users": anything},
@@ -89,8 +98,11 @@ def only_what_the_manual_names() -> str:
         "destroy_volumes": {"creator_principals": anything},
     }
     manual = (PROJECT / "docs/guide/mesos.md").read_text()
-    assert [name for name in scheduler if f"`{name}`" not in manual] == []
-    acls = {name: [{"principals": {"values": ["etcd"]}, **of}] for name, of in scheduler.items()}
+    assert [name for name in scheduler_acls if f"`{name}`" not in manual] == []
+    acls = {
+        name: [{"principals": {"values": ["etcd"]}, **objects}]
+        for name, objects in scheduler_acls.items()
+    }
     for name in ("view_frameworks", "view_tasks"):
         acls[name].append({"principals": {"values": ["shop"]}, "users": anything})
     acls["register_agents"] = [{"principals": anything, "agents": anything}]
@@ -103,21 +115,21 @@ def test_the_documented_acls_suffice_to_start_discover_and_uninstall(tmp_path: P
     Discovery without credentials fails with an error that names the Python argument to set.
     """
     credentials, secret = tmp_path / "credentials", tmp_path / "secret"
-    known = [{"principal": name, "secret": "hush"} for name in ("etcd", "shop")]
-    credentials.write_text(json.dumps({"credentials": known}))
+    accounts = [{"principal": name, "secret": "hush"} for name in ("etcd", "shop")]
+    credentials.write_text(json.dumps({"credentials": accounts}))
     secret.write_text("hush")
-    strict = {
-        "acls": only_what_the_manual_names(),
+    master_flags = {
+        "acls": documented_acls(),
         "credentials": str(credentials),
         "authenticate_http_frameworks": "true",
         "http_framework_authenticators": "basic",
         "authenticate_http_readonly": "true",
     }
     with (
-        mesos(tmp_path, agents=1, master=strict) as real,
-        stand_on_master(tmp_path, real.master.address) as here,
+        mesos(tmp_path, agents=1, master=master_flags) as apache_mesos,
+        stand_on_master(tmp_path, apache_mesos.master.address) as stand,
     ):
-        scheduler = here.scheduler(
+        scheduler = stand.start_scheduler(
             *("-cluster-size=1", "-mesos-role=infra/etcd", token_flag(tmp_path)),
             *("-volume-size=512MB", "-sandbox-disk-limit=256MB"),
             *(
@@ -125,24 +137,30 @@ def test_the_documented_acls_suffice_to_start_discover_and_uninstall(tmp_path: P
                 f"-mesos-authentication-secret-file={secret}",
             ),
         )
-        stats = healthy(scheduler)
+        stats = wait_until_healthy(scheduler)
         assert stats["findings"] == []
 
         with pytest.raises(discovery.NotFound, match=r"401.*set credentials=discovery\.Cred"):
-            discovery.discover(here.master, "mycluster", wait_seconds=0)
+            discovery.discover(stand.master, "mycluster", wait_seconds=0)
         shop = discovery.Credentials(principal="shop", secret="hush")
-        found = discovery.discover(here.master, "mycluster", credentials=shop, wait_seconds=LIMIT)
-        assert found.cluster_id == stats["cluster_id"]
+        discovered = discovery.discover(
+            stand.master, "mycluster", credentials=shop, wait_seconds=LIMIT
+        )
+        assert discovered.cluster_id == stats["cluster_id"]
 
         login = (
             "-mesos-authentication-principal=shop",
             f"-mesos-authentication-secret-file={secret}",
         )
-        check = ("clusters", f"-master={here.master}", f"-machine={stats['members'][0]['host']}")
-        assert "is not free" in ctl(*check, *login, status=1)
+        check_machine = (
+            "clusters",
+            f"-master={stand.master}",
+            f"-machine={stats['members'][0]['host']}",
+        )
+        assert "is not free" in ctl(*check_machine, *login, status=1)
 
-        volumes = real.agents[0].folder / "agents" / "0" / "work" / "volumes"
+        volumes = apache_mesos.agents[0].folder / "agents" / "0" / "work" / "volumes"
         assert list(volumes.glob("roles/*/etcd-1*"))
         scheduler.ctl("uninstall", "mycluster", "-wait")
         until(lambda: not list(volumes.glob("roles/*/etcd-1*")), "the volume is destroyed")
-        assert "is free" in ctl(*check, *login)
+        assert "is free" in ctl(*check_machine, *login)

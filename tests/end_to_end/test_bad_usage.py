@@ -25,22 +25,22 @@ def good_flags() -> dict[str, str]:
     }
 
 
-def refused(program: str, *arguments: str) -> str:
+def usage_error_of(program: str, *arguments: str) -> str:
     """Run `program`, assert that it exits with status 2, and return its one-line error."""
     daemon = Daemon(program, *arguments)
     try:
-        said = daemon.read_to_the_end()
+        output = daemon.read_to_the_end()
         assert daemon.process.wait(LIMIT) == 2
     finally:
         daemon.process.kill()
         daemon.end()
-    lines = [line for line in said if not line.startswith("at=")]
+    lines = [line for line in output if not line.startswith("at=")]
     assert len(lines) == 1, lines
     return lines[0]
 
 
 @pytest.mark.parametrize(
-    ("flag", "value", "says"),
+    ("flag", "value", "message"),
     [
         ("no-such-flag", "1", "no-such-flag"),
         ("master", "", "-master"),
@@ -66,33 +66,33 @@ def refused(program: str, *arguments: str) -> str:
     ],
 )
 def test_the_scheduler_exits_with_one_line_that_names_a_bad_flag(
-    flag: str, value: str, says: str
+    flag: str, value: str, message: str
 ) -> None:
     flags = {**good_flags(), flag: value}
-    line = refused("etcd-mesos-scheduler", *(f"-{k}={v}" for k, v in flags.items()))
+    line = usage_error_of("etcd-mesos-scheduler", *(f"-{k}={v}" for k, v in flags.items()))
     assert line.startswith("etcd-mesos-scheduler: ")
-    assert says in line
+    assert message in line
 
 
 @pytest.mark.parametrize("flag", ["admin-port", "artifact-port"])
 def test_the_scheduler_exits_with_one_line_that_names_a_port_in_use(flag: str) -> None:
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))
-        taken.listen()
-        port = taken.getsockname()[1]
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", 0))
+        listener.listen()
+        port = listener.getsockname()[1]
         flags = {**good_flags(), flag: str(port)}
-        line = refused("etcd-mesos-scheduler", *(f"-{k}={v}" for k, v in flags.items()))
+        line = usage_error_of("etcd-mesos-scheduler", *(f"-{k}={v}" for k, v in flags.items()))
     assert str(port) in line
 
 
 def test_etcd_mesos_local_reports_a_port_in_use_and_leaves_no_process_running(
     tmp_path: Path,
 ) -> None:
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))
-        taken.listen()
-        port = taken.getsockname()[1]
-        line = refused(
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", 0))
+        listener.listen()
+        port = listener.getsockname()[1]
+        line = usage_error_of(
             "etcd-mesos-local", "-mesos-only", f"-master-port={port}", f"-work-dir={tmp_path}/run"
         )
     assert str(port) in line
@@ -100,7 +100,7 @@ def test_etcd_mesos_local_reports_a_port_in_use_and_leaves_no_process_running(
 
 
 @pytest.mark.parametrize(
-    ("flags", "says"),
+    ("flags", "message"),
     [
         (["-mesos=fake"], "-mesos: 'fake' is not one of real, embedded"),
         (["-mesos=real", "-mesos-library=/nowhere"], "/nowhere/libmesos.so does not exist"),
@@ -111,30 +111,30 @@ def test_etcd_mesos_local_reports_a_port_in_use_and_leaves_no_process_running(
         ),
     ],
 )
-def test_requesting_an_unavailable_mesos_is_bad_usage(flags: list[str], says: str) -> None:
+def test_requesting_an_unavailable_mesos_is_bad_usage(flags: list[str], message: str) -> None:
     """The program does not silently fall back to another Mesos."""
-    assert says in refused("etcd-mesos-local", "-mesos-only", *flags)
+    assert message in usage_error_of("etcd-mesos-local", "-mesos-only", *flags)
 
 
 def test_a_work_dir_with_unrelated_files_is_rejected_and_not_emptied(tmp_path: Path) -> None:
     (tmp_path / "precious").touch()
-    line = refused("etcd-mesos-local", "-mesos-only", f"-work-dir={tmp_path}")
+    line = usage_error_of("etcd-mesos-local", "-mesos-only", f"-work-dir={tmp_path}")
     assert str(tmp_path) in line
     assert (tmp_path / "precious").exists()
 
 
 def test_a_work_dir_that_cannot_be_created_is_bad_usage() -> None:
-    """The line names the flag."""
-    line = refused("etcd-mesos-local", "-mesos-only", "-work-dir=/dev/null/x")
+    """The error names the flag."""
+    line = usage_error_of("etcd-mesos-local", "-mesos-only", "-work-dir=/dev/null/x")
     assert line.startswith("etcd-mesos-local: -work-dir=/dev/null/x: ")
 
 
 def test_the_executor_outside_mesos_names_the_missing_variables() -> None:
-    assert "MESOS_" in refused("etcd-mesos-executor")
+    assert "MESOS_" in usage_error_of("etcd-mesos-executor")
 
 
 @pytest.mark.parametrize(
-    ("flag", "value", "says"),
+    ("flag", "value", "message"),
     [
         ("master", "", "-master is missing"),
         ("master", "http://x:5050/mesos", "http://x:5050/mesos"),
@@ -145,7 +145,7 @@ def test_the_executor_outside_mesos_names_the_missing_variables() -> None:
     ],
 )
 def test_the_proxy_exits_with_one_line_that_names_a_bad_flag(
-    flag: str, value: str, says: str
+    flag: str, value: str, message: str
 ) -> None:
     flags = {
         "master": "127.0.0.1:1",
@@ -153,6 +153,6 @@ def test_the_proxy_exits_with_one_line_that_names_a_bad_flag(
         "listen-client-urls": f"http://127.0.0.1:{free_port()}",
         flag: value,
     }
-    line = refused("etcd-mesos-proxy", *(f"-{k}={v}" for k, v in flags.items()))
+    line = usage_error_of("etcd-mesos-proxy", *(f"-{k}={v}" for k, v in flags.items()))
     assert line.startswith("etcd-mesos-proxy: ")
-    assert says in line
+    assert message in line

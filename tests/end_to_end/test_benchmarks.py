@@ -14,7 +14,7 @@ from tests.support.waiting import LIMIT
 
 pytestmark = real_mesos.needed
 BENCH = ROOT / "bench"
-SHORTEST = {
+SMALLEST_ARGUMENTS = {
     "backup": ["-mebibytes=8", "-runs=1", "ETCD"],
     "backup_cost": ["-minutes=0.2", "ETCD"],
     "change_log": ["-mebibytes=1", "-revisions=1000", "-seconds=1", "-runs=1", "ETCD"],
@@ -36,10 +36,10 @@ SHORTEST = {
     "state": ["-tasks=1000", "-runs=1"],
     "tls": ["-size=1", "-runs=1", "ETCD"],
 }
-SHARED = {"memory_s3", "stand", "state_reading"}
-SHARED |= {f"proxy_{part}" for part in ("kubernetes", "throughput")}
-SHARED |= {path.stem for path in BENCH.glob("disruption_*.py")}
-SHARED |= {f"fleet_{part}" for part in ("clients", "cluster", "meter")}
+HELPER_MODULES = {"memory_s3", "stand", "state_reading"}
+HELPER_MODULES |= {f"proxy_{part}" for part in ("kubernetes", "throughput")}
+HELPER_MODULES |= {path.stem for path in BENCH.glob("disruption_*.py")}
+HELPER_MODULES |= {f"fleet_{part}" for part in ("clients", "cluster", "meter")}
 LONG = {
     "backup",
     "backup_cost",
@@ -62,7 +62,8 @@ LONG = {
 
 
 @pytest.mark.parametrize(
-    "name", [pytest.param(n, marks=pytest.mark.long if n in LONG else ()) for n in SHORTEST]
+    "name",
+    [pytest.param(n, marks=pytest.mark.long if n in LONG else ()) for n in SMALLEST_ARGUMENTS],
 )
 def test_a_benchmark_prints_its_figures(name):
     assert_prints_figures(name)
@@ -85,12 +86,14 @@ def assert_prints_figures(name, *flags):
     if needs_hosts and (blocker := apart.namespaces_blocker() or slow_disk_blocker()):
         pytest.skip(blocker)
     etcd = str(binary(VERSIONS[-1]))
-    given = [etcd if argument == "ETCD" else argument for argument in SHORTEST[name]]
-    command = [sys.executable, str(BENCH / f"{name}.py"), *flags, *given]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=2 * LIMIT)
-    assert done.returncode == 0, done.stderr
-    assert any(word[0].isdigit() for line in done.stdout.splitlines()[1:] for word in line.split())
+    arguments = [etcd if argument == "ETCD" else argument for argument in SMALLEST_ARGUMENTS[name]]
+    command = [sys.executable, str(BENCH / f"{name}.py"), *flags, *arguments]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=2 * LIMIT)
+    assert result.returncode == 0, result.stderr
+    assert any(
+        token[0].isdigit() for line in result.stdout.splitlines()[1:] for token in line.split()
+    )
 
 
 def test_every_benchmark_script_is_covered_by_a_test():
-    assert {path.stem for path in BENCH.glob("*.py")} == SHORTEST.keys() | SHARED
+    assert {path.stem for path in BENCH.glob("*.py")} == SMALLEST_ARGUMENTS.keys() | HELPER_MODULES

@@ -10,16 +10,16 @@ import pytest
 from cryptography import x509
 
 from etcdmesos.certificates.contents import DAY
-from tests.end_to_end.clusters import cluster
+from tests.end_to_end.clusters import running_cluster
 from tests.end_to_end.credentials import Certificates
 from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.stand import until
-from tests.end_to_end.volumes import FLAGS
+from tests.end_to_end.volumes import VOLUME_FLAGS
 from tests.support.authorities import Ca
 from tests.support.real_etcd import PATIENCE
 from tests.support.waiting import LIMIT
 
-SHORTEST = ("-certificate-lifetime=2m", "-failover-timeout-seconds=1")
+SHORTEST_LIFETIME = ("-certificate-lifetime=2m", "-failover-timeout-seconds=1")
 """Flags for certificates that last 140 s, including takeover time, and are renewed after 47 s."""
 
 
@@ -34,84 +34,109 @@ def test_certificates_are_renewed_under_a_writing_client(tmp_path, renewals) -> 
     """
     ca = Ca("root")
     tls = Certificates.issued_by(tmp_path / "tls", ca, ca.certificate(time.time() + DAY))
-    with cluster(tmp_path, *SHORTEST, tls=tls) as here:
-        places = [
+    with running_cluster(tmp_path, *SHORTEST_LIFETIME, tls=tls) as cluster:
+        addresses = [
             (member["host"], member[port])
-            for member in here.members().values()
+            for member in cluster.members().values()
             for port in ("clientPort", "rpcPort")
         ]
-        began = here.etcds()
+        original_pids = cluster.etcd_pids()
         with (
-            here.writing(name="steady", timeout=PATIENCE, writes_per_connection=math.inf) as steady,
-            here.writing(name="reconnecting", timeout=PATIENCE, rate=1) as reconnecting,
+            cluster.writing(
+                name="steady", timeout=PATIENCE, writes_per_connection=math.inf
+            ) as steady,
+            cluster.writing(name="reconnecting", timeout=PATIENCE, rate=1) as reconnecting,
         ):
             for _ in range(renewals):
-                had = {place: _serial(place) for place in places}
+                serials = {address: _serial(address) for address in addresses}
                 until(
-                    lambda had=had: all(_serial(place) != had[place] for place in places),
-                    "every certificate is another one",
+                    lambda serials=serials: all(
+                        _serial(address) != serials[address] for address in addresses
+                    ),
+                    "every certificate is renewed",
                     pause=1.0,
                 )
         assert steady.failures + reconnecting.failures == []
         assert len(reconnecting.acknowledged) > 20 * renewals
-        assert here.etcds() == began
+        assert cluster.etcd_pids() == original_pids
         ca.install(tls.folder, ca.certificate(time.time() + 900 * DAY))
-        here.start("-certificate-lifetime=30d")
-        until(lambda: set(here.about("loaded_ca_expires")) == set(began), "the warning")
+        cluster.start("-certificate-lifetime=30d")
+        until(
+            lambda: set(cluster.members_with_reason("loaded_ca_expires")) == set(original_pids),
+            "the scheduler warns about the loaded CA",
+        )
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("remedy", "size", "flags"),
-    [("renewed", 3, FLAGS), ("replaced", 3, ()), ("renewed", 1, ()), ("intermediate", 3, ())],
+    [
+        ("renewed", 3, VOLUME_FLAGS),
+        ("replaced", 3, ()),
+        ("renewed", 1, ()),
+        ("intermediate", 3, ()),
+    ],
 )
 def test_a_valid_ca_recovers_a_cluster_whose_certificates_have_expired(
     tmp_path, remedy, size, flags
 ) -> None:
     """The same members serve every acknowledged write.  An intermediate needs no restart."""
-    root, late = Ca("root"), time.time() + 900 * DAY
+    root, far_future = Ca("root"), time.time() + 900 * DAY
     ca, parents = root, []
     if remedy == "intermediate":
-        ca, parents = Ca("intermediate", root), [root.certificate(late)]
+        ca, parents = Ca("intermediate", root), [root.certificate(far_future)]
     tls = Certificates.issued_by(tmp_path / "tls", ca, ca.certificate(time.time() + 60), *parents)
-    with cluster(tmp_path, *flags, size=size, tls=tls) as here:
-        began, generation = here.etcds(), here.stats()["generation"]
-        with here.writing(rate=5, writes_per_connection=math.inf) as writer:
+    with running_cluster(tmp_path, *flags, size=size, tls=tls) as cluster:
+        original_pids, generation = cluster.etcd_pids(), cluster.stats()["generation"]
+        with cluster.writing(rate=5, writes_per_connection=math.inf) as writer:
             writer.wait_for(1)
-            until(lambda: len(here.about("member_expired")) == size, "the expiry", pause=1.0)
-            assert here.about("clients_locked_out")
+            until(
+                lambda: len(cluster.members_with_reason("member_expired")) == size,
+                "the certificates have expired",
+                pause=1.0,
+            )
+            assert cluster.members_with_reason("clients_locked_out")
             ca = Ca("root") if remedy == "replaced" else ca
-            Certificates.issued_by(tls.folder, ca, ca.certificate(late), *parents)
-            here.start()
-        with here.client() as client:
+            Certificates.issued_by(tls.folder, ca, ca.certificate(far_future), *parents)
+            cluster.start()
+        with cluster.client() as client:
             assert writer.missing(client) == []
-        here.etcdctl("put", "after", "the expiry")
-        assert (here.etcds().keys(), here.stats()["generation"]) == (began.keys(), generation)
-        assert (here.etcds() == began) is (remedy == "intermediate")
+        cluster.etcdctl("put", "after", "the expiry")
+        assert (cluster.etcd_pids().keys(), cluster.stats()["generation"]) == (
+            original_pids.keys(),
+            generation,
+        )
+        assert (cluster.etcd_pids() == original_pids) is (remedy == "intermediate")
 
 
 @pytest.mark.long
 def test_certificate_expiry_does_not_interrupt_clients_that_use_no_tls(
     tmp_path,
 ) -> None:
-    """With -tls-optional, the only member still serves the clients that use no TLS."""
+    """The only member runs with -tls-optional, and is not restarted until the operator asks."""
     ca = Ca("root")
     tls = Certificates.issued_by(tmp_path / "tls", ca, ca.certificate(time.time() + 45))
-    with cluster(tmp_path, "-tls-optional", *tls.scheduler_flags, size=1) as here:
-        began, [url] = here.etcds(), here.endpoints()
-        until(lambda: here.about("member_expired"), "the expiry", pause=1.0)
+    with running_cluster(tmp_path, "-tls-optional", *tls.scheduler_flags, size=1) as cluster:
+        original_pids, [url] = cluster.etcd_pids(), cluster.endpoints()
+        until(
+            lambda: cluster.members_with_reason("member_expired"),
+            "the certificates have expired",
+            pause=1.0,
+        )
         ca.install(tls.folder, ca.certificate(time.time() + 900 * DAY))
-        here.restart_scheduler()
-        until(lambda: here.about("restart_interrupts_clients"), "the scheduler waits")
+        cluster.restart_scheduler()
+        until(
+            lambda: cluster.members_with_reason("restart_interrupts_clients"), "the scheduler waits"
+        )
         put(url, "key-1", "after the expiry")
-        assert here.etcds() == began
-        here.ctl("restart", "etcd-1")
-        [member] = here.healthy()["members"]
+        assert cluster.etcd_pids() == original_pids
+        cluster.ctl("restart", "etcd-1")
+        [member] = cluster.wait_until_healthy()["members"]
         assert keys(member["clientURL"], "key-") == {"key-1": "after the expiry"}
-        assert (member["name"], here.etcds() == began) == ("etcd-1", False)
+        assert (member["name"], cluster.etcd_pids() == original_pids) == ("etcd-1", False)
 
 
-def _serial(place: tuple[str, int]) -> int:
+def _serial(address: tuple[str, int]) -> int:
     """Return the serial number of the certificate that is served at (host, port)."""
-    pem = ssl.get_server_certificate(place, timeout=LIMIT)
+    pem = ssl.get_server_certificate(address, timeout=LIMIT)
     return x509.load_pem_x509_certificate(pem.encode()).serial_number

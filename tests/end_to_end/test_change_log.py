@@ -21,25 +21,25 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.etcd.users import Users
 from tests.end_to_end.change_logs import (
     ONLY_ROOT,
-    State,
-    backup_with,
-    check_leases,
-    logged_cluster,
-    state_of,
-    stored,
+    ClusterState,
+    assert_leases_restored,
+    cluster_with_change_log,
+    read_state,
+    wait_for_backup_with,
+    wait_until_logged,
 )
-from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.clusters import RealCluster
 from tests.end_to_end.credentials import ROOT
-from tests.end_to_end.load import load
-from tests.end_to_end.schedulers import names
+from tests.end_to_end.load import mixed_load_writer
+from tests.end_to_end.schedulers import member_names
 from tests.end_to_end.stand import until
-from tests.end_to_end.writer import PREFIX, Writer, connected
+from tests.end_to_end.writer import KEY_PREFIX, Writer, connect_client
 from tests.support.age_keys import Key
 from tests.support.real_etcd import PATIENCE, EtcdProcess, binary, etcd_cluster
 from tests.support.waiting import LIMIT
 
-INTERVAL = 10.0
-"""The default of -change-log-interval: the most seconds of writes that may be lost."""
+LOG_INTERVAL = 10.0
+"""The default of -change-log-interval: at most this many seconds of writes may be lost."""
 rpc = etcd3.etcdrpc
 
 
@@ -47,32 +47,32 @@ def users_of(client: Any) -> set[str]:
     return set(rpc.AuthStub(client.channel).UserList(rpc.AuthUserListRequest(), PATIENCE).users)
 
 
-def move_leader(here: Cluster) -> None:
-    before = until(lambda: (said := here.stats())["leader"] and said, "a leader")
-    [leader] = (one for one in before["members"] if one["leader"])
-    other = next(one for one in before["members"] if not one["leader"])
+def move_leader(cluster: RealCluster) -> None:
+    before = until(lambda: (stats := cluster.stats())["leader"] and stats, "a leader")
+    [leader] = (member for member in before["members"] if member["leader"])
+    other = next(member for member in before["members"] if not member["leader"])
     user = EtcdUser(lambda: ("root", "secret"))
-    gateway = Gateway(leader["clientURL"], PATIENCE, user, here.identity)
+    gateway = Gateway(leader["clientURL"], PATIENCE, user, cluster.identity)
 
-    def moved() -> bool:
-        with suppress(GatewayError):  # it may have handed over already
+    def try_move() -> bool:
+        with suppress(GatewayError):  # the leadership may have moved already
             gateway.move_leader(other["id"])
-        return here.stats()["leader"] not in ("", leader["name"])
+        return cluster.stats()["leader"] not in ("", leader["name"])
 
-    until(moved, "another leader")
+    until(try_move, "another leader")
 
 
 @contextmanager
-def restored_copy(here: Cluster, at: str) -> Iterator[Any]:
+def restored_copy(cluster: RealCluster, at: str) -> Iterator[Any]:
     """Fetch the state at `at`, restore it with etcdctl into a separate etcd, and yield a client."""
-    folder = here.folder / "fetched"
-    with etcd_cluster(here.version, 0, folder) as etcd:
-        member, file = EtcdProcess(here.version, "m", folder), folder / "snapshot.db"
+    folder = cluster.folder / "fetched"
+    with etcd_cluster(cluster.version, 0, folder) as etcd:
+        member, file = EtcdProcess(cluster.version, "m", folder), folder / "snapshot.db"
         member.folder.mkdir(parents=True)
-        key_flag = [flag for flag in here.flags if flag.startswith("-backup-private-key-file")]
-        here.ctl("backup", "fetch", f"-at={at}", f"-to={file}", *key_flag)
+        key_flag = [flag for flag in cluster.flags if flag.startswith("-backup-private-key-file")]
+        cluster.ctl("backup", "fetch", f"-at={at}", f"-to={file}", *key_flag)
         restore = (
-            *(binary(here.version, "etcdctl"), "snapshot", "restore", file, "--name=m"),
+            *(binary(cluster.version, "etcdctl"), "snapshot", "restore", file, "--name=m"),
             f"--data-dir={member.folder}/data",
             f"--initial-cluster=m={member.peer_url}",
             f"--initial-advertise-peer-urls={member.peer_url}",
@@ -80,7 +80,7 @@ def restored_copy(here: Cluster, at: str) -> Iterator[Any]:
         subprocess.run(restore, check=True, timeout=LIMIT, env={"ETCDCTL_API": "3"})
         etcd.members.append(member)
         member.start(f"m={member.peer_url}", options=("--election-timeout=500",))
-        with connected([member.client_url], ROOT) as client:
+        with connect_client([member.client_url], ROOT) as client:
             yield client
 
 
@@ -97,39 +97,41 @@ def revision_of(client: Any) -> int:
 def test_point_in_time_restores_match_the_source_cluster_exactly(
     tmp_path: Path, version: str, key: Key | None
 ) -> None:
-    with logged_cluster(tmp_path, version, key) as here:
-        with load(here, name="first") as writer:
-            moments = _create_restore_points(here, writer)
-        states = [_check_fetch(here, writer, *moment) for moment in moments]
-        _check_restore_to(here, writer, states[1])
-        _check_restore_after_total_loss(here, states[1])
+    with cluster_with_change_log(tmp_path, version, key) as cluster:
+        with mixed_load_writer(cluster, name="first") as writer:
+            restore_points = _create_restore_points(cluster, writer)
+        states = [_assert_fetch_matches_source(cluster, writer, *point) for point in restore_points]
+        _assert_restores_to(cluster, writer, states[1])
+        _assert_restores_after_total_loss(cluster, states[1])
         files = (tmp_path / "backups").rglob("*.seg")
-        assert any(PREFIX.encode() in one.read_bytes() for one in files) == (key is None)
+        assert any(KEY_PREFIX.encode() in file.read_bytes() for file in files) == (key is None)
 
 
-def _create_restore_points(here: Cluster, writer: Writer) -> list[tuple[str, range, set[str]]]:
+def _create_restore_points(
+    cluster: RealCluster, writer: Writer
+) -> list[tuple[str, range, set[str]]]:
     """Return three restore points, each as (-at value, possible revisions, users).
 
     They lie before a user is added, after a leader change, and after a scheduler restart.
     """
     first = writer.wait_for(200).revision
-    with here.client() as client:
+    with cluster.client() as client:
         writer.wait_for(400)
         request = rpc.AuthUserAddRequest(name="shop", password="secret")
         rpc.AuthStub(client.channel).UserAdd(request, PATIENCE)
-    base = backup_with(here, Users(ONLY_ROOT.revision + 1, enabled=True))
+    base = wait_for_backup_with(cluster, Users(ONLY_ROOT.revision + 1, enabled=True))
 
-    move_leader(here)
+    move_leader(cluster)
     second = writer.wait_for(200).revision
 
-    here.scheduler.kill()
+    cluster.scheduler.kill()
     third = writer.wait_for(200).revision
-    here.start()
-    stored(here, third)
+    cluster.start()
+    wait_until_logged(cluster, third)
     now = datetime.now(UTC).isoformat()
-    with here.client() as client:
+    with cluster.client() as client:
         newest = revision_of(client)
-    assert stored(here, writer.wait_for(50).revision) == base
+    assert wait_until_logged(cluster, writer.wait_for(50).revision) == base
     return [
         (str(first), range(first, first + 1), {"root"}),
         (str(second), range(second, second + 1), {"root", "shop"}),
@@ -137,61 +139,63 @@ def _create_restore_points(here: Cluster, writer: Writer) -> list[tuple[str, ran
     ]
 
 
-def _check_fetch(
-    here: Cluster, writer: Writer, at: str, revisions: range, users: set[str]
-) -> State:
-    with restored_copy(here, at) as copy, here.client() as source:
+def _assert_fetch_matches_source(
+    cluster: RealCluster, writer: Writer, at: str, revisions: range, users: set[str]
+) -> ClusterState:
+    with restored_copy(cluster, at) as copy, cluster.client() as source:
         revision = revision_of(copy)
         assert revision in revisions
-        state = state_of(source, revision)
-        assert state_of(copy, revision) == state
-        check_leases(copy, state, writer)
+        state = read_state(source, revision)
+        assert read_state(copy, revision) == state
+        assert_leases_restored(copy, state, writer)
         assert users_of(copy) == users
     return state
 
 
-def _check_restore_to(here: Cluster, writer: Writer, state: State) -> None:
+def _assert_restores_to(cluster: RealCluster, writer: Writer, state: ClusterState) -> None:
     """Restore the cluster to `state`, and check its keys, leases and users.
 
     etcd 3.4.23 cannot bump revisions, so it can restore only a lost cluster.
     """
-    raises_revisions = here.version != "3.4.23"
+    raises_revisions = cluster.version != "3.4.23"
     if not raises_revisions:
-        here.lose()
-    living = ("-over-living",) if raises_revisions else ()
-    here.ctl("restore", *living, f"-at={state.revision}", "-wait")
-    here.healthy()
-    with here.client() as client:
-        found = state_of(client, 0)
-        assert found.entries == state.entries
+        cluster.destroy_all_members()
+    over_living = ("-over-living",) if raises_revisions else ()
+    cluster.ctl("restore", *over_living, f"-at={state.revision}", "-wait")
+    cluster.wait_until_healthy()
+    with cluster.client() as client:
+        restored = read_state(client, 0)
+        assert restored.entries == state.entries
         if not raises_revisions:  # a bump compacts the history, which changes the hash
-            assert found.hash == state.hash
-        check_leases(client, state, writer)
+            assert restored.hash == state.hash
+        assert_leases_restored(client, state, writer)
         assert users_of(client) == {"root", "shop"}
-        later = sorted(one for one in writer.acknowledged if one.revision > state.revision)
+        later = sorted(write for write in writer.acknowledged if write.revision > state.revision)
         assert writer.missing(client) == later
 
 
-def _check_restore_after_total_loss(here: Cluster, kept: State) -> None:
-    """Destroy all members, and assert that a restore loses at most INTERVAL seconds of writes."""
-    base = stored(here, 1)
-    with load(here, name="second") as writer:
+def _assert_restores_after_total_loss(cluster: RealCluster, earlier_state: ClusterState) -> None:
+    """Destroy all members, and assert that a restore loses only the last log interval."""
+    base = wait_until_logged(cluster, 1)
+    with mixed_load_writer(cluster, name="second") as writer:
         began = writer.wait_for(1).at
-        until(lambda: writer.wait_for(1).at > began + 1.2 * INTERVAL, "enough writes")
-        members = names(here.scheduler)
-        assert stored(here, 1) == base
-        here.scheduler.kill()
-        here.destroy(*members)
-    here.restart_scheduler()
-    here.wait_for_phase("lost")
-    here.ctl("restore", "-wait")
-    here.healthy()
+        until(lambda: writer.wait_for(1).at > began + 1.2 * LOG_INTERVAL, "enough writes")
+        members = member_names(cluster.scheduler)
+        assert wait_until_logged(cluster, 1) == base
+        cluster.scheduler.kill()
+        cluster.destroy(*members)
+    cluster.restart_scheduler()
+    cluster.wait_for_phase("lost")
+    cluster.ctl("restore", "-wait")
+    cluster.wait_until_healthy()
 
-    with here.client() as client:
-        missing, entries = writer.missing(client), state_of(client, 0).entries
-    last = max(one.at for one in writer.acknowledged)
-    seconds = last - min((one.at for one in missing), default=last)
+    with cluster.client() as client:
+        missing, entries = writer.missing(client), read_state(client, 0).entries
+    last = max(write.at for write in writer.acknowledged)
+    seconds = last - min((write.at for write in missing), default=last)
     print(f"lost {len(missing)} of {len(writer.acknowledged)} writes, of {seconds:.1f} s")
-    assert seconds <= INTERVAL
+    assert seconds <= LOG_INTERVAL
     assert missing == sorted(writer.acknowledged)[len(writer.acknowledged) - len(missing) :]
-    assert [one for one in entries if one.mod_revision <= kept.revision] == kept.entries
+    assert [
+        entry for entry in entries if entry.mod_revision <= earlier_state.revision
+    ] == earlier_state.entries

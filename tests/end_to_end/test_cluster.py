@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 
 from tests.end_to_end.clusters import local_cluster
-from tests.end_to_end.schedulers import OLD, VERSION
+from tests.end_to_end.schedulers import OLD_VERSION, VERSION
 from tests.end_to_end.stand import (
     PRESENT_MESOS,
     Daemon,
+    etcd_mesos_local,
     etcd_process,
     get,
-    local,
     processes_below,
     stats,
     until,
@@ -24,40 +24,40 @@ from tests.support.free_ports import is_listening
 from tests.support.real_etcd import binary
 
 
-def pasted(line: str) -> str:
+def run_as_pasted(line: str) -> str:
     """Run `line` in a shell in another folder, as if it were pasted, and return its output."""
-    done = subprocess.run(
+    result = subprocess.run(
         ["sh", "-c", line], cwd="/", capture_output=True, text=True, timeout=60, check=True
     )
-    return done.stdout + done.stderr
+    return result.stdout + result.stderr
 
 
 @pytest.mark.parametrize(
     ("size", "version", "mesos"),
-    [(3, VERSION, "embedded"), (5, OLD, PRESENT_MESOS)],
+    [(3, VERSION, "embedded"), (5, OLD_VERSION, PRESENT_MESOS)],
 )
 def test_one_command_starts_a_healthy_cluster_and_ctrl_c_stops_it(
     tmp_path: Path, size: int, version: str, mesos: str
 ) -> None:
     """Each member runs on its own agent, and Ctrl-C leaves no process and no open port."""
-    with local_cluster(tmp_path, size=size, version=version, mesos=mesos) as here:
-        daemon, admin = here.scheduler.daemon, here.scheduler.admin
-        assert f"client endpoints: {','.join(here.urls.values())}" in daemon.lines
+    with local_cluster(tmp_path, size=size, version=version, mesos=mesos) as cluster:
+        daemon, admin = cluster.scheduler.daemon, cluster.scheduler.admin
+        assert f"client endpoints: {','.join(cluster.urls.values())}" in daemon.lines
         daemon.wait_for("in another terminal:")
-        assert "healthy" in pasted(daemon.wait_for_part("etcd-mesos-ctl"))
-        assert pasted(daemon.wait_for_part("etcdctl")).count("is healthy") == size
+        assert "healthy" in run_as_pasted(daemon.wait_for_part("etcd-mesos-ctl"))
+        assert run_as_pasted(daemon.wait_for_part("etcdctl")).count("is healthy") == size
         assert get(admin, "/healthz") == (200, f"healthy: {size} of {size} members\n")
-        said_of = stats(admin)
-        assert (said_of["phase"], said_of["healthy"]) == ("healthy", 1)
+        cluster_stats = stats(admin)
+        assert (cluster_stats["phase"], cluster_stats["healthy"]) == ("healthy", 1)
         status, page = get(admin, "/")
         assert status == 200
-        assert all(member["clientURL"] in page for member in said_of["members"])
-        assert len({member["slaveID"] for member in said_of["members"]}) == size
-        assert all(member["version"] == version for member in said_of["members"])
+        assert all(member["clientURL"] in page for member in cluster_stats["members"])
+        assert len({member["slaveID"] for member in cluster_stats["members"]}) == size
+        assert all(member["version"] == version for member in cluster_stats["members"])
         assert daemon.end(signal.SIGINT) == 0
         # Check now: after this block, another test may take the same ports.
         assert processes_below(tmp_path) == []
-        ports = [(m["host"], m["clientPort"]) for m in said_of["members"]]
+        ports = [(m["host"], m["clientPort"]) for m in cluster_stats["members"]]
         for host, port in [*ports, tuple(admin.split(":"))]:
             assert not is_listening(host, int(port))
 
@@ -65,7 +65,7 @@ def test_one_command_starts_a_healthy_cluster_and_ctrl_c_stops_it(
 def test_a_scheduler_started_by_hand_builds_a_cluster_that_outlives_it(tmp_path: Path) -> None:
     """The scheduler runs against a separately started Mesos."""
     etcd = binary("3.5.30")
-    with local(tmp_path, "-mesos-only", "-agents=3") as mesos:
+    with etcd_mesos_local(tmp_path, "-mesos-only", "-agents=3") as mesos:
         master = mesos.wait_for("Mesos master: http://").split(" ")[0]
         scheduler = Daemon(
             "etcd-mesos-scheduler",

@@ -8,10 +8,10 @@ from datetime import datetime
 import pytest
 
 from tests.end_to_end import schedulers
-from tests.end_to_end.dashboards import SHOWN
+from tests.end_to_end.dashboards import ELEMENT_SHOWS
 from tests.end_to_end.json_api import call, keys, put, to_base64
-from tests.end_to_end.schedulers import SESSION_FLAG, healthy, stand
-from tests.end_to_end.stand import BIN, get, local, until
+from tests.end_to_end.schedulers import SESSION_FLAG, running_stand, wait_until_healthy
+from tests.end_to_end.stand import BIN, etcd_mesos_local, get, until
 from tests.support.browser import browser, needs_browser
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import binary
@@ -23,20 +23,20 @@ def test_a_standbys_dashboard_shows_the_cluster_during_a_takeover(tmp_path):
     """When the active scheduler is killed, the page keeps working and offers commands."""
     record = f"-zk-framework-persist={shared(1).url('/dashboard')}"
     flags = (record, SESSION_FLAG)
-    with stand(tmp_path / "run") as on, browser(tmp_path / "profile") as window:
-        leader = on.scheduler(*flags, artifact_port=0)
-        healthy(leader)
-        standby = on.scheduler(*flags, artifact_port=0)
-        until(lambda: standby.stats()["holder"], "it stands by")
+    with running_stand(tmp_path / "run") as stand, browser(tmp_path / "profile") as window:
+        leader = stand.start_scheduler(*flags, artifact_port=0)
+        wait_until_healthy(leader)
+        standby = stand.start_scheduler(*flags, artifact_port=0)
+        until(lambda: standby.stats()["holder"], "the standby names the active scheduler")
         window.open(f"http://{standby.admin}/")
-        window.wait(SHOWN.format("standby"), leader.admin)
-        window.wait(SHOWN.format("state"), "Clients can write: 3 members")
+        window.wait(ELEMENT_SHOWS.format("standby"), leader.admin)
+        window.wait(ELEMENT_SHOWS.format("state"), "Clients can write: 3 members")
         window.wait("document.querySelectorAll('#members .good').length === 3")
         window.look(width=390)
         window.picture(tmp_path / "standby.png")
         leader.kill()
-        window.wait(SHOWN.format("actions"), "Resize")
-        window.wait(SHOWN.format("state"), "Clients can write: 3 members")
+        window.wait(ELEMENT_SHOWS.format("actions"), "Resize")
+        window.wait(ELEMENT_SHOWS.format("state"), "Clients can write: 3 members")
         assert window.run("return document.getElementById('standby').innerText") == ""
         window.picture(tmp_path / "leader.png")
 
@@ -45,7 +45,7 @@ def test_a_standbys_dashboard_shows_the_cluster_during_a_takeover(tmp_path):
 def test_the_dashboard_restores_the_cluster_to_a_time_picked_on_the_timeline(tmp_path):
     flags = ("-cluster-name=c", "-cluster-size=1", "-agents=1", "-change-log-interval=1s")
     flags += (f"-etcd-bin={binary('3.5.30')}", f"-backup-url=file://{tmp_path}/backups")
-    with local(tmp_path, *flags) as daemon, browser(tmp_path / "profile") as window:
+    with etcd_mesos_local(tmp_path, *flags) as daemon, browser(tmp_path / "profile") as window:
         url = daemon.wait_for("client endpoints: ")
         admin = daemon.wait_for("dashboard: http://").partition("/")[0]
 
@@ -70,7 +70,7 @@ def test_the_dashboard_restores_the_cluster_to_a_time_picked_on_the_timeline(tmp
         # The timeline shows one minute, so each second moves a backup by more than its width.
         with window.stopped_clock():
             window.click(".restore path")
-            window.wait(SHOWN.format("timeline"), status()["backups"]["newest"]["name"])
+            window.wait(ELEMENT_SHOWS.format("timeline"), status()["backups"]["newest"]["name"])
             window.click(".window rect", 0.7)
         put(url, "/key", "a mistake")
         call(url, "/v3/kv/put", {**lock, "value": to_base64("current")})
@@ -78,29 +78,29 @@ def test_the_dashboard_restores_the_cluster_to_a_time_picked_on_the_timeline(tmp
         window.fill("#action [pattern]", "c")
         window.fill("#action [type=password]", (tmp_path / "run/admin-token").read_text())
         window.press("Restore to a point in time")
-        window.wait(SHOWN.format("dialog"), "review the leased keys, then confirm again")
+        window.wait(ELEMENT_SHOWS.format("dialog"), "review the leased keys, then confirm again")
         assert window.texts(".leases code") == ["/key<b>lock</b>"]
         assert status()["restore"] is None
         window.picture(tmp_path / "leases.png")
         window.run("document.querySelector('[name=without_leased]').click()")
-        window.wait(SHOWN.format("dialog"), "Leased keys that would be deleted")
-        window.wait(SHOWN.format("dialog"), "two holders at the same time")
-        window.wait(SHOWN.format("dialog"), "two holders for up to 1h after")
+        window.wait(ELEMENT_SHOWS.format("dialog"), "Leased keys that would be deleted")
+        window.wait(ELEMENT_SHOWS.format("dialog"), "two holders at the same time")
+        window.wait(ELEMENT_SHOWS.format("dialog"), "two holders for up to 1h after")
         window.press("Restore to a point in time")
-        until(lambda: status()["restores"], "it is restored")
-        assert until(lambda: keys(url, "/key"), "it serves") == {"/key": "good"}
-        window.wait(SHOWN.format("backups"), "undo backup")
+        until(lambda: status()["restores"], "the cluster is restored")
+        assert until(lambda: keys(url, "/key"), "the restored cluster serves") == {"/key": "good"}
+        window.wait(ELEMENT_SHOWS.format("backups"), "undo backup")
         window.wait("document.querySelector('.restore path.warning')")
 
 
-@pytest.mark.parametrize("way", ["renamed", "written over"])
-def test_the_dashboard_is_still_served_after_the_executable_is_replaced(tmp_path, way):
+@pytest.mark.parametrize("method", ["renamed", "written over"])
+def test_the_dashboard_is_still_served_after_the_executable_is_replaced(tmp_path, method):
     installed, other = tmp_path / "etcd-mesos-scheduler", BIN / "etcd-mesos-proxy"
     shutil.copy(BIN / "etcd-mesos-scheduler", installed)
-    with schedulers.stand_on_master(tmp_path, f"127.0.0.1:{free_port()}") as here:
-        scheduler = here.scheduler(f"-executor-bin={other}", executables=tmp_path)
-        until(lambda: get(scheduler.admin, "/livez")[0] == 200, "it has started")
-        if way == "renamed":
+    with schedulers.stand_on_master(tmp_path, f"127.0.0.1:{free_port()}") as stand:
+        scheduler = stand.start_scheduler(f"-executor-bin={other}", executables=tmp_path)
+        until(lambda: get(scheduler.admin, "/livez")[0] == 200, "the scheduler has started")
+        if method == "renamed":
             shutil.copy(other, tmp_path / "new")
             (tmp_path / "new").rename(installed)
         else:

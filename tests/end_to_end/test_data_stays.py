@@ -13,7 +13,7 @@ from pathlib import Path
 
 from etcdmesos.executor.settings import RESTARTS_MAX
 from tests.end_to_end.json_api import keys, put
-from tests.end_to_end.schedulers import Stand, healthy, stand_on_master
+from tests.end_to_end.schedulers import Stand, stand_on_master, wait_until_healthy
 from tests.end_to_end.stand import executor_process, get, state_after_startup, until
 from tests.support.quiet_server import QuietServer
 from tests.support.real_mesos import mesos, needed
@@ -21,20 +21,20 @@ from tests.support.small_disk import fill, small_disk
 
 pytestmark = needed
 
-COLLECTS_AT_ONCE = {"gc_delay": "1secs", "disk_watch_interval": "1secs"}
+IMMEDIATE_GC = {"gc_delay": "1secs", "disk_watch_interval": "1secs"}
 """Flags with which an agent deletes old sandboxes at once, as if its disk were over 90 % full."""
 PREFIX = "orders/"
-WRITTEN = {f"{PREFIX}{number}": "paid" for number in range(20)}
+ORDERS = {f"{PREFIX}{number}": "paid" for number in range(20)}
 
 
-def write(client_url: str) -> None:
-    for key, value in WRITTEN.items():
+def write_orders(client_url: str) -> None:
+    for key, value in ORDERS.items():
         put(client_url, key, value)
 
 
-def running_tasks(here: Stand) -> set[str]:
+def running_tasks(stand: Stand) -> set[str]:
     """Return the IDs of the tasks that the master lists as running."""
-    [framework] = state_after_startup(here.master)["frameworks"]
+    [framework] = state_after_startup(stand.master)["frameworks"]
     return {task["id"] for task in framework["tasks"] if task["state"] == "TASK_RUNNING"}
 
 
@@ -42,19 +42,19 @@ def test_the_data_of_a_single_member_cluster_survives_a_full_disk(tmp_path: Path
     """etcd crashes again and again, a new scheduler takes over, and the agent restarts.  When space
     is freed, the same task serves the same data."""
     work = tmp_path / "work"
-    agent = {**COLLECTS_AT_ONCE, "work_dir": str(work)}
+    agent = {**IMMEDIATE_GC, "work_dir": str(work)}
     flags = ("-cluster-size=1", "-sandbox-disk-limit=256MB")
     with (
         small_disk(work / "agents", mebibytes=600) as disk,
-        mesos(tmp_path / "mesos", agents=1, agent=agent) as real,
-        stand_on_master(tmp_path, real.master.address) as here,
+        mesos(tmp_path / "mesos", agents=1, agent=agent) as apache_mesos,
+        stand_on_master(tmp_path, apache_mesos.master.address) as stand,
     ):
-        scheduler = here.scheduler(*flags)
-        before = healthy(scheduler)
+        scheduler = stand.start_scheduler(*flags)
+        before = wait_until_healthy(scheduler)
         # Wait for TASK_RUNNING now, because an agent with a full disk may never forward it.
-        assert running_tasks(here) == {"etcd-1-1"}
+        assert running_tasks(stand) == {"etcd-1-1"}
         url = before["members"][0]["clientURL"]
-        write(url)
+        write_orders(url)
         # etcd's log is moved off the disk, so that the test can count its starts.
         sandbox = Path(f"/proc/{executor_process(tmp_path, 'etcd-1')}/cwd").resolve()
         log = tmp_path / "etcd.log"
@@ -69,15 +69,18 @@ def test_the_data_of_a_single_member_cluster_survives_a_full_disk(tmp_path: Path
             return log.read_text().count('"starting an etcd server"')
 
         until(failed_starts, "etcd is restarted")
-        until(lambda: "the disk is full" in get(scheduler.admin, "/events")[1], "it is reported")
+        until(
+            lambda: "the disk is full" in get(scheduler.admin, "/events")[1],
+            "the full disk is reported",
+        )
         scheduler.kill()
-        scheduler = here.scheduler(*flags)
-        real.agents[0].restart()
+        scheduler = stand.start_scheduler(*flags)
+        apache_mesos.agents[0].restart()
         until(lambda: failed_starts() > RESTARTS_MAX, "the executor continues to retry")
         (disk / "filler").unlink()
-        assert until(lambda: keys(url, PREFIX), "etcd serves") == WRITTEN
-        assert healthy(scheduler)["cluster_id"] == before["cluster_id"]
-        assert running_tasks(here) == {"etcd-1-1"}
+        assert until(lambda: keys(url, PREFIX), "etcd serves") == ORDERS
+        assert wait_until_healthy(scheduler)["cluster_id"] == before["cluster_id"]
+        assert running_tasks(stand) == {"etcd-1-1"}
 
 
 @contextmanager
@@ -111,25 +114,30 @@ def test_crashed_members_restart_despite_a_peers_stale_member_list(
     """Two etcds crash while the third does not list them.  Both restart in their tasks, with the
     writes that the third has missed."""
     with (
-        mesos(tmp_path / "mesos", agents=3, agent=COLLECTS_AT_ONCE) as real,
-        stand_on_master(tmp_path, real.master.address) as here,
+        mesos(tmp_path / "mesos", agents=3, agent=IMMEDIATE_GC) as apache_mesos,
+        stand_on_master(tmp_path, apache_mesos.master.address) as stand,
     ):
-        scheduler = here.scheduler()
-        before = healthy(scheduler)
+        scheduler = stand.start_scheduler()
+        before = wait_until_healthy(scheduler)
         first, _, third = before["members"]
-        tasks = running_tasks(here)
+        tasks = running_tasks(stand)
         executor = executor_process(tmp_path, third["name"])
-        etcds = here.etcds(*(member["name"] for member in before["members"]))
+        etcd_pids = stand.etcd_pids(*(member["name"] for member in before["members"]))
         os.kill(executor, signal.SIGSTOP)
         try:
-            os.kill(etcds.pop(third["name"]), signal.SIGKILL)
+            os.kill(etcd_pids.pop(third["name"]), signal.SIGKILL)
             with half_replayed_peer(third["peerURL"], before["cluster_id"]):
-                until(lambda: put(first["clientURL"], "leader", "elected", 1.0), "two serve")
-                write(first["clientURL"])
-                for pid in etcds.values():
+                until(
+                    lambda: put(first["clientURL"], "leader", "elected", 1.0), "two members serve"
+                )
+                write_orders(first["clientURL"])
+                for pid in etcd_pids.values():
                     os.kill(pid, signal.SIGKILL)
-                assert until(lambda: keys(first["clientURL"], PREFIX), "two serve again") == WRITTEN
+                assert (
+                    until(lambda: keys(first["clientURL"], PREFIX), "the two members serve again")
+                    == ORDERS
+                )
         finally:
             os.kill(executor, signal.SIGCONT)
-        assert healthy(scheduler)["cluster_id"] == before["cluster_id"]
-        assert running_tasks(here) == tasks
+        assert wait_until_healthy(scheduler)["cluster_id"] == before["cluster_id"]
+        assert running_tasks(stand) == tasks

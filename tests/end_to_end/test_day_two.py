@@ -10,21 +10,28 @@ from typing import Any
 
 import pytest
 
-from tests.end_to_end.clusters import Cluster, local_cluster
+from tests.end_to_end.clusters import RealCluster, local_cluster
 from tests.end_to_end.commands import CTL, ctl, execute
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.killing import kill_scheduler_at_each_step
 from tests.end_to_end.operators import (
-    another_executor,
-    answers_to_maintenance,
+    assert_writes_continue,
     broken_etcd,
     drain,
-    drained,
+    drained_agents,
+    executor_with_new_hash,
+    maintenance_responses,
     schedule_maintenance,
-    writing,
 )
-from tests.end_to_end.proxies import proxy
-from tests.end_to_end.schedulers import OLD, VERSION, healthy, listed_voters, names, stand
+from tests.end_to_end.proxies import running_proxy
+from tests.end_to_end.schedulers import (
+    OLD_VERSION,
+    VERSION,
+    listed_voters,
+    member_names,
+    running_stand,
+    wait_until_healthy,
+)
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import Writer
 from tests.support import real_mesos
@@ -40,15 +47,15 @@ def test_planned_removals_and_a_defragmentation_fail_no_write(tmp_path: Path) ->
     """The tcp front moves its clients first.  A leader transfer is left out, as etcd drops the
     writes that arrive during it."""
     with (
-        local_cluster(tmp_path, "-agents=4") as here,
-        proxy(here.stand.master, VERSION, "-front=tcp") as through,
+        local_cluster(tmp_path, "-agents=4") as cluster,
+        running_proxy(cluster.stand.master, VERSION, "-front=tcp") as proxy,
     ):
-        through.put("key", "ready")
-        follower = next(m["name"] for m in here.stats()["members"] if not m["leader"])
-        with Writer([through.url], rate=100, threads=6, timeout=PATIENCE) as writer:
-            here.ctl("replace", follower, "-wait")
-            here.ctl("defrag")
-            here.ctl("resize", "1", "-wait")
+        proxy.put("key", "ready")
+        follower = next(m["name"] for m in cluster.stats()["members"] if not m["leader"])
+        with Writer([proxy.url], rate=100, threads=6, timeout=PATIENCE) as writer:
+            cluster.ctl("replace", follower, "-wait")
+            cluster.ctl("defrag")
+            cluster.ctl("resize", "1", "-wait")
             writer.wait_for(100)
         assert writer.failures == []
 
@@ -56,48 +63,50 @@ def test_planned_removals_and_a_defragmentation_fail_no_write(tmp_path: Path) ->
 @pytest.mark.long
 def test_resizing_and_replacing_the_leader_lose_no_write(tmp_path: Path) -> None:
     """A new scheduler with the old -cluster-size does not undo the resize."""
-    given = token_flag(tmp_path)
-    with stand(tmp_path, "-agents=6") as here:
-        first = here.scheduler(given, "-cluster-size=3")
-        healthy(first)
+    token = token_flag(tmp_path)
+    with running_stand(tmp_path, "-agents=6") as stand:
+        first = stand.start_scheduler(token, "-cluster-size=3")
+        wait_until_healthy(first)
         with (
-            proxy(here.master, VERSION, "-cluster-name=mycluster") as through,
-            writing(through),
+            running_proxy(stand.master, VERSION, "-cluster-name=mycluster") as proxy,
+            assert_writes_continue(proxy),
         ):
             assert last_line(first.ctl("resize", "5", "-wait")) == "there are 5 members"
             leader = first.stats()["leader"]
             assert last_line(first.ctl("replace", leader, "-wait")) == f"{leader} has been replaced"
-            assert len(names(first)) == 5
+            assert len(member_names(first)) == 5
             first.kill()
-            second = here.scheduler(given, "-cluster-size=3")
-            assert len(healthy(second)["members"]) == 5
+            second = stand.start_scheduler(token, "-cluster-size=3")
+            assert len(wait_until_healthy(second)["members"]) == 5
             assert last_line(second.ctl("resize", "3", "-wait")) == "there are 3 members"
-            assert listed_voters(here, second) == sorted(names(second))
+            assert listed_voters(stand, second) == sorted(member_names(second))
 
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_a_rollout_upgrades_etcd_in_place_despite_scheduler_kills(tmp_path: Path) -> None:
     """Members restart with their data and the new options, but only after `rollout start`."""
-    given = token_flag(tmp_path)
-    with stand(tmp_path) as here:
-        first = here.scheduler(given, f"-etcd-bin={binary(OLD)}")
-        before = healthy(first)["members"]
+    token = token_flag(tmp_path)
+    with running_stand(tmp_path) as stand:
+        first = stand.start_scheduler(token, f"-etcd-bin={binary(OLD_VERSION)}")
+        before = wait_until_healthy(first)["members"]
         with (
-            proxy(here.master, VERSION, "-cluster-name=mycluster") as through,
-            writing(through),
+            running_proxy(stand.master, VERSION, "-cluster-name=mycluster") as proxy,
+            assert_writes_continue(proxy),
         ):
             first.daemon.end(signal.SIGTERM)
-            second = Cluster(here, "-etcd-option=snapshot-count=5000").start()
-            assert [one["version"] for one in second.healthy()["members"]] == [OLD] * 3
-            assert f"etcd {OLD}" in last_line(second.ctl("rollout", "status"))
-            second.ctl("rollout", "start")
-            second.ctl("rollout", "pause")
-            second.ctl("rollout", "resume")
-            kill_scheduler_at_each_step(second, lambda now: not now["rollout"])
-            after = second.healthy()["members"]
-            assert [one["version"] for one in after] == [VERSION] * 3
-            assert [one["id"] for one in after] == [one["id"] for one in before]
+            cluster = RealCluster(stand, "-etcd-option=snapshot-count=5000").start()
+            assert [member["version"] for member in cluster.wait_until_healthy()["members"]] == [
+                OLD_VERSION
+            ] * 3
+            assert f"etcd {OLD_VERSION}" in last_line(cluster.ctl("rollout", "status"))
+            cluster.ctl("rollout", "start")
+            cluster.ctl("rollout", "pause")
+            cluster.ctl("rollout", "resume")
+            kill_scheduler_at_each_step(cluster, lambda record: not record["rollout"])
+            after = cluster.wait_until_healthy()["members"]
+            assert [member["version"] for member in after] == [VERSION] * 3
+            assert [member["id"] for member in after] == [member["id"] for member in before]
 
 
 @pytest.mark.long
@@ -107,45 +116,52 @@ def test_a_rollout_can_be_undone_midway_and_a_later_rollout_completes(tmp_path: 
     The second rollout changes etcd, the CPU limit and the executor in place, and moves a member off
     an agent that a new constraint excludes.
     """
-    given = (token_flag(tmp_path), f"-artifact-dir={tmp_path}/programs")
-    with stand(tmp_path) as here:
-        first = here.scheduler(*given, f"-etcd-bin={binary(OLD)}")
-        before = healthy(first)["members"]
-        barred, executor = before[0], here.last_tasks()[0]["given"]["executor"]
+    flags = (token_flag(tmp_path), f"-artifact-dir={tmp_path}/programs")
+    with running_stand(tmp_path) as stand:
+        first = stand.start_scheduler(*flags, f"-etcd-bin={binary(OLD_VERSION)}")
+        before = wait_until_healthy(first)["members"]
+        excluded, executor = before[0], stand.last_tasks()[0]["given"]["executor"]
 
         def versions() -> list[str]:
-            return sorted(one["version"] for one in healthy(here.started[-1])["members"])
+            return sorted(
+                member["version"] for member in wait_until_healthy(stand.schedulers[-1])["members"]
+            )
 
         with (
-            proxy(here.master, VERSION, "-cluster-name=mycluster") as through,
-            writing(through),
+            running_proxy(stand.master, VERSION, "-cluster-name=mycluster") as proxy,
+            assert_writes_continue(proxy),
         ):
             first.daemon.end(signal.SIGTERM)
-            second = here.scheduler(*given)
-            healthy(second)
+            second = stand.start_scheduler(*flags)
+            wait_until_healthy(second)
             second.ctl("rollout", "start")
             # The next member restarts only after all members have been healthy for ten seconds.
-            until(lambda: versions() == [OLD, OLD, VERSION], "one member has the new etcd")
-            said = last_line(second.ctl("rollout", "undo", "-wait"))
-            assert said == "all members have been rolled back"
-            assert versions() == [OLD] * 3
+            until(
+                lambda: versions() == [OLD_VERSION, OLD_VERSION, VERSION],
+                "one member has the new etcd",
+            )
+            outcome = last_line(second.ctl("rollout", "undo", "-wait"))
+            assert outcome == "all members have been rolled back"
+            assert versions() == [OLD_VERSION] * 3
 
             second.daemon.end(signal.SIGTERM)
-            third = here.scheduler(
-                *given,
+            third = stand.start_scheduler(
+                *flags,
                 "-sandbox-cpu-limit=0.5",
-                f"-executor-bin={another_executor(tmp_path)}",
-                f"-constraints=hostname:UNLIKE:{re.escape(barred['hostname'])}",
+                f"-executor-bin={executor_with_new_hash(tmp_path)}",
+                f"-constraints=hostname:UNLIKE:{re.escape(excluded['hostname'])}",
             )
-            healthy(third)
+            wait_until_healthy(third)
             third.ctl("rollout", "start", "-wait")
-            after = healthy(third)["members"]
+            after = wait_until_healthy(third)["members"]
             assert versions() == [VERSION] * 3
-            assert barred["hostname"] not in [one["hostname"] for one in after]
-            assert len({one["id"] for one in before} & {one["id"] for one in after}) == 2
-            now = [one["given"] for one in here.last_tasks()]
-            assert {one["cpus"] for one in now} == {"0.5"}
-            assert executor not in [one["executor"] for one in now]
+            assert excluded["hostname"] not in [member["hostname"] for member in after]
+            assert (
+                len({member["id"] for member in before} & {member["id"] for member in after}) == 2
+            )
+            launch_configs = [task["given"] for task in stand.last_tasks()]
+            assert {config["cpus"] for config in launch_configs} == {"0.5"}
+            assert executor not in [config["executor"] for config in launch_configs]
             with pytest.raises(AssertionError, match="there is no rollout"):
                 third.ctl("rollout", "undo")
 
@@ -154,74 +170,82 @@ def test_a_rollout_can_be_undone_midway_and_a_later_rollout_completes(tmp_path: 
 @real_mesos.needed
 def test_a_member_leaves_a_machine_before_its_maintenance(tmp_path: Path) -> None:
     """The scheduler accepts the maintenance once a replacement serves on another machine."""
-    with stand(tmp_path, "-mesos=real") as here:
-        scheduler = here.scheduler()
-        moved = next(m for m in healthy(scheduler)["members"] if m["leader"])
+    with running_stand(tmp_path, "-mesos=real") as stand:
+        scheduler = stand.start_scheduler()
+        moved = next(m for m in wait_until_healthy(scheduler)["members"] if m["leader"])
         machine = {"hostname": moved["hostname"], "ip": moved["host"]}
         with (
-            proxy(here.master, VERSION, "-cluster-name=mycluster") as through,
-            writing(through),
+            running_proxy(stand.master, VERSION, "-cluster-name=mycluster") as proxy,
+            assert_writes_continue(proxy),
         ):
-            check = ("clusters", f"-master={here.master}", f"-machine={moved['hostname']}")
-            assert "is not free" in ctl(*check, status=1)
-            schedule_maintenance(here.master, machine)
+            check_machine = ("clusters", f"-master={stand.master}", f"-machine={moved['hostname']}")
+            assert "is not free" in ctl(*check_machine, status=1)
+            schedule_maintenance(stand.master, machine)
             until(
-                lambda: answers_to_maintenance(here.master) == ["ACCEPT"], "the machine may go down"
+                lambda: maintenance_responses(stand.master) == ["ACCEPT"], "the machine may go down"
             )
-            members = healthy(scheduler)["members"]
+            members = wait_until_healthy(scheduler)["members"]
             assert len(members) == 3
             assert moved["host"] not in [member["host"] for member in members]
-            until(lambda: execute(CTL, *check).returncode == 0, "the machine is free", pause=1.0)
+            until(
+                lambda: execute(CTL, *check_machine).returncode == 0,
+                "the machine is free",
+                pause=1.0,
+            )
 
 
 @real_mesos.needed
 def test_a_member_on_a_draining_agent_serves_until_it_is_replaced(tmp_path: Path) -> None:
-    """This also holds for the leader.
+    """The drained member is the leader.
 
     While the scheduler is paused, DRAIN_AGENT stops no member.
     """
-    with stand(tmp_path, "-mesos=real") as here:
-        scheduler = here.scheduler(token_flag(tmp_path))
-        moved = next(m for m in healthy(scheduler)["members"] if m["leader"])
+    with running_stand(tmp_path, "-mesos=real") as stand:
+        scheduler = stand.start_scheduler(token_flag(tmp_path))
+        moved = next(m for m in wait_until_healthy(scheduler)["members"] if m["leader"])
 
-        def now() -> dict[str, Any]:
+        def drained_member() -> dict[str, Any]:
             members = scheduler.stats()["members"]
             return next((m for m in members if m["name"] == moved["name"]), {})
 
         with (
-            proxy(here.master, VERSION, "-cluster-name=mycluster") as through,
-            writing(through),
+            running_proxy(stand.master, VERSION, "-cluster-name=mycluster") as proxy,
+            assert_writes_continue(proxy),
         ):
             scheduler.ctl("pause", "-wait")
-            drain(here.master, moved["slaveID"])
-            until(lambda: now()["leaving"] == "drain", "the scheduler knows")
-            assert (now()["task"], now()["leader"]) == (moved["task"], True)
+            drain(stand.master, moved["slaveID"])
+            until(lambda: drained_member()["leaving"] == "drain", "the member is leaving")
+            assert (drained_member()["task"], drained_member()["leader"]) == (moved["task"], True)
             scheduler.ctl("resume")
-            until(lambda: drained(here.master) == [moved["slaveID"]], "the agent is drained")
-            assert len(healthy(scheduler)["members"]) == 3
-            assert now() == {}
+            until(
+                lambda: drained_agents(stand.master) == [moved["slaveID"]], "the agent is drained"
+            )
+            assert len(wait_until_healthy(scheduler)["members"]) == 3
+            assert drained_member() == {}
 
 
 @real_mesos.needed
 @pytest.mark.long
 def test_a_rollout_stops_when_the_new_etcd_does_not_start(tmp_path: Path) -> None:
     """The first member returns to its previous etcd, and the other members are not changed."""
-    given = (token_flag(tmp_path), f"-artifact-dir={tmp_path}/programs")
-    with stand(tmp_path, "-mesos=real") as here:
-        first = here.scheduler(*given)
-        before = healthy(first)["members"]
-        had = [one["given"] for one in here.last_tasks()]
+    flags = (token_flag(tmp_path), f"-artifact-dir={tmp_path}/programs")
+    with running_stand(tmp_path, "-mesos=real") as stand:
+        first = stand.start_scheduler(*flags)
+        before = wait_until_healthy(first)["members"]
+        launch_configs = [task["given"] for task in stand.last_tasks()]
         with (
-            proxy(here.master, VERSION, "-cluster-name=mycluster") as through,
-            writing(through),
+            running_proxy(stand.master, VERSION, "-cluster-name=mycluster") as proxy,
+            assert_writes_continue(proxy),
         ):
             first.daemon.end(signal.SIGTERM)
-            second = here.scheduler(*given, f"-etcd-bin={broken_etcd(tmp_path)}")
-            healthy(second)
+            second = stand.start_scheduler(*flags, f"-etcd-bin={broken_etcd(tmp_path)}")
+            wait_until_healthy(second)
             second.ctl("rollout", "start")
-            until(lambda: "rollout_stopped" in second.reasons(), "it stops")
+            until(lambda: "rollout_stopped" in second.reasons(), "the rollout stops")
             assert "out of order" in second.stats()["why"]
-            assert [one["id"] for one in healthy(second)["members"]] == [m["id"] for m in before]
-            assert [one["given"] for one in here.last_tasks()] == had
-            said = last_line(second.ctl("rollout", "undo", "-wait"))
-            assert said == "all members have been rolled back"
+            assert [member["id"] for member in wait_until_healthy(second)["members"]] == [
+                m["id"] for m in before
+            ]
+            assert [task["given"] for task in stand.last_tasks()] == launch_configs
+            outcome = last_line(second.ctl("rollout", "undo", "-wait"))
+            assert outcome == "all members have been rolled back"

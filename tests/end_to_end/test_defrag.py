@@ -9,11 +9,17 @@ from pathlib import Path
 import pytest
 
 from tests.end_to_end.clusters import local_cluster
-from tests.end_to_end.commands import CTL, attempt
+from tests.end_to_end.commands import CTL, try_run
 from tests.end_to_end.credentials import CHEAP_LOGINS, ROOT, user_flag
 from tests.end_to_end.json_api import put
-from tests.end_to_end.reseeds import status
-from tests.end_to_end.schedulers import PROBES, SLOW_POLL_SECONDS, healthy, names, stand
+from tests.end_to_end.reseeds import etcd_status
+from tests.end_to_end.schedulers import (
+    FAST_PROBES,
+    SLOW_POLL_SECONDS,
+    member_names,
+    running_stand,
+    wait_until_healthy,
+)
 from tests.end_to_end.stand import etcd_process, get, on_each_etcd, until
 from tests.support.real_etcd import PATIENT, binary, enable_users, etcdctl
 
@@ -21,28 +27,28 @@ SIZE = 3
 QUOTA = 4_000_000
 
 
-def fill(version: str, endpoints: str, user: str) -> None:
+def fill_until_nospace(version: str, endpoints: str, user: str) -> None:
     """Overwrite a key with 1 MB until etcd rejects the write and has raised the NOSPACE alarm.
 
     A member that briefly has no leader rejects the write without raising the alarm.
     """
     command = [str(binary(version, "etcdctl")), f"--endpoints={endpoints}", f"--user={user}"]
 
-    def etcdctl(*words: str, given: str = "") -> subprocess.CompletedProcess[str]:
+    def etcdctl(*arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         return subprocess.run(
-            [*command, *PATIENT, *words],
-            input=given,
+            [*command, *PATIENT, *arguments],
+            input=stdin,
             capture_output=True,
             text=True,
             env={"ETCDCTL_API": "3"},
             check=False,
         )
 
-    def full() -> bool:
-        refused = "space exceeded" in etcdctl("put", "key", given="x" * 1_000_000).stderr
+    def write_until_full() -> bool:
+        refused = "space exceeded" in etcdctl("put", "key", stdin="x" * 1_000_000).stderr
         return refused and "NOSPACE" in etcdctl("alarm", "list").stdout
 
-    until(full, "etcd is full", 0)
+    until(write_until_full, "etcd is full", 0)
 
 
 @on_each_etcd
@@ -59,40 +65,42 @@ def test_defrag_clears_nospace_so_that_clients_can_write_again(
         f"-etcd-option=quota-backend-bytes={QUOTA}",
         user_flag(tmp_path),
         CHEAP_LOGINS,
-        PROBES,
+        FAST_PROBES,
         version=version,
-    ) as here:
-        admin = here.scheduler.admin
-        members = here.stats()["members"]
-        processes = [etcd_process(tmp_path, member["name"]) for member in members]
-        for pid in processes:
-            said = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
-            assert "--auto-compaction-retention=1h" in said
+    ) as cluster:
+        admin = cluster.scheduler.admin
+        members = cluster.stats()["members"]
+        pids = [etcd_process(tmp_path, member["name"]) for member in members]
+        for pid in pids:
+            command_line = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
+            assert "--auto-compaction-retention=1h" in command_line
         endpoints = ",".join(member["clientURL"] for member in members)
         enable_users(version, endpoints, ROOT)
-        fill(version, endpoints, ROOT)
-        until(lambda: "etcd-mesos-ctl defrag" in here.stats()["why"], "it is said what to do")
+        fill_until_nospace(version, endpoints, ROOT)
+        until(
+            lambda: "etcd-mesos-ctl defrag" in cluster.stats()["why"], "the status suggests defrag"
+        )
         assert get(admin, "/healthz")[0] == 500
 
-        def last() -> str:
+        def leader_if_last() -> str:
             """Return the leader if the dry run puts it last, else "": the leader may change."""
-            leader: str = here.stats()["leader"]
-            said = here.ctl("defrag", "-dry-run")
-            return leader if f"{leader} (the leader, so it comes last)" in said else ""
+            leader: str = cluster.stats()["leader"]
+            output = cluster.ctl("defrag", "-dry-run")
+            return leader if f"{leader} (the leader, so it comes last)" in output else ""
 
-        def defragmented() -> tuple[str, str] | None:
-            leader = until(last, "the leader would be the last")
-            done = attempt(CTL, *here.scheduler.access, "defrag")
-            return (leader, done.stdout) if done else None
+        def try_defrag() -> tuple[str, str] | None:
+            leader = until(leader_if_last, "the dry run puts the leader last")
+            result = try_run(CTL, *cluster.scheduler.access, "defrag")
+            return (leader, result.stdout) if result else None
 
-        leader, said = until(defragmented, "defrag is accepted")
-        _cluster, _accepted, *freed, outcome = said.splitlines()
+        leader, output = until(try_defrag, "defrag is accepted")
+        _cluster, _accepted, *freed, outcome = output.splitlines()
         assert [line.split()[1] for line in freed] == ["freed"] * SIZE
         assert freed[-1].startswith(leader)
         assert "NOSPACE is disarmed" in outcome
         etcdctl(version, endpoints, "put", "key", "small", user=ROOT)
-        until(lambda: get(admin, "/healthz")[0] == 200, "it is well")
-        assert [etcd_process(tmp_path, member["name"]) for member in members] == processes
+        until(lambda: get(admin, "/healthz")[0] == 200, "the cluster is healthy")
+        assert [etcd_process(tmp_path, member["name"]) for member in members] == pids
 
 
 @on_each_etcd
@@ -107,57 +115,57 @@ def test_auto_defrag_reclaims_free_pages_before_the_quota_is_reached(
         f"-agents={SIZE}",
         f"-etcd-option=quota-backend-bytes={quota}",
         "-auto-defrag",
-        PROBES,
+        FAST_PROBES,
         version=version,
-    ) as here:
-        admin = here.scheduler.admin
-        url = here.endpoints()[0]
+    ) as cluster:
+        admin = cluster.scheduler.admin
+        url = cluster.endpoints()[0]
 
-        def warned() -> list[str]:
-            return [f["member"] for f in here.stats()["findings"] if f["name"] == "near_quota"]
+        def members_near_quota() -> list[str]:
+            return [f["member"] for f in cluster.stats()["findings"] if f["name"] == "near_quota"]
 
-        def smallest() -> int:
-            return min(int(status(url)["dbSize"]) for url in here.urls.values())
+        def smallest_database_size() -> int:
+            return min(int(etcd_status(url)["dbSize"]) for url in cluster.urls.values())
 
-        while smallest() < 0.82 * quota:
+        while smallest_database_size() < 0.82 * quota:
             put(url, "large", "x" * 100_000)
-        until(lambda: len(warned()) == SIZE, "every member is reported")
-        assert "% of its quota of 16.0 MiB" in here.ctl("status")
+        until(lambda: len(members_near_quota()) == SIZE, "every member is reported")
+        assert "% of its quota of 16.0 MiB" in cluster.ctl("status")
         metrics = get(admin, "/metrics")[1]
         assert f'etcd_mesos_findings{{name="near_quota"}} {SIZE}.0' in metrics
         assert metrics.count("etcd_mesos_member_db_quota_bytes{") == SIZE
-        assert here.stats()["defrag"] is None
+        assert cluster.stats()["defrag"] is None
 
         old = put(url, "key", "old")
         put(url, "key", "new")
-        here.etcdctl("compact", "--physical", str(old))
+        cluster.etcdctl("compact", "--physical", str(old))
         # etcd counts pages as free only after later writes.
         until(
-            lambda: here.etcdctl("put", "other", "") and not warned(),
+            lambda: cluster.etcdctl("put", "other", "") and not members_near_quota(),
             "the space is reclaimed",
             SLOW_POLL_SECONDS,
         )
-        until(lambda: not here.stats()["defrag"]["under_way"], "the run has finished")
-        run = here.stats()["defrag"]
+        until(lambda: not cluster.stats()["defrag"]["under_way"], "the run has finished")
+        run = cluster.stats()["defrag"]
         assert (len(run["done"]), run["failed"]) == (SIZE, False)
-        assert "old" in here.etcdctl("get", "key", f"--rev={old}")
+        assert "old" in cluster.etcdctl("get", "key", f"--rev={old}")
 
 
 @pytest.mark.long
 def test_no_member_is_launched_with_a_quota_below_the_database_size(tmp_path: Path) -> None:
-    """Such a member would raise NOSPACE and stop writes on the whole cluster."""
-    with stand(tmp_path) as here:
-        first = here.scheduler()
-        endpoints = [member["clientURL"] for member in healthy(first)["members"]]
+    """A member with too small a quota would raise NOSPACE and stop writes on the whole cluster."""
+    with running_stand(tmp_path) as stand:
+        first = stand.start_scheduler()
+        endpoints = [member["clientURL"] for member in wait_until_healthy(first)["members"]]
         first.daemon.end(signal.SIGTERM)
-        second = here.scheduler("-etcd-option=quota-backend-bytes=10000")
-        until(lambda: "quota_too_small" in second.reasons(), "it is said before anybody is missing")
-        here.end_member("etcd-2")
-        until(lambda: names(second) == ["etcd-1", "etcd-3"], "the dead one is removed")
-        until(lambda: "waiting_for_larger_quota" in second.reasons(), "nobody takes its place")
+        second = stand.start_scheduler("-etcd-option=quota-backend-bytes=10000")
+        until(lambda: "quota_too_small" in second.reasons(), "the quota is reported")
+        stand.destroy_member("etcd-2")
+        until(lambda: member_names(second) == ["etcd-1", "etcd-3"], "the dead member is removed")
+        until(lambda: "waiting_for_larger_quota" in second.reasons(), "the replacement waits")
         etcdctl("3.5.30", endpoints[0], "put", "key", "value")
         # No new member was created.  etcd-2 may have been restarted, which keeps its former quota.
-        assert here.record()["next_member"] == SIZE + 1
+        assert stand.record()["next_member"] == SIZE + 1
         second.daemon.end(signal.SIGTERM)
-        third = here.scheduler()
-        assert healthy(third)["findings"] == []
+        third = stand.start_scheduler()
+        assert wait_until_healthy(third)["findings"] == []

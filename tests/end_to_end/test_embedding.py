@@ -12,9 +12,9 @@ from etcdmesos.client.keys import KeysConfig
 from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
 from examples.sqlite_store import SqliteStore
 from tests.end_to_end import schedulers
-from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.clusters import RealCluster
 from tests.end_to_end.credentials import token_flag
-from tests.end_to_end.schedulers import VERSION, stand
+from tests.end_to_end.schedulers import VERSION, running_stand
 from tests.end_to_end.stand import BIN, Daemon, until
 from tests.end_to_end.writer import lost_revisions
 from tests.support.pages import blocks
@@ -24,58 +24,58 @@ EXAMPLE = Path(__file__).parents[2] / "examples" / "embedded_scheduler.py"
 EXECUTOR = BIN / "etcd-mesos-executor"
 
 
-def start_example(mesos):
+def start_example(stand):
     process = Daemon(
         str(EXAMPLE),
-        mesos.master,
-        str(mesos.folder / "example"),
+        stand.master,
+        str(stand.folder / "example"),
         f"--etcd-bin={binary(VERSION)}",
         f"--executor-bin={EXECUTOR}",
         prefix=(sys.executable,),
     )
-    mesos.started.append(instance := schedulers.Scheduler(process, ""))
+    stand.schedulers.append(instance := schedulers.SchedulerProcess(process, ""))
     instance.admin = process.wait_for("dashboard: http://")
     return instance
 
 
 def test_the_example_scheduler_heals_its_cluster_and_fails_over(tmp_path):
-    with stand(tmp_path) as mesos:
-        cluster = Cluster(mesos, name="embedded")
-        cluster.scheduler = first = start_example(mesos)
-        cluster_id = cluster.healthy()["cluster_id"]
-        second = start_example(mesos)
+    with running_stand(tmp_path) as stand:
+        cluster = RealCluster(stand, name="embedded")
+        cluster.scheduler = first = start_example(stand)
+        cluster_id = cluster.wait_until_healthy()["cluster_id"]
+        second = start_example(stand)
         until(lambda: first.admin in second.stats()["holder"], "the standby names the first")
 
         with cluster.writing() as writer:
             cluster.destroy("etcd-1")
-            cluster.healthy(without=["etcd-1"])
-            processes = cluster.etcds()
+            cluster.wait_until_healthy(without=["etcd-1"])
+            pids = cluster.etcd_pids()
 
             first.kill()
             cluster.scheduler = second
             until(lambda: second.stats()["role"] == "leader", "the standby takes over")
-            cluster.healthy()
-            assert cluster.etcds() == processes
+            cluster.wait_until_healthy()
+            assert cluster.etcd_pids() == pids
 
             cluster.destroy("etcd-2")
-            healed = cluster.healthy(without=["etcd-2"])
+            healed = cluster.wait_until_healthy(without=["etcd-2"])
             writer.wait_for(3)
         assert (healed["cluster_id"], len(healed["members"])) == (cluster_id, 3)
-        assert len(mesos.frameworks()) == 1
+        assert len(stand.framework_ids()) == 1
         assert second.daemon.end() == 0
         for url in cluster.urls.values():
             assert lost_revisions([writer], url) == []
 
 
-def cluster_of(mesos, scheduler):
+def wait_for_cluster(stand, scheduler):
     """Wait until the cluster of a scheduler in this process is healthy."""
-    cluster, address = Cluster(mesos), scheduler.admin_url.removeprefix("http://")
-    cluster.scheduler = schedulers.Scheduler(None, address, str(mesos.folder / "token"))
-    cluster.healthy()
+    cluster, address = RealCluster(stand), scheduler.admin_url.removeprefix("http://")
+    cluster.scheduler = schedulers.SchedulerProcess(None, address, str(stand.folder / "token"))
+    cluster.wait_until_healthy()
     return cluster
 
 
-def check_access_to_custom_target(cluster, folder):
+def assert_custom_target_is_usable(cluster, folder):
     """Take a backup, restore the key `owner` from Python, and follow the advice of ctl."""
     name = cluster.back_up()
     assert name in cluster.ctl("backup", "list")
@@ -104,8 +104,8 @@ def check_access_to_custom_target(cluster, folder):
 
 def test_two_schedulers_in_one_process_use_custom_adapters(tmp_path, caplog):
     """Neither has a URL for its record or its backups."""
-    page = {}
-    exec(blocks("library/embedding.md")[1], page)  # noqa: S102
+    documented = {}
+    exec(blocks("library/embedding.md")[1], documented)  # noqa: S102
 
     def first_scheduler(config):
         return Scheduler(
@@ -114,9 +114,9 @@ def test_two_schedulers_in_one_process_use_custom_adapters(tmp_path, caplog):
             backups=lambda: DirectoryTarget(tmp_path / "first"),
         )
 
-    with stand(tmp_path, "-agents=3") as mesos:
+    with running_stand(tmp_path, "-agents=3") as stand:
         config = SchedulerConfig(
-            master=mesos.master,
+            master=stand.master,
             cluster_name="first",
             cluster_size=1,
             etcd_bin=str(binary(VERSION)),
@@ -129,17 +129,17 @@ def test_two_schedulers_in_one_process_use_custom_adapters(tmp_path, caplog):
             mesos_offer_refuse_seconds=1,
         )
         other = evolve(config, cluster_name="second", cluster_size=2)
-        with Scheduler(other, etcd=page["AuditedEtcd"]) as audited:
+        with Scheduler(other, etcd=documented["AuditedEtcd"]) as audited:
             with first_scheduler(config) as scheduler:
-                first, second = cluster_of(mesos, scheduler), cluster_of(mesos, audited)
+                first, second = wait_for_cluster(stand, scheduler), wait_for_cluster(stand, audited)
                 first.etcdctl("put", "owner", "first")
                 second.etcdctl("put", "owner", "second")
-                check_access_to_custom_target(first, tmp_path / "first")
+                assert_custom_target_is_usable(first, tmp_path / "first")
             assert "uninstalled" in first_scheduler(evolve(config, uninstall="first")).run()
 
             second.ctl("resize", "1", "-wait")
             with first_scheduler(evolve(config, restore_from="latest")) as scheduler:
-                assert cluster_of(mesos, scheduler).value("owner") == "first"
-            [removed] = second.urls.keys() - cluster_of(mesos, audited).urls.keys()
+                assert wait_for_cluster(stand, scheduler).value("owner") == "first"
+            [removed] = second.urls.keys() - wait_for_cluster(stand, audited).urls.keys()
             assert f"removing {removed}" in caplog.messages
-            assert cluster_of(mesos, audited).value("owner") == "second"
+            assert wait_for_cluster(stand, audited).value("owner") == "second"

@@ -10,13 +10,13 @@ import pytest
 
 from etcdmesos.adapters.etcd.client import CHANNEL_OPTIONS, etcd3, grpc
 from etcdmesos.adapters.sandbox.etcd_process import enforced_memory
-from tests.end_to_end.cgroups import removed
-from tests.end_to_end.schedulers import healthy, stand
+from tests.end_to_end.cgroups import try_remove_cgroup
+from tests.end_to_end.schedulers import running_stand, wait_until_healthy
 from tests.end_to_end.stand import BIN, etcd_process, until
 from tests.support.waiting import LIMIT
 
 MIB = 1024 * 1024
-VALUE = 1_250_000
+VALUE_BYTES = 1_250_000
 PUTS = 450
 
 
@@ -24,41 +24,41 @@ PUTS = 450
 def memory_group(limit):
     """Create a memory cgroup with `limit` bytes, and yield its folder."""
     root = Path("/sys/fs/cgroup")
-    old = (root / "memory").is_dir()
-    group = root / ("memory" if old else "") / f"etcd-mesos-test-{os.getpid()}"
+    is_v1 = (root / "memory").is_dir()
+    group = root / ("memory" if is_v1 else "") / f"etcd-mesos-test-{os.getpid()}"
     try:
         group.mkdir()
-        (group / ("memory.limit_in_bytes" if old else "memory.max")).write_text(str(limit))
+        (group / ("memory.limit_in_bytes" if is_v1 else "memory.max")).write_text(str(limit))
     except OSError as error:
         with suppress(OSError):
             group.rmdir()
-        pytest.skip(f"no memory cgroup can be made here: {error}")
+        pytest.skip(f"cannot create a memory cgroup: {error}")
     try:
         yield group
     finally:
-        until(lambda: removed(group), "whoever was killed in there has ended")
+        until(lambda: try_remove_cgroup(group), "the cgroup's processes have exited")
 
 
 @pytest.mark.parametrize(("limit", "restarts"), [(400 * MIB, 0), (1024 * MIB, 1)])
 def test_etcd_survives_writes_that_total_more_than_its_memory_limit(tmp_path, limit, restarts):
-    """With enough memory for a long log, the executor restarts etcd once, with a short log."""
+    """The executor restarts etcd once, with a short log, if the limit first allowed a long one."""
     with memory_group(limit) as group:
         executor = tmp_path / "executor"
         executor.write_text(
             f'#!/bin/sh\necho $$ >{group}/cgroup.procs\nexec {BIN}/etcd-mesos-executor "$@"\n'
         )
         executor.chmod(0o755)
-        with stand(tmp_path) as here:
-            scheduler = here.scheduler("-cluster-size=1", f"-executor-bin={executor}")
-            (member,) = healthy(scheduler)["members"]
+        with running_stand(tmp_path) as stand:
+            scheduler = stand.start_scheduler("-cluster-size=1", f"-executor-bin={executor}")
+            (member,) = wait_until_healthy(scheduler)["members"]
             address = member["clientURL"].removeprefix("http://")
             rpc = etcd3.etcdrpc
-            put = rpc.PutRequest(key=b"key", value=os.urandom(VALUE))
+            put = rpc.PutRequest(key=b"key", value=os.urandom(VALUE_BYTES))
             # A branch that does not run fills the log, but not the database's quota.
             txn = rpc.TxnRequest(failure=[rpc.RequestOp(request_put=put)])
             with grpc.insecure_channel(address, options=CHANNEL_OPTIONS) as channel:
                 client = rpc.KVStub(channel)
-                for number in range(int(1.3 * limit / VALUE)):
+                for number in range(int(1.3 * limit / VALUE_BYTES)):
                     call, request = (client.Put, put) if number < PUTS else (client.Txn, txn)
                     with suppress(grpc.RpcError):
                         call(request, timeout=LIMIT, wait_for_ready=True)
@@ -69,21 +69,21 @@ def test_etcd_survives_writes_that_total_more_than_its_memory_limit(tmp_path, li
 
 
 def test_enforced_memory_is_the_lowest_limit_of_a_cgroup_and_its_parents(tmp_path):
-    """This holds for cgroups v1 and v2."""
-    of_self = tmp_path / "of-self"
-    old, new = tmp_path / "old", tmp_path / "new"
+    """The limit is read from both cgroups v1 and v2."""
+    own_cgroups = tmp_path / "of-self"
+    v1_root, v2_root = tmp_path / "old", tmp_path / "new"
     for folder, limit in (
-        (old / "memory/mesos/a", "9223372036854771712"),
-        (new / "mesos/a", "max"),
+        (v1_root / "memory/mesos/a", "9223372036854771712"),
+        (v2_root / "mesos/a", "max"),
     ):
         folder.mkdir(parents=True)
-        name = "memory.max" if folder.is_relative_to(new) else "memory.limit_in_bytes"
+        name = "memory.max" if folder.is_relative_to(v2_root) else "memory.limit_in_bytes"
         (folder / name).write_text(limit)
         (folder.parent / name).write_text("1000\n")
-    (new / "cgroup.controllers").touch()
-    of_self.write_text("5:cpu:/\n4:memory:/mesos/a\n0::/\n")
-    assert enforced_memory(of_self, old) == 1000
-    of_self.write_text("0::/mesos/a\n")
-    assert enforced_memory(of_self, new) == 1000
-    of_self.write_text("0::/\n")
-    assert enforced_memory(of_self, new) == 0
+    (v2_root / "cgroup.controllers").touch()
+    own_cgroups.write_text("5:cpu:/\n4:memory:/mesos/a\n0::/\n")
+    assert enforced_memory(own_cgroups, v1_root) == 1000
+    own_cgroups.write_text("0::/mesos/a\n")
+    assert enforced_memory(own_cgroups, v2_root) == 1000
+    own_cgroups.write_text("0::/\n")
+    assert enforced_memory(own_cgroups, v2_root) == 0

@@ -6,7 +6,7 @@ import json
 import os
 import signal
 
-from tests.end_to_end.schedulers import healthy, names, stand_on_master
+from tests.end_to_end.schedulers import member_names, stand_on_master, wait_until_healthy
 from tests.end_to_end.stand import Daemon, executor_process, until
 from tests.support import real_mesos
 
@@ -23,23 +23,23 @@ def test_status_shows_the_last_output_of_an_executor_that_cannot_start(tmp_path)
     agent = {"executor_environment_variables": json.dumps(environment)}
     with (
         real_mesos.mesos(tmp_path / "mesos", agents=1, of_agent={0: agent}) as mesos,
-        stand_on_master(tmp_path, mesos.master.address) as here,
+        stand_on_master(tmp_path, mesos.master.address) as stand,
     ):
-        scheduler = here.scheduler("-cluster-size=1")
+        scheduler = stand.start_scheduler("-cluster-size=1")
         why = "and this machine is aarch64: build it on such a machine"
-        until(lambda: why in scheduler.stats()["why"], "status says why")
+        until(lambda: why in scheduler.stats()["why"], "the status names the cause")
         assert why in scheduler.ctl("logs", "etcd-1")  # the record no longer has this member
         uname.unlink()
-        healthy(scheduler)
-        (name,) = names(scheduler)
-        following = Daemon("etcd-mesos-ctl", f"-admin={scheduler.admin}", "logs", name, "-f")
+        wait_until_healthy(scheduler)
+        (name,) = member_names(scheduler)
+        follower = Daemon("etcd-mesos-ctl", f"-admin={scheduler.admin}", "logs", name, "-f")
         try:
-            following.wait_for("etcd     {")
+            follower.wait_for("etcd     {")
             os.kill(executor_process(tmp_path, name), signal.SIGKILL)
-            following.wait_for_part(f"task {name}-2 will run member {name}")
+            follower.wait_for_part(f"task {name}-2 will run member {name}")
         finally:
-            following.end(signal.SIGTERM)
-        healthy(scheduler)
+            follower.end(signal.SIGTERM)
+        wait_until_healthy(scheduler)
         assert f"task {name}-1 will run member {name}" in scheduler.ctl("logs", name, "-before")
 
 
@@ -51,16 +51,16 @@ def test_status_names_the_agent_flag_when_an_executor_cannot_register(tmp_path):
     }
     with (
         real_mesos.mesos(tmp_path / "mesos", agents=1, of_agent={0: agent}) as mesos,
-        stand_on_master(tmp_path, mesos.master.address) as here,
+        stand_on_master(tmp_path, mesos.master.address) as stand,
     ):
-        scheduler = here.scheduler("-cluster-size=1")
+        scheduler = stand.start_scheduler("-cluster-size=1")
 
-        def advised():
+        def status_with_advice():
             """Return the status text if it has the advice.  A slow executor may log nothing."""
-            said = scheduler.stats()["why"]
+            status_text = scheduler.stats()["why"]
             advice = "the agent's --executor_environment_variables must tell executors"
-            return said if advice in said else ""
+            return status_text if advice in status_text else ""
 
-        why = until(advised, "status says what to do")
+        why = until(status_with_advice, "the status has the advice")
         assert "did not register" in why
         assert "its stderr ends with: not subscribed: could not connect to https://" in why

@@ -9,18 +9,18 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.movers import Mover, moving
+from tests.end_to_end.movers import Mover, migration_stand
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import Writer, lost_revisions
 from tests.support import real_mesos
 
-PAUSE = 10.0
+MAX_PAUSE_SECONDS = 10.0
 """The longest allowed gap between writes, in seconds.
 
 An election takes up to three on a busy machine, whereas a move by snapshot would exceed this limit
 even on an idle machine.
 """
-ELSEWHERE, ELSEWHERE_AGAIN = ("a", "b", "c"), ("x", "y", "z")
+ORIGINAL_MEMBERS, FINAL_MEMBERS = ("a", "b", "c"), ("x", "y", "z")
 
 each_cluster = pytest.mark.parametrize(
     ("version", "secure"),
@@ -32,19 +32,19 @@ each_cluster = pytest.mark.parametrize(
 
 
 @contextmanager
-def coming_in(
+def adoption_in_progress(
     folder: Path, version: str, *, secure: bool
 ) -> Iterator[tuple[Mover, Writer, set[str]]]:
     """Start adopting an external cluster under load.  Yield the mover, writer and cluster IDs."""
-    with moving(folder, version, secure=secure) as (elsewhere, adopting):
-        urls = elsewhere.begin(*ELSEWHERE)
-        ids = elsewhere.cluster_ids(urls)
-        mover = adopting(urls)
+    with migration_stand(folder, version, secure=secure) as (external, prepare_adoption):
+        urls = external.bootstrap(*ORIGINAL_MEMBERS)
+        cluster_ids = external.cluster_ids(urls)
+        mover = prepare_adoption(urls)
         with Writer(
-            lambda: urls, elsewhere.user, elsewhere.tls_identity(), rate=100, threads=4
-        ) as client:
+            lambda: urls, external.user, external.tls_identity(), rate=100, threads=4
+        ) as writer:
             mover.cluster.restart_scheduler()
-            yield mover, client, ids
+            yield mover, writer, cluster_ids
 
 
 @pytest.mark.timeout(900)
@@ -56,21 +56,27 @@ def test_a_cluster_is_adopted_and_moved_out_without_losing_a_write(
 
     The cluster ID is kept, and the status names the external members that may be stopped.
     """
-    with coming_in(tmp_path, version, secure=secure) as (mover, client, ids):
-        for left in (2, 1):
-            until(lambda: 0 < mover.divided()[0] <= left, f"{left} are left outside")  # noqa: B023
-        said = mover.cluster.healthy()["outside"]
-        gone = {one["name"] for one in said["may_be_stopped"]}
-        assert gone == set(ELSEWHERE) - set(said["members"])
-        client.urls = mover.client_urls
+    with adoption_in_progress(tmp_path, version, secure=secure) as (mover, writer, cluster_ids):
+        for remaining in (2, 1):
+            until(
+                lambda: 0 < mover.member_counts()[0] <= remaining,  # noqa: B023
+                f"{remaining} members are external",
+            )
+        migration = mover.cluster.wait_until_healthy()["outside"]
+        stoppable = {member["name"] for member in migration["may_be_stopped"]}
+        assert stoppable == set(ORIGINAL_MEMBERS) - set(migration["members"])
+        writer.urls = mover.client_urls
         mover.cluster.ctl("move-in", "-wait")
-        mover.cluster.healthy()
+        mover.cluster.wait_until_healthy()
         assert [name[:5] for name in mover.cluster.members()] == ["etcd-"] * 3
-        assert mover.elsewhere.cluster_ids(mover.client_urls()) == ids
-        for outside, name in enumerate(ELSEWHERE_AGAIN, 1):
-            mover.start_outside(name)
-            until(lambda: mover.divided() == (outside, 3 - outside), f"one left for {name}")  # noqa: B023
-        assert_it_has_left(mover, client, ids)
+        assert mover.external.cluster_ids(mover.client_urls()) == cluster_ids
+        for external_count, name in enumerate(FINAL_MEMBERS, 1):
+            mover.move_out_to(name)
+            until(
+                lambda: mover.member_counts() == (external_count, 3 - external_count),  # noqa: B023
+                f"{name} has joined",
+            )
+        assert_moved_out(mover, writer, cluster_ids)
 
 
 @pytest.mark.long
@@ -80,28 +86,28 @@ def test_a_cluster_is_adopted_and_moved_out_without_losing_a_write(
 def test_adoption_and_move_out_complete_despite_scheduler_kills(
     tmp_path: Path, version: str, secure: bool
 ) -> None:
-    with coming_in(tmp_path, version, secure=secure) as (mover, client, ids):
-        mover.killed_until(outside=1)
-        client.urls = mover.client_urls
+    with adoption_in_progress(tmp_path, version, secure=secure) as (mover, writer, cluster_ids):
+        mover.kill_schedulers_until(external=1)
+        writer.urls = mover.client_urls
         mover.cluster.ctl("move-in")
-        mover.killed_until(outside=0)
-        for outside, name in enumerate(ELSEWHERE_AGAIN, 1):
-            mover.start_outside(name)
-            mover.killed_until(outside)
-        assert_it_has_left(mover, client, ids)
+        mover.kill_schedulers_until(external=0)
+        for external_count, name in enumerate(FINAL_MEMBERS, 1):
+            mover.move_out_to(name)
+            mover.kill_schedulers_until(external_count)
+        assert_moved_out(mover, writer, cluster_ids)
 
 
-def assert_it_has_left(mover: Mover, client: Writer, ids: set[str]) -> None:
+def assert_moved_out(mover: Mover, writer: Writer, cluster_ids: set[str]) -> None:
     """Assert that only external members remain and have every write, and uninstall."""
     urls = mover.client_urls()
-    client.urls = lambda: urls
-    assert mover.elsewhere.running(*ELSEWHERE_AGAIN) == list(ELSEWHERE_AGAIN)
-    until(lambda: mover.cluster.stand.frameworks() == [], "the framework has ended")
+    writer.urls = lambda: urls
+    assert mover.external.running_among(*FINAL_MEMBERS) == list(FINAL_MEMBERS)
+    until(lambda: mover.cluster.stand.framework_ids() == [], "the framework is removed")
     mover.cluster.scheduler.daemon.end(signal.SIGTERM)
     mover.cluster.restart_scheduler("-uninstall=mycluster")
-    assert mover.cluster.scheduler.ended() == 0
-    assert not mover.cluster.stand.file.exists()
-    client.stop()
-    assert client.longest_pause() < PAUSE
-    assert lost_revisions([client], *urls) == []
-    assert mover.elsewhere.cluster_ids(urls) == ids
+    assert mover.cluster.scheduler.wait_for_exit() == 0
+    assert not mover.cluster.stand.record_file.exists()
+    writer.stop()
+    assert writer.longest_pause() < MAX_PAUSE_SECONDS
+    assert lost_revisions([writer], *urls) == []
+    assert mover.external.cluster_ids(urls) == cluster_ids

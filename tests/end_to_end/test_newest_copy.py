@@ -8,16 +8,16 @@ import shutil
 from pathlib import Path
 from urllib.request import urlopen
 
-from tests.end_to_end.clusters import Cluster, cluster
+from tests.end_to_end.clusters import RealCluster, running_cluster
 from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.reseeds import (
     QUICK_RESEED,
     EtcdStartGate,
-    stopped,
+    suspended,
     transfer_leadership,
     wait_for_reseed,
 )
-from tests.end_to_end.schedulers import healthy
+from tests.end_to_end.schedulers import wait_until_healthy
 from tests.end_to_end.stand import until
 
 ORDERS = {f"order-{number}": "paid" for number in range(20)}
@@ -28,8 +28,8 @@ def write_orders(url: str) -> None:
         put(url, key, value)
 
 
-def orders_in(here: Cluster) -> dict[str, str]:
-    return keys(next(iter(here.members().values()))["clientURL"], "order-")
+def orders_in(cluster: RealCluster) -> dict[str, str]:
+    return keys(next(iter(cluster.members().values()))["clientURL"], "order-")
 
 
 def test_a_reseed_uses_a_backup_that_has_newer_data_than_the_surviving_member(
@@ -37,39 +37,42 @@ def test_a_reseed_uses_a_backup_that_has_newer_data_than_the_surviving_member(
 ) -> None:
     """The survivor was down while the orders were written and backed up, without a change log."""
     flags = (f"-backup-url=file://{tmp_path}/backups", "-change-log-interval=0")
-    with cluster(tmp_path, QUICK_RESEED, *flags) as here:
-        transfer_leadership(here, "etcd-1")
-        until(lambda: here.stats()["backups"]["count"], "the first backup")
-        gate = EtcdStartGate(here.sandbox("etcd-3"))
-        here.kill_etcds("etcd-3")
-        write_orders(here.urls["etcd-1"])
-        until(lambda: here.about("member_silent") == ["etcd-3"], "etcd-3 is missed")
-        backup = here.ctl("backup", "now", "-wait").splitlines()[-1].split()[0]
-        here.destroy("etcd-1", "etcd-2")
-        until(lambda: gate.let_one_through() or here.stats()["reseeds"], "the reseed")
-        assert wait_for_reseed(here)["backup"] == backup
-        assert orders_in(here) == ORDERS
+    with running_cluster(tmp_path, QUICK_RESEED, *flags) as cluster:
+        transfer_leadership(cluster, "etcd-1")
+        until(lambda: cluster.stats()["backups"]["count"], "the first backup")
+        gate = EtcdStartGate(cluster.sandbox("etcd-3"))
+        cluster.kill_etcds("etcd-3")
+        write_orders(cluster.urls["etcd-1"])
+        until(
+            lambda: cluster.members_with_reason("member_silent") == ["etcd-3"],
+            "etcd-3 is reported as silent",
+        )
+        backup = cluster.ctl("backup", "now", "-wait").splitlines()[-1].split()[0]
+        cluster.destroy("etcd-1", "etcd-2")
+        until(lambda: gate.allow_one_start() or cluster.stats()["reseeds"], "the reseed")
+        assert wait_for_reseed(cluster)["backup"] == backup
+        assert orders_in(cluster) == ORDERS
 
 
 def test_an_executor_crash_during_a_reseed_loses_no_new_writes(
     tmp_path: Path,
 ) -> None:
     """Clients write to the seed while the scheduler is suspended.  Then its executor is killed."""
-    with cluster(tmp_path, QUICK_RESEED) as here:
-        sandbox = here.sandbox("etcd-3")
-        gate = EtcdStartGate(sandbox, copies=False)
-        here.destroy("etcd-1", "etcd-2")
+    with running_cluster(tmp_path, QUICK_RESEED) as cluster:
+        sandbox = cluster.sandbox("etcd-3")
+        gate = EtcdStartGate(sandbox, blocks_copies=False)
+        cluster.destroy("etcd-1", "etcd-2")
         until(lambda: list(sandbox.glob("aside/etcd-3-*")), "the seed is being restored", 0.02)
-        with stopped(here.scheduler.daemon.process.pid):
-            gate.let_one_through()
-            until(lambda: _takes_writes(here.urls["etcd-3"]), "the seed serves")
-            write_orders(here.urls["etcd-3"])
-            here.kill_executors("etcd-3")
-        assert wait_for_reseed(here)["generation"] == 2
-        assert orders_in(here) == ORDERS
+        with suspended(cluster.scheduler.daemon.process.pid):
+            gate.allow_one_start()
+            until(lambda: _accepts_writes(cluster.urls["etcd-3"]), "the seed serves")
+            write_orders(cluster.urls["etcd-3"])
+            cluster.kill_executors("etcd-3")
+        assert wait_for_reseed(cluster)["generation"] == 2
+        assert orders_in(cluster) == ORDERS
 
 
-def _takes_writes(url: str) -> bool:
+def _accepts_writes(url: str) -> bool:
     try:
         return bool(put(url, "probe", "yes"))
     except OSError:
@@ -82,65 +85,74 @@ def test_no_empty_cluster_starts_after_the_scheduler_state_and_the_framework_are
     """The record is lost, and then Mesos removes the framework, as after its failover timeout.
     The scheduler has seen its tasks, so neither it nor the next one starts an empty cluster until
     the operator says so."""
-    with cluster(tmp_path, QUICK_RESEED) as here:
-        here.scheduler.kill()
-        here.stand.file.unlink()
-        here.restart_scheduler()
+    with running_cluster(tmp_path, QUICK_RESEED) as cluster:
+        cluster.scheduler.kill()
+        cluster.stand.record_file.unlink()
+        cluster.restart_scheduler()
         until(
-            lambda: "framework_name_taken" in here.scheduler.reasons(),
-            "it sees the other framework",
+            lambda: "framework_name_taken" in cluster.scheduler.reasons(),
+            "the scheduler sees the other framework",
         )
-        [framework] = here.stand.frameworks()
-        urlopen(f"http://{here.stand.master}/teardown", f"frameworkId={framework}".encode()).close()
-        until(lambda: "cluster_existed" in here.scheduler.reasons(), "it goes on waiting")
-        here.restart_scheduler()
-        until(lambda: "cluster_existed" in here.scheduler.reasons(), "the next one waits, too")
-        assert here.stand.record()["members"] == []
-        here.scheduler.kill()
-        assert here.stand.scheduler("-uninstall=mycluster").ended() == 0
-        healthy(here.stand.scheduler(*here.flags))
+        [framework] = cluster.stand.framework_ids()
+        urlopen(
+            f"http://{cluster.stand.master}/teardown", f"frameworkId={framework}".encode()
+        ).close()
+        until(
+            lambda: "cluster_existed" in cluster.scheduler.reasons(), "the scheduler keeps waiting"
+        )
+        cluster.restart_scheduler()
+        until(
+            lambda: "cluster_existed" in cluster.scheduler.reasons(), "the next scheduler waits too"
+        )
+        assert cluster.stand.record()["members"] == []
+        cluster.scheduler.kill()
+        assert cluster.stand.start_scheduler("-uninstall=mycluster").wait_for_exit() == 0
+        wait_until_healthy(cluster.stand.start_scheduler(*cluster.flags))
 
 
-def _lose_the_site(here: Cluster) -> None:
-    here.ctl("backup", "now", "-wait")
-    here.scheduler.kill()
-    shutil.rmtree(here.stand.file.parent)
-    [framework] = here.stand.frameworks()
-    urlopen(f"http://{here.stand.master}/teardown", f"frameworkId={framework}".encode()).close()
+def _back_up_and_lose_site(cluster: RealCluster) -> None:
+    """Take a backup, and then remove the scheduler, its record and its framework."""
+    cluster.ctl("backup", "now", "-wait")
+    cluster.scheduler.kill()
+    shutil.rmtree(cluster.stand.record_file.parent)
+    [framework] = cluster.stand.framework_ids()
+    urlopen(f"http://{cluster.stand.master}/teardown", f"frameworkId={framework}".encode()).close()
 
 
-def _advice(here: Cluster, code: str, pattern: str) -> list[str]:
+def _wait_for_advice(cluster: RealCluster, code: str, pattern: str) -> list[str]:
     """Wait for the reason `code`, and return the suggested arguments that match `pattern`."""
-    until(lambda: code in here.scheduler.reasons(), code)
-    return shlex.split(re.findall(pattern, here.stats()["why"])[0])
+    until(lambda: code in cluster.scheduler.reasons(), code)
+    return shlex.split(re.findall(pattern, cluster.stats()["why"])[0])
 
 
 def test_backups_of_a_lost_cluster_block_the_start_of_an_empty_cluster(tmp_path: Path) -> None:
     """Each remedy works as the status prints it, and no flag is needed after -uninstall."""
-    target, waits = f"-backup-url=file://{tmp_path}/backups", "earlier_cluster_has_backups"
-    with cluster(tmp_path, "-cluster-size=1", target) as here:
-        write_orders(here.endpoints()[0])
-        _lose_the_site(here)
-        here.restart_scheduler()
-        here.start(*_advice(here, waits, r"-restore-from=\S+"))
-        assert orders_in(here) == ORDERS
+    target, reason_code = f"-backup-url=file://{tmp_path}/backups", "earlier_cluster_has_backups"
+    with running_cluster(tmp_path, "-cluster-size=1", target) as cluster:
+        write_orders(cluster.endpoints()[0])
+        _back_up_and_lose_site(cluster)
+        cluster.restart_scheduler()
+        cluster.start(*_wait_for_advice(cluster, reason_code, r"-restore-from=\S+"))
+        assert orders_in(cluster) == ORDERS
 
-        _lose_the_site(here)
-        here.start("-backup-url=").start()
-        here.ctl(*_advice(here, "beside_earlier_cluster", "ctl (.* -over-living)"), "-wait")
-        assert "beside_earlier_cluster" not in here.scheduler.reasons()
-        assert orders_in(here) == ORDERS
+        _back_up_and_lose_site(cluster)
+        cluster.start("-backup-url=").start()
+        cluster.ctl(
+            *_wait_for_advice(cluster, "beside_earlier_cluster", "ctl (.* -over-living)"), "-wait"
+        )
+        assert "beside_earlier_cluster" not in cluster.scheduler.reasons()
+        assert orders_in(cluster) == ORDERS
 
-        _lose_the_site(here)
-        here.restart_scheduler()
-        here.start(*_advice(here, waits, r"-start-empty=\S+"))
-        assert orders_in(here) == {}
+        _back_up_and_lose_site(cluster)
+        cluster.restart_scheduler()
+        cluster.start(*_wait_for_advice(cluster, reason_code, r"-start-empty=\S+"))
+        assert orders_in(cluster) == {}
 
-        here.ctl("backup", "now", "-wait")
-        here.restart_scheduler("-uninstall=mycluster", "-backup-url=")
-        assert here.scheduler.ended() == 0
-        here.start().ctl("backup", "now", "-wait")
-        here.ctl("uninstall", "mycluster", "-wait")
-        here.scheduler.kill()
-        shutil.rmtree(here.stand.file.parent)
-        here.start()
+        cluster.ctl("backup", "now", "-wait")
+        cluster.restart_scheduler("-uninstall=mycluster", "-backup-url=")
+        assert cluster.scheduler.wait_for_exit() == 0
+        cluster.start().ctl("backup", "now", "-wait")
+        cluster.ctl("uninstall", "mycluster", "-wait")
+        cluster.scheduler.kill()
+        shutil.rmtree(cluster.stand.record_file.parent)
+        cluster.start()

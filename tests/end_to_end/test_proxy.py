@@ -15,16 +15,28 @@ from etcdmesos.adapters.etcd.gateway import Gateway
 from tests.adapters.locator.servers import Server, master, scheduler, url_of
 from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.commands import ctl
-from tests.end_to_end.proxies import Proxy, proxy, watching
-from tests.end_to_end.schedulers import PROBES, VERSION, Stand, healthy, stand
-from tests.end_to_end.stand import destroy, processes_below, state_after_startup, stats, until
-from tests.end_to_end.writer import PREFIX, Writer
+from tests.end_to_end.proxies import Proxy, running_proxy, watching
+from tests.end_to_end.schedulers import (
+    FAST_PROBES,
+    VERSION,
+    Stand,
+    running_stand,
+    wait_until_healthy,
+)
+from tests.end_to_end.stand import (
+    destroy_members,
+    processes_below,
+    state_after_startup,
+    stats,
+    until,
+)
+from tests.end_to_end.writer import KEY_PREFIX, Writer
 from tests.local_mesos.embedded.scheduler import Scheduler as BareScheduler
 from tests.support.mesos_dns import srv_records
 from tests.support.real_etcd import PATIENCE, EtcdCluster, etcd_cluster
 
-LONGEST, USUAL = 5.0, 0.25
-"""Writes may pause for LONGEST seconds if a typical request takes at most USUAL seconds.
+MAX_PAUSE, TYPICAL_LATENCY = 5.0, 0.25
+"""Writes may pause for MAX_PAUSE seconds if a typical request takes at most TYPICAL_LATENCY.
 
 On a slower machine, the limit grows in proportion.
 """
@@ -46,36 +58,38 @@ def test_clients_keep_working_while_all_members_are_replaced(
     """Writes never pause for longer than 5 s, and watches miss no event."""
     flags = (f"-front={front}", f"-data-dir={tmp_path}/proxy")
     with (
-        local_cluster(tmp_path, PROBES, version=version) as here,
-        proxy(here.stand.master, version, *flags) as through,
-        proxy(here.stand.master, version, "-front=tcp") as tcp,
+        local_cluster(tmp_path, FAST_PROBES, version=version) as cluster,
+        running_proxy(cluster.stand.master, version, *flags) as proxy,
+        running_proxy(cluster.stand.master, version, "-front=tcp") as tcp_proxy,
     ):
-        through.put(f"{PREFIX}first", "first")
-        members, usual = list(here.members()), []
-        tcp.put("key", "ready")
-        everything = ("--prefix", PREFIX, "--rev=1")
+        proxy.put(f"{KEY_PREFIX}first", "first")
+        members, latencies = list(cluster.members()), []
+        tcp_proxy.put("key", "ready")
+        watch_arguments = ("--prefix", KEY_PREFIX, "--rev=1")
         with (
-            watching(through, tmp_path / "watch", *everything) as seen,
-            watching(tcp, tmp_path / "tcp-watch", *everything) as seen_by_tcp,
+            watching(proxy, tmp_path / "watch", *watch_arguments) as watch_log,
+            watching(tcp_proxy, tmp_path / "tcp-watch", *watch_arguments) as tcp_watch_log,
         ):
-            until(lambda: b"first" in seen.read_bytes(), "the watch has begun")
-            with Writer([through.url], timeout=1.0, writes_per_connection=1) as writer:
+            until(lambda: b"first" in watch_log.read_bytes(), "the watch has begun")
+            with Writer([proxy.url], timeout=1.0, writes_per_connection=1) as writer:
                 for name in members:
-                    here.destroy(name)
-                    here.healthy(without=[name])
-                    usual.append(through.put("key", "timed"))
+                    cluster.destroy(name)
+                    cluster.wait_until_healthy(without=[name])
+                    latencies.append(proxy.put("key", "timed"))
                 writer.wait_for(1)
             last = f"{writer.acknowledged[-1].key}\n"
-            until(lambda: last in seen.read_text(), "the watch has seen the last write")
-            until(lambda: last in seen_by_tcp.read_text(), "the other watch has seen it, too")
-            shown = set(seen.read_text().split()) & set(seen_by_tcp.read_text().split())
-        assert [write for write in writer.acknowledged if write.key not in shown] == []
-        allowed = LONGEST * max(1.0, median(usual) / USUAL)
-        assert writer.longest_pause() < allowed, f"{writer.failures}\n{through.said()}"
-        assert not set(members) & here.members().keys()
-        _assert_srv_records(here.stand.master, here.scheduler.admin)
-        assert through.said().count("-front=tcp is recommended: this front lacks") == 1
-        assert through.end() == 0
+            until(lambda: last in watch_log.read_text(), "the watch has seen the last write")
+            until(lambda: last in tcp_watch_log.read_text(), "the other watch has seen it, too")
+            watched_keys = set(watch_log.read_text().split()) & set(
+                tcp_watch_log.read_text().split()
+            )
+        assert [write for write in writer.acknowledged if write.key not in watched_keys] == []
+        allowed = MAX_PAUSE * max(1.0, median(latencies) / TYPICAL_LATENCY)
+        assert writer.longest_pause() < allowed, f"{writer.failures}\n{proxy.output_so_far()}"
+        assert not set(members) & cluster.members().keys()
+        _assert_srv_records(cluster.stand.master, cluster.scheduler.admin)
+        assert proxy.output_so_far().count("-front=tcp is recommended: this front lacks") == 1
+        assert proxy.end() == 0
         assert processes_below(tmp_path / "proxy") == []
 
 
@@ -96,76 +110,81 @@ def _assert_srv_records(master: str, admin: str) -> None:
     }
 
 
-def _create_completed_framework(here: Stand) -> None:
+def _create_completed_framework(stand: Stand) -> None:
     """Register and tear down a framework that has the same name as the cluster's."""
-    with BareScheduler(here.master, name="etcd-mycluster") as theirs:
-        theirs.call("TEARDOWN")
-    until(lambda: here.frameworks("completed_frameworks"), "it is completed")
+    with BareScheduler(stand.master, name="etcd-mycluster") as framework:
+        framework.call("TEARDOWN")
+    until(lambda: stand.framework_ids("completed_frameworks"), "the framework is completed")
 
 
 def test_each_proxy_stays_with_its_own_cluster_on_a_shared_master(tmp_path: Path) -> None:
-    """This holds before the clusters exist, after a master failover, and without any scheduler."""
+    """Proxies start before the clusters exist, after a master failover, and with no scheduler."""
     version = "3.5.30"
-    with stand(tmp_path) as here:
-        _create_completed_framework(here)
+    with running_stand(tmp_path) as stand:
+        _create_completed_framework(stand)
         with (
-            proxy(here.master, version, "-cluster-name=mycluster") as ours,
-            proxy(here.master, version, "-cluster-name=other") as theirs,
+            running_proxy(stand.master, version, "-cluster-name=mycluster") as my_proxy,
+            running_proxy(stand.master, version, "-cluster-name=other") as other_proxy,
         ):
-            ours.daemon.wait_for_part("has no framework etcd-mycluster")
-            first = here.scheduler("-cluster-size=1")
-            second = here.scheduler("-cluster-size=1", "-cluster-name=other", artifact_port=0)
-            for name, through, scheduler in (
-                ("mycluster", ours, first),
-                ("other", theirs, second),
+            my_proxy.daemon.wait_for_part("has no framework etcd-mycluster")
+            first = stand.start_scheduler("-cluster-size=1")
+            second = stand.start_scheduler(
+                "-cluster-size=1", "-cluster-name=other", artifact_port=0
+            )
+            for name, proxy, scheduler in (
+                ("mycluster", my_proxy, first),
+                ("other", other_proxy, second),
             ):
-                healthy(scheduler)
-                through.put("who", name)
-            listed = ctl(f"-master={here.master}", "clusters")
+                wait_until_healthy(scheduler)
+                proxy.put("who", name)
+            listed = ctl(f"-master={stand.master}", "clusters")
             assert [line.split()[:2] for line in listed.splitlines()[1:]] == [
                 ["mycluster", "healthy"],
                 ["other", "healthy"],
             ]
-            assert (ours.value("who"), theirs.value("who")) == ("mycluster", "other")
+            assert (my_proxy.value("who"), other_proxy.value("who")) == ("mycluster", "other")
 
-            here.inject("master/failover")
-            ours.put("after", "failover")
-            until(lambda: len(here.frameworks()) == 2, "both schedulers are back")
-            with proxy(here.master, version, "-cluster-name=mycluster") as late:
-                late.put("after", "that")
-                assert ours.value("after") == "that"
+            stand.inject("master/failover")
+            my_proxy.put("after", "failover")
+            until(lambda: len(stand.framework_ids()) == 2, "both schedulers are back")
+            with running_proxy(stand.master, version, "-cluster-name=mycluster") as late_proxy:
+                late_proxy.put("after", "that")
+                assert my_proxy.value("after") == "that"
 
             first.kill()
             second.kill()
-            with proxy(here.master, version, "-cluster-name=mycluster") as alone:
-                assert alone.value("who") == "mycluster"
-            other = discovery.discover(here.master, "other")
+            with running_proxy(
+                stand.master, version, "-cluster-name=mycluster"
+            ) as proxy_without_scheduler:
+                assert proxy_without_scheduler.value("who") == "mycluster"
+            other = discovery.discover(stand.master, "other")
             with discovery.connect(other) as client:
                 assert client.get("who")[0] == b"other"
-            assert (ours.value("who"), theirs.value("who")) == ("mycluster", "other")
-            assert [ours.end(signal.SIGINT), theirs.end(signal.SIGTERM)] == [0, 0]
+            assert (my_proxy.value("who"), other_proxy.value("who")) == ("mycluster", "other")
+            assert [my_proxy.end(signal.SIGINT), other_proxy.end(signal.SIGTERM)] == [0, 0]
 
 
 def test_clients_find_their_keys_through_the_proxy_after_a_reseed(tmp_path: Path) -> None:
     """The test does not check that the proxy waits, because the reseed may be too quick."""
     with (
-        local_cluster(tmp_path, "-agents=3", PROBES) as here,
-        proxy(here.stand.master, VERSION) as through,
-        proxy(here.stand.master, VERSION, "-front=tcp") as tcp,
+        local_cluster(tmp_path, "-agents=3", FAST_PROBES) as cluster,
+        running_proxy(cluster.stand.master, VERSION) as proxy,
+        running_proxy(cluster.stand.master, VERSION, "-front=tcp") as tcp_proxy,
     ):
-        admin = here.scheduler.admin
-        through.put("key", "kept")
-        assert tcp.value("key") == "kept"
+        admin = cluster.scheduler.admin
+        proxy.put("key", "kept")
+        assert tcp_proxy.value("key") == "kept"
         before = stats(admin)["cluster_id"]
-        destroy(tmp_path, "etcd-1", "etcd-2")
+        destroy_members(tmp_path, "etcd-1", "etcd-2")
         until(lambda: stats(admin)["cluster_id"] != before, "another cluster is announced")
-        through.daemon.wait_for_part(f"cluster={stats(admin)['cluster_id']} ")
-        until(lambda: through.value("key") == "kept", "the new cluster is served")
-        through.put("key", "after")
-        assert tcp.value("key") == "after"
+        proxy.daemon.wait_for_part(f"cluster={stats(admin)['cluster_id']} ")
+        until(lambda: proxy.value("key") == "kept", "the new cluster is served")
+        proxy.put("key", "after")
+        assert tcp_proxy.value("key") == "after"
 
 
-def found(etcd: EtcdCluster) -> discovery.Cluster:
+def as_discovered(etcd: EtcdCluster) -> discovery.Cluster:
+    """Describe a plain etcd cluster as discovery would."""
     return discovery.Cluster.of(Gateway(url_of(etcd), PATIENCE).list_members())
 
 
@@ -179,46 +198,46 @@ def test_the_proxy_switches_to_a_reseeded_cluster_once_the_scheduler_reports_its
     with (
         etcd_cluster(version, 1, tmp_path / "old") as old,
         etcd_cluster(version, 1, tmp_path / "new", token) as new,
-        ExitStack() as closing,
+        ExitStack() as cleanup,
     ):
         for cluster, value in ((old, "old"), (new, "new")):
-            with discovery.connect(found(cluster)) as client:
+            with discovery.connect(as_discovered(cluster)) as client:
                 client.put("who", value)
-        word = scheduler(servers, old)
-        at = master(servers, old, new)
+        fake_scheduler = scheduler(servers, old)
+        fake_master = master(servers, old, new)
         for server in servers:
-            closing.callback(server.close)
-        with proxy(
-            at.address,
+            cleanup.callback(server.close)
+        with running_proxy(
+            fake_master.address,
             version,
             "-cluster-name=c",
-            f"-admin-urls=http://{word.address}",
+            f"-admin-urls=http://{fake_scheduler.address}",
             f"-data-dir={tmp_path}/proxy",
-        ) as through:
-            until(lambda: through.value("who") == "old", "the old one is served")
-            word.bodies["/stats"] = scheduler(servers, new).bodies["/stats"]
-            closing.callback(servers[-1].close)
-            until(lambda: through.value("who") == "new", "the new one is served")
+        ) as proxy:
+            until(lambda: proxy.value("who") == "old", "the old cluster is served")
+            fake_scheduler.bodies["/stats"] = scheduler(servers, new).bodies["/stats"]
+            cleanup.callback(servers[-1].close)
+            until(lambda: proxy.value("who") == "new", "the new cluster is served")
             for _ in range(20):
-                assert through.value("who") == "new"
-            word.bodies.clear()
-            through.daemon.wait_for_part("the cluster was replaced")
-            assert through.value("who") == "new"
-            _check_front_is_restarted(through)
-            _check_front_dies_with_proxy(through, tmp_path / "proxy")
-        assert "/state" not in at.asked
+                assert proxy.value("who") == "new"
+            fake_scheduler.bodies.clear()
+            proxy.daemon.wait_for_part("the cluster was replaced")
+            assert proxy.value("who") == "new"
+            _assert_front_is_restarted(proxy)
+            _assert_front_dies_with_proxy(proxy, tmp_path / "proxy")
+        assert "/state" not in fake_master.asked
 
 
-def _check_front_is_restarted(through: Proxy) -> None:
+def _assert_front_is_restarted(proxy: Proxy) -> None:
     """Kill the front, and wait until a new front serves."""
-    pid = int(through.daemon.wait_for_part("front started").rpartition("pid=")[2])
+    pid = int(proxy.daemon.wait_for_part("front started").rpartition("pid=")[2])
     os.kill(pid, signal.SIGKILL)
-    through.daemon.wait_for_part("the front exited with status -9")
-    until(lambda: through.value("who") == "new", "another front serves")
+    proxy.daemon.wait_for_part("the front exited with status -9")
+    until(lambda: proxy.value("who") == "new", "another front serves")
 
 
-def _check_front_dies_with_proxy(through: Proxy, folder: Path) -> None:
+def _assert_front_dies_with_proxy(proxy: Proxy, folder: Path) -> None:
     """Send SIGKILL to the proxy, and wait until its front has exited too."""
     assert processes_below(folder)
-    through.end(signal.SIGKILL)
+    proxy.end(signal.SIGKILL)
     until(lambda: processes_below(folder) == [], "the front dies, too")

@@ -4,9 +4,9 @@ import signal
 
 import pytest
 
-from tests.end_to_end.clusters import cluster
-from tests.end_to_end.dashboards import SHOWN
-from tests.end_to_end.reseeds import stopped
+from tests.end_to_end.clusters import running_cluster
+from tests.end_to_end.dashboards import ELEMENT_SHOWS
+from tests.end_to_end.reseeds import suspended
 from tests.end_to_end.stand import THREE_ZONES
 from tests.support.browser import browser, needs_browser
 from tests.support.real_mesos import needed
@@ -15,40 +15,40 @@ pytestmark = needed
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory):
+def cluster(tmp_path_factory):
     agents = (*THREE_ZONES, "-agent-attributes=node:n%n;disk:ssd;city:M\udcfcnchen")
     constraints = "-constraints=node:UNLIKE:n1|n2,disk:CLUSTER:ssd,city:LIKE:M.nchen"
-    with cluster(tmp_path_factory.mktemp("shared"), constraints, mesos=agents) as started:
+    with running_cluster(tmp_path_factory.mktemp("shared"), constraints, mesos=agents) as started:
         yield started
 
 
-def test_members_run_only_on_agents_that_match_the_constraints(here):
+def test_members_run_only_on_agents_that_match_the_constraints(cluster):
     """One attribute contains a Latin-1 byte, which Mesos passes on unchanged."""
-    hosts = {member["hostname"] for member in here.members().values()}
+    hosts = {member["hostname"] for member in cluster.members().values()}
     assert hosts == {"127.0.0.13", "127.0.0.14", "127.0.0.15"}
 
 
-def test_sigusr1_dumps_the_stacks_without_stopping_the_scheduler(here):
+def test_sigusr1_dumps_the_stacks_without_stopping_the_scheduler(cluster):
     """A bug report about a stuck scheduler needs these stacks."""
     # Repeat it many times, to catch a dump that unsafely reads running threads.
     for _ in range(200):
-        here.scheduler.signal(signal.SIGUSR1)
-        here.scheduler.daemon.wait_for_part("(most recent call first)")
-        here.scheduler.daemon.wait_for_part("runtime.py")
-    assert here.healthy()["role"] == "leader"
+        cluster.scheduler.signal(signal.SIGUSR1)
+        cluster.scheduler.daemon.wait_for_part("(most recent call first)")
+        cluster.scheduler.daemon.wait_for_part("runtime.py")
+    assert cluster.wait_until_healthy()["role"] == "leader"
 
 
 @needs_browser
-def test_the_dashboard_shows_a_frozen_scheduler_as_unknown(here, tmp_path):
-    """Its connections stay open, as those of a machine without power do."""
+def test_the_dashboard_shows_a_frozen_scheduler_as_unknown(cluster, tmp_path):
+    """The scheduler's connections stay open, as those of a machine without power do."""
     with browser(tmp_path / "profile") as window:
-        scheduler = here.scheduler
+        scheduler = cluster.scheduler
         window.open(f"http://{scheduler.admin}/")
         window.wait("document.documentElement.dataset.state === 'good'")
         window.run("document.querySelector('#members button').click()")
         window.wait("document.querySelector('.lines .info')")
         window.press("Close")
-        with stopped(scheduler.daemon.process.pid):
-            window.wait(SHOWN.format("connection"), "No answer from the scheduler")
+        with suspended(scheduler.daemon.process.pid):
+            window.wait(ELEMENT_SHOWS.format("connection"), "No answer from the scheduler")
             assert window.run("return document.documentElement.dataset.state") == "unknown"
         window.wait("document.documentElement.dataset.state === 'good'")

@@ -14,14 +14,14 @@ from typing import Any, TextIO
 
 import pytest
 
-from tests.end_to_end.clusters import Cluster, cluster
+from tests.end_to_end.clusters import RealCluster, running_cluster
 from tests.end_to_end.reseeds import (
     QUICK_RESEED,
     EtcdStartGate,
-    check_reseed_guarantees,
+    assert_reseed_guarantees,
+    etcd_status,
     reseed_stage,
-    status,
-    stopped,
+    suspended,
     transfer_leadership,
     wait_for_reseed,
 )
@@ -34,61 +34,61 @@ def test_a_reseed_completes_despite_a_scheduler_kill_at_every_step(
     tmp_path: Path, version: str
 ) -> None:
     """Each scheduler resumes at the same step, so there is only one reseed."""
-    with cluster(tmp_path, QUICK_RESEED, version=version) as here:
-        gate = EtcdStartGate(here.sandbox("etcd-3"))
-        with stopped(here.executor("etcd-3")):
-            with here.writing():
-                here.destroy("etcd-1", "etcd-2")
-            killed_while(here, "measuring")
+    with running_cluster(tmp_path, QUICK_RESEED, version=version) as cluster:
+        gate = EtcdStartGate(cluster.sandbox("etcd-3"))
+        with suspended(cluster.executor_pid("etcd-3")):
+            with cluster.writing():
+                cluster.destroy("etcd-1", "etcd-2")
+            restart_scheduler_during(cluster, "measuring")
             # Without its etcd, the survivor's data must be copied, which adds that step.
-            here.kill_etcds("etcd-3")
-            killed_while(here, "holding")
-        killed_while(here, "copying")
-        gate.let_one_through()
-        killed_while(here, "seeding")
-        gate.let_one_through()
-        told = wait_for_reseed(here)
-        here.restart_scheduler()
-        assert wait_for_reseed(here) == told
-        assert len(here.stats()["reseeds"]) == 1
-        assert told["member"] == "etcd-3"
-        check_reseed_guarantees(here, told)
+            cluster.kill_etcds("etcd-3")
+            restart_scheduler_during(cluster, "holding")
+        restart_scheduler_during(cluster, "copying")
+        gate.allow_one_start()
+        restart_scheduler_during(cluster, "seeding")
+        gate.allow_one_start()
+        report = wait_for_reseed(cluster)
+        cluster.restart_scheduler()
+        assert wait_for_reseed(cluster) == report
+        assert len(cluster.stats()["reseeds"]) == 1
+        assert report["member"] == "etcd-3"
+        assert_reseed_guarantees(cluster, report)
 
 
-def killed_while(here: Cluster, stage: str) -> None:
+def restart_scheduler_during(cluster: RealCluster, stage: str) -> None:
     """Kill the scheduler in `stage`, and assert that the next scheduler resumes in that stage."""
-    until(lambda: reseed_stage(here) == stage, stage, 0.02)
-    epoch = here.stand.record()["epoch"]
-    here.restart_scheduler()
-    until(lambda: here.stats()["epoch"] > epoch, "taken over", 0.02)
-    until(lambda: here.stats()["phase"] == "reseeding", "goes on", 0.02)
-    assert reseed_stage(here) == stage
+    until(lambda: reseed_stage(cluster) == stage, stage, 0.02)
+    epoch = cluster.stand.record()["epoch"]
+    cluster.restart_scheduler()
+    until(lambda: cluster.stats()["epoch"] > epoch, "the next scheduler takes over", 0.02)
+    until(lambda: cluster.stats()["phase"] == "reseeding", "the reseed continues", 0.02)
+    assert reseed_stage(cluster) == stage
 
 
-class HeldWrites:
-    """Holds the record's lock, so that each save blocks until `let_one_through` is called."""
+class RecordSaveGate:
+    """Holds the record's lock, so that each save blocks until `allow_one_save` is called."""
 
-    def __init__(self, here: Cluster, lock: TextIO) -> None:
-        self._record, self._lock = here.stand.file, lock
-        self._scheduler = here.scheduler.daemon.process.pid
+    def __init__(self, cluster: RealCluster, lock: TextIO) -> None:
+        self._record, self._lock = cluster.stand.record_file, lock
+        self._scheduler_pid = cluster.scheduler.daemon.process.pid
         flock(lock, LOCK_EX)
 
-    def await_one(self) -> None:
-        until(self._one_waits, "a write", 0.0)
+    def wait_for_save(self) -> None:
+        until(self._save_is_waiting, "a save is waiting", 0.0)
 
-    def _one_waits(self) -> bool:
-        files = Path(f"/proc/{self._scheduler}/fd").iterdir()
-        return any(os.readlink(one) == self._lock.name for one in files)
+    def _save_is_waiting(self) -> bool:
+        files = Path(f"/proc/{self._scheduler_pid}/fd").iterdir()
+        return any(os.readlink(file) == self._lock.name for file in files)
 
-    def let_one_through(self) -> None:
+    def allow_one_save(self) -> None:
         before = self._version()
         flock(self._lock, LOCK_UN)
-        until(lambda: self._version() != before, "it is written", 0.0)
+        until(lambda: self._version() != before, "the record is saved", 0.0)
         flock(self._lock, LOCK_EX)
 
     def _version(self) -> tuple[int, int]:
-        found = self._record.stat()
-        return found.st_ino, found.st_mtime_ns
+        file_stat = self._record.stat()
+        return file_stat.st_ino, file_stat.st_mtime_ns
 
 
 @pytest.mark.long
@@ -97,24 +97,27 @@ def test_quorum_loss_during_a_member_removal_is_reseeded(tmp_path: Path) -> None
 
     The survivor alone is not a quorum in either configuration.
     """
-    with cluster(tmp_path, QUICK_RESEED) as here:
-        transfer_leadership(here, "etcd-3")
-        with here.writing("etcd-3"), open(here.stand.file.with_name("record.lock")) as lock:
-            writes = HeldWrites(here, lock)
-            here.destroy("etcd-1")
-            while not removing(here.stand.record()):
-                writes.await_one()
+    with running_cluster(tmp_path, QUICK_RESEED) as cluster:
+        transfer_leadership(cluster, "etcd-3")
+        with (
+            cluster.writing("etcd-3"),
+            open(cluster.stand.record_file.with_name("record.lock")) as lock,
+        ):
+            save_gate = RecordSaveGate(cluster, lock)
+            cluster.destroy("etcd-1")
+            while not is_removing(cluster.stand.record()):
+                save_gate.wait_for_save()
                 # The scheduler calls etcd as soon as it has saved the removal.
-                with stopped(here.etcd("etcd-2")):
-                    writes.let_one_through()
-                    if removing(here.stand.record()):
-                        here.destroy("etcd-2")
-        told = wait_for_reseed(here)
-        assert (told["member"], told["proven"]) == ("etcd-3", True)
-        check_reseed_guarantees(here, told)
+                with suspended(cluster.etcd_pid("etcd-2")):
+                    save_gate.allow_one_save()
+                    if is_removing(cluster.stand.record()):
+                        cluster.destroy("etcd-2")
+        report = wait_for_reseed(cluster)
+        assert (report["member"], report["proven"]) == ("etcd-3", True)
+        assert_reseed_guarantees(cluster, report)
 
 
-def removing(record: Mapping[str, Any]) -> bool:
+def is_removing(record: Mapping[str, Any]) -> bool:
     return (record["change"] or {}).get("kind") == "remove"
 
 
@@ -127,36 +130,39 @@ def test_quorum_loss_while_a_learner_joins_reseeds_from_the_voter(
 
     It is held like the other members, but does not become the seed.
     """
-    with cluster(tmp_path, QUICK_RESEED, version=version) as here:
-        transfer_leadership(here, "etcd-3")
-        with here.writing("etcd-3"), open(here.stand.file.with_name("record.lock")) as lock:
-            writes = HeldWrites(here, lock)
-            here.destroy("etcd-1")
-            while learner(here) == ("", ""):
-                writes.await_one()
-                writes.let_one_through()
-            with stopped(here.scheduler.daemon.process.pid):
-                name, url = learner(here)
-                until(lambda: learns(url), "it learns", 0.05)
-                here.destroy("etcd-2")
-        told = wait_for_reseed(here)
-        assert told["member"] == "etcd-3"
-        assert name not in here.members()
-        check_reseed_guarantees(here, told)
+    with running_cluster(tmp_path, QUICK_RESEED, version=version) as cluster:
+        transfer_leadership(cluster, "etcd-3")
+        with (
+            cluster.writing("etcd-3"),
+            open(cluster.stand.record_file.with_name("record.lock")) as lock,
+        ):
+            save_gate = RecordSaveGate(cluster, lock)
+            cluster.destroy("etcd-1")
+            while joining_learner(cluster) == ("", ""):
+                save_gate.wait_for_save()
+                save_gate.allow_one_save()
+            with suspended(cluster.scheduler.daemon.process.pid):
+                name, url = joining_learner(cluster)
+                until(lambda: is_learner_with_leader(url), "the learner knows a leader", 0.05)
+                cluster.destroy("etcd-2")
+        report = wait_for_reseed(cluster)
+        assert report["member"] == "etcd-3"
+        assert name not in cluster.members()
+        assert_reseed_guarantees(cluster, report)
 
 
-def learner(here: Cluster) -> tuple[str, str]:
+def joining_learner(cluster: RealCluster) -> tuple[str, str]:
     """Return the name and client URL of the joining learner, or two empty strings."""
-    for member in here.stand.record()["members"]:
+    for member in cluster.stand.record()["members"]:
         if member["role"] == "learner" and member["step"] == "joining":
             return member["name"], f"http://{member['host']}:{member['client_port']}"
     return ("", "")
 
 
-def learns(client_url: str) -> bool:
+def is_learner_with_leader(client_url: str) -> bool:
     """Return whether the member is a learner that knows a leader."""
     try:
-        said = status(client_url)
+        member_status = etcd_status(client_url)
     except OSError:
         return False
-    return bool(said.get("isLearner")) and said.get("leader", "0") != "0"
+    return bool(member_status.get("isLearner")) and member_status.get("leader", "0") != "0"

@@ -13,11 +13,11 @@ import pytest
 from etcdmesos.adapters.stores.history import FileHistory
 from tests.end_to_end.schedulers import (
     catch_replacement_at,
-    healthy,
     listed_voters,
-    names,
+    member_names,
     poll_without_pause,
-    stand,
+    running_stand,
+    wait_until_healthy,
 )
 from tests.end_to_end.stand import get, processes_below, until
 
@@ -32,33 +32,36 @@ def test_the_framework_and_members_survive_scheduler_kills_during_and_after_boot
     If the kill comes between saving the record and the launch, that attempt is abandoned and the
     next scheduler tries again.
     """
-    with stand(tmp_path) as here:
-        first = here.scheduler()
-        poll_without_pause(lambda: bool(here.record()["members"]), "the gang is on record")
+    with running_stand(tmp_path) as stand:
+        first = stand.start_scheduler()
+        poll_without_pause(lambda: bool(stand.record()["members"]), "the members are saved")
         first.kill()
-        second = here.scheduler()
+        second = stand.start_scheduler()
         poll_without_pause(
-            lambda: any(m["step"] == "joining" for m in here.record()["members"]), "a task runs"
+            lambda: any(m["step"] == "joining" for m in stand.record()["members"]), "a task runs"
         )
         second.kill()
-        before = here.record()
-        third = here.scheduler()
-        healthy(third)
-        gang = names(third)
-        pids = here.etcds(*gang)
-        kept = FileHistory(here.file.parent.parent, here.file.parent.name)
-        until(lambda: any(b"-> healthy" in kept.read(n) for n in kept.names()), "that is kept")
+        before = stand.record()
+        third = stand.start_scheduler()
+        wait_until_healthy(third)
+        members = member_names(third)
+        pids = stand.etcd_pids(*members)
+        history = FileHistory(stand.record_file.parent.parent, stand.record_file.parent.name)
+        until(
+            lambda: any(b"-> healthy" in history.read(n) for n in history.names()),
+            "the history is saved",
+        )
         third.kill()
-        fourth = here.scheduler()
-        healthy(fourth)
-        told = json.loads(get(fourth.admin, "/v1/events")[1])["events"]
-        phases = [event["about"]["phase"] for event in told if "phase" in event["about"]]
+        fourth = stand.start_scheduler()
+        wait_until_healthy(fourth)
+        events = json.loads(get(fourth.admin, "/v1/events")[1])["events"]
+        phases = [event["about"]["phase"] for event in events if "phase" in event["about"]]
         assert phases[0] == "bootstrapping"
         assert phases.count("healthy") == 2  # from the third and the fourth scheduler
-        after = here.record()
-        assert here.etcds(*gang) == pids
-        assert here.frameworks() == [before["framework_id"]] == [after["framework_id"]]
-        assert gang == [member["name"] for member in before["members"]] == names(fourth)
+        after = stand.record()
+        assert stand.etcd_pids(*members) == pids
+        assert stand.framework_ids() == [before["framework_id"]] == [after["framework_id"]]
+        assert members == [member["name"] for member in before["members"]] == member_names(fourth)
         assert (after["generation"], after["next_member"]) == (
             before["generation"],
             before["next_member"],
@@ -66,25 +69,25 @@ def test_the_framework_and_members_survive_scheduler_kills_during_and_after_boot
         assert [before["epoch"], after["epoch"]] == [2, 4]
 
 
-def _change(kind: str) -> Callable[[Record], bool]:
+def _change_in_progress(kind: str) -> Callable[[Record], bool]:
     return lambda record: (record["change"] or {}).get("kind") == kind
 
 
-def _step(step: str) -> Callable[[Record], bool]:
+def _member_at_step(step: str) -> Callable[[Record], bool]:
     return lambda record: (
         record["change"] is None and any(m["step"] == step for m in record["members"])
     )
 
 
-MISSES = 5
+MAX_MISSES = 5
 
 STEPS: Mapping[str, Callable[[Record], bool]] = {
-    "removing": _change("remove"),
+    "removing": _change_in_progress("remove"),
     "removed": lambda record: len(record["members"]) == 2,
-    "adding": _change("add"),
-    "launching": _step("launching"),
-    "joining": _step("joining"),
-    "promoting": _change("promote"),
+    "adding": _change_in_progress("add"),
+    "launching": _member_at_step("launching"),
+    "joining": _member_at_step("joining"),
+    "promoting": _change_in_progress("promote"),
 }
 """The steps of a replacement in order, each with a condition that detects it in the record."""
 
@@ -92,54 +95,56 @@ STEPS: Mapping[str, Callable[[Record], bool]] = {
 @pytest.mark.long
 def test_a_member_replacement_completes_after_a_scheduler_kill_at_any_step(tmp_path: Path) -> None:
     """The next scheduler finishes or undoes each change once, and restarts no other member."""
-    with stand(tmp_path) as here:
-        scheduler = here.scheduler()
-        healthy(scheduler)
-        framework = here.record()["framework_id"]
+    with running_stand(tmp_path) as stand:
+        scheduler = stand.start_scheduler()
+        wait_until_healthy(scheduler)
+        framework = stand.record()["framework_id"]
         for step, reached in STEPS.items():
-            for _ in range(MISSES):
-                lost, *stay = names(scheduler)
-                pids, number = here.etcds(*stay), here.record()["next_member"]
-                here.end_member(lost)
-                if catch_replacement_at(here, lost, reached):
+            for _ in range(MAX_MISSES):
+                lost, *survivors = member_names(scheduler)
+                pids, number = stand.etcd_pids(*survivors), stand.record()["next_member"]
+                stand.destroy_member(lost)
+                if catch_replacement_at(stand, lost, reached):
                     break
-                healthy(scheduler)
+                wait_until_healthy(scheduler)
             else:
-                raise AssertionError(f"{step} was over before it was seen, {MISSES} times")
+                raise AssertionError(f"{step} was missed by polling {MAX_MISSES} times")
             scheduler.kill()
-            scheduler = here.scheduler()
-            until(lambda: lost not in names(scheduler), f"{lost} is removed")  # noqa: B023
-            healthy(scheduler)
-            assert here.etcds(*stay) == pids, step
-            new = f"etcd-{here.record()['next_member'] - 1}"
-            assert listed_voters(here, scheduler) == sorted([*stay, new]), step
+            scheduler = stand.start_scheduler()
+            until(lambda: lost not in member_names(scheduler), f"{lost} is removed")  # noqa: B023
+            wait_until_healthy(scheduler)
+            assert stand.etcd_pids(*survivors) == pids, step
+            new = f"etcd-{stand.record()['next_member'] - 1}"
+            assert listed_voters(stand, scheduler) == sorted([*survivors, new]), step
             # A member that was added but not launched loses its offer when the scheduler dies.
-            skipped = here.record()["next_member"] - 1 - number
+            skipped = stand.record()["next_member"] - 1 - number
             assert skipped == 0 or (skipped == 1 and step in ("adding", "launching")), step
-        assert here.frameworks() == [framework]
+        assert stand.framework_ids() == [framework]
 
 
 @pytest.mark.long
 def test_an_interrupted_uninstall_resumes_and_leaves_nothing_behind(tmp_path: Path) -> None:
     """No task, framework or record remains."""
-    with stand(tmp_path) as here:
-        first = here.scheduler()
-        healthy(first)
+    with running_stand(tmp_path) as stand:
+        first = stand.start_scheduler()
+        wait_until_healthy(first)
         first.daemon.end(signal.SIGTERM)
-        wrong = here.scheduler("-uninstall=yourcluster")
-        assert wrong.ended() == 2
-        here.etcds("etcd-1", "etcd-2", "etcd-3")
-        framework = here.record()["framework_id"]
-        second = here.scheduler("-uninstall=mycluster")
-        poll_without_pause(lambda: bool(here.record()["uninstalling"]), "the word is on record")
+        wrong_name = stand.start_scheduler("-uninstall=yourcluster")
+        assert wrong_name.wait_for_exit() == 2
+        stand.etcd_pids("etcd-1", "etcd-2", "etcd-3")
+        framework = stand.record()["framework_id"]
+        second = stand.start_scheduler("-uninstall=mycluster")
+        poll_without_pause(
+            lambda: bool(stand.record()["uninstalling"]), "the uninstall request is saved"
+        )
         second.kill()
-        third = here.scheduler("-uninstall=mycluster")
-        assert third.ended() == 0
+        third = stand.start_scheduler("-uninstall=mycluster")
+        assert third.wait_for_exit() == 0
         assert "cluster mycluster is uninstalled" in third.daemon.lines[-1]
-        assert not here.file.exists()
-        assert here.frameworks() == []
-        assert here.frameworks("completed_frameworks") == [framework]
+        assert not stand.record_file.exists()
+        assert stand.framework_ids() == []
+        assert stand.framework_ids("completed_frameworks") == [framework]
         assert not [line for line in processes_below(tmp_path) if "--name=etcd-" in line]
-        assert get(here.master, "/state")[0] == 200
-        nothing = here.scheduler("-uninstall=mycluster")
-        assert nothing.ended() == 2
+        assert get(stand.master, "/state")[0] == 200
+        repeated = stand.start_scheduler("-uninstall=mycluster")
+        assert repeated.wait_for_exit() == 2

@@ -11,7 +11,13 @@ from typing import Any
 
 import pytest
 
-from tests.end_to_end.schedulers import Scheduler, Stand, healthy, names, stand_on_master
+from tests.end_to_end.schedulers import (
+    SchedulerProcess,
+    Stand,
+    member_names,
+    stand_on_master,
+    wait_until_healthy,
+)
 from tests.end_to_end.stand import get, until
 from tests.local_mesos.embedded.scheduler import get_json, post_json
 from tests.support.free_ports import block_of_ports
@@ -19,16 +25,16 @@ from tests.support.real_mesos import mesos, needed
 
 pytestmark = needed
 
-SMALL = ("-sandbox-cpu-limit=0.5", "-sandbox-mem-limit=256", "-sandbox-disk-limit=512")
+SMALL_LIMITS = ("-sandbox-cpu-limit=0.5", "-sandbox-mem-limit=256", "-sandbox-disk-limit=512")
 
 SIZE = 3
 
-HELD = 45
+MAX_PLACEMENT_SECONDS = 45
 """The time limit for placement, in seconds.  A scheduler that hoards offers would exceed it."""
 
 
 @contextmanager
-def agents(folder: Path, *resources: str) -> Iterator[Stand]:
+def stand_with_agents(folder: Path, *resources: str) -> Iterator[Stand]:
     """Start an agent for each of `resources`, in which `PORT+0` to `PORT+9` are free ports."""
     with block_of_ports() as first:
         flags = {}
@@ -38,73 +44,84 @@ def agents(folder: Path, *resources: str) -> Iterator[Stand]:
             flags[n] = {"resources": text}
         slow = {"allocation_interval": "1secs"}
         with (
-            mesos(folder / "run", agents=len(flags), master=slow, of_agent=flags) as real,
-            stand_on_master(folder, real.master.address) as stand,
+            mesos(folder / "run", agents=len(flags), master=slow, of_agent=flags) as apache_mesos,
+            stand_on_master(folder, apache_mesos.master.address) as stand,
         ):
             yield stand
 
 
-def cluster(stand: Stand, name: str, *flags: str) -> Scheduler:
-    return stand.scheduler(f"-cluster-name={name}", *flags, artifact_port=0)
+def start_cluster(stand: Stand, name: str, *flags: str) -> SchedulerProcess:
+    return stand.start_scheduler(f"-cluster-name={name}", *flags, artifact_port=0)
 
 
-def hosts(scheduler: Scheduler) -> list[str]:
+def member_hosts(scheduler: SchedulerProcess) -> list[str]:
     return sorted(member["hostname"] for member in scheduler.stats()["members"])
 
 
 @pytest.mark.long
 def test_clusters_that_start_together_all_come_up(tmp_path: Path) -> None:
     """Each of four clusters needs offers from three of the four agents at the same time."""
-    with agents(tmp_path, *["cpus:2;mem:1024;disk:2048;ports:[PORT+0-PORT+9]"] * 4) as stand:
-        started = [cluster(stand, f"c{n}", *SMALL) for n in range(4)]
+    with stand_with_agents(
+        tmp_path, *["cpus:2;mem:1024;disk:2048;ports:[PORT+0-PORT+9]"] * 4
+    ) as stand:
+        started = [start_cluster(stand, f"c{n}", *SMALL_LIMITS) for n in range(4)]
         began = time.monotonic()
-        until(lambda: all(names(one) for one in started), "places for all")
-        assert time.monotonic() - began < HELD
+        until(
+            lambda: all(member_names(each_scheduler) for each_scheduler in started),
+            "all clusters have members",
+        )
+        assert time.monotonic() - began < MAX_PLACEMENT_SECONDS
         for scheduler in started:
-            healthy(scheduler)
+            wait_until_healthy(scheduler)
 
 
 def test_a_cluster_waiting_for_resources_does_not_delay_member_replacement_in_another(
     tmp_path: Path,
 ) -> None:
     """The scheduler that lacks a fifth agent declines the other four offers at once."""
-    with agents(tmp_path, *["cpus:4;mem:4096;disk:8192;ports:[PORT+0-PORT+9]"] * 4) as stand:
-        serving = cluster(stand, "serving", *SMALL)
-        healthy(serving)
-        waiting = cluster(stand, "waiting", "-cluster-size=5", *SMALL)
+    with stand_with_agents(
+        tmp_path, *["cpus:4;mem:4096;disk:8192;ports:[PORT+0-PORT+9]"] * 4
+    ) as stand:
+        serving = start_cluster(stand, "serving", *SMALL_LIMITS)
+        wait_until_healthy(serving)
+        waiting = start_cluster(stand, "waiting", "-cluster-size=5", *SMALL_LIMITS)
         until(
             lambda: "there was room for only 4 of 5 members" in waiting.stats()["why"],
-            "it has looked",
+            "the status reports the lack of room",
         )
-        stand.end_member("etcd-2")
+        stand.destroy_member("etcd-2")
         began = time.monotonic()
-        until(lambda: "etcd-4" in names(serving), "a place for another member")
-        assert time.monotonic() - began < HELD
-        healthy(serving)
+        until(lambda: "etcd-4" in member_names(serving), "a replacement is placed")
+        assert time.monotonic() - began < MAX_PLACEMENT_SECONDS
+        wait_until_healthy(serving)
 
 
 def test_status_names_a_role_quota_that_is_too_tight_for_placement(tmp_path: Path) -> None:
     """Mesos offers the whole quota on one agent, and nothing else while that offer is held."""
-    with agents(tmp_path, *["cpus:4;mem:4096;disk:8192;ports:[PORT+0-PORT+9]"] * 3) as stand:
+    with stand_with_agents(
+        tmp_path, *["cpus:4;mem:4096;disk:8192;ports:[PORT+0-PORT+9]"] * 3
+    ) as stand:
         limits = {"cpus": {"value": 1.5}, "mem": {"value": 768}}
         update = {"quota_configs": [{"role": "etcd", "limits": limits}]}
         call = {"type": "UPDATE_QUOTA", "update_quota": update}
         assert post_json(stand.master, "/api/v1", call)[0] == 200
-        waiting = cluster(stand, "waiting", "-mesos-role=etcd", *SMALL)
-        until(lambda: "role etcd has only" in waiting.stats()["why"], "it is named")
+        waiting = start_cluster(stand, "waiting", "-mesos-role=etcd", *SMALL_LIMITS)
+        until(lambda: "role etcd has only" in waiting.stats()["why"], "the status names the quota")
 
 
 RESERVED = "cpus(etcd):1;mem(etcd):512;disk(etcd):1024;ports(etcd):[PORT+0-PORT+3]"
-PARTLY = "cpus(etcd):0.2;cpus:0.5;mem(etcd):100;mem:400;disk:1024;ports(etcd):[PORT+0-PORT+0];"
+PARTLY_RESERVED = (
+    "cpus(etcd):0.2;cpus:0.5;mem(etcd):100;mem:400;disk:1024;ports(etcd):[PORT+0-PORT+0];"
+)
 
 
 @pytest.mark.parametrize(
-    ("resources", "flags", "taken"),
+    ("resources", "flags", "expected"),
     [
-        (RESERVED, ("-mesos-role=etcd", *SMALL), {"cpus": 0.5, "mem": 256, "disk": 512}),
+        (RESERVED, ("-mesos-role=etcd", *SMALL_LIMITS), {"cpus": 0.5, "mem": 256, "disk": 512}),
         (
-            f"{PARTLY}ports:[PORT+5-PORT+5]",
-            ("-mesos-role=etcd", *SMALL),
+            f"{PARTLY_RESERVED}ports:[PORT+5-PORT+5]",
+            ("-mesos-role=etcd", *SMALL_LIMITS),
             {"cpus": 0.5, "mem": 256, "disk": 512},
         ),
         (
@@ -116,19 +133,19 @@ PARTLY = "cpus(etcd):0.2;cpus:0.5;mem(etcd):100;mem:400;disk:1024;ports(etcd):[P
     ids=["reserved for its role", "partly reserved", "fractions and several port ranges"],
 )
 def test_members_run_on_reserved_fractional_and_fragmented_resources(
-    tmp_path: Path, resources: str, flags: tuple[str, ...], taken: Mapping[str, float]
+    tmp_path: Path, resources: str, flags: tuple[str, ...], expected: Mapping[str, float]
 ) -> None:
     """Each member uses two ports and exactly its limits, summed over all roles."""
-    with agents(tmp_path, *[resources] * 3) as stand:
-        healthy(cluster(stand, "pieces", *flags))
+    with stand_with_agents(tmp_path, *[resources] * 3) as stand:
+        wait_until_healthy(start_cluster(stand, "pieces", *flags))
         for agent in json.loads(get(stand.master, "/slaves")[1])["slaves"]:
             used = agent["used_resources"]
-            assert {name: used[name] for name in taken} == taken
-            assert ports(used["ports"]) <= ports(agent["resources"]["ports"])
-            assert len(ports(used["ports"])) == 2
+            assert {name: used[name] for name in expected} == expected
+            assert parse_ports(used["ports"]) <= parse_ports(agent["resources"]["ports"])
+            assert len(parse_ports(used["ports"])) == 2
 
 
-def ports(text: str) -> set[int]:
+def parse_ports(text: str) -> set[int]:
     """Parse Mesos port ranges such as `[1-2, 5-5]`."""
     ranges = [part.split("-") for part in text.strip("[]").split(",")]
     return {port for begin, end in ranges for port in range(int(begin), int(end) + 1)}
@@ -136,34 +153,38 @@ def ports(text: str) -> set[int]:
 
 @pytest.mark.long
 def test_machines_that_go_down_for_maintenance_get_no_member(tmp_path: Path) -> None:
-    """This holds even if no other agent has room, until the maintenance is cancelled.
+    """The machines are avoided until the maintenance is cancelled, even if no other has room.
 
     A member leaves in time, although Mesos sends no inverse offer for a deactivated agent, and
     rescinds its inverse offers whenever the schedule is posted again.
     """
-    with agents(tmp_path, *["cpus:4;mem:4096;disk:8192;ports:[PORT+0-PORT+9]"] * 4) as stand:
-        schedule(stand.master, {"127.0.0.11": 60, "127.0.0.12": -60})
-        scheduler = cluster(stand, "spared", *SMALL)
-        said = "there was room for only 2 of 3 members (2 agents excluded by maintenance)"
-        until(lambda: said in scheduler.stats()["why"], "it says what is missing")
+    with stand_with_agents(
+        tmp_path, *["cpus:4;mem:4096;disk:8192;ports:[PORT+0-PORT+9]"] * 4
+    ) as stand:
+        schedule_maintenance(stand.master, {"127.0.0.11": 60, "127.0.0.12": -60})
+        scheduler = start_cluster(stand, "spared", *SMALL_LIMITS)
+        message = "there was room for only 2 of 3 members (2 agents excluded by maintenance)"
+        until(lambda: message in scheduler.stats()["why"], "the status reports the lack of room")
         # A machine that goes down in two hours is chosen last.
-        schedule(stand.master, {"127.0.0.11": 7200})
-        healthy(scheduler)
-        assert hosts(scheduler) == ["127.0.0.12", "127.0.0.13", "127.0.0.14"]
-        there = get_json(stand.master, "/slaves")["slaves"]
-        named = {one["hostname"]: one["id"] for one in there}
-        asked = {"agent_id": {"value": named["127.0.0.12"]}}
-        call = {"type": "DEACTIVATE_AGENT", "deactivate_agent": asked}
+        schedule_maintenance(stand.master, {"127.0.0.11": 7200})
+        wait_until_healthy(scheduler)
+        assert member_hosts(scheduler) == ["127.0.0.12", "127.0.0.13", "127.0.0.14"]
+        listed_agents = get_json(stand.master, "/slaves")["slaves"]
+        agent_ids = {agent["hostname"]: agent["id"] for agent in listed_agents}
+        request = {"agent_id": {"value": agent_ids["127.0.0.12"]}}
+        call = {"type": "DEACTIVATE_AGENT", "deactivate_agent": request}
         assert post_json(stand.master, "/api/v1", call)[0] == 200
-        schedule(stand.master, {"127.0.0.11": 7200, "127.0.0.12": 60})
-        until(lambda: len(hosts(scheduler)) > SIZE, "another one joins")
-        schedule(stand.master, {"127.0.0.11": 7200, "127.0.0.12": 60})
-        until(lambda: "127.0.0.12" not in hosts(scheduler), "its member has left")
-        healthy(scheduler)
-        assert hosts(scheduler) == ["127.0.0.11", "127.0.0.13", "127.0.0.14"]
+        schedule_maintenance(stand.master, {"127.0.0.11": 7200, "127.0.0.12": 60})
+        until(lambda: len(member_hosts(scheduler)) > SIZE, "a replacement joins")
+        schedule_maintenance(stand.master, {"127.0.0.11": 7200, "127.0.0.12": 60})
+        until(
+            lambda: "127.0.0.12" not in member_hosts(scheduler), "the member has left the machine"
+        )
+        wait_until_healthy(scheduler)
+        assert member_hosts(scheduler) == ["127.0.0.11", "127.0.0.13", "127.0.0.14"]
 
 
-def schedule(master: str, starts: Mapping[str, float]) -> None:
+def schedule_maintenance(master: str, starts: Mapping[str, float]) -> None:
     """Schedule an hour of maintenance for each host.  `starts` has its delay in seconds."""
 
     def window(host: str, seconds: float) -> dict[str, Any]:
@@ -173,5 +194,5 @@ def schedule(master: str, starts: Mapping[str, float]) -> None:
             "unavailability": {"start": start, "duration": {"nanoseconds": int(3600e9)}},
         }
 
-    windows = [window(*one) for one in starts.items()]
+    windows = [window(*entry) for entry in starts.items()]
     assert post_json(master, "/maintenance/schedule", {"windows": windows})[0] == 200

@@ -11,9 +11,9 @@ import pytest
 from etcdmesos.cluster.membership.slow_members import REPLACE_AFTER_SECONDS
 from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, user_flag
-from tests.end_to_end.proxies import proxy
+from tests.end_to_end.proxies import running_proxy
 from tests.end_to_end.stand import etcd_process, get, until
-from tests.end_to_end.writer import Writer, connected
+from tests.end_to_end.writer import Writer, connect_client
 from tests.support.gray_failures import slow_disk, slow_disk_blocker, starved
 from tests.support.real_etcd import PATIENCE, VERSIONS
 
@@ -24,29 +24,37 @@ def test_leadership_moves_away_from_a_slow_disk(version: str, tmp_path: Path) ->
     """The finding names the member and its latency, and clears when the disk recovers."""
     if blocker := slow_disk_blocker():
         pytest.skip(blocker)
-    with local_cluster(tmp_path, "-agents=3", "-tls", user_flag(tmp_path), version=version) as here:
-        here.enable_users()
-        leader = until(lambda: here.stats()["leader"], "there is a leader")
+    with local_cluster(
+        tmp_path, "-agents=3", "-tls", user_flag(tmp_path), version=version
+    ) as cluster:
+        cluster.enable_users()
+        leader = until(lambda: cluster.stats()["leader"], "there is a leader")
 
-        def found() -> dict[str, str]:
-            findings = here.stats()["findings"]
-            return {one["member"]: one["text"] for one in findings if one["name"] == "slow_disk"}
+        def slow_disk_findings() -> dict[str, str]:
+            findings = cluster.stats()["findings"]
+            return {
+                finding["member"]: finding["text"]
+                for finding in findings
+                if finding["name"] == "slow_disk"
+            }
 
         def latency(member: str) -> float:
             series = rf'^etcd_mesos_member_fsync_seconds{{.*member="{member}"}} (\S+)$'
-            values = re.findall(series, get(here.scheduler.admin, "/metrics")[1], re.MULTILINE)
+            values = re.findall(series, get(cluster.scheduler.admin, "/metrics")[1], re.MULTILINE)
             return float(values[0]) if values else 0.0
 
         with slow_disk(etcd_process(tmp_path, leader)):
             until(lambda: latency(leader), "the latency is measured")
-            texts = until(found, "the disk is reported")
+            texts = until(slow_disk_findings, "the disk is reported")
             assert list(texts) == [leader]
             assert re.fullmatch(rf"the disk of {leader} on .* takes \d+ ms", texts[leader])
-            until(lambda: here.stats()["leader"] not in ("", leader), "another member leads")
-            assert "because the leader's disk is slow" in here.ctl("events")
-            until(lambda: here.stats()["phase"] == "healthy", "all members follow the new leader")
-        until(lambda: not found(), "the finding clears")
-        assert here.stats()["launched_servers"] == 3
+            until(lambda: cluster.stats()["leader"] not in ("", leader), "another member leads")
+            assert "because the leader's disk is slow" in cluster.ctl("events")
+            until(
+                lambda: cluster.stats()["phase"] == "healthy", "all members follow the new leader"
+            )
+        until(lambda: not slow_disk_findings(), "the finding clears")
+        assert cluster.stats()["launched_servers"] == 3
 
 
 def serving_member(client):
@@ -58,7 +66,7 @@ def client_of_member(url, user, member_id):
     """Return a client that has logged in through the proxy, and is connected to this member."""
 
     def connect():
-        client = connected([url], user)
+        client = connect_client([url], user)
         return client if serving_member(client) == member_id else client.close()
 
     return until(connect, "the proxy chooses that member")
@@ -70,31 +78,31 @@ def test_clients_move_off_a_cpu_starved_etcd_leader_and_the_scheduler_replaces_i
     """The client logs in only once, so its token must also work on another member."""
     flags = "-agents=4", "-tls", user_flag(tmp_path), CHEAP_LOGINS
     with (
-        local_cluster(tmp_path, *flags) as here,
-        proxy(
-            here.stand.master,
-            here.version,
-            f"-cluster-name={here.name}",
+        local_cluster(tmp_path, *flags) as cluster,
+        running_proxy(
+            cluster.stand.master,
+            cluster.version,
+            f"-cluster-name={cluster.name}",
             "-front=tcp",
-            *here.tls.client_flags,
+            *cluster.tls.client_flags,
         ) as front,
     ):
-        here.enable_users()
-        leader = until(lambda: here.stats()["leader"], "there is a leader")
-        leader_id = here.members()[leader]["id"]
+        cluster.enable_users()
+        leader = until(lambda: cluster.stats()["leader"], "there is a leader")
+        leader_id = cluster.members()[leader]["id"]
         with (
-            client_of_member(front.url, here.user, leader_id) as client,
-            starved(here.etcd(leader)),
+            client_of_member(front.url, cluster.user, leader_id) as client,
+            starved(cluster.etcd_pid(leader)),
         ):
-            until(lambda: here.stats()["leader"] not in ("", leader), "another member leads")
+            until(lambda: cluster.stats()["leader"] not in ("", leader), "another member leads")
             due_at = time.monotonic() + REPLACE_AFTER_SECONDS
             until(lambda: serving_member(client) != leader_id, "the client has moved")
 
-            with Writer([front.url], here.user, timeout=PATIENCE) as writer:
+            with Writer([front.url], cluster.user, timeout=PATIENCE) as writer:
                 while time.monotonic() < due_at:
                     writer.wait_for(20)
                     assert serving_member(client) != leader_id
-                stats = here.healthy(without=[leader])
+                stats = cluster.wait_until_healthy(without=[leader])
             assert (writer.failures, writer.missing(client)) == ([], [])
-        assert (stats["launched_servers"], stats["generation"]) == (4, here.first_generation)
-        assert "because the leader is slow" in here.ctl("events")
+        assert (stats["launched_servers"], stats["generation"]) == (4, cluster.first_generation)
+        assert "because the leader is slow" in cluster.ctl("events")

@@ -10,10 +10,10 @@ import pytest
 
 from etcdmesos import discovery
 from tests.adapters.etcd.peers import post
-from tests.end_to_end.clusters import Cluster, local_cluster
+from tests.end_to_end.clusters import RealCluster, local_cluster
 from tests.end_to_end.commands import run
 from tests.end_to_end.credentials import CHEAP_LOGINS, user_flag
-from tests.end_to_end.proxies import proxy
+from tests.end_to_end.proxies import running_proxy
 from tests.end_to_end.schedulers import VERSION
 from tests.end_to_end.stand import until, version_status
 from tests.support.real_etcd import binary, etcdctl
@@ -23,7 +23,7 @@ AS_ROOT = f"--user=root:{PASSWORD}"
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
     folder = tmp_path_factory.mktemp("tls")
     flags = (
         *("-tls", "-etcd-option=client-cert-auth=false", user_flag(folder), CHEAP_LOGINS),
@@ -41,28 +41,28 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 def test_members_reject_connections_without_the_right_certificate(cluster) -> None:
     """Plain HTTP and anonymous TLS both fail, and the peer port rejects a client's certificate."""
-    authority = f"{cluster.folder}/run/tls/ca.crt"
-    nobody = ssl.create_default_context(cafile=authority)
-    client = ssl.create_default_context(cafile=authority)
+    ca_file = f"{cluster.folder}/run/tls/ca.crt"
+    anonymous = ssl.create_default_context(cafile=ca_file)
+    client = ssl.create_default_context(cafile=ca_file)
     client.load_cert_chain(
         f"{cluster.folder}/run/tls/client.crt", f"{cluster.folder}/run/tls/client.key"
     )
     for member in cluster.members().values():
         host, ports = member["host"], (member["clientPort"], member["rpcPort"])
         for port in ports:
-            for context in (nobody, None, client if port == member["rpcPort"] else nobody):
+            for context in (anonymous, None, client if port == member["rpcPort"] else anonymous):
                 assert version_status(host, port, context) is None
         assert version_status(host, ports[0], client) == 200
 
 
 def test_no_private_key_is_in_a_sandbox(cluster) -> None:
     """Agents serve sandbox files to every user who may read logs."""
-    found = [
+    files_with_keys = [
         path
         for path in (cluster.folder / "run" / "mesos").rglob("*")
         if path.is_file() and path.stat().st_size < 100_000 and b"PRIVATE KEY" in path.read_bytes()
     ]
-    assert found == []
+    assert files_with_keys == []
 
 
 def test_applications_reach_a_tls_cluster_directly_and_through_the_proxy(cluster) -> None:
@@ -73,13 +73,13 @@ def test_applications_reach_a_tls_cluster_directly_and_through_the_proxy(cluster
     files = cluster.tls.files
 
     def with_all_members() -> discovery.Cluster | None:
-        found = discovery.discover(cluster.stand.master, **files)
-        return found if len(found.voters) == 3 else None
+        discovered = discovery.discover(cluster.stand.master, **files)
+        return discovered if len(discovered.voters) == 3 else None
 
-    found = until(with_all_members, "discovery finds all three members")
-    assert found.has_users
+    discovered = until(with_all_members, "discovery finds all three members")
+    assert discovered.has_users
     cluster.etcdctl("auth", "disable")
-    with discovery.connect(found, user="root", password=PASSWORD, **files) as client:
+    with discovery.connect(discovered, user="root", password=PASSWORD, **files) as client:
         cluster.etcdctl("auth", "enable", user="")
         assert client.get("key")[0] == b"kept"
         events, _ = client.watch("key")
@@ -87,34 +87,43 @@ def test_applications_reach_a_tls_cluster_directly_and_through_the_proxy(cluster
         assert next(events).value == b"kept"
     with pytest.raises(discovery.NotFound, match="certificate"):
         discovery.discover(cluster.stand.master, wait_seconds=0)
-    with proxy(cluster.stand.master, VERSION, *cluster.tls.client_flags) as through:
-        until(lambda: "kept" in through.etcdctl(AS_ROOT, "get", "key").stdout, "it is served")
-    _tcp_front_serves_all_clients(cluster)
+    with running_proxy(cluster.stand.master, VERSION, *cluster.tls.client_flags) as proxy:
+        until(
+            lambda: "kept" in proxy.etcdctl(AS_ROOT, "get", "key").stdout,
+            "the proxy serves the key",
+        )
+    _assert_tcp_front_serves_all_clients(cluster)
     logs = [log.read_text() for log in (cluster.folder / "run").rglob("etcd.log")]
     assert logs
     assert not [log for log in logs if "cannot find a user" in log]
 
 
-def _tcp_front_serves_all_clients(cluster) -> None:
+def _assert_tcp_front_serves_all_clients(cluster) -> None:
     flags = (cluster.stand.master, VERSION, "-front=tcp")
-    with proxy(*flags, *cluster.tls.client_flags) as certified, proxy(*flags) as bare:
-        for front in (certified, bare):
+    with (
+        running_proxy(*flags, *cluster.tls.client_flags) as with_certificate,
+        running_proxy(*flags) as without_certificate,
+    ):
+        for front in (with_certificate, without_certificate):
             front.daemon.wait_for_part("forwarding new connections")
             own_tls = front.url.replace("http://127.0.0.1", "https://localhost")
             get = (*cluster.tls.etcdctl_flags, AS_ROOT, "get", "key")
             assert "kept" in etcdctl(VERSION, own_tls, *get)
-        assert "kept" in certified.etcdctl(AS_ROOT, "get", "key").stdout
+        assert "kept" in with_certificate.etcdctl(AS_ROOT, "get", "key").stdout
         login = {"name": "root", "password": PASSWORD}
-        assert "token" in post(certified.url, "/v3/auth/authenticate", login)
-        assert "clients must use TLS" in bare.said()
+        assert "token" in post(with_certificate.url, "/v3/auth/authenticate", login)
+        assert "clients must use TLS" in without_certificate.output_so_far()
 
         def hold_requests_for_a_transfer():
             until(lambda: cluster.stats()["phase"] == "healthy", "the members agree on a leader")
             cluster.ctl("move-leader", "-wait")
-            return all("holding new requests" in front.said() for front in (certified, bare))
+            return all(
+                "holding new requests" in front.output_so_far()
+                for front in (with_certificate, without_certificate)
+            )
 
         until(hold_requests_for_a_transfer, "both proxies hold requests for a transfer")
-        assert "kept" in certified.etcdctl(AS_ROOT, "get", "key").stdout
+        assert "kept" in with_certificate.etcdctl(AS_ROOT, "get", "key").stdout
 
 
 def test_backing_up_a_tls_cluster_succeeds(cluster) -> None:
@@ -129,10 +138,10 @@ def test_member_hash_comparison_and_backup_verification_work_over_tls(cluster) -
 
     def back_up_and_drill() -> bool:
         cluster.ctl("backup", "now", "-wait")
-        compared = cluster.stats()["comparison"]
-        assert len(set(compared["hashes"].values())) == 1
+        comparison = cluster.stats()["comparison"]
+        assert len(set(comparison["hashes"].values())) == 1
         matches = "its hash matches the members' hash" in cluster.ctl(*verify)
-        return matches and len(compared["hashes"]) == 3 and not compared["failure"]
+        return matches and len(comparison["hashes"]) == 3 and not comparison["failure"]
 
     until(back_up_and_drill, "all three members are compared, and the backup has their hash")
 
@@ -141,16 +150,16 @@ def test_a_dead_member_is_replaced_and_a_lost_majority_reseeded(cluster) -> None
     """The new members get their own certificates, and the data is kept."""
     first, *_ = list(cluster.members())
     cluster.destroy(first)
-    cluster.healthy(without=[first])
+    cluster.wait_until_healthy(without=[first])
     gone = list(cluster.members())[:2]
     cluster.destroy(*gone)
-    cluster.healthy(without=gone)
+    cluster.wait_until_healthy(without=gone)
     assert cluster.value("key") == "kept"
 
 
 def test_a_lost_cluster_is_restored_from_its_backup(cluster) -> None:
     gone = list(cluster.members())
-    cluster.lose()
+    cluster.destroy_all_members()
     cluster.ctl("restore", "-wait")
-    cluster.healthy(without=gone)
+    cluster.wait_until_healthy(without=gone)
     assert cluster.value("key") == "kept"

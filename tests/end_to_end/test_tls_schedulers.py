@@ -11,7 +11,7 @@ import pytest
 from etcdmesos import discovery
 from tests.end_to_end.commands import CTL, ctl, execute
 from tests.end_to_end.credentials import Certificates, token_flag
-from tests.end_to_end.schedulers import healthy, names, stand
+from tests.end_to_end.schedulers import member_names, running_stand, wait_until_healthy
 from tests.end_to_end.stand import executor_process, until, version_status
 from tests.support import real_zookeeper
 from tests.support.tls_front import TlsFront, tls_front
@@ -23,39 +23,41 @@ def test_a_cluster_survives_the_loss_of_its_ca_key(tmp_path) -> None:
 
     Once all members are stopped, they restart with their data under the new CA.
     """
-    ours, other = (Certificates.create(tmp_path / name).scheduler_flags for name in ("lost", "new"))
-    impatient = ("-member-timeout=5", "-reseed-timeout=5")
-    with stand(tmp_path) as everything:
-        first = everything.scheduler(*ours)
-        before = healthy(first)
+    lost_ca, new_ca = (
+        Certificates.create(tmp_path / name).scheduler_flags for name in ("lost", "new")
+    )
+    short_timeouts = ("-member-timeout=5", "-reseed-timeout=5")
+    with running_stand(tmp_path) as stand:
+        first = stand.start_scheduler(*lost_ca)
+        before = wait_until_healthy(first)
         names = [member["name"] for member in before["members"]]
-        processes = everything.etcds(*names)
+        pids = stand.etcd_pids(*names)
         first.kill()
-        second = everything.scheduler(*other, *impatient)
+        second = stand.start_scheduler(*new_ca, *short_timeouts)
 
-        def refused() -> bool:
-            return [one["name"] for one in second.stats()["findings"]] == 3 * ["no_access"]
+        def all_reject_scheduler() -> bool:
+            return [finding["name"] for finding in second.stats()["findings"]] == 3 * ["no_access"]
 
-        until(refused, "every member refuses")
-        over = time.monotonic() + 12.0
-        until(lambda: time.monotonic() > over, "both time-outs are over")
-        assert refused()
+        until(all_reject_scheduler, "every member rejects the scheduler")
+        deadline = time.monotonic() + 12.0
+        until(lambda: time.monotonic() > deadline, "both timeouts have passed")
+        assert all_reject_scheduler()
         assert second.stats()["phase"] == "degraded"
-        assert everything.etcds(*names) == processes
+        assert stand.etcd_pids(*names) == pids
         second.kill()
-        third = everything.scheduler(*other)
-        until(lambda: len(third.stats()["findings"]) == 3, "it is refused, too")
+        third = stand.start_scheduler(*new_ca)
+        until(lambda: len(third.stats()["findings"]) == 3, "the next scheduler is rejected too")
         for name in names:
-            os.kill(executor_process(everything.folder, name), signal.SIGTERM)
-        after = healthy(third)
+            os.kill(executor_process(stand.folder, name), signal.SIGTERM)
+        after = wait_until_healthy(third)
         assert [m["id"] for m in after["members"]] == [m["id"] for m in before["members"]]
         assert (after["cluster_id"], after["cluster_reseeds"]) == (before["cluster_id"], 0)
 
 
 def test_admin_tls_serves_only_https_and_discovery_still_works(tmp_path) -> None:
-    with stand(tmp_path) as everything:
+    with running_stand(tmp_path) as stand:
         tls = Certificates.create(tmp_path / "tls")
-        scheduler = everything.scheduler(*tls.scheduler_flags, "-admin-tls", token_flag(tmp_path))
+        scheduler = stand.start_scheduler(*tls.scheduler_flags, "-admin-tls", token_flag(tmp_path))
         trust = f"-admin-ca-file={tls.files['ca_file']}"
         scheduler.ctl(trust, "wait", "healthy")
         until(
@@ -68,8 +70,8 @@ def test_admin_tls_serves_only_https_and_discovery_still_works(tmp_path) -> None
         assert "paused" in scheduler.ctl(trust, "pause", "-wait")
         host, _, port = scheduler.admin.partition(":")
         assert version_status(host, int(port), None) is None
-        found = discovery.discover(everything.master, "mycluster", **tls.files)
-        assert len(found.voters) == 3
+        discovered = discovery.discover(stand.master, "mycluster", **tls.files)
+        assert len(discovered.voters) == 3
 
 
 def test_a_scheduler_uses_mesos_and_zookeeper_over_tls(tmp_path) -> None:
@@ -77,27 +79,29 @@ def test_a_scheduler_uses_mesos_and_zookeeper_over_tls(tmp_path) -> None:
     (tmp_path / "mesos").mkdir()
     (tmp_path / "zk").mkdir()
     with (
-        stand(tmp_path) as everything,
-        tls_front(everything.master, tmp_path / "mesos") as mesos,
+        running_stand(tmp_path) as stand,
+        tls_front(stand.master, tmp_path / "mesos") as mesos,
         tls_front(real_zookeeper.shared(1).servers[0].address, tmp_path / "zk") as zookeeper,
     ):
-        scheduler = everything.scheduler(
+        scheduler = stand.start_scheduler(
             f"-master=https://{mesos.address}",
-            *_files("mesos", mesos),
+            *_tls_flags("mesos", mesos),
             f"-zk-framework-persist=zk://{zookeeper.address}/{tmp_path.name}",
-            *_files("zk", zookeeper),
+            *_tls_flags("zk", zookeeper),
         )
-        first = healthy(scheduler)["members"][0]["name"]
-        everything.end_member(first)
-        until(lambda: first not in names(scheduler), f"{first} is replaced")
-        healthy(scheduler)
+        first = wait_until_healthy(scheduler)["members"][0]["name"]
+        stand.destroy_member(first)
+        until(lambda: first not in member_names(scheduler), f"{first} is replaced")
+        wait_until_healthy(scheduler)
         record = f"-admin=zk://{zookeeper.address}/{tmp_path.name}"
-        assert "Clients can write: 3 members up" in ctl(record, "status", *_files("zk", zookeeper))
-        refusal = ctl(record, "status", *_files("zk", mesos), status=1)
+        assert "Clients can write: 3 members up" in ctl(
+            record, "status", *_tls_flags("zk", zookeeper)
+        )
+        refusal = ctl(record, "status", *_tls_flags("zk", mesos), status=1)
         assert "its certificate is not trusted" in refusal
 
 
-def _files(system: str, front: TlsFront) -> tuple[str, ...]:
+def _tls_flags(system: str, front: TlsFront) -> tuple[str, ...]:
     return (
         f"-{system}-ca-file={front.ca_file}",
         f"-{system}-cert-file={front.cert_file}",

@@ -18,25 +18,27 @@ from tests.end_to_end.commands import ctl
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.json_api import put
 from tests.end_to_end.schedulers import (
-    SESSION,
-    Scheduler,
+    SESSION_SECONDS,
+    SchedulerProcess,
     Stand,
-    healthy,
     listed_voters,
-    names,
-    stand,
+    member_names,
+    running_stand,
+    wait_until_healthy,
 )
 from tests.end_to_end.stand import get, until
 from tests.support.free_ports import free_port
 from tests.support.real_zookeeper import Line, line, shared, zookeeper
 
-TAKEOVER = SESSION + 20.0
+MAX_TAKEOVER_SECONDS = SESSION_SECONDS + 20.0
 """Seconds within which a standby must take over, however busy the machine is."""
 
 
-def standing(here: Stand, url: str, session: float = SESSION, flags=()) -> Scheduler:
+def join_election(
+    stand: Stand, url: str, session: float = SESSION_SECONDS, flags=()
+) -> SchedulerProcess:
     """Start a scheduler that joins the election at the ZooKeeper `url`."""
-    return here.scheduler(
+    return stand.start_scheduler(
         *flags,
         f"-zk-framework-persist={url}",
         f"-zk-session-timeout-seconds={session:g}",
@@ -44,32 +46,32 @@ def standing(here: Stand, url: str, session: float = SESSION, flags=()) -> Sched
     )
 
 
-def waits(scheduler: Scheduler, holder: Scheduler) -> None:
+def assert_is_standby(scheduler: SchedulerProcess, holder: SchedulerProcess) -> None:
     """Assert that `scheduler` is a standby that names `holder` and shows the stored members."""
-    until(lambda: holder.admin in scheduler.stats()["why"], "it stands by")
+    until(lambda: holder.admin in scheduler.stats()["why"], "the scheduler is a standby")
     assert scheduler.stats()["role"] == "standby"
-    until(lambda: names(scheduler) == names(holder), "it shows the record")
+    until(lambda: member_names(scheduler) == member_names(holder), "the standby shows the members")
     assert get(scheduler.admin, "/livez")[0] == 200
     assert get(scheduler.admin, "/healthz")[0] == 500
     connection = http.client.HTTPConnection(scheduler.admin, timeout=60)
     connection.request("POST", "/reseed")
-    answer = connection.getresponse()
-    assert (answer.status, holder.admin in answer.read().decode()) == (409, True)
+    response = connection.getresponse()
+    assert (response.status, holder.admin in response.read().decode()) == (409, True)
     connection.close()
 
 
-def shows(scheduler: Scheduler, text: str) -> None:
+def wait_for_status(scheduler: SchedulerProcess, text: str) -> None:
     until(lambda: text in ctl(f"-admin={scheduler.admin}", "status"), f"status has {text}")
 
 
-def takes_over(next_one: Scheduler, end: Callable[[], object]) -> None:
-    """Call `end`, and assert that `next_one` takes over in time and reports a healthy cluster."""
-    epoch = next_one.stats()["epoch"]
-    end()
+def assert_takes_over(standby: SchedulerProcess, fault: Callable[[], object]) -> None:
+    """Call `fault`, and assert that `standby` takes over in time and reports a healthy cluster."""
+    epoch = standby.stats()["epoch"]
+    fault()
     began = time.monotonic()
-    until(lambda: next_one.stats()["epoch"] > epoch, "the next one acts", pause=0.02)
-    assert time.monotonic() - began < TAKEOVER
-    healthy(next_one)
+    until(lambda: standby.stats()["epoch"] > epoch, "the standby takes over", pause=0.02)
+    assert time.monotonic() - began < MAX_TAKEOVER_SECONDS
+    wait_until_healthy(standby)
 
 
 def test_a_standby_takes_over_from_a_killed_paused_or_cut_off_scheduler(tmp_path: Path) -> None:
@@ -77,41 +79,46 @@ def test_a_standby_takes_over_from_a_killed_paused_or_cut_off_scheduler(tmp_path
 
     The former active scheduler exits without changing anything.
     """
-    with zookeeper(1, tmp_path / "zookeeper") as servers, stand(tmp_path) as here:
+    with zookeeper(1, tmp_path / "zookeeper") as servers, running_stand(tmp_path) as stand:
         url = servers.url("/made/if/missing")
-        killed = standing(here, url)
-        healthy(killed)
-        paused = standing(here, url, flags=["-compare-interval=1h"])
-        waits(paused, killed)
-        shows(killed, f"({paused.admin}) has -compare-interval=3600 (active: 600)\n")
-        framework, gang = here.frameworks(), names(killed)
-        pids = here.etcds(*gang)
-        takes_over(paused, killed.kill)
-        shows(paused, f"({paused.admin}), version {VERSION}; no standby")
+        killed = join_election(stand, url)
+        wait_until_healthy(killed)
+        paused = join_election(stand, url, flags=["-compare-interval=1h"])
+        assert_is_standby(paused, killed)
+        wait_for_status(killed, f"({paused.admin}) has -compare-interval=3600 (active: 600)\n")
+        framework, members = stand.framework_ids(), member_names(killed)
+        pids = stand.etcd_pids(*members)
+        assert_takes_over(paused, killed.kill)
+        wait_for_status(paused, f"({paused.admin}), version {VERSION}; no standby")
 
-        with line(servers) as between:
-            cut = standing(here, between.url("/made/if/missing"))
-            waits(cut, paused)
-            takes_over(cut, lambda: paused.signal(signal.SIGSTOP))
-            assert here.etcds(*gang) == pids
-            here.end_member(gang[0])
-            until(lambda: gang[0] not in names(cut) and names(cut), "it is removed")
-            healthy(cut)
-            before = listed_voters(here, cut)
+        with line(servers) as link:
+            cut_off = join_election(stand, link.url("/made/if/missing"))
+            assert_is_standby(cut_off, paused)
+            assert_takes_over(cut_off, lambda: paused.signal(signal.SIGSTOP))
+            assert stand.etcd_pids(*members) == pids
+            stand.destroy_member(members[0])
+            until(
+                lambda: members[0] not in member_names(cut_off) and member_names(cut_off),
+                "the member is removed",
+            )
+            wait_until_healthy(cut_off)
+            before = listed_voters(stand, cut_off)
             paused.signal(signal.SIGCONT)
-            assert paused.ended() == 1
+            assert paused.wait_for_exit() == 1
 
-            last = standing(here, url)
-            waits(last, cut)
-            takes_over(last, between.freeze)
-            assert cut.ended() == 1
-        assert listed_voters(here, last) == before == sorted(names(last))
-        told = json.loads(get(last.admin, "/v1/events")[1])["events"]
-        assert len({event["id"].partition("-")[0] for event in told}) == 4, "by each that led"
-        assert [event["time"] for event in told] == sorted(event["time"] for event in told)
-        assert told[0]["time"] < told[-1]["time"]
-        assert here.etcds(*gang[1:]) == {name: pids[name] for name in gang[1:]}
-        assert here.frameworks() == framework
+            last = join_election(stand, url)
+            assert_is_standby(last, cut_off)
+            assert_takes_over(last, link.freeze)
+            assert cut_off.wait_for_exit() == 1
+        assert listed_voters(stand, last) == before == sorted(member_names(last))
+        events = json.loads(get(last.admin, "/v1/events")[1])["events"]
+        assert len({event["id"].partition("-")[0] for event in events}) == 4, (
+            "each active scheduler has added events"
+        )
+        assert [event["time"] for event in events] == sorted(event["time"] for event in events)
+        assert events[0]["time"] < events[-1]["time"]
+        assert stand.etcd_pids(*members[1:]) == {name: pids[name] for name in members[1:]}
+        assert stand.framework_ids() == framework
         assert last.stats()["epoch"] == 4
 
 
@@ -121,11 +128,11 @@ def test_an_applied_option_survives_a_failover_and_a_replacement(tmp_path: Path)
     old, new = tmp_path / "old.yaml", tmp_path / "new.yaml"
     old.write_text("cluster-size: 1\nauto-defrag: true\n")
     flags = (token_flag(tmp_path), f"-config={old}")
-    with zookeeper(1, tmp_path / "zookeeper") as servers, stand(tmp_path) as here:
-        first = standing(here, servers.url("/etcd"), flags=flags)
-        healthy(first)
-        second = standing(here, servers.url("/etcd"), flags=(*flags, "-cluster-size=3"))
-        waits(second, first)
+    with zookeeper(1, tmp_path / "zookeeper") as servers, running_stand(tmp_path) as stand:
+        first = join_election(stand, servers.url("/etcd"), flags=flags)
+        wait_until_healthy(first)
+        second = join_election(stand, servers.url("/etcd"), flags=(*flags, "-cluster-size=3"))
+        assert_is_standby(second, first)
 
         new.write_text("cluster-size: 3\netcd-option: [no-such-option=1]\n")
         assert f"{new}:2: -etcd-option" in first.ctl("config", "apply", str(new), status=2)
@@ -133,13 +140,13 @@ def test_an_applied_option_survives_a_failover_and_a_replacement(tmp_path: Path)
         assert "auto-defrag true -> false" in first.ctl("config", "apply", str(new))
 
         def failover_timeout() -> float:
-            return json.loads(get(here.master, "/state")[1])["frameworks"][0]["failover_timeout"]
+            return json.loads(get(stand.master, "/state")[1])["frameworks"][0]["failover_timeout"]
 
         until(lambda: failover_timeout() == 2 * 86400, "Mesos has the new failover timeout")
-        takes_over(second, first.daemon.end)
+        assert_takes_over(second, first.daemon.end)
         assert "configuration" in second.findings()
         second.ctl("replace", "etcd-1", "-wait")
-        [member] = healthy(second, without=["etcd-1"])["members"]
+        [member] = wait_until_healthy(second, without=["etcd-1"])["members"]
         assert put(member["clientURL"], "large", "x" * 1_900_000)
         [finding] = (f for f in second.stats()["findings"] if f["name"] == "configuration")
         assert "config set cluster-size=3" in finding["text"]  # this scheduler's flag is overridden
@@ -156,60 +163,66 @@ def test_an_applied_option_survives_a_failover_and_a_replacement(tmp_path: Path)
 @pytest.mark.long
 def test_exactly_one_of_two_standbys_takes_over(tmp_path: Path) -> None:
     """The active scheduler is killed twice, and no member is restarted."""
-    with zookeeper(1, tmp_path / "zookeeper") as servers, stand(tmp_path) as here:
+    with zookeeper(1, tmp_path / "zookeeper") as servers, running_stand(tmp_path) as stand:
         url = servers.url("/etcd")
-        leader = standing(here, url)
-        healthy(leader)
-        framework, gang = here.frameworks(), names(leader)
-        pids = here.etcds(*gang)
-        others = [standing(here, url) for _ in range(2)]
+        leader = join_election(stand, url)
+        wait_until_healthy(leader)
+        framework, members = stand.framework_ids(), member_names(leader)
+        pids = stand.etcd_pids(*members)
+        others = [join_election(stand, url) for _ in range(2)]
         for standby in others:
-            waits(standby, leader)
+            assert_is_standby(standby, leader)
         while others:
             leader.kill()
             began = time.monotonic()
-            until(lambda: "leader" in roles(others), "one of them acts", pause=0.02)
-            assert time.monotonic() - began < TAKEOVER
+            until(lambda: "leader" in roles(others), "a standby takes over", pause=0.02)
+            assert time.monotonic() - began < MAX_TAKEOVER_SECONDS
             leader = others.pop(roles(others).index("leader"))
             for standby in others:
-                waits(standby, leader)
-            healthy(leader)
+                assert_is_standby(standby, leader)
+            wait_until_healthy(leader)
         assert leader.stats()["epoch"] == 3
-        assert here.frameworks() == framework
-        assert here.etcds(*gang) == pids
+        assert stand.framework_ids() == framework
+        assert stand.etcd_pids(*members) == pids
 
 
-def roles(schedulers: list[Scheduler]) -> list[str]:
+def roles(schedulers: list[SchedulerProcess]) -> list[str]:
     """Return each scheduler's role, and assert that at most one is active."""
-    told = [scheduler.stats()["role"] for scheduler in schedulers]
-    assert told.count("leader") <= 1
-    return told
+    reported = [scheduler.stats()["role"] for scheduler in schedulers]
+    assert reported.count("leader") <= 1
+    return reported
 
 
 @pytest.mark.long
 def test_a_dead_member_is_replaced_only_after_zookeeper_returns(tmp_path: Path) -> None:
     """The scheduler is suspended during the outage, and then resumes without a restart."""
-    with zookeeper(1, tmp_path / "zookeeper", tick_ms=1500) as servers, stand(tmp_path) as here:
+    with (
+        zookeeper(1, tmp_path / "zookeeper", tick_ms=1500) as servers,
+        running_stand(tmp_path) as stand,
+    ):
         # The session must outlast a restart of ZooKeeper on a busy machine.
-        scheduler = standing(here, servers.url("/etcd"), session=30.0)
-        healthy(scheduler)
-        lost, *stay = names(scheduler)
-        pids = here.etcds(*stay)
+        scheduler = join_election(stand, servers.url("/etcd"), session=30.0)
+        wait_until_healthy(scheduler)
+        lost, *survivors = member_names(scheduler)
+        pids = stand.etcd_pids(*survivors)
         servers.servers[0].kill()
-        here.end_member(lost)
-        until(lambda: scheduler.stats()["role"] == "suspended", "it stops")
-        assert names(scheduler) == [lost, *stay]
+        stand.destroy_member(lost)
+        until(lambda: scheduler.stats()["role"] == "suspended", "the scheduler is suspended")
+        assert member_names(scheduler) == [lost, *survivors]
         assert get(scheduler.admin, "/healthz")[0] == 200
         without_zookeeper = get(scheduler.admin, "/metrics")[1]
         servers.start()
-        until(lambda: lost not in names(scheduler) and names(scheduler), "it is removed")
-        healthy(scheduler)
-        assert here.etcds(*stay) == pids
-        assert len(listed_voters(here, scheduler)) == 3
+        until(
+            lambda: lost not in member_names(scheduler) and member_names(scheduler),
+            "the member is removed",
+        )
+        wait_until_healthy(scheduler)
+        assert stand.etcd_pids(*survivors) == pids
+        assert len(listed_voters(stand, scheduler)) == 3
     assert_alerts(Job.unchanging(without_zookeeper, minutes=3), pages="EtcdNobodyActs")
 
 
-AWAY = 60.0
+OUTAGE_SECONDS = 60.0
 
 
 @pytest.mark.long
@@ -218,48 +231,56 @@ def test_a_long_zookeeper_outage_stops_the_scheduler_but_not_etcd(tmp_path: Path
 
     Its successor waits for ZooKeeper, and then replaces the dead member.
     """
-    with zookeeper(1, tmp_path / "zookeeper") as servers, stand(tmp_path) as here:
-        first = standing(here, servers.url("/etcd"))
-        healthy(first)
-        lost, *stay = names(first)
-        urls = [m["clientURL"] for m in first.stats()["members"] if m["name"] in stay]
-        pids = here.etcds(*stay)
+    with zookeeper(1, tmp_path / "zookeeper") as servers, running_stand(tmp_path) as stand:
+        first = join_election(stand, servers.url("/etcd"))
+        wait_until_healthy(first)
+        lost, *survivors = member_names(first)
+        urls = [m["clientURL"] for m in first.stats()["members"] if m["name"] in survivors]
+        pids = stand.etcd_pids(*survivors)
         servers.servers[0].kill()
-        here.end_member(lost)
-        assert first.ended() == 1
-        second = standing(here, servers.url("/etcd"))
-        back = time.monotonic() + AWAY
-        while time.monotonic() < back:
+        stand.destroy_member(lost)
+        assert first.wait_for_exit() == 1
+        second = join_election(stand, servers.url("/etcd"))
+        outage_end = time.monotonic() + OUTAGE_SECONDS
+        while time.monotonic() < outage_end:
             assert get(urls[0].removeprefix("http://"), "/health")[0] == 200
             assert second.daemon.process.poll() is None
             time.sleep(1.0)
         assert second.stats()["role"] == "standby"
-        assert here.etcds(*stay) == pids
+        assert stand.etcd_pids(*survivors) == pids
         servers.start()
-        until(lambda: lost not in names(second) and names(second), "it is removed")
-        healthy(second)
-        assert here.etcds(*stay) == pids
+        until(
+            lambda: lost not in member_names(second) and member_names(second),
+            "the member is removed",
+        )
+        wait_until_healthy(second)
+        assert stand.etcd_pids(*survivors) == pids
 
 
 def test_a_scheduler_behind_published_ports_advertises_those_ports(tmp_path: Path) -> None:
-    """As with a container, agents, Mesos, operators and the standby get only the host's address."""
-    listens = free_port(), free_port()
-    with closing(Line([("127.0.0.1", port) for port in listens])) as host, stand(tmp_path) as here:
+    """Agents, Mesos, operators and the standby get only the host's address, as with a container."""
+    listen_ports = free_port(), free_port()
+    with (
+        closing(Line([("127.0.0.1", port) for port in listen_ports])) as host,
+        running_stand(tmp_path) as stand,
+    ):
         admin, artifacts = host.ports
         record = f"-zk-framework-persist={shared(1).url(f'/{tmp_path.name}')}"
-        inside = here.scheduler(
+        published = stand.start_scheduler(
             record,
             "-cluster-size=1",
-            f"-admin-port={listens[0]}",
-            f"-artifact-port={listens[1]}",
+            f"-admin-port={listen_ports[0]}",
+            f"-artifact-port={listen_ports[1]}",
             "-advertise-address=localhost",
             f"-advertise-admin-port={admin}",
             f"-advertise-artifact-port={artifacts}",
         )
-        inside.admin = f"localhost:{admin}"
-        healthy(inside)
-        state = json.loads(get(here.master, "/state")[1])
-        assert [one["webui_url"] for one in state["frameworks"]] == [f"http://{inside.admin}"]
-        other = here.scheduler(record, "-cluster-size=1", artifact_port=0)
-        until(lambda: inside.admin in other.stats()["why"], "it stands by for that one")
-        assert f"http://{inside.admin}/" in other.ctl("clusters")
+        published.admin = f"localhost:{admin}"
+        wait_until_healthy(published)
+        state = json.loads(get(stand.master, "/state")[1])
+        assert [framework["webui_url"] for framework in state["frameworks"]] == [
+            f"http://{published.admin}"
+        ]
+        other = stand.start_scheduler(record, "-cluster-size=1", artifact_port=0)
+        until(lambda: published.admin in other.stats()["why"], "the standby names the address")
+        assert f"http://{published.admin}/" in other.ctl("clusters")

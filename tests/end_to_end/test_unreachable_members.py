@@ -11,105 +11,122 @@ import pytest
 from etcdmesos.local_mesos.apache import ApacheMesos
 from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.credentials import token_flag
-from tests.end_to_end.schedulers import Scheduler, Stand, healthy, stand_on_master
+from tests.end_to_end.schedulers import SchedulerProcess, Stand, stand_on_master, wait_until_healthy
 from tests.end_to_end.stand import until
 from tests.support.real_mesos import mesos, needed
 
 pytestmark = needed
 
-GANG = ("etcd-1", "etcd-2", "etcd-3")
-TIMEOUT = 5
+MEMBERS = ("etcd-1", "etcd-2", "etcd-3")
+MEMBER_TIMEOUT = 5
 """The shortest allowed -member-timeout."""
 PINGS = 7
-"""Seconds until the master and an agent consider each other lost.  This exceeds TIMEOUT."""
+"""Seconds until the master and an agent consider each other lost.  This exceeds MEMBER_TIMEOUT."""
 
 
 @pytest.fixture(scope="module")
-def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApacheMesos]:
+def apache_mesos(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApacheMesos]:
     pings = {"agent_ping_timeout": "1secs", "max_agent_ping_timeouts": str(PINGS)}
     # Other frameworks' executors exit when their agent is down for this long.
     agent = {"recovery_timeout": "1secs"}
-    with mesos(tmp_path_factory.mktemp("mesos"), master=pings, agent=agent) as running:
-        yield running
+    with mesos(tmp_path_factory.mktemp("mesos"), master=pings, agent=agent) as started_mesos:
+        yield started_mesos
 
 
 @pytest.fixture(scope="module")
-def here(real: ApacheMesos) -> Iterator[Stand]:
+def stand(apache_mesos: ApacheMesos) -> Iterator[Stand]:
     """Yield a stand with one scheduler, a healthy cluster, and no agent for a fourth member."""
-    with stand_on_master(real.master.folder.parent, real.master.address) as made:
-        healthy(made.scheduler(f"-member-timeout={TIMEOUT}", token_flag(made.folder)))
-        yield made
+    with stand_on_master(
+        apache_mesos.master.folder.parent, apache_mesos.master.address
+    ) as started_stand:
+        wait_until_healthy(
+            started_stand.start_scheduler(
+                f"-member-timeout={MEMBER_TIMEOUT}", token_flag(started_stand.folder)
+            )
+        )
+        yield started_stand
 
 
-def out_of_sight(scheduler: Scheduler) -> list[str]:
-    return scheduler.members_with("out_of_reach")
+def unreachable_members(scheduler: SchedulerProcess) -> list[str]:
+    return scheduler.members_with_finding("out_of_reach")
 
 
-def all_serve(scheduler: Scheduler) -> None:
+def assert_all_kept_and_serving(scheduler: SchedulerProcess) -> None:
     """Assert that all members are kept for longer than -member-timeout, and then serve.
 
     A busy machine may delay their responses in between.
     """
-    end = time.monotonic() + TIMEOUT + 2
+    deadline = time.monotonic() + MEMBER_TIMEOUT + 2
 
     def kept_and_serving() -> bool:
-        now = scheduler.stats()
-        assert sorted(m["name"] for m in now["members"] if not m["leaving"]) == list(GANG)
-        serving = now["phase"] == "healthy" and all(m["serving"] for m in now["members"])
-        return serving and time.monotonic() > end
+        stats = scheduler.stats()
+        assert sorted(m["name"] for m in stats["members"] if not m["leaving"]) == list(MEMBERS)
+        serving = stats["phase"] == "healthy" and all(m["serving"] for m in stats["members"])
+        return serving and time.monotonic() > deadline
 
     until(kept_and_serving, "all members serve", pause=0.2)
 
 
-def test_members_keep_serving_when_agent_processes_die(real: ApacheMesos, here: Stand) -> None:
+def test_members_keep_serving_when_agent_processes_die(
+    apache_mesos: ApacheMesos, stand: Stand
+) -> None:
     """First one agent dies, and then all.  The restarted agents recover their executors."""
-    (scheduler,) = here.started
-    etcds = here.etcds(*GANG)
-    first, *others = real.agents
+    (scheduler,) = stand.schedulers
+    etcd_pids = stand.etcd_pids(*MEMBERS)
+    first, *others = apache_mesos.agents
     first.kill()
-    until(lambda: len(out_of_sight(scheduler)) == 1, "Mesos has lost sight of one")
-    all_serve(scheduler)
+    until(lambda: len(unreachable_members(scheduler)) == 1, "one member is unreachable")
+    assert_all_kept_and_serving(scheduler)
     for agent in others:
         agent.kill()
-    until(lambda: out_of_sight(scheduler) == list(GANG), "Mesos has lost sight of all")
-    all_serve(scheduler)
-    for agent in real.agents:
+    until(lambda: unreachable_members(scheduler) == list(MEMBERS), "all members are unreachable")
+    assert_all_kept_and_serving(scheduler)
+    for agent in apache_mesos.agents:
         agent.start()
-    until(lambda: not out_of_sight(scheduler), "the agents are back")
-    assert (healthy(scheduler)["failed_servers"], here.etcds(*GANG)) == (0, etcds)
+    until(lambda: not unreachable_members(scheduler), "the agents are back")
+    assert (wait_until_healthy(scheduler)["failed_servers"], stand.etcd_pids(*MEMBERS)) == (
+        0,
+        etcd_pids,
+    )
 
 
-def test_members_keep_running_when_the_master_restarts(real: ApacheMesos, here: Stand) -> None:
+def test_members_keep_running_when_the_master_restarts(
+    apache_mesos: ApacheMesos, stand: Stand
+) -> None:
     """The new master knows no agent, and the agents register again only after missing its pings."""
-    (scheduler,) = here.started
-    etcds = here.etcds(*GANG)
-    real.master.restart()
-    until(lambda: out_of_sight(scheduler) == list(GANG), "the new master knows no task")
-    until(lambda: not out_of_sight(scheduler), "the agents are back")
-    assert (healthy(scheduler)["failed_servers"], here.etcds(*GANG)) == (0, etcds)
+    (scheduler,) = stand.schedulers
+    etcd_pids = stand.etcd_pids(*MEMBERS)
+    apache_mesos.master.restart()
+    until(lambda: unreachable_members(scheduler) == list(MEMBERS), "the new master knows no task")
+    until(lambda: not unreachable_members(scheduler), "the agents are back")
+    assert (wait_until_healthy(scheduler)["failed_servers"], stand.etcd_pids(*MEMBERS)) == (
+        0,
+        etcd_pids,
+    )
 
 
 def test_the_operator_can_declare_members_dead_after_their_agents_shut_down(
-    real: ApacheMesos, here: Stand
+    apache_mesos: ApacheMesos, stand: Stand
 ) -> None:
     """An agent that unregisters kills its executors without reporting it.
 
     This test must run last, because it destroys the shared cluster.
     """
-    (scheduler,) = here.started
+    (scheduler,) = stand.schedulers
 
     def declare_dead(*names: str) -> str:
-        done = execute(CTL, *scheduler.access, "declare-dead", *names)
-        return done.stdout + done.stderr
+        result = execute(CTL, *scheduler.access, "declare-dead", *names)
+        return result.stdout + result.stderr
 
     assert "etcd-1 is running, according to its agent" in declare_dead("etcd-1")
-    for agent in real.agents:
+    for agent in apache_mesos.agents:
         assert agent.process is not None
         agent.process.send_signal(signal.SIGUSR1)
     until(
-        lambda: "declare-dead etcd-1 etcd-2 etcd-3" in scheduler.stats()["why"], "it is asked for"
+        lambda: "declare-dead etcd-1 etcd-2 etcd-3" in scheduler.stats()["why"],
+        "the status suggests declare-dead",
     )
-    until(lambda: "the cluster lost" in declare_dead("-dry-run", *GANG), "none answers")
+    until(lambda: "the cluster lost" in declare_dead("-dry-run", *MEMBERS), "no member responds")
     assert scheduler.stats()["phase"] == "degraded"
-    assert declare_dead(*GANG) == "cluster mycluster:\ndeclared etcd-1, etcd-2, etcd-3 dead\n"
+    assert declare_dead(*MEMBERS) == "cluster mycluster:\ndeclared etcd-1, etcd-2, etcd-3 dead\n"
     assert scheduler.stats()["phase"] == "lost"

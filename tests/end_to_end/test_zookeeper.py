@@ -15,7 +15,7 @@ from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.schedulers import SESSION_FLAG
-from tests.end_to_end.stand import Daemon, etcd_process, get, local, stats, until
+from tests.end_to_end.stand import Daemon, etcd_mesos_local, etcd_process, get, stats, until
 from tests.support import real_zookeeper
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import binary
@@ -33,7 +33,7 @@ def test_a_scheduler_finds_the_mesos_master_and_its_own_stored_state_in_zookeepe
     address = f"127.0.0.1:{admin}"
     with (
         real_zookeeper.zookeeper(1, tmp_path / "zk") as servers,
-        local(tmp_path, "-mesos-only", "-agents=3") as mesos,
+        etcd_mesos_local(tmp_path, "-mesos-only", "-agents=3") as mesos,
     ):
         master = mesos.wait_for("Mesos master: http://").split()[0]
         arguments = [
@@ -52,7 +52,10 @@ def test_a_scheduler_finds_the_mesos_master_and_its_own_stored_state_in_zookeepe
             scheduler = Daemon("etcd-mesos-scheduler", *arguments)
             started.append(scheduler)
             scheduler.wait_for_part("started")
-            until(lambda: "no Mesos master is registered" in why(address), "it says who is missing")
+            until(
+                lambda: "no Mesos master is registered" in status_text(address),
+                "the status reports the missing master",
+            )
             host, port = master.split(":")
             info = {"address": {"hostname": "x", "ip": host, "port": int(port)}}
             session.make_path("/mesos")
@@ -83,15 +86,15 @@ def test_a_scheduler_finds_the_mesos_master_and_its_own_stored_state_in_zookeepe
                 )[0]
             )
             acls = partial(KazooClient.get_acls_async, path="/etcd-mesos/etcd-default/record")
-            until(lambda: len(session.send_request(acls)[0]) > 1, "the record is closed")
+            until(lambda: len(session.send_request(acls)[0]) > 1, "the record is write-protected")
             with pytest.raises(NoAuthError):
                 session.send_request(
                     lambda client: client.set_async("/etcd-mesos/etcd-default/record", b"{}")
                 )
             assert scheduler.end() == 0
         finally:
-            for one in started:
-                one.end(signal.SIGKILL)
+            for daemon in started:
+                daemon.end(signal.SIGKILL)
             session.close()
 
 
@@ -102,15 +105,17 @@ def test_a_cluster_outlives_the_leading_mesos_master(tmp_path: Path) -> None:
     """
     with real_zookeeper.zookeeper(1, tmp_path / "zk") as servers:
         url = servers.url("/mesos")
-        with local_cluster(tmp_path, f"-zk={url}", "-masters=2", mesos="embedded") as here:
-            first = here.stand.master
+        with local_cluster(tmp_path, f"-zk={url}", "-masters=2", mesos="embedded") as cluster:
+            first = cluster.stand.master
             before = [etcd_process(tmp_path, f"etcd-{n}") for n in (1, 2, 3)]
             ids = framework_ids(first)
             assert len(ids) == 1
-            here.stand.inject("master/failover", session=1.5)
-            second = until(lambda: leading(url, other_than=first), "another master leads")
-            until(lambda: framework_ids(second) == ids, "subscribed at the other master")
-            here.healthy()
+            cluster.stand.inject("master/failover", session=1.5)
+            second = until(lambda: leading_master(url, other_than=first), "another master leads")
+            until(
+                lambda: framework_ids(second) == ids, "the framework subscribes to the other master"
+            )
+            cluster.wait_until_healthy()
             assert [etcd_process(tmp_path, f"etcd-{n}") for n in (1, 2, 3)] == before
 
 
@@ -120,20 +125,20 @@ def framework_ids(master: str) -> list[str]:
         state = json.loads(get(master, "/state")[1])
     except (OSError, ValueError):
         return []
-    return [one["id"] for one in state["frameworks"] if one["connected"]]
+    return [framework["id"] for framework in state["frameworks"] if framework["connected"]]
 
 
-def leading(url: str, *, other_than: str) -> str | None:
+def leading_master(url: str, *, other_than: str) -> str | None:
     session = ZooKeeperSession(ZooKeeperUrl.parse(url))
     detector = ZooKeeperMaster(session, ZooKeeperUrl.parse(url).path)
     detector.start()
-    found = detector.wait(LIMIT)
+    master = detector.wait(LIMIT)
     detector.close()
     session.close()
-    return found if found != other_than else None
+    return master if master != other_than else None
 
 
-def why(address: str) -> str:
+def status_text(address: str) -> str:
     return str(stats(address)["why"])
 
 

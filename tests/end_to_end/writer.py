@@ -4,7 +4,7 @@
         ...
     assert writer.missing(client) == []
 
-Every write creates a key that is never changed again, so each lost write shows.
+Every write creates a key that is never changed again, so each lost write can be detected.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from tests.support import waiting
 from tests.support.real_etcd import PATIENCE
 from tests.support.waiting import LIMIT
 
-PREFIX = "written/"
-FAILURES = (grpc.RpcError, etcd3.exceptions.Etcd3Exception)
+KEY_PREFIX = "written/"
+CLIENT_ERRORS = (grpc.RpcError, etcd3.exceptions.Etcd3Exception)
 FAILURES_PER_SECOND = 20
 """The limit for all threads together, because etcd logs every write that it rejects."""
 
@@ -53,9 +53,13 @@ def _client(
     return cluster_client(urls, timeout, name, password, identity)
 
 
-def connected(urls: Sequence[str], user: str = "", identity: IdentityProvider | None = None) -> Any:
+def connect_client(
+    urls: Sequence[str], user: str = "", identity: IdentityProvider | None = None
+) -> Any:
     """Return a python-etcd3 client, retrying a failed login.  `user` is name:password."""
-    return waiting.until(lambda: _client(urls, user, identity, PATIENCE), "a login", 0.1, FAILURES)
+    return waiting.until(
+        lambda: _client(urls, user, identity, PATIENCE), "a login", 0.1, CLIENT_ERRORS
+    )
 
 
 @define(eq=False)
@@ -89,7 +93,7 @@ class Writer:
 
     @property
     def prefix(self) -> str:
-        return f"{PREFIX}{self.name}/"
+        return f"{KEY_PREFIX}{self.name}/"
 
     def __enter__(self) -> Self:
         pool = ThreadPoolExecutor(self.threads, self.name)
@@ -145,7 +149,7 @@ class Writer:
                 try:
                     client = client or connection.enter_context(self._connect(next(connections)))
                     self._write(client, thread, number)
-                except FAILURES as error:
+                except CLIENT_ERRORS as error:
                     self._stopped.wait(self.threads / FAILURES_PER_SECOND)
                     # python-etcd3's own exceptions lose etcd's message.
                     cause = error if isinstance(error, grpc.RpcError) else error.__context__
@@ -183,5 +187,5 @@ class Writer:
 def lost_revisions(writers: Sequence[Writer], *urls: str) -> list[int]:
     """Return the revisions of the acknowledged writes that the cluster at `urls` lacks."""
     assert any(writer.acknowledged for writer in writers)
-    with connected(urls, writers[0].user, writers[0].identity) as client:
+    with connect_client(urls, writers[0].user, writers[0].identity) as client:
         return sorted(write.revision for writer in writers for write in writer.missing(client))
