@@ -121,7 +121,7 @@ def is_serving(member: Member) -> bool:
 
 
 def test_etcd_finds_its_peers_by_srv_records(
-    tmp_path: Path, resolver: Path, started: ExitStack
+    tmp_path: Path, resolver: Path, cleanup: ExitStack
 ) -> None:
     """etcd 3.5.30 finds three peers, not six, because client ports are not listed as peers.
 
@@ -129,13 +129,13 @@ def test_etcd_finds_its_peers_by_srv_records(
     """
     members = three_members()
     with closing(_dns_server(master_state(members))):
-        logs = [start_etcd("3.5.30", member, resolver, tmp_path, started) for member in members]
+        logs = [start_etcd("3.5.30", member, resolver, tmp_path, cleanup) for member in members]
         for member, log in zip(members, logs, strict=True):
             until(partial(is_serving, member), log.read_text()[-800:])
         listed = Gateway(members[0].client_url, PATIENCE).list_members().members
         assert {entry.name for entry in listed} == {"etcd-1", "etcd-2", "etcd-3"}
         (tmp_path / "older").mkdir()
-        log = start_etcd("3.4.23", three_members()[0], resolver, tmp_path / "older", started)
+        log = start_etcd("3.4.23", three_members()[0], resolver, tmp_path / "older", cleanup)
         until(lambda: b"discovery failed" in log.read_bytes(), "etcd 3.4.23 fails")
 
 
