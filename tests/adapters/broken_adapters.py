@@ -76,8 +76,8 @@ class HasOneError(DirectoryTarget):
 class TestStores(RecordStoreContract):
     @pytest.fixture(params=[MemoryStore, *MemoryStore.__subclasses__()])
     def open_store(self, request):
-        place = MemoryBackend()
-        return lambda: request.param(place)
+        backend = MemoryBackend()
+        return lambda: request.param(backend)
 
 
 class TestTargets(BackupTargetContract):

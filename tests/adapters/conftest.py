@@ -6,6 +6,12 @@ import pytest
 
 from etcdmesos.adapters.backups.targets import calls
 
+pytest.register_assert_rewrite(
+    "tests.adapters.admin.proxy_reports",
+    "tests.adapters.etcd_files.snapshots",
+    "tests.adapters.restore.changes_harness",
+)
+
 
 @pytest.fixture
 def quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:

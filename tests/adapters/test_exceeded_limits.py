@@ -21,9 +21,9 @@ from etcdmesos.adapters.stores.file import FileStore
 from etcdmesos.adapters.stores.history import FileHistory
 from etcdmesos.backups.changes import Revision
 from etcdmesos.errors import RecordUnreadable
-from tests.adapters.admin.test_kept_events import NOON, happened, texts
-from tests.adapters.admin.test_logs import PROBE, admin, asked
-from tests.adapters.backups.test_catalogue import Folder
+from tests.adapters.admin.logs_endpoint import PROBE_LOG_LINE, get_json, serve_logs
+from tests.adapters.admin.sample_events import NOON, event_texts, member_event
+from tests.adapters.backups.indexed_folder import IndexedFolder
 from tests.adapters.mesos.scripted_master import ScriptedMaster
 from tests.cli.test_logs import DAEMON
 from tests.support.waiting import LIMIT
@@ -34,19 +34,19 @@ def test_stored_events_are_deleted_after_31_days(tmp_path, days, kept):
     store, events, reloaded = FileHistory(tmp_path, ""), EventLog(), EventLog()
     stored = StoredEvents(events, store)
     for number in range(PIECE_BYTES // 500):
-        events.add(happened(f"{number} {'x' * 1000}"), 0.0, NOON - timedelta(days=days))
+        events.add(member_event(f"{number} {'x' * 1000}"), 0.0, NOON - timedelta(days=days))
     stored.save()
-    events.add(happened("today"), 0.0, NOON)
+    events.add(member_event("today"), 0.0, NOON)
     stored.save()
     StoredEvents(reloaded, store).save()
-    first, *_, last = texts(reloaded)
+    first, *_, last = event_texts(reloaded)
     assert (first.startswith("0 "), last) == (kept, "today")
 
 
 def test_a_recent_event_is_merged_with_its_repeat_after_hundreds_of_others():
     events = EventLog()
     for number in (*range(300), 299, 0):
-        events.add(happened(str(number)), 0.0)
+        events.add(member_event(str(number)), 0.0)
     last_two = [(entry.event.text, entry.count) for entry in events.after(0)[-2:]]
     assert last_two == [("299", 2), ("0", 1)]
 
@@ -62,14 +62,16 @@ def test_a_daemons_log_is_rotated_at_64_mib_and_five_old_files_are_kept(tmp_path
     assert (tmp_path / "daemon.log.1").stat().st_size == 64 << 20
 
 
-def test_reading_a_members_log_frees_its_place_among_the_eight_concurrent_reads():
-    with admin() as url:
-        assert [asked(f"{url}?member=etcd-1")[0] for _ in range(9)] == [200] * 9
+def test_reading_a_members_log_frees_its_slot_among_the_eight_concurrent_reads():
+    with serve_logs() as url:
+        assert [get_json(f"{url}?member=etcd-1")[0] for _ in range(9)] == [200] * 9
 
 
 def test_a_members_log_is_not_searched_to_its_start_if_probes_fill_it():
-    with admin(wrote=b"long ago\n" + 10_000 * PROBE + b"recently\n" + PROBE) as url:
-        assert asked(f"{url}?member=etcd-1&of=etcd")[1]["text"] == "recently\n"
+    with serve_logs(
+        log=b"long ago\n" + 10_000 * PROBE_LOG_LINE + b"recently\n" + PROBE_LOG_LINE
+    ) as url:
+        assert get_json(f"{url}?member=etcd-1&of=etcd")[1]["text"] == "recently\n"
 
 
 def test_a_record_file_above_16_mib_is_unreadable(tmp_path):
@@ -82,17 +84,17 @@ def test_a_record_file_above_16_mib_is_unreadable(tmp_path):
 
 @pytest.mark.parametrize("excess", [0, 1])
 def test_a_manifest_above_64_kib_counts_as_broken_and_hides_no_other_backup(tmp_path, excess):
-    folder = Folder(tmp_path)
+    folder = IndexedFolder(tmp_path)
     manifest = tmp_path / f"{folder.names[0]}.json"
     manifest.write_bytes(manifest.read_bytes().ljust((64 << 10) + excess))
-    catalogue = folder.without_index()
+    catalogue = folder.catalogue_without_index()
     assert list(catalogue.broken) == folder.names[:excess]
     assert {backup.name for backup in catalogue.backups} == set(folder.names[excess:])
 
 
 def test_a_listing_of_more_than_5000_pages_fails_instead_of_omitting_backups():
-    def page(left):
-        return [left], left - 1 or None
+    def page(remaining):
+        return [remaining], remaining - 1 or None
 
     assert len(all_pages(page, 5000, "listing")) == 5000
     with pytest.raises(TargetFailed, match="cut the list off after 5000 names"):

@@ -12,11 +12,11 @@ from etcdmesos.adapters.moments import ClockChange, parse_moment, parse_range_bo
 from etcdmesos.backups.moment import END, Moment
 
 
-def unix(text: str) -> float:
+def unix_time(text: str) -> float:
     return datetime.fromisoformat(text).timestamp()
 
 
-NOW = unix("2026-12-24T13:10:00Z")
+NOW = unix_time("2026-12-24T13:10:00Z")
 
 
 @pytest.fixture(autouse=True)
@@ -65,10 +65,10 @@ def in_berlin() -> Iterator[None]:
     ],
 )
 def test_each_time_format_parses_to_the_right_utc_time(text: str, utc: str) -> None:
-    typed = parse_moment(text, now=NOW)
-    assert typed.moment == Moment(time=unix(utc))
-    assert utc in typed.meaning
-    assert parse_moment(typed.exact, now=NOW + 1e6).moment == typed.moment
+    parsed = parse_moment(text, now=NOW)
+    assert parsed.moment == Moment(time=unix_time(utc))
+    assert utc in parsed.meaning
+    assert parse_moment(parsed.exact, now=NOW + 1e6).moment == parsed.moment
 
 
 def test_a_time_without_a_zone_uses_the_local_utc_offset_in_effect_on_its_date() -> None:
@@ -88,12 +88,12 @@ def test_range_bounds_may_be_durations_and_dates() -> None:
         == parse_range_bound("-1h", now=NOW).moment
         == Moment(time=NOW - 3600)
     )
-    assert parse_range_bound("2026-12-24").moment == Moment(time=unix("2026-12-23T23:00:00Z"))
+    assert parse_range_bound("2026-12-24").moment == Moment(time=unix_time("2026-12-23T23:00:00Z"))
     assert parse_range_bound("90").moment == Moment(revision=90)
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "reason"),
     [
         ("", "is not a point in time"),
         ("yesterday", "is not a point in time"),
@@ -120,13 +120,13 @@ def test_range_bounds_may_be_durations_and_dates() -> None:
     ],
     ids=lambda text: text[:24],
 )
-def test_an_invalid_restore_point_is_rejected_with_a_reason(text: str, said: str) -> None:
-    with pytest.raises(ValueError, match=said):
+def test_an_invalid_restore_point_is_rejected_with_a_reason(text: str, reason: str) -> None:
+    with pytest.raises(ValueError, match=reason):
         parse_moment(text, now=NOW)
 
 
 def test_a_time_without_a_zone_is_rejected_only_if_daylight_saving_makes_it_ambiguous() -> None:
     with pytest.raises(ClockChange):
-        parse_moment("02:30", now=unix("2026-10-25T12:00:00Z"))
-    noon = parse_moment("12:00", now=unix("2026-10-25T08:00:00Z"))
-    assert noon.moment == Moment(time=unix("2026-10-24T10:00:00Z"))
+        parse_moment("02:30", now=unix_time("2026-10-25T12:00:00Z"))
+    noon = parse_moment("12:00", now=unix_time("2026-10-25T08:00:00Z"))
+    assert noon.moment == Moment(time=unix_time("2026-10-24T10:00:00Z"))

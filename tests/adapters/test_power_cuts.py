@@ -23,7 +23,7 @@ from etcdmesos.adapters.stores.kept_programs import archive_programs
 from etcdmesos.cli import ctl
 from etcdmesos.executor.commands import OwnData, Prepare
 from etcdmesos.executor.model import ExecutorRecord
-from tests.adapters.sandbox.test_log_end import START, write_log
+from tests.adapters.sandbox.wal_files import FIRST_RECORDS, write_log
 from tests.cluster import make
 from tests.deployment.commands import init
 from tests.deployment.test_init import FLAGS as INIT_FLAGS
@@ -92,7 +92,7 @@ def test_a_new_data_directory_is_durable(tmp_path, on_volume):
 @pytest.mark.parametrize("other_disk", [False, True])
 def test_taking_over_the_data_of_an_earlier_task_is_durable(tmp_path, monkeypatch, other_disk):
     old, new = tmp_path / "old", tmp_path / "new"
-    content = write_log(old / DATA, START).read_bytes()
+    content = write_log(old / DATA, FIRST_RECORDS).read_bytes()
     new.mkdir()
     rename = os.rename
 

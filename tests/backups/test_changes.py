@@ -98,9 +98,9 @@ def extent(after, last):
 @given(st.lists(st.tuples(st.integers(1, 30), st.integers(0, 6))), st.integers(1, 30))
 def test_the_change_log_is_restorable_only_up_to_its_first_missing_revision(pieces, revision):
     extents = [extent(after, after + count) for after, count in pieces]
-    held = {n for one in extents for n in range(one.after + 1, one.last + 1)}
+    logged = {n for piece in extents for n in range(piece.after + 1, piece.last + 1)}
     expected = revision
-    while expected + 1 in held:
+    while expected + 1 in logged:
         expected += 1
     assert (
         last_reachable_revision(extents, revision)
@@ -111,8 +111,8 @@ def test_the_change_log_is_restorable_only_up_to_its_first_missing_revision(piec
 
 def test_after_a_change_log_gap_the_next_restorable_range_starts_at_a_backup():
     def backup(number, revision):
-        made = backed_up.manifest(backed_up.name_at(number))
-        return evolve(made, revision=revision, taken_at=float(revision))
+        backup_manifest = backed_up.manifest(backed_up.name_at(number))
+        return evolve(backup_manifest, revision=revision, taken_at=float(revision))
 
     first, second, third = backup(0, 10), backup(1, 25), backup(2, 50)
     logs = {
@@ -121,8 +121,8 @@ def test_after_a_change_log_gap_the_next_restorable_range_starts_at_a_backup():
         third.name: [extent(40, 55), extent(55, 60)],
     }
     clusters = coverage_by_cluster([third, second, first], logs).values()
-    found = [window for cluster in clusters for window in cluster.windows()]
-    assert [(one.first, one.last, one.since, one.until) for one in found] == [
+    windows = [window for cluster in clusters for window in cluster.windows()]
+    assert [(window.first, window.last, window.since, window.until) for window in windows] == [
         (10, 30, 10.0, 30.0),
         (50, 60, 50.0, 60.0),
     ]
@@ -130,5 +130,10 @@ def test_after_a_change_log_gap_the_next_restorable_range_starts_at_a_backup():
 
 @pytest.mark.parametrize("users", [Users(3, True), Users(0, None)])
 def test_a_manifest_keeps_etcds_auth_state_through_encoding_and_decoding(users):
-    made = evolve(backed_up.manifest(backed_up.name_at(0)), users=users)
-    assert manifest.decode(manifest.encode(made), made.cluster, made.name) == made
+    backup_manifest = evolve(backed_up.manifest(backed_up.name_at(0)), users=users)
+    assert (
+        manifest.decode(
+            manifest.encode(backup_manifest), backup_manifest.cluster, backup_manifest.name
+        )
+        == backup_manifest
+    )

@@ -9,15 +9,23 @@ from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.restored import RestoreCaveats, describe_caveats
 from etcdmesos.backups.retention import Keep, expired_backup_names
 from etcdmesos.backups.source import NoSuchBackup
-from tests.backups.test_lost_writes import leftover
-from tests.backups.test_plan import Store
-from tests.backups.test_retention import DAY, OURS, catalogue, manifest
+from tests.backups.aged_backups import (
+    DAY,
+    OWN_ORIGIN,
+    backup_aged,
+    catalogue_of,
+    former_members_backup,
+)
+from tests.backups.restore_planning import FakeBackupStore
 
 
 def test_only_the_last_ten_recoveries_keep_the_backups_from_before_them():
-    usual = [evolve(manifest((20 - n) * DAY, number=n), generation=n) for n in range(1, 13)]
-    former = [evolve(leftover((20 - n) * DAY, 100 + n, 2), generation=n) for n in range(1, 12)]
-    expired = expired_backup_names(catalogue(*usual, *former), Keep(count=1), OURS)
+    usual = [evolve(backup_aged((20 - n) * DAY, number=n), generation=n) for n in range(1, 13)]
+    former = [
+        evolve(former_members_backup((20 - n) * DAY, 100 + n, 2), generation=n)
+        for n in range(1, 12)
+    ]
+    expired = expired_backup_names(catalogue_of(*usual, *former), Keep(count=1), OWN_ORIGIN)
     assert set(expired) == {usual[0].name, former[0].name}
 
 
@@ -32,8 +40,8 @@ def test_a_refusal_lists_the_three_newest_windows_and_counts_the_others(count, e
 
 @pytest.mark.parametrize("count", [48, 49])
 def test_a_refusal_says_so_if_it_describes_only_the_newest_48_backups(count):
-    store = Store()
-    store.run("prod", 1000, count)
+    store = FakeBackupStore()
+    store.add_cluster("prod", 1000, count)
     with pytest.raises(NoSuchBackup, match=f"to {100 * count + 1}") as refusal:
         store.plan(Moment(revision=10**6))
     assert ("also shows the older part" in str(refusal.value)) == (count > 48)
@@ -41,8 +49,8 @@ def test_a_refusal_says_so_if_it_describes_only_the_newest_48_backups(count):
 
 @pytest.mark.parametrize("count", [5, 6])
 def test_an_ambiguous_restore_suggests_the_five_newest_clusters(count):
-    store = Store()
-    names = [store.run(f"c{n}", 1000 + n, owner=f"f{n}")[0].name for n in range(count)]
+    store = FakeBackupStore()
+    names = [store.add_cluster(f"c{n}", 1000 + n, owner=f"f{n}")[0].name for n in range(count)]
     with pytest.raises(NoSuchBackup, match="ambiguous") as refusal:
         store.plan()
     assert [name for name in names if name in str(refusal.value)] == names[-5:]

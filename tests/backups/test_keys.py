@@ -13,39 +13,41 @@ ENTRIES = st.dictionaries(
 )
 
 
-def entries(of):
+def entries(values):
     return [
         Entry(key=key, value=value, lease=lease, revision=n)
-        for n, (key, (value, lease)) in enumerate(sorted(of.items()), 1)
+        for n, (key, (value, lease)) in enumerate(sorted(values.items()), 1)
     ]
 
 
 @given(ENTRIES, ENTRIES)
 def test_each_key_is_compared_once_and_in_order(backup, cluster):
-    wanted = {one.key: one for one in entries(backup)}
-    present = {one.key: one for one in entries(cluster)}
-    found = list(differences(entries(backup), entries(cluster)))
-    assert len(found) == len(wanted.keys() | present.keys())
-    different = [one for one in found if one is not None]
+    in_backup = {entry.key: entry for entry in entries(backup)}
+    in_cluster = {entry.key: entry for entry in entries(cluster)}
+    compared = list(differences(entries(backup), entries(cluster)))
+    assert len(compared) == len(in_backup.keys() | in_cluster.keys())
+    different = [difference for difference in compared if difference is not None]
     assert different == [
-        Difference(in_backup=wanted.get(key), in_cluster=present.get(key))
-        for key in sorted(wanted.keys() | present.keys())
-        if not matches_backup(wanted.get(key), present.get(key))
+        Difference(in_backup=in_backup.get(key), in_cluster=in_cluster.get(key))
+        for key in sorted(in_backup.keys() | in_cluster.keys())
+        if not matches_backup(in_backup.get(key), in_cluster.get(key))
     ]
-    assert {one.key for one in different if one.kind is Kind.NEW} == present.keys() - wanted.keys()
-    assert {one.key for one in different if one.kind is Kind.DELETED} == (
-        wanted.keys() - present.keys()
+    assert {
+        difference.key for difference in different if difference.kind is Kind.NEW
+    } == in_cluster.keys() - in_backup.keys()
+    assert {difference.key for difference in different if difference.kind is Kind.DELETED} == (
+        in_backup.keys() - in_cluster.keys()
     )
 
 
 def test_restoring_a_key_does_not_bring_back_its_old_lease():
-    had = Entry(key=b"k", value=b"old", lease=7)
-    living = Difference(
-        in_backup=had, in_cluster=Entry(key=b"k", value=b"new", lease=8, revision=3)
+    backed_up = Entry(key=b"k", value=b"old", lease=7)
+    existing = Difference(
+        in_backup=backed_up, in_cluster=Entry(key=b"k", value=b"new", lease=8, revision=3)
     )
-    assert (living.lease, living.loses_lease) == (8, False)
-    gone = Difference(in_backup=had, in_cluster=None)
-    assert (gone.lease, gone.loses_lease) == (0, True)
+    assert (existing.lease, existing.loses_lease) == (8, False)
+    deleted = Difference(in_backup=backed_up, in_cluster=None)
+    assert (deleted.lease, deleted.loses_lease) == (0, True)
 
 
 def test_restoring_a_key_detaches_its_lease_if_it_had_none_in_the_backup():

@@ -8,12 +8,11 @@ from attrs import evolve
 from etcdmesos.adapters.backups.catalogue import taken_at
 from etcdmesos.adapters.backups.targets.target_url import Access, TargetUrl
 from etcdmesos.backups import manifest
-from etcdmesos.backups import manifest as m
 from etcdmesos.errors import BadUsage
 
 NAME = manifest.make_backup_name("20261122T204500Z", manifest.origin_of("fw"), 3, 12)
 
-MANIFEST = m.Manifest(
+MANIFEST = manifest.Manifest(
     name=NAME,
     cluster="demo",
     cluster_id="1" * 16,
@@ -46,12 +45,12 @@ def test_a_backup_name_needs_a_valid_timestamp() -> None:
 
 
 def test_a_manifest_survives_a_round_trip() -> None:
-    assert m.decode(m.encode(MANIFEST), "demo", NAME) == MANIFEST
+    assert manifest.decode(manifest.encode(MANIFEST), "demo", NAME) == MANIFEST
 
 
 def test_unknown_manifest_fields_are_ignored() -> None:
-    stored = m.encode(MANIFEST).replace(b'"cluster"', b'"added": 1, "cluster"')
-    assert m.decode(stored, "demo", NAME) == MANIFEST
+    stored = manifest.encode(MANIFEST).replace(b'"cluster"', b'"added": 1, "cluster"')
+    assert manifest.decode(stored, "demo", NAME) == MANIFEST
 
 
 @pytest.mark.parametrize(
@@ -60,15 +59,17 @@ def test_unknown_manifest_fields_are_ignored() -> None:
         b"",
         b"[]",
         b"{}",
-        m.encode(evolve(MANIFEST, cluster="other")),
-        m.encode(evolve(MANIFEST, name=NAME[:-1] + "3")),
-        m.encode(MANIFEST).replace(b'"format": 1', b'"format": 2'),
-        m.encode(evolve(MANIFEST, taken_at=0.0)).replace(b'"taken_at": 0.0', b'"taken_at": NaN'),
+        manifest.encode(evolve(MANIFEST, cluster="other")),
+        manifest.encode(evolve(MANIFEST, name=NAME[:-1] + "3")),
+        manifest.encode(MANIFEST).replace(b'"format": 1', b'"format": 2'),
+        manifest.encode(evolve(MANIFEST, taken_at=0.0)).replace(
+            b'"taken_at": 0.0', b'"taken_at": NaN'
+        ),
     ],
 )
 def test_a_malformed_or_mismatched_manifest_is_refused(stored: bytes) -> None:
-    with pytest.raises(m.BadManifest):
-        m.decode(stored, "demo", NAME)
+    with pytest.raises(manifest.BadManifest):
+        manifest.decode(stored, "demo", NAME)
 
 
 @pytest.mark.parametrize(

@@ -10,15 +10,13 @@ from etcdmesos.backups.manifest import (
     Manifest,
     make_backup_name,
     newest_first,
-    origin_of,
 )
-from etcdmesos.backups.plan import Request, plan_restore
-from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import DamagedBackup, NoSuchBackup, Source, redact_source
 from etcdmesos.errors import BadUsage
+from tests.backups.aged_backups import OTHER_ORIGIN, OWN_ORIGIN
+from tests.backups.restore_planning import backup_at_minute, choose_backup
 
-OURS, OTHERS = origin_of("ours"), origin_of("others")
-NAME = make_backup_name("20261122T204500Z", OURS, 1, 4)
+NAME = make_backup_name("20261122T204500Z", OWN_ORIGIN, 1, 4)
 
 
 @pytest.mark.parametrize(
@@ -44,7 +42,7 @@ def test_valid_restore_sources_are_parsed(text: str, target: str, source: Source
 
 
 @pytest.mark.parametrize(
-    ("text", "target", "says"),
+    ("text", "target", "reason"),
     [
         ("latest", "", "there is no -backup-url"),
         (NAME, "", "there is no -backup-url"),
@@ -59,9 +57,9 @@ def test_valid_restore_sources_are_parsed(text: str, target: str, source: Source
     ],
 )
 def test_an_invalid_restore_source_is_refused_with_a_reason(
-    text: str, target: str, says: str
+    text: str, target: str, reason: str
 ) -> None:
-    with pytest.raises(BadUsage, match=says):
+    with pytest.raises(BadUsage, match=reason):
         Source.parse(text, target, "demo")
 
 
@@ -83,112 +81,104 @@ def test_redacting_a_source_hides_its_credentials() -> None:
     assert redact_source("hdfs://me@n/x") == "hdfs://me@n/x"
 
 
-def manifest(
-    minute: int, origin: str = OURS, revision: int = 1, generation: int = 1, epoch: int = 1
-) -> Manifest:
-    return Manifest(
-        name=make_backup_name(f"20261122T20{minute:02}00Z", origin, generation, epoch),
-        cluster="demo",
-        cluster_id=f"{origin}-{generation}",
-        generation=generation,
-        member="etcd-1",
-        taken_at=60.0 * minute,
-        revision=revision,
-        term=1,
-        etcd_version="3.5.30",
-        size=1,
-        sha256="",
-        tool="test",
-    )
-
-
 def catalogue(*backups: Manifest, broken: tuple[str, ...] = ()) -> Catalogue:
     return Catalogue(backups=newest_first(backups), broken=broken, read_at=0.0)
 
 
-def choose(known, source, origin, refused=(), living=False):
-    """Return the backup that a restore from `source` would pick from the catalogue `known`."""
-    request = Request(
-        source=source, origin=origin, refused=refused, into_running_cluster=living, with_log=False
-    )
-    return plan_restore(RepositoryView(known), request).base
-
-
 def test_restoring_latest_picks_the_newest_backup_of_the_requested_framework() -> None:
-    ours, theirs = manifest(1), manifest(2, OTHERS)
-    assert choose(catalogue(ours, theirs), Source(), "") == theirs
-    assert choose(catalogue(ours, theirs), Source(), OURS) == ours
-    assert choose(catalogue(ours, theirs), Source(name=theirs.name), OURS) == theirs
+    own, foreign = backup_at_minute(1), backup_at_minute(2, OTHER_ORIGIN)
+    assert choose_backup(catalogue(own, foreign), Source(), "") == foreign
+    assert choose_backup(catalogue(own, foreign), Source(), OWN_ORIGIN) == own
+    assert choose_backup(catalogue(own, foreign), Source(name=foreign.name), OWN_ORIGIN) == foreign
 
 
 def test_restoring_latest_ranks_backups_by_cluster_generation_and_revision_not_by_time() -> None:
-    ahead, more, grown = (
-        manifest(50, revision=9),
-        manifest(10, revision=51),
-        manifest(1, revision=7, generation=2),
+    latest_clock, higher_revision, next_generation = (
+        backup_at_minute(50, revision=9),
+        backup_at_minute(10, revision=51),
+        backup_at_minute(1, revision=7, generation=2),
     )
-    assert choose(catalogue(ahead, more), Source(), OURS) == more
-    assert choose(catalogue(ahead, more, grown), Source(), OURS) == grown
+    assert (
+        choose_backup(catalogue(latest_clock, higher_revision), Source(), OWN_ORIGIN)
+        == higher_revision
+    )
+    assert (
+        choose_backup(
+            catalogue(latest_clock, higher_revision, next_generation), Source(), OWN_ORIGIN
+        )
+        == next_generation
+    )
 
 
 def test_restoring_latest_skips_a_newer_backup_of_a_cluster_that_no_client_wrote_to() -> None:
     """Such a cluster was started empty by mistake, or reseeded from an older copy."""
-    good, empty = manifest(1, revision=51), manifest(2, OTHERS, revision=1)
-    assert choose(catalogue(good, empty), Source(), "") == good
-    reseeded = evolve(manifest(3, revision=10**9 + 51, generation=2), unchanged_from=7)
-    assert choose(catalogue(good, reseeded), Source(), OURS) == good
+    good, empty = backup_at_minute(1, revision=51), backup_at_minute(2, OTHER_ORIGIN, revision=1)
+    assert choose_backup(catalogue(good, empty), Source(), "") == good
+    reseeded = evolve(backup_at_minute(3, revision=10**9 + 51, generation=2), unchanged_from=7)
+    assert choose_backup(catalogue(good, reseeded), Source(), OWN_ORIGIN) == good
     newer = evolve(reseeded, unchanged_from=60)
-    assert choose(catalogue(good, newer), Source(), OURS) == newer
-    written = manifest(4, revision=10**9 + 52, generation=2)
-    assert choose(catalogue(good, reseeded, written), Source(), OURS) == written
+    assert choose_backup(catalogue(good, newer), Source(), OWN_ORIGIN) == newer
+    written = backup_at_minute(4, revision=10**9 + 52, generation=2)
+    assert choose_backup(catalogue(good, reseeded, written), Source(), OWN_ORIGIN) == written
 
 
 def test_a_backup_with_a_broken_manifest_is_skipped_only_if_a_newer_backup_exists() -> None:
     """The name contains the generation and the epoch, which do not depend on a clock."""
-    older, newer = manifest(50, epoch=1), manifest(10, epoch=2, revision=5)
-    assert choose(catalogue(newer, broken=(older.name,)), Source(), OURS) == newer
+    older, newer = backup_at_minute(50, epoch=1), backup_at_minute(10, epoch=2, revision=5)
+    assert choose_backup(catalogue(newer, broken=(older.name,)), Source(), OWN_ORIGIN) == newer
     with pytest.raises(DamagedBackup, match=newer.name):
-        choose(catalogue(older, broken=(newer.name,)), Source(), OURS)
+        choose_backup(catalogue(older, broken=(newer.name,)), Source(), OWN_ORIGIN)
 
 
 def test_backups_known_to_be_damaged_are_skipped() -> None:
-    older, newer = manifest(1), manifest(2)
-    assert choose(catalogue(newer, older), Source(), OURS, (newer.name,)) == older
+    older, newer = backup_at_minute(1), backup_at_minute(2)
+    assert choose_backup(catalogue(newer, older), Source(), OWN_ORIGIN, (newer.name,)) == older
     with pytest.raises(NoSuchBackup, match=older.name):
-        choose(catalogue(newer, older), Source(), OURS, (newer.name, older.name))
+        choose_backup(catalogue(newer, older), Source(), OWN_ORIGIN, (newer.name, older.name))
 
 
 def test_restoring_latest_raises_an_error_if_the_newest_manifest_is_broken() -> None:
     """Otherwise the operator would not learn that a newer backup existed."""
-    older, newer = manifest(1), manifest(2)
-    known = catalogue(older, broken=(newer.name,))
+    older, newer = backup_at_minute(1), backup_at_minute(2)
+    listed = catalogue(older, broken=(newer.name,))
     with pytest.raises(DamagedBackup) as caught:
-        choose(known, Source(), OURS)
+        choose_backup(listed, Source(), OWN_ORIGIN)
     assert caught.value.name == newer.name
-    assert choose(known, Source(), OURS, (newer.name,)) == older
-    assert choose(known, Source(name=older.name), OURS) == older
+    assert choose_backup(listed, Source(), OWN_ORIGIN, (newer.name,)) == older
+    assert choose_backup(listed, Source(name=older.name), OWN_ORIGIN) == older
 
 
 def test_a_restore_prefers_the_backup_with_the_highest_revision() -> None:
     """The survivor may have been lagging when the majority died."""
-    quorums, survivors = manifest(1, revision=5), evolve(manifest(2, revision=7), survivor=True)
-    assert choose(catalogue(survivors, quorums), Source(), OURS) == survivors
-    behind = evolve(survivors, revision=4)
-    assert choose(catalogue(behind, quorums), Source(), OURS) == quorums
-    assert choose(catalogue(behind), Source(), OURS) == behind
+    regular, from_survivor = (
+        backup_at_minute(1, revision=5),
+        evolve(backup_at_minute(2, revision=7), survivor=True),
+    )
+    assert choose_backup(catalogue(from_survivor, regular), Source(), OWN_ORIGIN) == from_survivor
+    behind = evolve(from_survivor, revision=4)
+    assert choose_backup(catalogue(behind, regular), Source(), OWN_ORIGIN) == regular
+    assert choose_backup(catalogue(behind), Source(), OWN_ORIGIN) == behind
 
 
 def test_restoring_latest_fails_with_a_reason_if_the_framework_has_no_backup() -> None:
     with pytest.raises(NoSuchBackup, match=r"there is no backup$"):
-        choose(catalogue(), Source(), OURS)
+        choose_backup(catalogue(), Source(), OWN_ORIGIN)
     with pytest.raises(NoSuchBackup, match="to use another's, name one"):
-        choose(catalogue(manifest(2, OTHERS)), Source(), OURS)
+        choose_backup(catalogue(backup_at_minute(2, OTHER_ORIGIN)), Source(), OWN_ORIGIN)
 
 
 def test_restoring_latest_over_a_live_cluster_skips_the_automatic_pre_restore_backup() -> None:
-    good, before = manifest(1, revision=5), evolve(manifest(2, revision=6), before_restore=True)
+    good, before = (
+        backup_at_minute(1, revision=5),
+        evolve(backup_at_minute(2, revision=6), before_restore=True),
+    )
     both = catalogue(before, good)
-    assert choose(both, Source(), OURS, living=True) == good
-    assert choose(both, Source(), OURS) == before
-    assert choose(both, Source(name=before.name), OURS, living=True) == before
-    assert choose(catalogue(before), Source(), OURS, living=True) == before
+    assert choose_backup(both, Source(), OWN_ORIGIN, into_running_cluster=True) == good
+    assert choose_backup(both, Source(), OWN_ORIGIN) == before
+    assert (
+        choose_backup(both, Source(name=before.name), OWN_ORIGIN, into_running_cluster=True)
+        == before
+    )
+    assert (
+        choose_backup(catalogue(before), Source(), OWN_ORIGIN, into_running_cluster=True) == before
+    )

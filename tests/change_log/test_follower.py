@@ -42,11 +42,11 @@ START = 1_800_000_000.0
 TICK = 0.25
 
 
-class Etcd:
+class FakeEtcd:
     def __init__(self, cluster_id):
         self.cluster_id, self.revisions, self.compacted = cluster_id, [], 0
         self.users, self.up, self.watches = Users(1, False), True, []
-        self.sends = True
+        self.delivers_changes = True
         self.ttls = {}
         """The TTL of each lease that this etcd reports.  Each `poll` fetches one batch."""
 
@@ -55,16 +55,16 @@ class Etcd:
         return len(self.revisions) + 1
 
 
-class Watch:
-    def __init__(self, site, after, take, ttls):
-        self.site, self.etcd, self.after, self.take = site, site.etcd, after, take
+class FakeWatch:
+    def __init__(self, site, after, deliver, ttls):
+        self.site, self.etcd, self.after, self.deliver = site, site.etcd, after, deliver
         self.ttls = ttls
         self.etcd.watches.append(self)
 
     def send(self):
-        if self.etcd.up and self.etcd.sends and self.after >= self.etcd.compacted:
+        if self.etcd.up and self.etcd.delivers_changes and self.after >= self.etcd.compacted:
             new = self.etcd.revisions[self.after - 1 :]
-            self.take(new)
+            self.deliver(new)
             self.after += len(new)
 
     def poll(self):
@@ -83,38 +83,38 @@ class Watch:
         self.etcd.watches.remove(self)
 
 
-class Folder(DirectoryTarget):
-    """A backup target that is unreachable while `gone` is set."""
+class UnreliableTarget(DirectoryTarget):
+    """A backup target that is unreachable while `unreachable` is set."""
 
-    gone = False
+    unreachable = False
 
     def below(self, folder):
-        if self.gone:
+        if self.unreachable:
             raise TargetFailed("no connection")
         return super().below(folder)
 
 
-class Site:
+class FollowerSite:
     """An etcd, a backup target and a follower that share a virtual clock."""
 
     def __init__(self, folder: Path, public_keys=(), **options):
         self.public_keys = public_keys
-        self.folder, self.options, self.target = folder, options, Folder(folder)
-        self.now, self.etcd, self.backups, self.requests = 0.0, Etcd("c1"), (), 0
-        self.closed_at, self.obliges, self.following = 0, True, None
+        self.folder, self.options, self.target = folder, options, UnreliableTarget(folder)
+        self.now, self.etcd, self.backups, self.backup_requests = 0.0, FakeEtcd("c1"), (), 0
+        self.closed_revision, self.takes_requested_backups, self.recorder = 0, True, None
         self.serving_from, self.clock_error = 0.0, 0.0
-        self.store_delay, self._late = 0.0, []
+        self.store_delay, self._delayed_outcomes = 0.0, []
         self.start_scheduler()
 
     def unix_time(self):
         return START + self.now
 
     def start_scheduler(self):
-        if self.following is not None:
-            self.following.stop_watch()
+        if self.recorder is not None:
+            self.recorder.stop_watch()
         self.follower = Follower()
-        self.following = ChangeRecorder(
-            lambda _, after, take, ttls: Watch(self, after, take, ttls),
+        self.recorder = ChangeRecorder(
+            lambda _, after, deliver, ttls: FakeWatch(self, after, deliver, ttls),
             lambda: self.target,
             LogClock(lambda: self.unix_time() + self.clock_error, lambda: self.now),
             **self.options,
@@ -129,56 +129,56 @@ class Site:
             watch.send()
 
     def back_up(self):
-        made = evolve(
+        manifest = evolve(
             backed_up.manifest(backed_up.name_at(len(self.backups))),
             cluster_id=self.etcd.cluster_id,
             revision=self.etcd.revision,
             taken_at=self.unix_time() + self.clock_error,
             users=self.etcd.users,
         )
-        self.backups = (made, *self.backups)
-        return made
+        self.backups = (manifest, *self.backups)
+        return manifest
 
     def run(self, seconds, writes_per_tick=0):
         for _ in range(round(seconds / TICK)):
             self.now += TICK
             self.write(writes_per_tick)
-            self._hear(TimerFired())
-            if self._late and self._late[0][0] <= self.now:
-                self._hear(self._late.pop(0)[1])
+            self._handle(TimerFired())
+            if self._delayed_outcomes and self._delayed_outcomes[0][0] <= self.now:
+                self._handle(self._delayed_outcomes.pop(0)[1])
 
-    def _hear(self, event):
+    def _handle(self, event):
         etcd = self.etcd
-        ours = (backup for backup in self.backups if backup.cluster_id == etcd.cluster_id)
-        situation = ClusterFacts(
+        own_backups = (backup for backup in self.backups if backup.cluster_id == etcd.cluster_id)
+        facts = ClusterFacts(
             public_keys=self.public_keys,
             cluster_id=etcd.cluster_id,
             member=MemberToWatch(name="m", client_url="u", revision=etcd.revision)
             if etcd.up
             else None,
             serving=etcd.up and self.now >= self.serving_from,
-            newest_backup=next(ours, None),
-            previous_backup=next(ours, None),
-            closed_revision=self.closed_at,
+            newest_backup=next(own_backups, None),
+            previous_backup=next(own_backups, None),
+            closed_revision=self.closed_revision,
         )
-        told = with_fields(self.follower, {"cluster": situation})
-        step = controller().step(told, event, self.now)
+        follower = with_fields(self.follower, {"cluster": facts})
+        step = controller().step(follower, event, self.now)
         self.follower = step.model
         for command in step.commands:
             outcome = self._carry_out(command)
             if self.store_delay and isinstance(command, StoreSegment):
-                self._late.append((self.now + self.store_delay, outcome))
+                self._delayed_outcomes.append((self.now + self.store_delay, outcome))
             else:
-                self._hear(outcome)
+                self._handle(outcome)
 
     def _carry_out(self, command):
         if isinstance(command, RequestBackup):
-            self.requests += 1
-            if self.obliges:
+            self.backup_requests += 1
+            if self.takes_requested_backups:
                 self.back_up()
             return CommandDone(command=command)
         try:
-            return self.following.carry_out(command)
+            return self.recorder.carry_out(command)
         except EtcdMesosError as error:
             return CommandFailed(command=command, reason=str(error))
 
@@ -192,14 +192,14 @@ class Site:
     def plan(self, source):
         return plan_restore(self.repository(), Request(source=source))
 
-    def restorable(self, backup=None, etcd=None, keys=age.NO_KEYS):
+    def verified_last_revision(self, backup=None, etcd=None, keys=age.NO_KEYS):
         """Return the last restorable revision, after comparing the log with etcd's history."""
         backup = backup or self.backups[0]
         log = self.repository(keys).log_of_cluster(backup.cluster_id)
         last = log.last_reachable_revision(backup.revision)
-        read = [one.changes for one in log.revisions(backup.revision, last)]
+        read = [revision.changes for revision in log.revisions(backup.revision, last)]
         written = (etcd or self.etcd).revisions[backup.revision - 1 : last - 1]
-        assert read == [one.changes for one in written]
+        assert read == [revision.changes for revision in written]
         return last
 
     def segments(self):
@@ -213,11 +213,11 @@ def _without_fsync(monkeypatch):
 
 @pytest.fixture
 def site(tmp_path):
-    made = Site(tmp_path)
-    made.run(2)
-    made.back_up()
-    made.run(2)
-    return made
+    site = FollowerSite(tmp_path)
+    site.run(2)
+    site.back_up()
+    site.run(2)
+    return site
 
 
 def test_every_etcd_write_becomes_restorable_within_the_upload_interval(site):
@@ -226,15 +226,15 @@ def test_every_etcd_write_becomes_restorable_within_the_upload_interval(site):
         site.run(TICK, writes_per_tick=2)
         written.append(site.etcd.revision)
         if len(written) > 32:
-            assert site.restorable() >= written[-33]  # the revision eight seconds ago
+            assert site.verified_last_revision() >= written[-33]  # the revision eight seconds ago
     assert len(site.segments()) <= 12
-    assert site.requests == 0
+    assert site.backup_requests == 0
 
 
 def test_an_idle_cluster_adds_about_six_small_change_log_files_an_hour(site):
     site.run(3600)
     assert 6 <= len(site.segments()) <= 7
-    assert sum(one.stat().st_size for one in site.segments()) < 2000
+    assert sum(path.stat().st_size for path in site.segments()) < 2000
 
 
 def test_buffered_changes_are_stored_at_once_when_etcd_goes_down(site):
@@ -242,13 +242,13 @@ def test_buffered_changes_are_stored_at_once_when_etcd_goes_down(site):
     site.run(1)
     site.etcd.up = False
     site.run(TICK)
-    assert site.restorable() == site.etcd.revision
+    assert site.verified_last_revision() == site.etcd.revision
 
 
 def test_an_exiting_scheduler_stores_its_buffered_changes(site):
     site.write(3)
-    site.following.store_remaining()
-    assert site.restorable() == site.etcd.revision
+    site.recorder.store_remaining()
+    assert site.verified_last_revision() == site.etcd.revision
 
 
 def test_deleting_an_older_backups_change_log_leaves_the_newest_writes_restorable(site):
@@ -260,8 +260,8 @@ def test_deleting_an_older_backups_change_log_leaves_the_newest_writes_restorabl
     site.run(10)
     shutil.rmtree(site.folder / f"{first.name}.log")
     site.backups = (second,)
-    assert site.restorable() == site.etcd.revision
-    assert site.requests == 0
+    assert site.verified_last_revision() == site.etcd.revision
+    assert site.backup_requests == 0
 
 
 def test_the_next_scheduler_rereads_changes_that_were_not_stored(site):
@@ -270,8 +270,8 @@ def test_the_next_scheduler_rereads_changes_that_were_not_stored(site):
     site.serving_from = site.now + 3  # members answer before a probe has shown a quorum
     site.write(500)
     site.run(10)
-    assert site.restorable() == site.etcd.revision
-    assert site.requests == 0
+    assert site.verified_last_revision() == site.etcd.revision
+    assert site.backup_requests == 0
 
 
 def test_no_empty_change_log_file_is_stored_while_the_etcd_watch_is_still_catching_up(site):
@@ -280,12 +280,12 @@ def test_no_empty_change_log_file_is_stored_while_the_etcd_watch_is_still_catchi
     before = site.segments()
     site.start_scheduler()
     site.write(5)
-    site.etcd.sends = False
+    site.etcd.delivers_changes = False
     site.run(10)
     assert site.segments() == before
-    site.etcd.sends = True
+    site.etcd.delivers_changes = True
     site.run(10)
-    assert site.restorable() == site.etcd.revision
+    assert site.verified_last_revision() == site.etcd.revision
 
 
 def test_a_slow_segment_upload_is_not_mistaken_for_a_gap_in_the_change_log(site):
@@ -294,8 +294,8 @@ def test_a_slow_segment_upload_is_not_mistaken_for_a_gap_in_the_change_log(site)
     site.store_delay = 1.5
     site.run(20, writes_per_tick=1)
     site.run(10)
-    assert site.restorable() == site.etcd.revision
-    assert site.requests == 0
+    assert site.verified_last_revision() == site.etcd.revision
+    assert site.backup_requests == 0
 
 
 @pytest.mark.parametrize("cause", ["backlog", "compaction"])
@@ -306,8 +306,8 @@ def test_a_new_backup_is_requested_if_the_change_log_cannot_catch_up(site, cause
     site.etcd.compacted = site.etcd.revision - 10 if cause == "compaction" else 0
     site.run(20, writes_per_tick=1)
     site.run(10)
-    assert site.requests == 1
-    assert site.restorable() == site.etcd.revision
+    assert site.backup_requests == 1
+    assert site.verified_last_revision() == site.etcd.revision
     assert site.follower.phase == "following"
 
 
@@ -315,35 +315,35 @@ def test_a_restore_stops_before_a_recorded_change_log_gap_instead_of_failing(sit
     """The cluster may be lost before the new backup is complete."""
     site.run(9, writes_per_tick=1)
     site.run(10)
-    before, site.obliges = site.etcd.revision, False
+    before, site.takes_requested_backups = site.etcd.revision, False
     site.start_scheduler()
     site.write(MAX_BACKLOG_REVISIONS + 1)
     site.run(20, writes_per_tick=1)
     assert site.plan(Source()).revision == before
-    [resumed] = [one for one in site.segments() if "-resumed" in one.name]
-    for one in site.segments():
-        if one.name.startswith(resumed.name.partition("-")[0]):
-            one.unlink()
+    [resumed] = [path for path in site.segments() if "-resumed" in path.name]
+    for path in site.segments():
+        if path.name.startswith(resumed.name.partition("-")[0]):
+            path.unlink()
     assert site.plan(Source()).revision > before  # now the gap counts as a missing segment
 
 
 def test_a_change_log_gap_is_recorded_even_if_the_scheduler_exits_right_after_it(site):
     site.run(9, writes_per_tick=1)
     site.run(10)
-    before, site.obliges = site.etcd.revision, False
-    site.following.stop_watch()
+    before, site.takes_requested_backups = site.etcd.revision, False
+    site.recorder.stop_watch()
     site.write(MAX_BACKLOG_REVISIONS + 1)
     site.run(TICK, writes_per_tick=1)
     site.write(3)
-    site.following.store_remaining()
+    site.recorder.store_remaining()
     assert site.plan(Source()).revision == before
-    assert sum("-resumed" in one.name for one in site.segments()) == 1
+    assert sum("-resumed" in path.name for path in site.segments()) == 1
 
 
 def test_a_change_of_etcd_users_triggers_one_new_backup(site):
     site.etcd.users = Users(1, True)
     site.run(60)
-    assert site.requests == 1
+    assert site.backup_requests == 1
     assert site.backups[0].users == Users(1, True)
 
 
@@ -351,89 +351,92 @@ def test_etcd_user_changes_made_while_no_scheduler_ran_trigger_a_backup(site):
     site.start_scheduler()
     site.etcd.users = Users(7, False)
     site.run(5)
-    assert site.requests == 1
+    assert site.backup_requests == 1
 
 
 def test_unanswered_requests_for_a_new_backup_are_repeated_with_backoff(site):
-    site.obliges, site.etcd.users = False, Users(2, False)
+    site.takes_requested_backups, site.etcd.users = False, Users(2, False)
     site.run(1800)
-    assert 5 <= site.requests <= 12
+    assert 5 <= site.backup_requests <= 12
 
 
 def test_a_change_log_that_reaches_its_segment_limit_triggers_a_new_backup(site):
     site.follower = with_fields(site.follower, {"segments": MAX_SEGMENTS_PER_BACKUP - 1})
     site.run(30, writes_per_tick=1)
-    assert site.requests == 1
+    assert site.backup_requests == 1
 
 
 def test_a_short_backup_storage_outage_loses_no_changes(site):
-    site.target.gone = True
+    site.target.unreachable = True
     site.run(120, writes_per_tick=1)
     assert site.follower.store_failure == "no connection"
-    site.target.gone = False
+    site.target.unreachable = False
     site.run(10)
-    assert (site.restorable(), site.requests) == (site.etcd.revision, 0)
+    assert (site.verified_last_revision(), site.backup_requests) == (site.etcd.revision, 0)
 
 
 def test_during_a_storage_outage_the_buffer_stays_bounded_and_keeps_the_newest_changes(tmp_path):
-    site = Site(tmp_path, tail_bytes=50_000)
+    site = FollowerSite(tmp_path, tail_bytes=50_000)
     site.back_up()
     site.run(2)
-    site.target.gone = True
+    site.target.unreachable = True
     site.run(120, writes_per_tick=5)
-    recent = site.following.recent()
-    assert sum(one.size for one in recent.revisions) <= 50_000
+    recent = site.recorder.recent()
+    assert sum(revision.size for revision in recent.revisions) <= 50_000
     assert recent.extent.last == site.etcd.revision
-    site.target.gone = False
+    site.target.unreachable = False
     site.run(30, writes_per_tick=1)
     site.run(10)
-    assert (site.restorable(), site.requests) == (site.etcd.revision, 1)
+    assert (site.verified_last_revision(), site.backup_requests) == (site.etcd.revision, 1)
 
 
 def test_a_burst_of_large_writes_is_stored_at_once_in_bounded_segments(site):
     site.write(40, size=1024 * 1024)
     site.run(1.5)
-    assert site.restorable() == site.etcd.revision
-    assert max(one.stat().st_size for one in site.segments()) < 10 * 1024 * 1024
+    assert site.verified_last_revision() == site.etcd.revision
+    assert max(path.stat().st_size for path in site.segments()) < 10 * 1024 * 1024
 
 
 def test_the_last_writes_of_a_cluster_are_still_stored_after_a_restore_replaces_it(site):
     site.run(2, writes_per_tick=1)
     site.run(1)
     old, backup = site.etcd, site.backups[0]
-    site.etcd = Etcd("c2")
+    site.etcd = FakeEtcd("c2")
     site.write(3)
     site.run(1)
-    assert site.restorable(backup, old) == old.revision
+    assert site.verified_last_revision(backup, old) == old.revision
     site.back_up()
     site.run(5, writes_per_tick=1)
     site.run(10)
-    assert site.restorable() == site.etcd.revision
+    assert site.verified_last_revision() == site.etcd.revision
 
 
 def test_the_change_log_records_when_the_cluster_becomes_read_only_and_writable_again(site):
-    def closed():
+    def is_closed():
         return site.stored_log().windows()[-1].closed
 
     site.write(5)
-    site.closed_at = site.etcd.revision
+    site.closed_revision = site.etcd.revision
     site.run(2)
-    assert closed()
-    site.closed_at = 0
+    assert is_closed()
+    site.closed_revision = 0
     site.run(2)
-    assert not closed()
+    assert not is_closed()
 
 
 def test_change_log_files_are_encrypted_if_backup_public_keys_are_set(tmp_path):
     key = x25519.Identity.generate()
-    site = Site(tmp_path, public_keys=(str(key.to_public()),))
+    site = FollowerSite(tmp_path, public_keys=(str(key.to_public()),))
     site.back_up()
     site.run(5, writes_per_tick=1)
     site.run(10)
-    assert all(one.read_bytes().startswith(age.MAGIC) for one in site.segments())
-    assert site.restorable(keys=age.PrivateKeys(read=lambda: [str(key)])) == site.etcd.revision
+    assert all(path.read_bytes().startswith(age.MAGIC) for path in site.segments())
+    assert (
+        site.verified_last_revision(keys=age.PrivateKeys(read=lambda: [str(key)]))
+        == site.etcd.revision
+    )
     with pytest.raises(age.NoKey):
-        site.restorable()
+        site.verified_last_revision()
 
 
 def test_a_new_backup_does_not_reuse_change_log_files_from_before_encryption_was_enabled(site):
@@ -446,7 +449,10 @@ def test_a_new_backup_does_not_reuse_change_log_files_from_before_encryption_was
     site.run(10)
     shutil.rmtree(site.folder / f"{first.name}.log")
     assert all(path.read_bytes().startswith(age.MAGIC) for path in site.segments())
-    assert site.restorable(keys=age.PrivateKeys(read=lambda: [str(key)])) == site.etcd.revision
+    assert (
+        site.verified_last_revision(keys=age.PrivateKeys(read=lambda: [str(key)]))
+        == site.etcd.revision
+    )
 
 
 def test_restoring_to_a_time_during_an_outage_reports_the_earlier_time_actually_used(site):
@@ -462,18 +468,18 @@ def test_restoring_to_a_time_during_an_outage_reports_the_earlier_time_actually_
 
 
 def test_backup_requests_do_not_back_off_while_the_cluster_is_read_only(site):
-    site.obliges, site.closed_at = False, site.etcd.revision
+    site.takes_requested_backups, site.closed_revision = False, site.etcd.revision
     site.etcd.users = Users(2, True)
     site.run(60)
-    assert 10 <= site.requests <= 13
+    assert 10 <= site.backup_requests <= 13
 
 
 # Data that a watch does not report
 
 
 def stored_ttls(site, revision):
-    [found] = site.stored_log().revisions(revision - 1, revision)
-    return dict(found.leases)
+    [stored] = site.stored_log().revisions(revision - 1, revision)
+    return dict(stored.leases)
 
 
 @pytest.mark.parametrize("writes", [0, 1])
@@ -483,7 +489,7 @@ def test_lease_ttls_are_restorable_even_if_they_were_fetched_long_after_the_writ
     site.write(leases=site.etcd.ttls)
     site.run(10, writes)
     assert 0 in stored_ttls(site, 2).values()
-    site.following.stop_watch()
+    site.recorder.stop_watch()
     site.back_up()
     site.run(30, writes)
     assert stored_ttls(site, 2) == site.etcd.ttls
@@ -501,7 +507,7 @@ def test_a_reused_lease_id_is_restored_with_the_ttl_that_it_had_at_that_revision
 
 def test_the_change_log_is_not_finalized_until_lease_ttls_are_stored(site):
     site.write(leases=[7])
-    site.closed_at = site.etcd.revision
+    site.closed_revision = site.etcd.revision
     site.run(10)
     assert not site.plan(Source()).closed
     site.etcd.ttls[7] = 600
@@ -515,77 +521,77 @@ def test_a_backup_is_requested_when_etcds_auth_status_becomes_readable_again(sit
     site.run(20, writes_per_tick=1)
     site.back_up()
     site.run(20)
-    assert (site.restorable(), site.requests) == (site.etcd.revision, 0)
+    assert (site.verified_last_revision(), site.backup_requests) == (site.etcd.revision, 0)
     site.etcd.users = Users(1, False)
     site.run(20)
-    assert site.requests == 1
+    assert site.backup_requests == 1
 
 
-def moments(site, seconds, every=4):
+def write_for(site, seconds, every=4):
     """Write for `seconds`, and return a map from true Unix times to the revision at each."""
-    found = {}
+    revisions = {}
     for _ in range(round(seconds / every)):
         site.write()
         site.run(every)
-        found[site.unix_time() - 1] = site.etcd.revision
-    return found
+        revisions[site.unix_time() - 1] = site.etcd.revision
+    return revisions
 
 
-def restored(site, wanted):
-    """Return the revision that each time in `wanted` restores, omitting refused times."""
-    found, repository = {}, site.repository()
-    for time in wanted:
+def revisions_restored_at(site, times):
+    """Return the revision that each of `times` restores, omitting refused times."""
+    revisions, repository = {}, site.repository()
+    for time in times:
         with suppress(NoSuchBackup):
             plan = plan_restore(repository, Request(source=Source(at=Moment(time=time))))
             assert (plan.at, plan.time_uncertain) == (time, False)
-            found[time] = plan.revision
-    return found
+            revisions[time] = plan.revision
+    return revisions
 
 
-STEPS = pytest.mark.parametrize("step", [7200, 30, -30, -7200])
+with_clock_steps = pytest.mark.parametrize("step", [7200, 30, -30, -7200])
 
 
-@STEPS
+@with_clock_steps
 def test_a_brief_clock_step_does_not_shift_restore_times(site, step):
-    wanted = moments(site, 40)
+    expected = write_for(site, 40)
     site.clock_error = step
-    wanted |= moments(site, 12)
+    expected |= write_for(site, 12)
     site.back_up()
     site.clock_error = 0
-    wanted |= moments(site, 40)
-    moments(site, 12)
-    assert restored(site, wanted) == wanted
+    expected |= write_for(site, 40)
+    write_for(site, 12)
+    assert revisions_restored_at(site, expected) == expected
     assert site.stored_log().windows()[-1].until <= site.unix_time()
 
 
-@STEPS
+@with_clock_steps
 def test_restoring_by_time_is_refused_until_a_corrected_clock_has_settled(tmp_path, step):
-    site = Site(tmp_path)
+    site = FollowerSite(tmp_path)
     site.clock_error = step
     site.start_scheduler()
     site.back_up()
-    moments(site, 40)
+    write_for(site, 40)
     site.clock_error = 0
-    uncertain = moments(site, SETTLE_SECONDS - 20, every=20)
-    assert restored(site, uncertain) == {}
+    uncertain = write_for(site, SETTLE_SECONDS - 20, every=20)
+    assert revisions_restored_at(site, uncertain) == {}
     assert site.plan(Source()).time_uncertain
-    moments(site, 60)
+    write_for(site, 60)
     site.back_up()
-    wanted = moments(site, 20)
-    moments(site, 12, every=12)
-    assert restored(site, uncertain | wanted) == wanted
-    assert site.restorable(site.backups[-1]) == site.etcd.revision
+    expected = write_for(site, 20)
+    write_for(site, 12, every=12)
+    assert revisions_restored_at(site, uncertain | expected) == expected
+    assert site.verified_last_revision(site.backups[-1]) == site.etcd.revision
     assert site.follower.complete_until <= site.unix_time()
 
 
 def test_restoring_to_a_time_that_clock_skew_between_schedulers_made_ambiguous_fails(site):
-    wanted = moments(site, 40)
-    moments(site, 8)
-    twice = moments(site, 32)
-    moments(site, 20)
+    expected = write_for(site, 40)
+    write_for(site, 8)
+    ambiguous = write_for(site, 32)
+    write_for(site, 20)
     site.clock_error = -56
     site.start_scheduler()
-    moments(site, 100)
-    assert restored(site, wanted | twice) == wanted
+    write_for(site, 100)
+    assert revisions_restored_at(site, expected | ambiguous) == expected
     with pytest.raises(NoSuchBackup, match=r"clock was changed.*specify a revision"):
-        site.plan(Source(at=Moment(time=min(twice))))
+        site.plan(Source(at=Moment(time=min(ambiguous))))

@@ -34,19 +34,19 @@ from tests.cluster import make
 from tests.support.admin_stand import HOLDER, TOKEN, TOKENS, Scheduler, scheduler
 
 BEARER = {"Authorization": f"Bearer {TOKEN}"}
-OURS = json.dumps({"cluster": "c"})
-ANSWERED_AT_ONCE = 40
+CLUSTER_BODY = json.dumps({"cluster": "c"})
+HANDLER_THREADS = 40
 """The size of starlette's thread pool for request handlers."""
 
 
 @pytest.fixture(scope="module")
-def leader() -> Iterator[Scheduler]:
-    with scheduler() as running:
-        yield running
+def active() -> Iterator[Scheduler]:
+    with scheduler() as active:
+        yield active
 
 
 @contextmanager
-def serving(app: Starlette) -> Iterator[Scheduler]:
+def serve_admin_app(app: Starlette) -> Iterator[Scheduler]:
     """Serve only the admin interface, without a core to handle posted events."""
     server = HttpServer(app, "127.0.0.1", 0)
     server.start()
@@ -59,8 +59,8 @@ def test_a_standby_rejects_posts_with_409_and_names_the_active_scheduler(path: s
     """A tool can then retry at the active scheduler.  This also holds without a token."""
     with scheduler(standby=True) as standby:
         for headers in ({}, BEARER):
-            status, said = standby.asked("POST", path, OURS, headers)
-            assert (status, said.count(HOLDER)) == (409, 1)
+            status, message = standby.asked("POST", path, CLUSTER_BODY, headers)
+            assert (status, message.count(HOLDER)) == (409, 1)
 
 
 def test_a_standby_is_live_and_reports_its_role_but_not_cluster_health() -> None:
@@ -74,38 +74,47 @@ def test_a_standby_is_live_and_reports_its_role_but_not_cluster_health() -> None
 
 
 def test_livez_responds_while_all_handler_threads_are_busy() -> None:
-    model, go_on, asked = make.CONTROLLER.start(make.settings()), threading.Event(), Semaphore(0)
+    model, released, handler_started = (
+        make.CONTROLLER.start(make.settings()),
+        threading.Event(),
+        Semaphore(0),
+    )
 
     def snapshot() -> tuple[Model, float]:
-        asked.release()
-        assert go_on.wait(60)
+        handler_started.release()
+        assert released.wait(60)
         return model, 1.0
 
     app = admin_app(snapshot, Operator(lambda _: None), TOKENS, EventLog(), ("lost",))
     # Each path gets only a few of the threads.
     names = ("status", "members", "findings", "backups", "config", "targets", "incidents")
     paths = 5 * ("/members", "/backups", "/healthz", *(f"/v1/{name}" for name in names))
-    with serving(app) as here, ThreadPoolExecutor(len(paths)) as crowd:
-        others = [crowd.submit(here.asked, "GET", path) for path in paths]
+    with serve_admin_app(app) as admin, ThreadPoolExecutor(len(paths)) as pool:
+        blocked_requests = [pool.submit(admin.asked, "GET", path) for path in paths]
         try:
-            assert all(asked.acquire(timeout=60) for _ in range(ANSWERED_AT_ONCE))
-            assert here.asked("GET", "/livez")[0] == 200
-            assert not any(one.done() for one in others)
+            assert all(handler_started.acquire(timeout=60) for _ in range(HANDLER_THREADS))
+            assert admin.asked("GET", "/livez")[0] == 200
+            assert not any(request.done() for request in blocked_requests)
         finally:
-            go_on.set()
+            released.set()
 
 
 def test_livez_fails_when_the_scheduler_is_stuck() -> None:
     """The admin port still responds, because it has its own threads."""
-    model, busy = make.CONTROLLER.start(make.settings()), [59.0]
+    model, busy_seconds = make.CONTROLLER.start(make.settings()), [59.0]
     operator = Operator(lambda _: None)
     app = admin_app(
-        lambda: (model, 1.0), operator, TOKENS, EventLog(), ("lost",), busy_seconds=lambda: busy[0]
+        lambda: (model, 1.0),
+        operator,
+        TOKENS,
+        EventLog(),
+        ("lost",),
+        busy_seconds=lambda: busy_seconds[0],
     )
-    with serving(app) as here:
-        assert here.asked("GET", "/livez")[0] == 200
-        busy[0] = 75.0
-        assert here.asked("GET", "/livez") == (
+    with serve_admin_app(app) as admin:
+        assert admin.asked("GET", "/livez")[0] == 200
+        busy_seconds[0] = 75.0
+        assert admin.asked("GET", "/livez") == (
             503,
             "the scheduler has been stuck for 75 s: restart it; the members keep serving\n",
         )
@@ -114,7 +123,7 @@ def test_livez_fails_when_the_scheduler_is_stuck() -> None:
 def test_endpoints_tolerate_a_restore_path_that_is_not_utf8() -> None:
     """A file name is arbitrary bytes, for example in Latin-1."""
     path = b"/srv/caf\xe9.db".decode("utf-8", "surrogateescape")
-    told = CompletedRestore(
+    completed = CompletedRestore(
         generation=2,
         at=1.0,
         source=path,
@@ -136,57 +145,57 @@ def test_endpoints_tolerate_a_restore_path_that_is_not_utf8() -> None:
         failure=f"{path} is bad",
     )
     model = evolve(
-        model, phase="lost", record=evolve(model.record, restores=(told,), restore=restore)
+        model, phase="lost", record=evolve(model.record, restores=(completed,), restore=restore)
     )
     events = EventLog()
     events.add(HistoryEntry(kind=HistoryKind.RESTORE, text=f"{path} is bad", warning=True), 0.0)
     operator = Operator(lambda _: None)
     app = admin_app(lambda: (model, 1.0), operator, TOKENS, events, ("lost",))
-    with serving(app) as here:
-        for where in (
+    with serve_admin_app(app) as admin:
+        for endpoint in (
             "/",
             "/stats",
             "/events",
             "/restore/dry-run?source=file:///srv/caf%E9.db",
         ):
-            assert "/srv/caf\ufffd.db" in here.asked("GET", where)[1], where
-        assert here.asked("GET", "/metrics")[0] == 200
-        assert "/srv/caf\ufffd.db is bad" in here.asked("GET", "/healthz")[1]
+            assert "/srv/caf\ufffd.db" in admin.asked("GET", endpoint)[1], endpoint
+        assert admin.asked("GET", "/metrics")[0] == 200
+        assert "/srv/caf\ufffd.db is bad" in admin.asked("GET", "/healthz")[1]
 
 
 def test_responses_escape_terminal_control_characters() -> None:
     """Otherwise a terminal would execute them in curl's output."""
-    said = "no leader\x1b[2K\x9b1A\u202e"
-    assert Text(f"{said}\n").body == rb"no leader\x1b[2K\x9b1A\u202e" + b"\n"
-    assert Json({"caf\xe9": said}).body.decode().isprintable()
-    assert json.loads(Json({"caf\xe9": said}).body) == {"caf\xe9": said}
+    text = "no leader\x1b[2K\x9b1A\u202e"
+    assert Text(f"{text}\n").body == rb"no leader\x1b[2K\x9b1A\u202e" + b"\n"
+    assert Json({"caf\xe9": text}).body.decode().isprintable()
+    assert json.loads(Json({"caf\xe9": text}).body) == {"caf\xe9": text}
 
 
-def test_read_only_paths_reject_writes_with_405_despite_a_token(leader: Scheduler) -> None:
-    assert leader.asked("POST", "/stats", OURS, BEARER)[0] == 405
-    assert leader.asked("DELETE", "/", "", BEARER)[0] == 405
+def test_read_only_paths_reject_writes_with_405_despite_a_token(active: Scheduler) -> None:
+    assert active.asked("POST", "/stats", CLUSTER_BODY, BEARER)[0] == 405
+    assert active.asked("DELETE", "/", "", BEARER)[0] == 405
 
 
 @pytest.mark.parametrize("path", EVENT_TYPE_BY_PATH)
-def test_command_paths_reject_get_with_405_despite_a_token(leader: Scheduler, path: str) -> None:
-    assert leader.asked("GET", path, OURS, BEARER)[0] == 405
+def test_command_paths_reject_get_with_405_despite_a_token(active: Scheduler, path: str) -> None:
+    assert active.asked("GET", path, CLUSTER_BODY, BEARER)[0] == 405
 
 
 def test_a_reseed_dry_run_needs_no_token_and_says_why_a_reseed_would_be_refused(
-    leader: Scheduler,
+    active: Scheduler,
 ) -> None:
     """The result has fields for programs and lines for people."""
-    status, body = leader.asked("GET", "/reseed/dry-run?member=etcd-1")
-    told = json.loads(body)
+    status, body = active.asked("GET", "/reseed/dry-run?member=etcd-1")
+    dry_run = json.loads(body)
     assert status == 200
-    assert told["refused"].startswith("not now: the phase is recovering")
-    assert told["lines"][-1] == f"nothing would be done: {told['refused']}"
-    assert leader.asked("GET", "/reseed/dry-run")[1] == body
+    assert dry_run["refused"].startswith("not now: the phase is recovering")
+    assert dry_run["lines"][-1] == f"nothing would be done: {dry_run['refused']}"
+    assert active.asked("GET", "/reseed/dry-run")[1] == body
 
 
 @pytest.mark.parametrize("path", EVENT_TYPE_BY_PATH)
 @pytest.mark.parametrize(
-    "shown",
+    "authorization",
     [
         "",
         TOKEN,
@@ -200,37 +209,39 @@ def test_a_reseed_dry_run_needs_no_token_and_says_why_a_reseed_would_be_refused(
     ],
 )
 def test_a_command_without_a_valid_token_gets_401(
-    leader: Scheduler, path: str, shown: str, caplog: pytest.LogCaptureFixture
+    active: Scheduler, path: str, authorization: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The error is one line, and neither it nor the log contains the token."""
     with caplog.at_level(logging.DEBUG):
-        headers = {"Authorization": shown} if shown else {}
-        status, said = leader.asked("POST", path, OURS, headers)
-    assert (status, said.count("\n")) == (401, 1)
-    assert TOKEN not in said + caplog.text
-    assert not leader.runtime.model.record.uninstalling
+        headers = {"Authorization": authorization} if authorization else {}
+        status, message = active.asked("POST", path, CLUSTER_BODY, headers)
+    assert (status, message.count("\n")) == (401, 1)
+    assert TOKEN not in message + caplog.text
+    assert not active.runtime.model.record.uninstalling
 
 
-def test_each_command_is_recorded_with_the_name_of_its_token(leader: Scheduler) -> None:
+def test_each_command_is_recorded_with_the_name_of_its_token(active: Scheduler) -> None:
     """The client may send `name:token`, as in the token file."""
-    for name, shown in (("bob", TOKENS["bob"]), ("bob", f"bob:{TOKENS['bob']}"), ("alice", TOKEN)):
-        leader.asked("POST", "/backup", "", {"Authorization": f"Bearer {shown}"})
-        events = json.loads(leader.asked("GET", "/v1/events")[1])["events"]
+    for name, token in (("bob", TOKENS["bob"]), ("bob", f"bob:{TOKENS['bob']}"), ("alice", TOKEN)):
+        active.asked("POST", "/backup", "", {"Authorization": f"Bearer {token}"})
+        events = json.loads(active.asked("GET", "/v1/events")[1])["events"]
         (last,) = [event for event in events if event["kind"] == "order"][-1:]
         assert last["text"].startswith(f"{name} requested backup, which was refused: ")
         assert (last["about"]["by"], last["about"]["accepted"]) == (name, False)
 
 
-@pytest.mark.parametrize("shown", ["", "Bearer", "Bearer "])
-def test_without_configured_tokens_commands_get_403_naming_the_flag(shown: str) -> None:
+@pytest.mark.parametrize("authorization", ["", "Bearer", "Bearer "])
+def test_without_configured_tokens_commands_get_403_naming_the_flag(authorization: str) -> None:
     """An empty token is not accepted either."""
-    with scheduler(tokens={}) as running:
-        status, said = running.asked("POST", "/uninstall", OURS, {"Authorization": shown})
-        assert (status, said.count("-admin-token-file")) == (403, 1)
+    with scheduler(tokens={}) as active:
+        status, message = active.asked(
+            "POST", "/uninstall", CLUSTER_BODY, {"Authorization": authorization}
+        )
+        assert (status, message.count("-admin-token-file")) == (403, 1)
 
 
 @pytest.mark.parametrize(
-    ("body", "says"),
+    ("body", "reason"),
     [
         ("", "'cluster' is missing"),
         ("{}", "'cluster' is missing"),
@@ -243,39 +254,39 @@ def test_without_configured_tokens_commands_get_403_naming_the_flag(shown: str) 
     ],
 )
 def test_an_invalid_body_gets_400_with_a_one_line_reason(
-    leader: Scheduler, body: str, says: str
+    active: Scheduler, body: str, reason: str
 ) -> None:
-    status, said = leader.asked("POST", "/uninstall", body, BEARER)
-    assert (status, says in said, said.count("\n")) == (400, True, 1)
+    status, message = active.asked("POST", "/uninstall", body, BEARER)
+    assert (status, reason in message, message.count("\n")) == (400, True, 1)
 
 
 @pytest.mark.parametrize("names", ['"etcd-1"', "[1]", '{"a": 1}', "null"])
-def test_declare_dead_requires_a_nonempty_list_of_strings(leader: Scheduler, names: str) -> None:
-    status, said = leader.asked("POST", "/declare-dead", f'{{"members": {names}}}', BEARER)
-    assert (status, said) == (400, "'members' must be a list of strings\n")
-    status, said = leader.asked("POST", "/declare-dead", '{"members": []}', BEARER)
-    assert (status, said) == (409, "name the members that are dead\n")
+def test_declare_dead_requires_a_nonempty_list_of_strings(active: Scheduler, names: str) -> None:
+    status, message = active.asked("POST", "/declare-dead", f'{{"members": {names}}}', BEARER)
+    assert (status, message) == (400, "'members' must be a list of strings\n")
+    status, message = active.asked("POST", "/declare-dead", '{"members": []}', BEARER)
+    assert (status, message) == (409, "name the members that are dead\n")
 
 
-def test_an_oversized_body_gets_413(leader: Scheduler) -> None:
-    status, _said = leader.asked("POST", "/uninstall", " " * (MAX_BODY_BYTES + 1), BEARER)
+def test_an_oversized_body_gets_413(active: Scheduler) -> None:
+    status, _message = active.asked("POST", "/uninstall", " " * (MAX_BODY_BYTES + 1), BEARER)
     assert status == 413
 
 
 def test_a_refused_command_gets_409_an_accepted_one_gets_202_and_both_are_logged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    with scheduler() as running, caplog.at_level(logging.WARNING, "etcdmesos.admin"):
-        another = json.dumps({"cluster": "another"})
-        assert running.asked("POST", "/uninstall", another, BEARER) == (
+    with scheduler() as active, caplog.at_level(logging.WARNING, "etcdmesos.admin"):
+        wrong_cluster = json.dumps({"cluster": "another"})
+        assert active.asked("POST", "/uninstall", wrong_cluster, BEARER) == (
             409,
             "this scheduler manages cluster c, not another\n",
         )
-        status, said = running.asked("POST", "/uninstall", OURS, BEARER)
-        assert (status, said.startswith("uninstalling cluster c: ")) == (202, True)
-        assert running.runtime.model.record.uninstalling
-    logged = [vars(r) for r in caplog.records if r.name == "etcdmesos.admin"]
-    assert [(r["what"], r["by"], r["accepted"]) for r in logged] == [
+        status, message = active.asked("POST", "/uninstall", CLUSTER_BODY, BEARER)
+        assert (status, message.startswith("uninstalling cluster c: ")) == (202, True)
+        assert active.runtime.model.record.uninstalling
+    logged = [vars(record) for record in caplog.records if record.name == "etcdmesos.admin"]
+    assert [(record["what"], record["by"], record["accepted"]) for record in logged] == [
         ("UninstallAsked", "127.0.0.1", False),
         ("UninstallAsked", "127.0.0.1", True),
     ]
@@ -283,21 +294,21 @@ def test_a_refused_command_gets_409_an_accepted_one_gets_202_and_both_are_logged
 
 
 def test_a_password_in_the_address_of_a_backup_is_not_logged(
-    leader: Scheduler, caplog: pytest.LogCaptureFixture
+    active: Scheduler, caplog: pytest.LogCaptureFixture
 ) -> None:
     source = "https://backup:s3cr3t@store.example/etcd/c/latest"
     with caplog.at_level(logging.DEBUG):
-        _, said = leader.asked("POST", "/restore", json.dumps({"source": source}), BEARER)
+        _, message = active.asked("POST", "/restore", json.dumps({"source": source}), BEARER)
     logged = [str(vars(record)) for record in caplog.records]
     assert any("store.example" in line for line in logged)
-    assert "s3cr3t" not in said + "".join(logged)
+    assert "s3cr3t" not in message + "".join(logged)
 
 
 def test_shutdown_leaves_a_pending_request_unknown_and_refuses_new_ones() -> None:
-    heard: list[Event] = []
+    events: list[Event] = []
 
     def post(event: Event) -> None:
-        heard.append(event)
+        events.append(event)
         operator.close()
 
     operator = Operator(post)
@@ -305,41 +316,43 @@ def test_shutdown_leaves_a_pending_request_unknown_and_refuses_new_ones() -> Non
         operator.ask(UninstallAsked, {"cluster": "c"})
     answer = operator.ask(UninstallAsked, {"cluster": "c"})
     assert (answer.accepted, answer.text) == (False, "this scheduler is shutting down")
-    assert heard == [UninstallAsked(number=1, cluster="c")]
+    assert events == [UninstallAsked(number=1, cluster="c")]
 
 
 def test_replying_to_an_admin_request_that_is_no_longer_waiting_is_not_an_error() -> None:
-    heard: list[Event] = []
+    events: list[Event] = []
     answer = AnswerOperator(number=7, accepted=True, text="x")
-    Operator(heard.append).submit(answer)
-    assert heard == [CommandDone(command=answer)]
+    Operator(events.append).submit(answer)
+    assert events == [CommandDone(command=answer)]
 
 
 def test_an_admin_request_that_sets_its_own_request_number_is_rejected() -> None:
     """A client must not choose the request number, which could belong to another request."""
-    heard: list[Event] = []
+    events: list[Event] = []
     with pytest.raises(BadUsage):
-        Operator(heard.append).ask(UninstallAsked, {"cluster": "c", "number": 2})
-    assert heard == []
+        Operator(events.append).ask(UninstallAsked, {"cluster": "c", "number": 2})
+    assert events == []
 
 
 def test_events_after_an_id_are_returned_oldest_first() -> None:
     """A standby has its own events."""
     with scheduler(standby=True) as standby:
-        told = json.loads(standby.asked("GET", "/events")[1])
-        holder = next(entry for entry in told if entry["kind"] == "leadership")
-        assert HOLDER in holder["text"]
-        later = json.loads(standby.asked("GET", f"/events?after={holder['id']}")[1])
-        assert [entry["id"] for entry in later] == list(range(holder["id"] + 1, len(told) + 1))
+        events = json.loads(standby.asked("GET", "/events")[1])
+        leadership = next(entry for entry in events if entry["kind"] == "leadership")
+        assert HOLDER in leadership["text"]
+        later = json.loads(standby.asked("GET", f"/events?after={leadership['id']}")[1])
+        assert [entry["id"] for entry in later] == list(
+            range(leadership["id"] + 1, len(events) + 1)
+        )
 
 
 @pytest.mark.parametrize("after", ["-1", "x", "%0a", "1" * 30, "٣"])
-def test_an_invalid_event_id_gets_a_one_line_400(leader: Scheduler, after: str) -> None:
-    status, said = leader.asked("GET", f"/events?after={quote(after, safe='%')}")
-    assert (status, said.count("\n")) == (400, 1)
+def test_an_invalid_event_id_gets_a_one_line_400(active: Scheduler, after: str) -> None:
+    status, message = active.asked("GET", f"/events?after={quote(after, safe='%')}")
+    assert (status, message.count("\n")) == (400, 1)
 
 
-def test_the_metrics_format_follows_the_accept_header(leader: Scheduler) -> None:
-    assert 'etcd_mesos_role{role="leader"} 1.0' in leader.asked("GET", "/metrics")[1]
+def test_the_metrics_format_follows_the_accept_header(active: Scheduler) -> None:
+    assert 'etcd_mesos_role{role="leader"} 1.0' in active.asked("GET", "/metrics")[1]
     openmetrics = {"Accept": "application/openmetrics-text; version=1.0.0"}
-    assert leader.asked("GET", "/metrics", "", openmetrics)[1].endswith("# EOF\n")
+    assert active.asked("GET", "/metrics", "", openmetrics)[1].endswith("# EOF\n")

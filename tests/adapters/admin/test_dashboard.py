@@ -17,7 +17,7 @@ from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
-from tests.adapters.admin.test_proxies import proxy_header, send
+from tests.adapters.admin.proxy_reports import proxy_header, report_as_proxies
 from tests.adapters.mesos.test_sandboxes import mesos
 from tests.cluster import make
 from tests.cluster.stage import Stage
@@ -27,7 +27,9 @@ from tests.support.free_ports import free_port
 
 pytestmark = pytest.mark.real
 
-UNASKED = "given launched reseed_timeout=10\nstarting etcd-1 etcd-2 etcd-3\ntick 70"
+NOT_PROBED_YET = """given launched reseed_timeout=10
+starting etcd-1 etcd-2 etcd-3
+tick 70"""
 """The scheduler does not know yet which members are running."""
 NO_QUORUM = """given healthy
 etcd etcd-1 leader=none progress=lost
@@ -45,53 +47,72 @@ etcd etcd-1
 seeded etcd-1
 report etcd-1 seeded
 tick 1"""
-STATE = "document.documentElement.dataset.state"
-SHOWN = "document.getElementById('{}').innerText.includes(arguments[0])"
+CLOSED = """given-logged
+close
+stopped
+tick 3"""
+RESTORING = """given healthy backups=yes
+failed etcd-1 etcd-2 etcd-3
+tick 30
+restore"""
+RESTARTED_WITHOUT_BACKUPS = """given healthy backups=yes
+start size=3
+record stored
+subscribed fw-1
+running etcd-1 etcd-2 etcd-3 reconciled
+schedulers node1 node2:backup-url=s3://b"""
+"""The active scheduler has lost its -backup-url, and the standby has one."""
+EXTERNAL_MEMBER_ADDED = """given healthy
+move-out x=http://x:2380
+outcome done add x
+tick 3"""
+PAGE_STATE = "document.documentElement.dataset.state"
+CONTAINS_TEXT = "document.getElementById('{}').innerText.includes(arguments[0])"
 
 
-class Page:
+class Dashboard:
     """The admin interface of a scheduler, at the end of a story."""
 
     def __init__(self, story, logs=None):
-        self.events, self.began = EventLog(), datetime.now(UTC)
-        self.tell(story)
+        self.events, self.created_at = EventLog(), datetime.now(UTC)
+        self.play(story)
         self.operator = Operator(self._step)
         self.measured = {"measurements": []}
         app = admin_app(
-            *(lambda: self.now, self.operator, TOKENS, self.events, ("healthy",)),
+            *(lambda: self.snapshot, self.operator, TOKENS, self.events, ("healthy",)),
             logs=logs,
             measured=lambda: self.measured,
         )
         self.server = HttpServer(app, "127.0.0.1", 0)
 
-    def tell(self, story):
+    def play(self, story):
         """Play `story` and serve the resulting state."""
         stage = Stage()
         stage.play(story)
-        self.now = stage.model, stage.now
+        self.snapshot = stage.model, stage.now
 
     def move_to_the_present(self):
         """Shift the story to the present, because the page uses the server's clock."""
-        model, now = self.now
+        model, now = self.snapshot
         settings = evolve(model.settings, wall_clock=time.time() - now)
-        self.now = evolve(model, settings=settings), now
+        self.snapshot = evolve(model, settings=settings), now
 
-    def happened(self, seconds, kind, text="x", warning=False, **about):
-        """Add an event from that many seconds ago."""
+    def add_event(self, seconds_ago, kind, text="x", warning=False, **about):
+        """Add an event that took place `seconds_ago`."""
         entry = HistoryEntry(kind=HistoryKind(kind), text=text, warning=warning, about=about)
-        self.events.add(entry, 0.0, self.began - timedelta(seconds=seconds))
+        self.events.add(entry, 0.0, self.created_at - timedelta(seconds=seconds_ago))
 
-    def became(self, seconds, state, noticed_after=0, **about):
-        """Add a change of availability that took place that many seconds ago."""
-        since = (self.began - timedelta(seconds=seconds)).isoformat()
-        self.happened(
-            seconds - noticed_after, "availability", state, state=state, since=since, **about
+    def add_availability_change(self, seconds_ago, state, noticed_after=0, **about):
+        """Add a change of availability that took place `seconds_ago`."""
+        since = (self.created_at - timedelta(seconds=seconds_ago)).isoformat()
+        self.add_event(
+            seconds_ago - noticed_after, "availability", state, state=state, since=since, **about
         )
 
     def _step(self, event):
-        model, now = self.now
+        model, now = self.snapshot
         step = make.CONTROLLER.step(model, event, now)
-        self.now = step.model, now
+        self.snapshot = step.model, now
         for command in step.commands:
             if isinstance(command, AnswerOperator):
                 self.operator.submit(command)
@@ -105,69 +126,69 @@ class Page:
 
 
 @contextmanager
-def served(story, logs=None):
-    made = Page(story, logs)
-    made.server.start()
-    with closing(made.server):
-        yield made
+def serve_dashboard(story, logs=None):
+    dashboard = Dashboard(story, logs)
+    dashboard.server.start()
+    with closing(dashboard.server):
+        yield dashboard
 
 
 @contextmanager
-def opened(window, story, logs=None, prepare=lambda _: None, **look):
+def open_dashboard(window, story, logs=None, prepare=lambda _: None, **appearance):
     """Open the page for `story`, and leave it before its server stops."""
-    with served(story, logs) as shown:
-        prepare(shown)
+    with serve_dashboard(story, logs) as dashboard:
+        prepare(dashboard)
         window.open("about:blank")
         window.errors()  # discard those of earlier tests
-        window.look(**look)
-        window.open(shown.url)
-        yield shown
+        window.look(**appearance)
+        window.open(dashboard.url)
+        yield dashboard
         window.open("about:blank")
 
 
 @pytest.fixture(scope="module")
 def window(tmp_path_factory):
-    with browser(tmp_path_factory.mktemp("profile")) as found:
-        yield found
+    with browser(tmp_path_factory.mktemp("profile")) as browser_window:
+        yield browser_window
 
 
 @pytest.mark.ci
 def test_only_the_dashboards_own_assets_are_served():
     """The page needs no other host."""
-    with served("given healthy") as shown:
-        status, html = shown.get("/")
+    with serve_dashboard("given healthy") as dashboard:
+        status, html = dashboard.get("/")
         assert (status, "http://" in html.split("<script type=")[0]) == (200, False)
-        assert shown.get("/dashboard/main.js")[0] == 200
-        assert shown.get("/dashboard/style.css")[0] == 200
+        assert dashboard.get("/dashboard/main.js")[0] == 200
+        assert dashboard.get("/dashboard/style.css")[0] == 200
         for name in ("index.html", "__init__.py", "x.js", "..", "%00.js", "MAIN.JS"):
-            assert shown.get(f"/dashboard/{name}")[0] == 404, name
+            assert dashboard.get(f"/dashboard/{name}")[0] == 404, name
 
 
 @pytest.mark.ci
 def test_the_page_shows_the_essential_status_without_javascript():
     """This helps in a terminal browser.  Text from events is escaped."""
-    stats = report.stats(*Page("given healthy\nfailed etcd-2").now)
+    stats = report.stats(*Dashboard("given healthy\nfailed etcd-2").snapshot)
     text = "</noscript><script>alert(1)</script>"
-    told = {"time": "2026-12-21T03:00:00.000+00:00", "kind": "end", "text": text}
-    html = page(stats, [told])
+    event = {"time": "2026-12-21T03:00:00.000+00:00", "kind": "end", "text": text}
+    html = page(stats, [event])
     assert "<p>etcd-2 is dead (TASK_FAILED)</p>" in html
     assert f"<p>etcd-1 at {stats['members'][0]['clientURL']}, serving</p>" in html
     assert f"<p>2026-12-21T03:00:00 end: {escape(text)}</p>" in html
     assert "<script>" not in html
-    with served(NO_QUORUM) as shown:
-        assert "<noscript><p>c: DOWN.  Clients cannot write" in shown.get("/")[1]
+    with serve_dashboard(NO_QUORUM) as dashboard:
+        assert "<noscript><p>c: DOWN.  Clients cannot write" in dashboard.get("/")[1]
 
 
 @needs_browser
 @pytest.mark.parametrize(
-    ("story", "urgency", "says"),
+    ("story", "urgency", "summary"),
     [
         ("given healthy", "good", "Tolerates 1 failure"),
         ("given healthy\nfailed etcd-2", "warning", "Tolerates no failure"),
         (NO_QUORUM, "bad", "no quorum"),
         ("given healthy\nfailed etcd-2 etcd-3", "bad", "Clients cannot write"),
         ("given healthy\nreplace etcd-2", "good", "Next: "),
-        ("given-logged\nclose\nstopped\ntick 3", "planned", "read-only"),
+        (CLOSED, "planned", "read-only"),
         ("given healthy\nfailed etcd-1 etcd-2 etcd-3", "bad", "all members are dead"),
         (
             "given healthy\netcd etcd-1 etcd-2 etcd-3 nospace=etcd-1\ntick 3",
@@ -177,14 +198,14 @@ def test_the_page_shows_the_essential_status_without_javascript():
         ("given healthy\nunreachable etcd-2\ntick 5", "good", "Mesos cannot reach its agent"),
         ("given connected", "planned", "Waiting for offers"),
         ("start", "unknown", "Waiting for the record"),
-        (f"{UNASKED}\nrunning etcd-1", "unknown", "Cannot test writes"),
+        (f"{NOT_PROBED_YET}\nrunning etcd-1", "unknown", "Cannot test writes"),
     ],
 )
-def test_the_page_shows_the_urgency_and_summary_of_each_state(window, story, urgency, says):
+def test_the_page_shows_the_urgency_and_summary_of_each_state(window, story, urgency, summary):
     """The colour follows the verdict, so planned work is green."""
-    with opened(window, story):
+    with open_dashboard(window, story):
         assert window.wait("document.documentElement.dataset.state") == urgency
-        window.wait("document.body.innerText.includes(arguments[0])", says)
+        window.wait("document.body.innerText.includes(arguments[0])", summary)
         assert window.errors() == []
 
 
@@ -192,24 +213,24 @@ def test_the_page_shows_the_urgency_and_summary_of_each_state(window, story, urg
 @pytest.mark.ci
 def test_the_page_updates_without_a_reload(window):
     """If the scheduler stops answering, the page keeps the last status and shows its age."""
-    with served("given healthy") as shown:
-        window.open(shown.url)
+    with serve_dashboard("given healthy") as dashboard:
+        window.open(dashboard.url)
         window.run("window.same = true")
-        shown.tell("given healthy\nfailed etcd-2")
-        shown.events.add(HistoryEntry(kind=HistoryKind.END, text="etcd-2 ended"), 0.0)
-        window.wait(SHOWN.format("findings"), "etcd-2 is dead")
-        window.wait(SHOWN.format("events"), "etcd-2 ended")
-        shown.events.add(HistoryEntry(kind=HistoryKind.END, text="etcd-2 ended"), 0.0)
-        window.wait(SHOWN.format("events"), "etcd-2 ended (2 times, last at ")
-    window.wait(SHOWN.format("connection"), "No answer from the scheduler")
+        dashboard.play("given healthy\nfailed etcd-2")
+        dashboard.events.add(HistoryEntry(kind=HistoryKind.END, text="etcd-2 ended"), 0.0)
+        window.wait(CONTAINS_TEXT.format("findings"), "etcd-2 is dead")
+        window.wait(CONTAINS_TEXT.format("events"), "etcd-2 ended")
+        dashboard.events.add(HistoryEntry(kind=HistoryKind.END, text="etcd-2 ended"), 0.0)
+        window.wait(CONTAINS_TEXT.format("events"), "etcd-2 ended (2 times, last at ")
+    window.wait(CONTAINS_TEXT.format("connection"), "No answer from the scheduler")
     assert window.run("return document.documentElement.dataset.state") == "unknown"
-    assert window.run(f"return {SHOWN.format('members')}", "etcd-2")
+    assert window.run(f"return {CONTAINS_TEXT.format('members')}", "etcd-2")
     assert window.run("return window.same")
 
 
 @needs_browser
 def test_the_page_counts_down_to_the_automatic_reseed_after_quorum_loss(window):
-    with opened(window, NO_QUORUM, prepare=Page.move_to_the_present):
+    with open_dashboard(window, NO_QUORUM, prepare=Dashboard.move_to_the_present):
         countdown = "document.querySelector('.countdown')?.innerText"
         first = window.wait(countdown)
         assert first.startswith("in 3 min")
@@ -219,7 +240,7 @@ def test_the_page_counts_down_to_the_automatic_reseed_after_quorum_loss(window):
 
 @needs_browser
 def test_after_quorum_loss_the_page_offers_the_same_ways_out_as_status(window):
-    with opened(window, NO_QUORUM, width=320):
+    with open_dashboard(window, NO_QUORUM, width=320):
         window.wait("document.querySelector('.headline button')")
         assert window.texts(".headline button") == [
             "Reseed from a survivor",
@@ -236,15 +257,15 @@ def test_after_quorum_loss_the_page_offers_the_same_ways_out_as_status(window):
 
 @needs_browser
 def test_cancel_restore_needs_a_restore_and_defragment_counts_as_dangerous(window):
-    with opened(window, "given healthy") as shown:
+    with open_dashboard(window, "given healthy") as dashboard:
         window.click(".dangerous summary")
         assert "Defragment" in window.texts(".dangerous button")
         assert "Cancel restore" not in window.texts("#actions button")
-        shown.tell("given healthy backups=yes\nfailed etcd-1 etcd-2 etcd-3\ntick 30\nrestore")
-        window.wait(SHOWN.format("actions"), "Cancel restore")
+        dashboard.play(RESTORING)
+        window.wait(CONTAINS_TEXT.format("actions"), "Cancel restore")
 
 
-GREEN = """return [...document.querySelectorAll("main *")].some((element) => {
+HAS_GREEN_ELEMENT = """return [...document.querySelectorAll("main *")].some((element) => {
     const { color, backgroundColor, fill } = getComputedStyle(element);
     return [color, backgroundColor, fill].includes("rgb(26, 127, 55)");
 })"""
@@ -252,69 +273,69 @@ GREEN = """return [...document.querySelectorAll("main *")].some((element) => {
 
 @needs_browser
 def test_the_dashboard_shows_a_warning_until_possible_data_loss_is_acknowledged(window):
-    with opened(window, f"{RESEEDED}\nresize 1\ntick 3"):
-        window.wait(SHOWN.format("loss"), "Possible data loss")
+    with open_dashboard(window, f"{RESEEDED}\nresize 1\ntick 3"):
+        window.wait(CONTAINS_TEXT.format("loss"), "Possible data loss")
         assert "Healthy" in window.texts(".verdict")[0]
-        assert (window.wait(STATE), window.run(GREEN)) == ("warning", False)
+        assert (window.wait(PAGE_STATE), window.run(HAS_GREEN_ELEMENT)) == ("warning", False)
         window.press("Acknowledge")
         window.fill("#action [type=password]", TOKEN)
         window.click("button.do")
-        window.wait(f"{STATE} === 'good'")
-        assert (window.texts("#loss"), window.run(GREEN)) == ([""], True)
+        window.wait(f"{PAGE_STATE} === 'good'")
+        assert (window.texts("#loss"), window.run(HAS_GREEN_ELEMENT)) == ([""], True)
 
 
 @needs_browser
 def test_the_page_lists_standby_schedulers_and_asks_to_confirm_disabled_backups(window):
-    story = "given healthy backups=yes\nstart size=3\nrecord stored\nsubscribed fw-1\n"
-    story += "running etcd-1 etcd-2 etcd-3 reconciled\nschedulers node1 node2:backup-url=s3://b"
-    with opened(window, story):
-        window.wait(SHOWN.format("schedulers"), "Standby: node2 (a:1), version 1")
+    with open_dashboard(window, RESTARTED_WITHOUT_BACKUPS):
+        window.wait(CONTAINS_TEXT.format("schedulers"), "Standby: node2 (a:1), version 1")
         assert window.texts("#schedulers li") == ["Has -backup-url=s3://b (active: not set)."]
-        window.wait(SHOWN.format("findings"), "Backups have stopped")
+        window.wait(CONTAINS_TEXT.format("findings"), "Backups have stopped")
         window.press("Accept the weaker settings")
         window.fill("#action [type=password]", TOKEN)
         window.click("button.do")
-        window.wait(SHOWN.format("dialog"), "no longer has -backup-url=s3://bucket/etcd")
+        window.wait(CONTAINS_TEXT.format("dialog"), "no longer has -backup-url=s3://bucket/etcd")
 
 
-def outage(shown):
+def add_outage(dashboard):
     """Add an outage of 325 s, noticed after 85 s, with 40 writes per second before and 12 after."""
-    shown.became(540, "healthy")
-    shown.happened(540, "leader", "etcd-1 is the leader", member="etcd-1")
-    shown.happened(440, "leader", "there is no leader", member="")
-    shown.became(445, "down", noticed_after=85, cause="two machines failed")
-    shown.happened(125, "reseed", "reseed done", True, repair="reseeded", data="Writes are lost.")
-    shown.became(120, "at_risk", serving=True)
-    shown.became(110, "healthy", serving=True)
-    shown.happened(100, "leader", "etcd-3 is the leader", member="etcd-3")
+    dashboard.add_availability_change(540, "healthy")
+    dashboard.add_event(540, "leader", "etcd-1 is the leader", member="etcd-1")
+    dashboard.add_event(440, "leader", "there is no leader", member="")
+    dashboard.add_availability_change(445, "down", noticed_after=85, cause="two machines failed")
+    dashboard.add_event(
+        125, "reseed", "reseed done", True, repair="reseeded", data="Writes are lost."
+    )
+    dashboard.add_availability_change(120, "at_risk", serving=True)
+    dashboard.add_availability_change(110, "healthy", serving=True)
+    dashboard.add_event(100, "leader", "etcd-3 is the leader", member="etcd-3")
     writes = [40.0] * 20 + [None] * 22 + [12.0] * 8
     series = {
         "every_seconds": 15,
-        "since": (shown.began - timedelta(seconds=15 * len(writes))).isoformat(),
+        "since": (dashboard.created_at - timedelta(seconds=15 * len(writes))).isoformat(),
         "writes_per_second": writes,
-        "commit_seconds": [one and 0.0042 for one in writes],
-        "db_bytes": [one and 20480 for one in writes],
+        "commit_seconds": [rate and 0.0042 for rate in writes],
+        "db_bytes": [rate and 20480 for rate in writes],
     }
-    shown.measured = {"measurements": [series]}
+    dashboard.measured = {"measurements": [series]}
 
 
-def bars(window, lane):
+def timeline_bars(window, lane):
     """Return the name and duration of each bar in a timeline lane, from left to right."""
     window.wait("document.querySelector(arguments[0])", f".lane.{lane} text")
     script = """return [...document.querySelectorAll(arguments[0])]
         .sort((a, b) => a.getBBox().x - b.getBBox().x).map((x) => x.getAttribute("aria-label"))"""
     labels = window.run(script, f".lane.{lane} g")
-    return [(one.partition(" from ")[0], one.partition("(")[2][:-1]) for one in labels]
+    return [(label.partition(" from ")[0], label.partition("(")[2][:-1]) for label in labels]
 
 
 @needs_browser
 def test_the_timeline_shows_an_outage_from_when_clients_were_affected(window):
-    with opened(window, "given healthy", prepare=outage):
+    with open_dashboard(window, "given healthy", prepare=add_outage):
         past = [("Healthy", "1 min 35 s"), ("DOWN", "5 min 25 s"), ("At risk", "10 s")]
-        assert bars(window, "availability")[:-1] == past
+        assert timeline_bars(window, "availability")[:-1] == past
         assert window.texts(".availability .warning text") == []  # its label would be cut
         window.hover(".availability .bad")
-        window.wait(SHOWN.format("timeline"), "(5 min 25 s)")
+        window.wait(CONTAINS_TEXT.format("timeline"), "(5 min 25 s)")
 
 
 @needs_browser
@@ -322,48 +343,48 @@ def test_the_timeline_shows_an_outage_from_when_clients_were_affected(window):
 def test_a_scheduler_failover_does_not_reset_how_long_the_cluster_is_shown_as_healthy(
     window, before, duration
 ):
-    def fail_over(page):
-        page.move_to_the_present()
-        page.became(7210, before)
-        page.became(3610, "healthy")
-        page.became(0, "healthy")  # the new scheduler's first verdict
+    def fail_over(dashboard):
+        dashboard.move_to_the_present()
+        dashboard.add_availability_change(7210, before)
+        dashboard.add_availability_change(3610, "healthy")
+        dashboard.add_availability_change(0, "healthy")  # the new scheduler's first verdict
 
-    with opened(window, "given healthy", prepare=fail_over):
-        window.wait(SHOWN.format("state"), duration)
+    with open_dashboard(window, "given healthy", prepare=fail_over):
+        window.wait(CONTAINS_TEXT.format("state"), duration)
 
 
 @needs_browser
 def test_the_leaders_bar_on_the_timeline_ends_when_no_leader_is_known(window):
-    """It does not start again when the cluster recovers."""
-    with opened(window, "given healthy", prepare=outage):
-        first, second = bars(window, "leader")
+    """The bar does not start again when the cluster recovers."""
+    with open_dashboard(window, "given healthy", prepare=add_outage):
+        first, second = timeline_bars(window, "leader")
         assert (first, second[0]) == (("etcd-1", "1 min 40 s"), "etcd-3")
 
 
 @needs_browser
 def test_the_timeline_shows_events_recorded_by_older_scheduler_versions(window):
-    def history(shown):
-        shown.happened(100, "phase", phase="healthy", serving=True)
-        shown.happened(90, "leader", member="etcd-1")
-        shown.happened(70, "phase", phase="degraded", serving=True)
-        shown.happened(50, "reseed", quorum=False)
-        shown.happened(45, "phase", phase="reseeding", serving=False)
-        shown.became(40, "healthy", serving=True)
-        shown.happened(20, "phase", "planned work", phase="degraded", serving=True)
+    def add_old_events(dashboard):
+        dashboard.add_event(100, "phase", phase="healthy", serving=True)
+        dashboard.add_event(90, "leader", member="etcd-1")
+        dashboard.add_event(70, "phase", phase="degraded", serving=True)
+        dashboard.add_event(50, "reseed", quorum=False)
+        dashboard.add_event(45, "phase", phase="reseeding", serving=False)
+        dashboard.add_availability_change(40, "healthy", serving=True)
+        dashboard.add_event(20, "phase", "planned work", phase="degraded", serving=True)
 
-    with opened(window, "given healthy", prepare=history):
+    with open_dashboard(window, "given healthy", prepare=add_old_events):
         past = [("Healthy", "30 s"), ("At risk", "20 s"), ("DOWN", "10 s")]
-        assert bars(window, "availability")[:-1] == past
-        assert bars(window, "leader") == [("etcd-1", "40 s")]
+        assert timeline_bars(window, "availability")[:-1] == past
+        assert timeline_bars(window, "leader") == [("etcd-1", "40 s")]
 
 
 @needs_browser
 def test_the_state_diagram_highlights_the_schedulers_current_phase(window):
-    with opened(window, "given healthy\nfailed etcd-2"):
+    with open_dashboard(window, "given healthy\nfailed etcd-2"):
         window.wait("document.querySelector('#statechart summary')")
         window.run("document.querySelector('#statechart summary').click()")
-        lit = "document.querySelector('.chart g.lit')?.textContent"
-        assert window.wait(lit).endswith("reconfiguring")
+        highlighted = "document.querySelector('.chart g.lit')?.textContent"
+        assert window.wait(highlighted).endswith("reconfiguring")
 
 
 @needs_browser
@@ -371,7 +392,7 @@ def test_graphs_show_the_value_under_the_pointer_and_zoom(window):
     """A violation of the Content-Security-Policy would be an error in the console."""
     values = """[...document.querySelectorAll(".u-series:last-child .u-value")]
         .map((x) => x.textContent).join() === arguments[0]"""
-    with opened(window, "given healthy", prepare=outage):
+    with open_dashboard(window, "given healthy", prepare=add_outage):
         window.press("10 min")
         window.hover("h1")
         window.wait(values, "12,4.2 ms,20 KiB")
@@ -380,16 +401,16 @@ def test_graphs_show_the_value_under_the_pointer_and_zoom(window):
         window.hover(".u-over", 0.5)
         window.wait(values, "no data,no data,no data")
         window.drag(".u-over", 0.6, 0.95)
-        window.wait(SHOWN.format("graphs"), "peak 12")
+        window.wait(CONTAINS_TEXT.format("graphs"), "peak 12")
         window.press("Reset zoom")
-        window.wait(SHOWN.format("graphs"), "peak 40")
+        window.wait(CONTAINS_TEXT.format("graphs"), "peak 40")
         assert window.errors() == []
 
 
 @needs_browser
 @pytest.mark.parametrize("secure", [True, False])
 def test_an_outage_is_shown_as_one_expandable_entry_whose_report_can_be_copied(window, secure):
-    with opened(window, "given healthy", prepare=outage) as shown:
+    with open_dashboard(window, "given healthy", prepare=add_outage) as dashboard:
         window.wait("document.querySelector('.graph canvas')")
         window.click(".incident summary")
         (summary,) = window.texts(".incident > summary")
@@ -397,32 +418,32 @@ def test_an_outage_is_shown_as_one_expandable_entry_whose_report_can_be_copied(w
         assert "lasted 5 min 35 s · 5 min 25 s without writes possible data loss" in summary
         assert window.texts(".incident .actions span") == ["Reseeded"]
         window.click(".incident details summary")
-        window.wait(SHOWN.format("incidents"), "reseed done")
+        window.wait(CONTAINS_TEXT.format("incidents"), "reseed done")
         assert "etcd-3 is the leader" not in window.texts(".incident")[0]
         allowed = ["clipboardReadWrite", "clipboardSanitizedWrite"]
-        window.cdp("Browser.grantPermissions", permissions=allowed, origin=shown.url)
+        window.cdp("Browser.grantPermissions", permissions=allowed, origin=dashboard.url)
         window.run("window.clipboard = navigator.clipboard")
         if not secure:  # as with plain HTTP on any host but localhost
             window.run("delete Navigator.prototype.clipboard")
         window.click(".incident button")
-        window.wait(SHOWN.format("incidents"), "Copied")
-        (incident,) = json.loads(shown.get("/v1/incidents")[1])["incidents"]
+        window.wait(CONTAINS_TEXT.format("incidents"), "Copied")
+        (incident,) = json.loads(dashboard.get("/v1/incidents")[1])["incidents"]
         assert window.run("return clipboard.readText()") == incident["report"]
         window.press("Show on timeline")
-        window.wait(SHOWN.format("timeline"), "Reset zoom")
+        window.wait(CONTAINS_TEXT.format("timeline"), "Reset zoom")
 
 
 @needs_browser
 def test_events_can_be_filtered(window):
     listed = "#events li span:last-child"
-    with opened(window, "given healthy", prepare=outage):
-        window.wait(SHOWN.format("events"), "reseed done")
+    with open_dashboard(window, "given healthy", prepare=add_outage):
+        window.wait(CONTAINS_TEXT.format("events"), "reseed done")
         window.fill("#events [name=kind]", "leader")
         assert len(window.texts(listed)) == 3
         window.fill("#events [name=search]", "LEADER etcd-1")
         assert window.texts(listed) == ["etcd-1 is the leader"]
         window.run("document.querySelector('#events [name=warnings]').click()")
-        window.wait(SHOWN.format("events"), "No events match")
+        window.wait(CONTAINS_TEXT.format("events"), "No events match")
         window.fill("#events [name=kind]", "")
         window.fill("#events [name=search]", "")
         assert window.texts(listed) == ["reseed done"]
@@ -438,11 +459,11 @@ panic: out of memory
 
 
 @contextmanager
-def log_viewer(window, content, guarded=False):
+def open_log_viewer(window, content, guarded=False):
     """Open the log viewer for etcd-1, whose agent has `content` in every file."""
-    agent = Page("given healthy").now[0].record.members[0].tasks[-1].agent_id
+    agent = Dashboard("given healthy").snapshot[0].record.members[0].tasks[-1].agent_id
     with mesos(content, agent=agent) as sandboxes:
-        with opened(window, "given healthy", MemberLogs(sandboxes, guarded)):
+        with open_dashboard(window, "given healthy", MemberLogs(sandboxes, guarded)):
             window.wait("document.querySelector(`[aria-label='Manage etcd-1']`)")
             window.click("[aria-label='Logs of etcd-1']")
             yield
@@ -450,8 +471,8 @@ def log_viewer(window, content, guarded=False):
 
 @needs_browser
 def test_log_lines_are_parsed_and_filtered(window):
-    with log_viewer(window, LOG):
-        window.wait(SHOWN.format("logs"), "5 of 5 lines")
+    with open_log_viewer(window, LOG):
+        window.wait(CONTAINS_TEXT.format("logs"), "5 of 5 lines")
         first = ["12-21 03:00:00.250", "info", "ready <b> term=2"]
         assert window.texts(".lines li:first-child > *") == first
         assert window.texts(".lines .level") == ["info", "warn", "error", "info", ""]
@@ -465,31 +486,31 @@ def test_log_lines_are_parsed_and_filtered(window):
 @needs_browser
 def test_the_log_viewer_follows_partial_lines_and_rotation(window):
     content = bytearray(LOG * 20 + b'{"level":"info","ms')
-    with log_viewer(window, content):
-        window.wait(SHOWN.format("logs"), "101 of 101 lines")
+    with open_log_viewer(window, content):
+        window.wait(CONTAINS_TEXT.format("logs"), "101 of 101 lines")
         content += b'g":"completed"}\n' + LOG
-        window.wait(SHOWN.format("logs"), "106 of 106 lines")
+        window.wait(CONTAINS_TEXT.format("logs"), "106 of 106 lines")
         assert window.texts(".message")[100] == "completed"
         below = "const x = document.querySelector('.lines'); return x.scrollHeight - x.scrollTop"
         assert window.run(f"{below} - x.clientHeight") <= 1
         content[:] = b"a new file\n"
-        window.wait(SHOWN.format("logs"), "a new file")
+        window.wait(CONTAINS_TEXT.format("logs"), "a new file")
 
 
 @needs_browser
 def test_the_log_viewer_asks_for_the_token_if_it_is_needed(window):
-    with log_viewer(window, LOG, guarded=True):
+    with open_log_viewer(window, LOG, guarded=True):
         window.fill("#logs [type=password]", TOKEN)
         window.press("Log in")
-        window.wait(SHOWN.format("logs"), "slow fdatasync")
+        window.wait(CONTAINS_TEXT.format("logs"), "slow fdatasync")
 
 
 @needs_browser
 def test_the_restore_picker_previews_a_backup_and_rejects_bad_times(window):
-    with opened(window, "given-logged") as shown:
-        (backup,) = json.loads(shown.get("/v1/backups")[1])["backups"]
+    with open_dashboard(window, "given-logged") as dashboard:
+        (backup,) = json.loads(dashboard.get("/v1/backups")[1])["backups"]
         window.press("Restore")
-        window.wait(SHOWN.format("dialog"), f"Restore a backup: {backup['name']}")
+        window.wait(CONTAINS_TEXT.format("dialog"), f"Restore a backup: {backup['name']}")
         window.wait("document.querySelector('button.do:enabled')")
         window.fill("#action [pattern]", "c")
         window.press("Cancel")
@@ -499,7 +520,7 @@ def test_the_restore_picker_previews_a_backup_and_rejects_bad_times(window):
         window.fill("#restore-time", "yesterday")
         assert window.texts(".picker button") == []
         window.fill("#restore-time", "2020-01-01 00:00:00")
-        window.wait(SHOWN.format("timeline"), "outside the restorable windows")
+        window.wait(CONTAINS_TEXT.format("timeline"), "outside the restorable windows")
         window.press("Preview restore")
         window.wait("document.querySelector('.preview.refused')")
         assert window.run("return document.querySelector('button.do').disabled")
@@ -518,12 +539,12 @@ OVERFLOWING = """return [...document.querySelectorAll("section, .graph, #tiles >
 def test_the_page_fits_the_window_without_overflow(window, tmp_path, width, scheme):
     """Long words wrap, and HTML in an event is shown as text."""
     story = "given-logged\nfailed etcd-2"
-    with opened(window, story, prepare=outage, width=width, scheme=scheme) as shown:
+    with open_dashboard(window, story, prepare=add_outage, width=width, scheme=scheme) as dashboard:
         window.wait("document.querySelector('.graph canvas')")
         window.click(".incident summary")
         text = "<img src=x onerror=alert(1)> </script>" + 300 * "x"
-        shown.events.add(HistoryEntry(kind=HistoryKind.TASK, text=text, warning=True), 0.0)
-        window.wait(SHOWN.format("events"), text)
+        dashboard.events.add(HistoryEntry(kind=HistoryKind.TASK, text=text, warning=True), 0.0)
+        window.wait(CONTAINS_TEXT.format("events"), text)
         window.picture(tmp_path / "page.png")
         assert window.run("return document.documentElement.scrollWidth") == width
         assert window.run(OVERFLOWING) == []
@@ -533,30 +554,30 @@ def test_the_page_fits_the_window_without_overflow(window, tmp_path, width, sche
 
 @needs_browser
 def test_a_standby_shows_the_active_schedulers_status(window):
-    """It also links to the active scheduler, where changes are made."""
-    with served("given healthy\nfailed etcd-2") as leader:
-        outage(leader)
-        address = leader.url.split("/")[2]
+    """The page also links to the active scheduler, where changes are made."""
+    with serve_dashboard("given healthy\nfailed etcd-2") as active:
+        add_outage(active)
+        address = active.url.split("/")[2]
         with scheduler(standby=True, holder=f"node-2, process 7, admin {address}") as standby:
             window.open(f"http://{standby.address}/")
-            window.wait(SHOWN.format("findings"), "etcd-2 is dead")
+            window.wait(CONTAINS_TEXT.format("findings"), "etcd-2 is dead")
             assert window.run("return document.documentElement.dataset.state") == "warning"
-            assert window.run("return document.querySelector('#standby a').href") == leader.url
+            assert window.run("return document.querySelector('#standby a').href") == active.url
             assert window.run("return document.getElementById('actions').innerText") == ""
-            window.wait(SHOWN.format("incidents"), "Two machines failed")
+            window.wait(CONTAINS_TEXT.format("incidents"), "Two machines failed")
             assert standby.asked("GET", "/dashboard/leader/operations")[0] == 404
-            leader.server.close()
-            window.wait(SHOWN.format("connection"), "No answer from the active scheduler")
+            active.server.close()
+            window.wait(CONTAINS_TEXT.format("connection"), "No answer from the active scheduler")
             window.open("about:blank")
 
 
 @needs_browser
 def test_a_standby_shows_unknown_if_the_active_scheduler_is_unreachable(window):
-    """It knows only which scheduler is active."""
+    """The standby knows only which scheduler is active."""
     holder = f"node-2, process 7, admin 127.0.0.1:{free_port()}"
     with scheduler(standby=True, holder=holder) as standby:
         window.open(f"http://{standby.address}/")
-        window.wait(SHOWN.format("standby"), holder)
+        window.wait(CONTAINS_TEXT.format("standby"), holder)
         assert window.run("return document.documentElement.dataset.state") == "unknown"
         window.open("about:blank")
 
@@ -570,7 +591,7 @@ def test_commands_that_can_lose_data_need_a_confirmation(window):
         window.wait("document.querySelector('.dangerous summary')")
         window.run("document.querySelector('.dangerous summary').click()")
         window.press("Reseed from a survivor")
-        window.wait(SHOWN.format("dialog"), "Nothing would be done: not now")
+        window.wait(CONTAINS_TEXT.format("dialog"), "Nothing would be done: not now")
         assert window.run("return document.querySelector('button.do').disabled")
         window.press("Cancel")
         window.press("Restore a backup")
@@ -582,7 +603,7 @@ def test_commands_that_can_lose_data_need_a_confirmation(window):
             window.fill("#action [pattern]", name)
             assert window.run("return document.getElementById('action').checkValidity()") is valid
         window.run("document.querySelector('button.do').click()")
-        window.wait(SHOWN.format("dialog"), "Uninstalling cluster c")
+        window.wait(CONTAINS_TEXT.format("dialog"), "Uninstalling cluster c")
         assert running.runtime.model.record.uninstalling
         window.open("about:blank")
 
@@ -592,15 +613,15 @@ def test_the_page_asks_for_the_token_only_once(window):
     """A wrong token is rejected.  After a valid one, the page shows the operator's name."""
     with scheduler() as running:
         window.open(f"http://{running.address}/")
-        for token, said in (("wrong", "The token is wrong"), (TOKEN, "Not now: ")):
+        for token, message in (("wrong", "The token is wrong"), (TOKEN, "Not now: ")):
             window.press("Pause")
             window.fill("#action [type=password]", token)
             window.run("document.querySelector('button.do').click()")
-            window.wait(SHOWN.format("dialog"), said)
+            window.wait(CONTAINS_TEXT.format("dialog"), message)
             window.press("Cancel")
-        window.wait(SHOWN.format("login"), "alice")
+        window.wait(CONTAINS_TEXT.format("login"), "alice")
         window.open(f"http://{running.address}/")
-        window.wait(SHOWN.format("login"), "alice")
+        window.wait(CONTAINS_TEXT.format("login"), "alice")
         window.press("Pause")
         assert window.run("return document.querySelector('#action [type=password]')") is None
         window.press("Cancel")
@@ -613,12 +634,12 @@ def test_the_page_asks_for_the_token_only_once(window):
 @needs_browser
 def test_each_member_has_a_menu_of_commands(window):
     """The leader's menu does not offer to make it the leader."""
-    with opened(window, "given healthy"):
+    with open_dashboard(window, "given healthy"):
         window.click("[aria-label='Manage etcd-1']")
         offered = "return [...document.querySelectorAll('#dialog li button')].map(x => x.innerText)"
         assert window.run(offered) == ["Restart", "Replace"]
         window.press("Replace")
-        window.wait(SHOWN.format("dialog"), "Replace: etcd-1")
+        window.wait(CONTAINS_TEXT.format("dialog"), "Replace: etcd-1")
         window.press("Cancel")
         window.press("Resize")
         sizes = "return [...document.querySelectorAll('#action option')].map(x => x.value)"
@@ -629,8 +650,8 @@ def test_each_member_has_a_menu_of_commands(window):
 
 @needs_browser
 def test_an_external_member_that_has_not_started_is_listed(window):
-    """It has no address yet.  The next external member is typed, not chosen from a list."""
-    with opened(window, "given healthy\nmove-out x=http://x:2380\noutcome done add x\ntick 3"):
+    """The member has no address yet.  The next external member is typed, not selected."""
+    with open_dashboard(window, EXTERNAL_MEMBER_ADDED):
         window.wait("document.querySelectorAll('#members tbody tr').length === 4")
         window.press("Move out of Mesos")
         assert window.run("return document.querySelector('#action input[name=member]') !== null")
@@ -645,20 +666,24 @@ def test_proxies_are_listed_with_html_escaped_and_the_earliest_certificate_expir
 ):
     markup = "<img/src=x>" + "W" * 80
 
-    def report_proxies(shown):
-        shown.move_to_the_present()
+    def report_proxies(dashboard):
+        dashboard.move_to_the_present()
         days_left = {"app-1": 300, "app-2": 10, markup: -1}
-        admin = Scheduler(None, f"127.0.0.1:{shown.server.port}")
+        admin = Scheduler(None, f"127.0.0.1:{dashboard.server.port}")
         for host, days in days_left.items():
-            send(admin, proxy_header(host=host, certificate_expiry=time.time() + days * 86400))
-        send(admin, *(proxy_header(host=f"plain-{n}") for n in range(20)))
+            report_as_proxies(
+                admin, proxy_header(host=host, certificate_expiry=time.time() + days * 86400)
+            )
+        report_as_proxies(admin, *(proxy_header(host=f"plain-{n}") for n in range(20)))
 
-    with opened(window, "given healthy", prepare=report_proxies, width=width) as shown:
-        window.wait(SHOWN.format("findings"), f"1 proxy reports an expired certificate ({markup}")
+    with open_dashboard(window, "given healthy", prepare=report_proxies, width=width) as dashboard:
+        window.wait(
+            CONTAINS_TEXT.format("findings"), f"1 proxy reports an expired certificate ({markup}"
+        )
         window.picture(tmp_path / "proxies.png")
         assert window.texts("#proxies strong")[:3] == [markup, "app-2", "app-1"]
         assert window.texts("#proxies summary") == ["18 more"]
-        assert window.run(f"return {STATE}") == "good"
+        assert window.run(f"return {PAGE_STATE}") == "good"
         assert window.run("return document.documentElement.scrollWidth") <= width
-        assert escape(markup) in shown.get("/")[1]
+        assert escape(markup) in dashboard.get("/")[1]
         assert window.errors() == []

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -18,16 +18,7 @@ from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.stores.history import FileHistory
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.errors import StoreUnavailable
-
-NOON = datetime(2026, 12, 21, 12, tzinfo=UTC)
-
-
-def happened(text: str) -> HistoryEntry:
-    return HistoryEntry(kind=HistoryKind.MEMBER, text=text)
-
-
-def texts(events: EventLog) -> list[str]:
-    return [entry.event.text for entry in events.since(None)[0]]
+from tests.adapters.admin.sample_events import NOON, event_texts, member_event
 
 
 def test_the_event_history_and_its_ids_survive_scheduler_restarts(tmp_path: Path) -> None:
@@ -35,9 +26,9 @@ def test_the_event_history_and_its_ids_survive_scheduler_restarts(tmp_path: Path
     store = FileHistory(tmp_path, "")
     for number in range(20):
         events = EventLog()
-        events.add(happened(f"event {number}"), 0.0, NOON + timedelta(seconds=number))
+        events.add(member_event(f"event {number}"), 0.0, NOON + timedelta(seconds=number))
         StoredEvents(events, store).save()
-    assert texts(events) == [f"event {number}" for number in range(20)]
+    assert event_texts(events) == [f"event {number}" for number in range(20)]
     assert len(store.names()) == 1
     last = events.since(None)[0][-2].global_id
     assert [entry.event.text for entry in events.since(last)[0]] == ["event 19"]
@@ -46,58 +37,58 @@ def test_the_event_history_and_its_ids_survive_scheduler_restarts(tmp_path: Path
 def test_a_watching_client_gets_the_previous_schedulers_events_once_they_are_loaded(
     tmp_path: Path,
 ) -> None:
-    """It gets each event once."""
+    """The client gets each event once."""
     store, first, second = FileHistory(tmp_path, ""), EventLog(), EventLog()
-    first.add(happened("before"), 0.0, NOON)
+    first.add(member_event("before"), 0.0, NOON)
     StoredEvents(first, store).save()
-    second.add(happened("since"), 0.0)
-    entries, place = second.since(None)
+    second.add(member_event("since"), 0.0)
+    entries, position = second.since(None)
     StoredEvents(second, store).save()
-    entries += second.changes_since(place)[0]
+    entries += second.changes_since(position)[0]
     assert [entry.event.text for entry in entries] == ["since", "before"]
 
 
 def test_stored_history_is_bounded_and_keeps_the_newest_events(tmp_path: Path) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
-    kept = StoredEvents(events, store)
-    events.add(happened("long ago"), 0.0, NOON - timedelta(days=40))
-    kept.save()
+    stored = StoredEvents(events, store)
+    events.add(member_event("long ago"), 0.0, NOON - timedelta(days=40))
+    stored.save()
     for number in range(2000):
-        events.add(happened(f"{number} {1000 * 'x'}"), 0.0, NOON)
+        events.add(member_event(f"{number} {1000 * 'x'}"), 0.0, NOON)
         if number % 100 == 0:
-            kept.save()
-    kept.save()
+            stored.save()
+    stored.save()
     sizes = [len(store.read(name)) for name in store.names()]
     assert MAX_TOTAL_BYTES - 2 * PIECE_BYTES < sum(sizes) <= MAX_TOTAL_BYTES
     assert max(sizes) < 2 * PIECE_BYTES
-    after = EventLog()
-    StoredEvents(after, store).save()
-    assert texts(after)[-1].startswith("1999 ")
+    reloaded = EventLog()
+    StoredEvents(reloaded, store).save()
+    assert event_texts(reloaded)[-1].startswith("1999 ")
 
 
 def test_events_are_saved_after_the_store_recovers(tmp_path: Path) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
-    kept = StoredEvents(events, store)
-    events.add(happened("while it is broken"), 0.0)
+    stored = StoredEvents(events, store)
+    events.add(member_event("while it is broken"), 0.0)
     (tmp_path / "history").write_text("in the way")
     for _ in range(2):
         with pytest.raises(StoreUnavailable):
-            kept.save()
+            stored.save()
     (tmp_path / "history").unlink()
-    kept.save()
+    stored.save()
     assert b"while it is broken" in store.read(store.names()[0])
 
 
 def test_damaged_lines_and_unknown_event_kinds_are_skipped(tmp_path: Path) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
-    events.add(happened("whole"), 0.0)
+    events.add(member_event("whole"), 0.0)
     StoredEvents(events, store).save()
     (name,) = store.names()
     data = store.read(name)
     store.write(name, b'{"id": 1}\n[]\n' + data.replace(b"member", b"dream") + data + data[:30])
-    after = EventLog()
-    StoredEvents(after, store).save()
-    assert texts(after) == ["whole"]
+    reloaded = EventLog()
+    StoredEvents(reloaded, store).save()
+    assert event_texts(reloaded) == ["whole"]
 
 
 def test_the_last_events_are_saved_at_shutdown_except_on_a_standby_scheduler(
@@ -105,7 +96,7 @@ def test_the_last_events_are_saved_at_shutdown_except_on_a_standby_scheduler(
 ) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
     standby, keeper = EventKeeper(events, store), EventKeeper(events, store)
-    events.add(happened("the end"), 0.0)
+    events.add(member_event("the end"), 0.0)
     standby.close()
     assert store.names() == []
     keeper.start()
@@ -113,7 +104,7 @@ def test_the_last_events_are_saved_at_shutdown_except_on_a_standby_scheduler(
     assert b"the end" in store.read(store.names()[0])
 
 
-def recalled(store: FileHistory) -> EventLog:
+def reload_events(store: FileHistory) -> EventLog:
     """Return the events that the next scheduler would load."""
     events = EventLog()
     StoredEvents(events, store).save()
@@ -123,51 +114,51 @@ def recalled(store: FileHistory) -> EventLog:
 def test_a_repeated_event_is_stored_once_with_its_count(tmp_path: Path) -> None:
     """This holds even after its first piece has filled up."""
     store, events = FileHistory(tmp_path, ""), EventLog()
-    kept, kill = StoredEvents(events, store), HistoryEntry(kind=HistoryKind.END, text="kills")
+    stored, kill = StoredEvents(events, store), HistoryEntry(kind=HistoryKind.END, text="kills")
     for number in range(60):
         events.add(kill, 0.0, NOON + timedelta(minutes=number))
-        events.add(happened(f"{number} {1000 * 'x'}"), 0.0, NOON + timedelta(minutes=number))
-        kept.save()
+        events.add(member_event(f"{number} {1000 * 'x'}"), 0.0, NOON + timedelta(minutes=number))
+        stored.save()
     pieces = [store.read(name) for name in store.names()]
     assert len(pieces) > 1
     assert all(piece.count(b"kills") == 1 for piece in pieces)
-    (entry,) = (one for one in recalled(store).since(None)[0] if one.event == kill)
+    (entry,) = (loaded for loaded in reload_events(store).since(None)[0] if loaded.event == kill)
     assert (entry.count, entry.time, entry.last_time) == (60, NOON, NOON + timedelta(minutes=59))
 
 
 def test_saving_can_be_deferred_if_only_an_events_repeat_count_changed(tmp_path: Path) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
-    kept = StoredEvents(events, store)
+    stored = StoredEvents(events, store)
     for _ in range(3):
-        events.add(happened("again"), 0.0)
-        kept.save(counts=False)
-    assert [entry.count for entry in recalled(store).since(None)[0]] == [1]
-    kept.save()
-    assert [entry.count for entry in recalled(store).since(None)[0]] == [3]
+        events.add(member_event("again"), 0.0)
+        stored.save(counts=False)
+    assert [entry.count for entry in reload_events(store).since(None)[0]] == [1]
+    stored.save()
+    assert [entry.count for entry in reload_events(store).since(None)[0]] == [3]
 
 
-@pytest.mark.parametrize(("every", "all_stay"), [(20, True), (2, False)])
+@pytest.mark.parametrize(("command_every", "all_kept"), [(20, True), (2, False)])
 def test_operator_commands_are_evicted_last_from_the_stored_history(
-    tmp_path: Path, every: int, all_stay: bool
+    tmp_path: Path, command_every: int, all_kept: bool
 ) -> None:
     """This holds across restarts, as long as commands fill at most half of the history."""
     store, commands = FileHistory(tmp_path, ""), []
     for start in range(0, 2000, 500):
         events = EventLog()
-        kept = StoredEvents(events, store)
+        stored = StoredEvents(events, store)
         for number in range(start, start + 500):
-            kind = HistoryKind.TASK if number % every else HistoryKind.ORDER
+            kind = HistoryKind.TASK if number % command_every else HistoryKind.ORDER
             entry = HistoryEntry(kind=kind, text=f"{number} {1000 * 'x'}")
             events.add(entry, 0.0, NOON + timedelta(seconds=number))
-            commands += [] if number % every else [entry.text]
-        kept.save()
+            commands += [] if number % command_every else [entry.text]
+        stored.save()
     assert sum(len(store.read(name)) for name in store.names()) <= MAX_TOTAL_BYTES
     assert len(store.names()) <= MAX_TOTAL_BYTES // PIECE_BYTES + 2
-    left = recalled(store).since(None)[0]
-    stayed = [entry.event.text for entry in left if entry.is_command]
-    assert stayed == (commands if all_stay else commands[-len(stayed) :])
-    assert left[0].is_command
-    assert 200 < len(left) - len(stayed) < 1000
+    remaining = reload_events(store).since(None)[0]
+    kept_commands = [entry.event.text for entry in remaining if entry.is_command]
+    assert kept_commands == (commands if all_kept else commands[-len(kept_commands) :])
+    assert remaining[0].is_command
+    assert 200 < len(remaining) - len(kept_commands) < 1000
 
 
 def test_an_event_history_stored_by_an_earlier_release_can_be_read(tmp_path: Path) -> None:
@@ -177,4 +168,6 @@ def test_an_event_history_stored_by_an_earlier_release_can_be_read(tmp_path: Pat
         b'"text": "kills etcd-1-1", "reason": "", "warning": false, "about": {}}\n'
     )
     store.write("00000001-7e334467", line)
-    assert [entry.to_v1_json() for entry in recalled(store).since(None)[0]] == [json.loads(line)]
+    assert [entry.to_v1_json() for entry in reload_events(store).since(None)[0]] == [
+        json.loads(line)
+    ]

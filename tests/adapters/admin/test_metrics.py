@@ -3,35 +3,19 @@
 from __future__ import annotations
 
 from attrs import evolve
-from prometheus_client.parser import text_string_to_metric_families
 
 from etcdmesos.adapters.admin.event_log import KEPT, EventLog
-from etcdmesos.adapters.admin.metrics import Metrics
-from etcdmesos.cluster.state.model import Leadership, Model
+from etcdmesos.cluster.state.model import Leadership
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.version import VERSION
+from tests.adapters.admin.metric_samples import INITIAL_MODEL, PHASES, scrape_metrics
 from tests.cluster import make
-
-START = make.CONTROLLER.start(make.settings())
-PHASES = tuple(make.CONTROLLER.chart.definition.states)
-
-
-def scraped(model: Model, events: EventLog | None = None) -> dict[str, float]:
-    """Return the value of each sample, by a key of the form `name,label=value`."""
-    metrics = Metrics(lambda: (model, 5.0), events or EventLog(), PHASES)
-    body, content_type = metrics.page("text/plain")
-    assert content_type.startswith("text/plain")
-    return {
-        sample.name + "".join(f",{key}={value}" for key, value in sorted(sample.labels.items())): (
-            sample.value
-        )
-        for family in text_string_to_metric_families(body.decode())
-        for sample in family.samples
-    }
 
 
 def test_metric_names_that_alerts_rely_on_are_exported() -> None:
-    values = scraped(evolve(START, record=evolve(START.record, members=(make.member(1, "a"),))))
+    values = scrape_metrics(
+        evolve(INITIAL_MODEL, record=evolve(INITIAL_MODEL.record, members=(make.member(1, "a"),)))
+    )
     for name in (
         "healthy",
         "complete",
@@ -57,18 +41,18 @@ def test_metric_names_that_alerts_rely_on_are_exported() -> None:
 
 
 def test_a_standby_scheduler_exports_no_metrics_about_member_problems() -> None:
-    """It gets no updates about members, so alerts would report all of them as down."""
-    record = evolve(START.record, members=(make.member(1, "a"),))
-    holder = evolve(START, record=record)
-    standby = evolve(holder, leadership=Leadership(held=False, holder="x"))
-    assert scraped(holder)["etcd_mesos_findings,name=starting"] == 1
-    assert scraped(standby)["etcd_mesos_findings,name=starting"] == 0
+    """A standby gets no updates about members, so alerts would report all of them as down."""
+    record = evolve(INITIAL_MODEL.record, members=(make.member(1, "a"),))
+    active = evolve(INITIAL_MODEL, record=record)
+    standby = evolve(active, leadership=Leadership(held=False, holder="x"))
+    assert scrape_metrics(active)["etcd_mesos_findings,name=starting"] == 1
+    assert scrape_metrics(standby)["etcd_mesos_findings,name=starting"] == 0
 
 
 def test_only_the_gauges_of_the_schedulers_current_phase_and_role_are_1() -> None:
     """The others are exported as 0 from the start, so that alerts can see them."""
-    standby = evolve(START, phase="lost", leadership=Leadership(held=False, holder="x"))
-    values = scraped(standby)
+    standby = evolve(INITIAL_MODEL, phase="lost", leadership=Leadership(held=False, holder="x"))
+    values = scrape_metrics(standby)
     phases = {k: v for k, v in values.items() if k.startswith("etcd_mesos_phase,")}
     assert len(phases) == len(PHASES)
     assert [k for k, v in phases.items() if v == 1] == ["etcd_mesos_phase,phase=lost"]
@@ -80,7 +64,7 @@ def test_the_event_counter_includes_events_dropped_from_the_full_event_log() -> 
     events = EventLog()
     for number in range(KEPT + 5):
         events.add(HistoryEntry(kind=HistoryKind.TASK, text=str(number)), 5.0)
-    assert scraped(START, events)["etcd_mesos_events_total,kind=task"] == KEPT + 5
+    assert scrape_metrics(INITIAL_MODEL, events)["etcd_mesos_events_total,kind=task"] == KEPT + 5
     kept = events.after(0)
     assert (len(kept), kept[0].id, kept[-1].event.text) == (KEPT, 6, str(KEPT + 4))
     assert [entry.id for entry in events.after(KEPT + 4)] == [KEPT + 5]

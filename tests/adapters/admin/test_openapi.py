@@ -16,27 +16,27 @@ STREAM = "/v1/watch"
 
 
 @pytest.fixture(scope="module")
-def leader():
+def active():
     with scheduler() as running:
         yield running
 
 
 @pytest.mark.parametrize("mode", [GenerationMode.POSITIVE, GenerationMode.NEGATIVE])
-def test_responses_conform_to_the_openapi_document(leader, mode):
+def test_responses_conform_to_the_openapi_document(active, mode):
     """Valid and invalid requests get a documented status and body, and never a server error."""
-    schema = schemathesis.openapi.from_url(f"http://{leader.address}/v1/openapi.json")
-    for found in schema.get_all_operations():
-        operation = found.ok()
+    schema = schemathesis.openapi.from_url(f"http://{active.address}/v1/openapi.json")
+    for result in schema.get_all_operations():
+        operation = result.ok()
         takes_nothing = not (operation.query or operation.body)
         if operation.path == STREAM or (takes_nothing and mode is GenerationMode.NEGATIVE):
             continue
 
         @settings(max_examples=8, derandomize=True, database=None, deadline=None)
         @given(case=operation.as_strategy(generation_mode=mode))
-        def holds(case):
+        def assert_conforms(case):
             # No schema can say which settings etcd accepts, so they may get a 400.
             excluded = [positive_data_acceptance] if "-config" in case.path else []
             headers = {"Authorization": f"Bearer {TOKEN}"}
             case.call_and_validate(headers=headers, excluded_checks=excluded)
 
-        holds()
+        assert_conforms()

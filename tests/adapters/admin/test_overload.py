@@ -18,7 +18,7 @@ from etcdmesos.adapters.http.admission import MAX_ADMITTED, MAX_RUNNING, Admissi
 from etcdmesos.adapters.http.connection import MAX_CONNECTIONS
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cli.daemon import raise_open_file_limit
-from tests.adapters.admin.test_proxies import proxy_header
+from tests.adapters.admin.proxy_reports import proxy_header
 from tests.cli.ctl.test_status import HEALTHY, showing
 from tests.cluster.test_report import staged
 from tests.support.waiting import LIMIT, until
@@ -46,7 +46,10 @@ def get_once(address, path, headers=AS_PROXY):
 
 @contextmanager
 def admin_port_with_open_file_limit(limit):
-    """The port reads the limit when it starts.  The test's own clients then need more files."""
+    """Run the admin port under a limit of open files, and yield its address.
+
+    The port reads the limit when it starts.  The test's own clients then need more files.
+    """
     original = resource.getrlimit(resource.RLIMIT_NOFILE)
     with ExitStack() as stack:
         stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, original)
@@ -57,10 +60,10 @@ def admin_port_with_open_file_limit(limit):
 
 
 def test_proxies_keep_their_connections_and_only_the_excess_is_refused():
-    room = 300
-    with admin_port_with_open_file_limit(768 + room) as address, ExitStack() as stack:
+    capacity = 300
+    with admin_port_with_open_file_limit(768 + capacity) as address, ExitStack() as stack:
         proxies = []
-        for _ in range(room):
+        for _ in range(capacity):
             proxies.append(stack.enter_context(closing(connect(address))))
             assert get(proxies[-1])[0] == 200
         for _ in range(MAX_CONNECTIONS + 20):
@@ -73,7 +76,7 @@ def test_proxies_keep_their_connections_and_only_the_excess_is_refused():
         assert {get(proxy)[0] for proxy in proxies} == {200}
 
         proxies[0].close()
-        until(lambda: get_once(address, "/stats")[0] == 200, "a place is free")
+        until(lambda: get_once(address, "/stats")[0] == 200, "the port accepts another proxy")
 
 
 def test_proxies_share_a_response_briefly_but_an_operator_sees_every_change():

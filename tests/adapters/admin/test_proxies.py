@@ -10,35 +10,19 @@ from etcdmesos.certificates.contents import DAY
 from etcdmesos.cli import ctl
 from etcdmesos.client.admin import Client, ClientConfig
 from etcdmesos.units import iso
+from tests.adapters.admin.proxy_reports import proxy_header, report_as_proxies
 from tests.cli.ctl.test_status import HEALTHY, ONE_DEAD, on_a_terminal, showing
 from tests.cluster.documented import status_validator
 from tests.cluster.test_report import staged
 from tests.support.admin_stand import Scheduler, scheduler
 
 
-def proxy_header(**changes):
-    """Return the header as released proxies send it."""
-    fields = {
-        "framework": "etcd-c",
-        "host": "app-1",
-        "listen": "127.0.0.1:2379",
-        "version": "0.1.0",
-        "certificate_expiry": None,
-    }
-    return json.dumps(fields | changes)
-
-
-def send(admin, *headers):
-    for header in headers:
-        assert admin.asked("GET", "/stats", headers={"Etcd-Mesos-Proxy": header})[0] == 200
-
-
-def get(admin, path="/v1/status"):
+def get_json(admin, path="/v1/status"):
     return json.loads(admin.asked("GET", path)[1])
 
 
-def hosts(admin):
-    return [proxy["host"] for proxy in get(admin)["proxies"]]
+def proxy_hosts(admin):
+    return [proxy["host"] for proxy in get_json(admin)["proxies"]]
 
 
 @contextmanager
@@ -55,7 +39,7 @@ def status_text(capsys, admin, *flags):
 
 
 @pytest.mark.parametrize(
-    ("remaining", "state", "words", "reasons"),
+    ("remaining", "state", "phrase", "reasons"),
     [
         (30 * DAY + 1, "valid", "valid until", []),
         (30 * DAY, "expiring", "expires at", ["proxy_certificate_expires"]),
@@ -63,42 +47,46 @@ def status_text(capsys, admin, *flags):
     ],
 )
 def test_status_warns_from_30_days_before_a_proxys_certificate_expires_until_renewal(
-    capsys, remaining, state, words, reasons
+    capsys, remaining, state, phrase, reasons
 ):
     with admin_after(HEALTHY) as (admin, now):
         expiry = iso(now + remaining)
-        send(admin, proxy_header(certificate_expiry=now + remaining, added_by_a_later_version=1))
+        report_as_proxies(
+            admin, proxy_header(certificate_expiry=now + remaining, added_by_a_later_version=1)
+        )
         status = Client(ClientConfig(admin=admin.address)).status()
         status_validator().validate(status.document)
         [proxy] = status.proxies
         assert (proxy.certificate, proxy.certificate_expires_at) == (state, expiry)
         assert status.healthy
-        findings = get(admin, "/v1/findings")["findings"]
+        findings = get_json(admin, "/v1/findings")["findings"]
         assert [finding["reason"] for finding in findings] == reasons
         assert status.document["findings"] == findings
         metrics = admin.asked("GET", "/metrics")[1]
         assert f'etcd_mesos_findings{{name="proxy_certificate"}} {len(reasons)}.0' in metrics
         assert "app-1" not in metrics
         text = status_text(capsys, admin)
-        assert f"app-1 (127.0.0.1), version 0.1.0, certificate {words} {expiry}" in text
+        assert f"app-1 (127.0.0.1), version 0.1.0, certificate {phrase} {expiry}" in text
         assert text.count("proxy_certificate: ") == len(reasons)
         ctl.run([f"-admin={admin.address}", "explain"], {})
         assert capsys.readouterr().out.count("lists the proxies") == len(reasons)
 
-        send(admin, proxy_header(certificate_expiry=now + 365 * DAY))
-        assert (hosts(admin), get(admin)["findings"]) == (["app-1"], [])
+        report_as_proxies(admin, proxy_header(certificate_expiry=now + 365 * DAY))
+        assert (proxy_hosts(admin), get_json(admin)["findings"]) == (["app-1"], [])
 
 
 def test_a_proxy_is_not_listed_if_its_header_is_malformed_or_names_another_framework():
-    bad_words = ("", "\x1b[2J", "a\n", "run this", "\u202e", "\ud800", "x" * 101, 7, None, ["a"])
+    bad_values = ("", "\x1b[2J", "a\n", "run this", "\u202e", "\ud800", "x" * 101, 7, None, ["a"])
     bad_times = ("soon", True, -1, 1e300, 10**400, float("nan"), float("inf"), [])
     with admin_after(HEALTHY) as (admin, _):
-        send(admin, "", "{", "{}", "[]", "null", '"host"', "\xff", "[" * 4000)
-        send(admin, proxy_header(framework="staging"), proxy_header(padding="x" * 5000))
+        report_as_proxies(admin, "", "{", "{}", "[]", "null", '"host"', "\xff", "[" * 4000)
+        report_as_proxies(
+            admin, proxy_header(framework="staging"), proxy_header(padding="x" * 5000)
+        )
         for field in ("framework", "host", "listen", "version"):
-            send(admin, *(proxy_header(**{field: word}) for word in bad_words))
-        send(admin, *(proxy_header(certificate_expiry=time) for time in bad_times))
-        assert hosts(admin) == []
+            report_as_proxies(admin, *(proxy_header(**{field: value}) for value in bad_values))
+        report_as_proxies(admin, *(proxy_header(certificate_expiry=time) for time in bad_times))
+        assert proxy_hosts(admin) == []
 
 
 def test_a_proxy_is_listed_in_the_status_until_it_stops_polling_the_scheduler():
@@ -106,28 +94,28 @@ def test_a_proxy_is_listed_in_the_status_until_it_stops_polling_the_scheduler():
     snapshots = [(model, now)]
     with showing(snapshots) as address:
         admin = Scheduler(None, address)
-        send(admin, proxy_header(host="running"), proxy_header(host="stopped"))
+        report_as_proxies(admin, proxy_header(host="running"), proxy_header(host="stopped"))
         snapshots.append((model, now + LISTED_SECONDS - 1))
-        send(admin, proxy_header(host="running"))
-        assert hosts(admin) == ["running", "stopped"]
+        report_as_proxies(admin, proxy_header(host="running"))
+        assert proxy_hosts(admin) == ["running", "stopped"]
         snapshots.append((model, now + LISTED_SECONDS + 1))
-        assert hosts(admin) == ["running"]
+        assert proxy_hosts(admin) == ["running"]
 
 
 def test_a_flood_of_proxies_with_expired_certificates_is_capped_and_causes_one_warning(capsys):
     paths = ("/stats", "/healthz", "/events", "/v1/incidents")
     with admin_after(HEALTHY) as (admin, now):
         responses = [admin.asked("GET", path) for path in paths]
-        status = get(admin)
+        status = get_json(admin)
         line_count = status_text(capsys, admin).count("\n")
-        send(admin, proxy_header(host="real"))
-        send(
+        report_as_proxies(admin, proxy_header(host="real"))
+        report_as_proxies(
             admin,
             *(proxy_header(host=f"x{n}", certificate_expiry=now) for n in range(MAX_PROXIES + 5)),
         )
-        send(admin, proxy_header(host="real", version="0.2.0"))
+        report_as_proxies(admin, proxy_header(host="real", version="0.2.0"))
 
-        flooded = get(admin)
+        flooded = get_json(admin)
         assert len(flooded["proxies"]) == MAX_PROXIES
         assert flooded["proxies"][-1]["version"] == "0.2.0"
         [finding] = flooded["findings"]
@@ -140,7 +128,9 @@ def test_a_flood_of_proxies_with_expired_certificates_is_capped_and_causes_one_w
 
 def test_ctl_status_fits_the_screen_despite_long_proxy_names():
     with admin_after(ONE_DEAD) as (admin, _):
-        send(admin, *(proxy_header(host=letter * 100, version="9" * 100) for letter in "abc"))
+        report_as_proxies(
+            admin, *(proxy_header(host=letter * 100, version="9" * 100) for letter in "abc")
+        )
         screen = on_a_terminal(f"-admin={admin.address}", "status", NO_COLOR="1")
     assert "etcd-2 is dead" in screen
     assert len(screen.splitlines()) < 24
@@ -148,5 +138,5 @@ def test_ctl_status_fits_the_screen_despite_long_proxy_names():
 
 def test_a_standby_scheduler_does_not_warn_about_an_expired_proxy_certificate():
     with scheduler(standby=True) as standby:
-        send(standby, proxy_header(certificate_expiry=0))
-        assert (hosts(standby), get(standby)["findings"]) == (["app-1"], [])
+        report_as_proxies(standby, proxy_header(certificate_expiry=0))
+        assert (proxy_hosts(standby), get_json(standby)["findings"]) == (["app-1"], [])

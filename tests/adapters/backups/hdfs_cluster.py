@@ -17,13 +17,13 @@ HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 class Node(WebHdfsHandler):
     """Handles the requests to the NameNode or to a DataNode."""
 
-    def allowed(self, *tokens):
+    def authorize(self, *tokens):
         hdfs = self.server.hdfs
         if error := hdfs.errors.get("DataNode" if self.is_data else self.query["op"][0]):
             self.close_connection = True
-            self.complain(403, *error)
+            self.respond_with_exception(403, *error)
             return False
-        return super().allowed(*tokens)
+        return super().authorize(*tokens)
 
     def redirect(self):
         """Redirect the client to a DataNode, normally the first that it has not excluded."""
@@ -33,13 +33,13 @@ class Node(WebHdfsHandler):
         if self.query["op"] == ["CREATE"]:
             host = next(hdfs.random_choices, host or HOSTS[0])
         if host is None:
-            self.complain(403, "IOException", "No active nodes contain this block")
+            self.respond_with_exception(403, "IOException", "No active nodes contain this block")
         else:
             hdfs.redirects.append(host)
             port = hdfs.datanodes[host].server_address[1]
             super().redirect(f"http://{hdfs.names.get(host, host)}:{port}")
 
-    def take(self):
+    def handle_put(self):
         """Handle a PUT, and record the modes of the files and folders that it creates."""
         modes = self.server.hdfs.modes
         path = unquote(urlsplit(self.path).path).removeprefix("/webhdfs/v1").removeprefix("/data")
@@ -50,7 +50,7 @@ class Node(WebHdfsHandler):
             for folder in reversed(PurePosixPath(path).parents):
                 modes.setdefault(str(folder), modes[str(folder.parent)] if self.is_data else mode)
             modes.setdefault(path, mode)
-        super().take()
+        super().handle_put()
 
 
 class HdfsCluster:

@@ -45,9 +45,9 @@ class Faults:
     """Respond with 507 after this many bytes of an upload."""
     truncate_to: int = -1
     """Respond with 201, but store only this many bytes."""
-    late: float = 0.0
+    response_delay: float = 0.0
     """Respond this many seconds after the last byte of an upload."""
-    withhold: int = 0
+    refuse_download: int = 0
     """Reject a download with this status."""
     stall_reading: bool = False
     """Do not respond to a download."""
@@ -64,7 +64,7 @@ class Faults:
         self.stall_after = self.cut_after = self.full_after = self.truncate_to = -1
         self.free.set()
 
-    def hits(self, path: str) -> bool:
+    def applies_to(self, path: str) -> bool:
         """Return whether the faults apply to `path`, ignoring a temporary file's extra suffix."""
         return re.sub(r"\.\w+\.tmp$", "", path).endswith(self.suffix)
 
@@ -83,40 +83,40 @@ class Handler(BaseHTTPRequestHandler):
         """Suppress the access log."""
 
     def do_PUT(self) -> None:
-        if self.allowed(TOKEN, UPLOAD_TOKEN):
-            self.take()
+        if self.authorize(TOKEN, UPLOAD_TOKEN):
+            self.handle_put()
 
     def do_GET(self) -> None:
-        if self.allowed(TOKEN):
-            self.give()
+        if self.authorize(TOKEN):
+            self.handle_get()
 
     def do_DELETE(self) -> None:
-        if self.allowed(TOKEN):
+        if self.authorize(TOKEN):
             if self.server.faults.stall_deleting:
                 self.server.faults.free.wait(MAX_STALL_SECONDS)
             self.file().unlink(missing_ok=True)
-            self.say(204)
+            self.respond(204)
 
-    def allowed(self, *tokens: str) -> bool:
+    def authorize(self, *tokens: str) -> bool:
         """Return whether the request has one of `tokens`.  If not, respond with 401."""
         if self.headers.get("Authorization") in tokens:
             return True
         self.close_connection = True
-        self.say(401)
+        self.respond(401)
         return False
 
     def file(self) -> Path:
         """Return the requested file.  The folder is flat: "__" replaces each "/"."""
         return self.server.folder / unquote(urlsplit(self.path).path).lstrip("/").replace("/", "__")
 
-    def take(self) -> None:
+    def handle_put(self) -> None:
         """Handle a PUT: store the body, or inject the configured fault."""
         faults, path = self.server.faults, urlsplit(self.path).path
-        faulty = faults.hits(path)
+        faulty = faults.applies_to(path)
         self.server.requests.append(f"{self.command} {self.path}")
         if faulty and faults.refuse:
             self.close_connection = True
-            self.say(faults.refuse)
+            self.respond(faults.refuse)
             return
         try:
             length = int(self.headers["Content-Length"])
@@ -125,8 +125,8 @@ class Handler(BaseHTTPRequestHandler):
             self.close_connection = True
             return
         if stored:
-            faults.free.wait(faults.late if faulty else 0.0)
-            self.say(201)
+            faults.free.wait(faults.response_delay if faulty else 0.0)
+            self.respond(201)
 
     def store(self, length: int, faults: Faults) -> bool:
         """Write the body to its file.  Return False after responding that the disk is full."""
@@ -142,7 +142,7 @@ class Handler(BaseHTTPRequestHandler):
                     raise DropConnection
                 if 0 <= faults.full_after <= received:
                     self.close_connection = True
-                    self.say(507)
+                    self.respond(507)
                     return False
                 block = self.rfile.read(min(BLOCK, length - received))
                 if not block:
@@ -154,15 +154,15 @@ class Handler(BaseHTTPRequestHandler):
         partial.replace(self.file())
         return True
 
-    def give(self) -> None:
+    def handle_get(self) -> None:
         """Handle a GET: send the file, or inject the configured fault."""
         if not self.file().is_file():
-            self.say(404)
+            self.respond(404)
             return
         faults = self.server.faults
-        faulty = faults.hits(urlsplit(self.path).path)
-        if faults.withhold and faulty:
-            self.say(faults.withhold)
+        faulty = faults.applies_to(urlsplit(self.path).path)
+        if faults.refuse_download and faulty:
+            self.respond(faults.refuse_download)
             return
         if faults.stall_reading and faulty:
             faults.free.wait(MAX_STALL_SECONDS)
@@ -179,7 +179,7 @@ class Handler(BaseHTTPRequestHandler):
                     return
                 self.wfile.write(block)
 
-    def say(self, status: int, body: bytes = b"", **headers: str) -> None:
+    def respond(self, status: int, body: bytes = b"", **headers: str) -> None:
         """Send a complete response."""
         self.send_response(status)
         for name, value in headers.items():
@@ -194,11 +194,11 @@ class Handler(BaseHTTPRequestHandler):
 class WebHdfsHandler(Handler):
     """Acts as both the NameNode (`/webhdfs/v1/…`) and the DataNode (`/data/…`)."""
 
-    def allowed(self, *tokens: str) -> bool:
+    def authorize(self, *tokens: str) -> bool:
         if self.is_data or self.query.get("user.name") == [USER]:
             return True
         self.close_connection = True
-        self.complain(401, "SecurityException")
+        self.respond_with_exception(401, "SecurityException")
         return False
 
     @property
@@ -215,72 +215,74 @@ class WebHdfsHandler(Handler):
             path = path.removeprefix(prefix)
         return self.server.folder / path.lstrip("/").replace("/", "__")
 
-    def take(self) -> None:
+    def handle_put(self) -> None:
         if self.is_data:
             self.file().touch()  # HDFS lists a file from its first byte on
-            super().take()
+            super().handle_put()
         elif self.query["op"] == ["RENAME"]:
             self.rename()
         elif self.query["op"] == ["MKDIRS"]:
-            self.say(200, b'{"boolean": true}')
+            self.respond(200, b'{"boolean": true}')
         else:
             self.redirect()
 
     def rename(self) -> None:
         self.file().replace(self.destination())
-        self.say(200)
+        self.respond(200)
 
     def destination(self) -> Path:
         return self.server.folder / self.query["destination"][0].lstrip("/").replace("/", "__")
 
-    def give(self) -> None:
+    def handle_get(self) -> None:
         if self.is_data:
-            super().give()
+            super().handle_get()
         elif self.query["op"] == ["LISTSTATUS"]:
-            self.list()
+            self.list_status()
         elif self.query["op"] != ["OPEN"]:
-            self.complain(400, "IllegalArgumentException")
+            self.respond_with_exception(400, "IllegalArgumentException")
         elif self.file().is_file():
             self.redirect()
         else:
-            self.complain(404, "FileNotFoundException")
+            self.respond_with_exception(404, "FileNotFoundException")
 
     def do_DELETE(self) -> None:
-        if self.allowed():
-            inside = self.inside()
-            if inside and self.query.get("recursive") != ["true"]:
-                self.complain(403, "PathIsNotEmptyDirectoryException")
+        if self.authorize():
+            children = self.files_below()
+            if children and self.query.get("recursive") != ["true"]:
+                self.respond_with_exception(403, "PathIsNotEmptyDirectoryException")
                 return
-            existed = self.file().is_file() or bool(inside)
-            for path in (self.file(), *inside):
+            existed = self.file().is_file() or bool(children)
+            for path in (self.file(), *children):
                 path.unlink(missing_ok=True)
-            self.say(200, json.dumps({"boolean": existed}).encode())
+            self.respond(200, json.dumps({"boolean": existed}).encode())
 
     def redirect(self, datanode_url: str = "") -> None:
         path = self.path.removeprefix("/webhdfs/v1")
-        self.say(307, Location=f"{datanode_url or self.server.url}/data{path}")
+        self.respond(307, Location=f"{datanode_url or self.server.url}/data{path}")
 
-    def inside(self) -> tuple[Path, ...]:
+    def files_below(self) -> tuple[Path, ...]:
         """Return all files below the requested folder."""
         folder = self.file().name + "__"
         return tuple(p for p in self.server.folder.iterdir() if p.name.startswith(folder))
 
-    def list(self) -> None:
-        names = [p.name.removeprefix(self.file().name + "__") for p in self.inside()]
+    def list_status(self) -> None:
+        names = [p.name.removeprefix(self.file().name + "__") for p in self.files_below()]
         if not names:
-            self.complain(404, "FileNotFoundException")
+            self.respond_with_exception(404, "FileNotFoundException")
             return
         entries = {name.partition("__")[:2] for name in names if name[-1] != "~"}
         statuses = [
             {"pathSuffix": name, "type": "DIRECTORY" if separator else "FILE"}
             for name, separator in entries
         ]
-        self.say(200, json.dumps({"FileStatuses": {"FileStatus": statuses}}).encode())
+        self.respond(200, json.dumps({"FileStatuses": {"FileStatus": statuses}}).encode())
 
-    def complain(self, status: int, exception: str, message: str = "planted message") -> None:
+    def respond_with_exception(
+        self, status: int, exception: str, message: str = "planted message"
+    ) -> None:
         """Respond with an error in Hadoop's RemoteException format."""
         body = {"RemoteException": {"exception": exception, "message": message}}
-        self.say(status, json.dumps(body).encode())
+        self.respond(status, json.dumps(body).encode())
 
 
 class FileServer(QuietServer):

@@ -53,12 +53,12 @@ def file_place(folder: Path) -> Iterator[Access]:
 @contextmanager
 def s3_place(_folder: Path) -> Iterator[Access]:
     """Yield a new folder in the shared bucket, because a server takes seconds to start."""
-    endpoint = with_a_bucket().endpoint
+    endpoint = swift_with_bucket().endpoint
     yield access(f"s3://{BUCKET}/{uuid.uuid4().hex}", f"{KEY}:{SECRET}", endpoint=endpoint)
 
 
 @cache
-def with_a_bucket() -> SwiftServer:
+def swift_with_bucket() -> SwiftServer:
     """Return the shared Swift server, after creating the bucket as an operator would."""
     server = real_swift.shared()
     account = s3.resolve_account(server.endpoint, "us-east-1", KEY, SECRET)
@@ -76,6 +76,11 @@ PLACES: dict[str, Callable[[Path], AbstractContextManager[Access]]] = {
 
 def target_of(place: Access) -> Target:
     return opener(place, CLUSTER)()
+
+
+def read_file(target: Target, file: str) -> bytes:
+    with target.read(file, seconds=60.0) as blocks:
+        return b"".join(blocks)
 
 
 def snapshot_like(size: int) -> bytes:

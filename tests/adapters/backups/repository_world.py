@@ -24,7 +24,7 @@ from tests.support.age_keys import Key
 KEYS = (Key.new(), Key.new())
 
 
-class Site:
+class BackupSite:
     """The backup target and the clock that all clusters share."""
 
     def __init__(self, work: Path) -> None:
@@ -42,8 +42,8 @@ class Site:
 
 
 @define(kw_only=True, eq=False, repr=False)
-class Cluster:
-    """Stands in for etcd, and is the ground truth."""
+class FakeCluster:
+    """A stand-in for etcd.  Restored data is compared with what it remembers."""
 
     owner: str
     origin: str
@@ -52,7 +52,7 @@ class Cluster:
     restored_from: str = ""
     since: float
     until: float = math.inf
-    held: dict[int, dict[bytes, bytes]]
+    data_by_revision: dict[int, dict[bytes, bytes]]
     """The keys and values at each revision."""
     inherited: list[Revision] = Factory(list)
     writes: list[Revision] = Factory(list)
@@ -66,14 +66,14 @@ class Cluster:
 
     @property
     def revision(self) -> int:
-        return max(self.held)
+        return max(self.data_by_revision)
 
     def revision_at(self, at: float) -> int:
-        return min(self.held) + sum(write.at <= at for write in self.writes)
+        return min(self.data_by_revision) + sum(write.at <= at for write in self.writes)
 
     def write(self, now: float) -> None:
         """Add a revision that puts a globally unique value, and sometimes deletes another key."""
-        number, data = self.revision + 1, dict(self.held[self.revision])
+        number, data = self.revision + 1, dict(self.data_by_revision[self.revision])
         key = b"key-%d" % (number % 5)
         data[key] = f"{self.id} at {number}".encode()
         changes = [
@@ -82,7 +82,7 @@ class Cluster:
         if number % 3 == 0 and (deleted := min(data)) != key:
             del data[deleted]
             changes.append(Change(True, encode_message({1: deleted})))
-        self.held[number] = data
+        self.data_by_revision[number] = data
         self.writes.append(Revision(number, now, tuple(changes)))
 
     def snapshot(self, scratch: Path, compacted: int) -> bytes:
@@ -102,8 +102,8 @@ class Cluster:
         return database + hashlib.sha256(database).digest()
 
 
-class Watch:
-    def __init__(self, cluster: Cluster, deliver) -> None:
+class FakeWatch:
+    def __init__(self, cluster: FakeCluster, deliver) -> None:
         self._cluster, self._deliver = cluster, deliver
 
     def poll(self) -> tuple[int, Users]:
@@ -114,16 +114,18 @@ class Watch:
         """Do nothing, because there is no connection."""
 
 
-class Scheduler:
+class BackupWriter:
     """A scheduler process, which gives the adapters the commands that the controller would."""
 
-    def __init__(self, site: Site, cluster: Cluster, key: Key | None, epoch: int = 1) -> None:
+    def __init__(
+        self, site: BackupSite, cluster: FakeCluster, key: Key | None, epoch: int = 1
+    ) -> None:
         self.site, self.cluster, self.epoch = site, cluster, epoch
         self.repository = site.repository(keys=())
         self.stored_revision, self.stored_at = 0, site.now
         self._recipients = (key.public,) if key else ()
         self._recorder = ChangeRecorder(
-            lambda _command, _after, deliver, _ttls: Watch(cluster, deliver),
+            lambda _command, _after, deliver, _ttls: FakeWatch(cluster, deliver),
             lambda: site.target,
             LogClock(lambda: site.now, lambda: site.now),
         )

@@ -40,17 +40,17 @@ class Quirks:
 
     object_lock: bool = False
     """Every PUT must have a checksum."""
-    busy: int = 0
+    puts_to_refuse: int = 0
     """The number of further PUTs of snapshots or their parts to read fully and then refuse."""
-    completing: float = 0.0
+    completion_delay: float = 0.0
     """The seconds of silence before a multipart upload is completed."""
     hides_missing: bool = False
     """A missing key is answered with 403."""
     deletes_singly: bool = False
-    """There is no request that deletes several objects."""
+    """The store rejects a request that deletes several objects."""
     append_only: bool = False
     """Objects cannot be deleted."""
-    asked: list[IamRequest] = field(factory=list)
+    requests: list[IamRequest] = field(factory=list)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -63,30 +63,30 @@ class Handler(BaseHTTPRequestHandler):
         """Suppress the access log."""
 
     def do_GET(self) -> None:
-        self.take()
+        self.handle_request()
 
     def do_PUT(self) -> None:
-        self.take()
+        self.handle_request()
 
     def do_POST(self) -> None:
-        self.take()
+        self.handle_request()
 
     def do_DELETE(self) -> None:
-        self.take()
+        self.handle_request()
 
-    def take(self) -> None:
+    def handle_request(self) -> None:
         """Read and record the request, then reject or forward it."""
         quirks, query = (
-            self.server.ways,
+            self.server.quirks,
             parse_qs(urlsplit(self.path).query, keep_blank_values=True),
         )
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        request = self.asked(query, body)
-        quirks.asked.append(request)
+        request = self.required_permission(query, body)
+        quirks.requests.append(request)
         if self.command == "PUT" and quirks.object_lock and not self.has_checksum():
             self.refuse(400, "InvalidRequest", NO_CHECKSUM)
-        elif self.command == "PUT" and request.key.endswith(".db") and quirks.busy:
-            quirks.busy -= 1
+        elif self.command == "PUT" and request.key.endswith(".db") and quirks.puts_to_refuse:
+            quirks.puts_to_refuse -= 1
             self.refuse(503, "SlowDown", SLOW_DOWN)
         elif request.action == "s3:DeleteObject" and quirks.append_only:
             self.refuse(403, "AccessDenied", "Access Denied")
@@ -94,10 +94,10 @@ class Handler(BaseHTTPRequestHandler):
             self.refuse(501, "NotImplemented", "")
         else:
             if self.command == "POST" and "uploadId" in query:
-                time.sleep(quirks.completing)
-            self.pass_on(body, query)
+                time.sleep(quirks.completion_delay)
+            self.forward(body, query)
 
-    def asked(self, query: dict[str, list[str]], body: bytes) -> IamRequest:
+    def required_permission(self, query: dict[str, list[str]], body: bytes) -> IamRequest:
         """Return the permission that this request needs (see AWS, Actions for Amazon S3)."""
         if "delete" in query:
             return IamRequest("s3:DeleteObject", re.findall("<Key>(.*?)</Key>", body.decode())[0])
@@ -117,11 +117,11 @@ class Handler(BaseHTTPRequestHandler):
 
     def refuse(self, status: int, code: str, message: str) -> None:
         error = f"<Error><Code>{code}</Code><Message>{message}</Message></Error>"
-        self.answer(status, {}, error.encode())
+        self.respond(status, {}, error.encode())
 
-    def pass_on(self, body: bytes, query: dict[str, list[str]]) -> None:
+    def forward(self, body: bytes, query: dict[str, list[str]]) -> None:
         """Forward the request to the backend, and relay its response with the quirks applied."""
-        connection = http.client.HTTPConnection(self.server.behind, timeout=60)
+        connection = http.client.HTTPConnection(self.server.backend, timeout=60)
         try:
             connection.putrequest(
                 self.command, self.path, skip_host=True, skip_accept_encoding=True
@@ -133,7 +133,7 @@ class Handler(BaseHTTPRequestHandler):
             content = response.read()
         finally:
             connection.close()
-        if response.status == 404 and self.server.ways.hides_missing:
+        if response.status == 404 and self.server.quirks.hides_missing:
             self.refuse(403, "AccessDenied", "Access Denied")
             return
         if self.command == "GET" and "uploads" in query:
@@ -143,9 +143,9 @@ class Handler(BaseHTTPRequestHandler):
             for name, value in response.getheaders()
             if name.lower() in FORWARDED_HEADERS
         }
-        self.answer(response.status, headers, content)
+        self.respond(response.status, headers, content)
 
-    def answer(self, status: int, headers: dict[str, str], body: bytes) -> None:
+    def respond(self, status: int, headers: dict[str, str], body: bytes) -> None:
         self.send_response(status)
         for name, value in headers.items():
             self.send_header(name, value)
@@ -160,7 +160,7 @@ FORWARDED_HEADERS = ("etag", "content-type")
 
 def filter_uploads(listing: bytes, key: str) -> bytes:
     """Reduce a listing of multipart uploads to those of exactly `key`, as MinIO does."""
-    root = ElementTree.fromstring(listing)  # noqa: S314 - our own server's
+    root = ElementTree.fromstring(listing)  # noqa: S314 - the XML comes from the test's own server
     for upload in root.findall("{*}Upload"):
         if upload.findtext("{*}Key") != key:
             root.remove(upload)
@@ -168,12 +168,12 @@ def filter_uploads(listing: bytes, key: str) -> bytes:
 
 
 class S3Front(QuietServer):
-    """A proxy for the S3 server at `behind` (host:port)."""
+    """A proxy for the S3 server at `backend` (host:port)."""
 
-    def __init__(self, behind: str) -> None:
+    def __init__(self, backend: str) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
-        self.behind = behind
-        self.ways = Quirks()
+        self.backend = backend
+        self.quirks = Quirks()
 
     @property
     def endpoint(self) -> str:

@@ -5,58 +5,19 @@ import gzip
 import pytest
 
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
-from etcdmesos.adapters.backups.repository import BackupRepository
-from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
-from etcdmesos.backups import drill, manifest
 from etcdmesos.backups.index import INDEX
-from tests.cluster import backed_up
-
-
-class Folder(DirectoryTarget):
-    """A target with 40 drilled backups and their index, which records the files that are read."""
-
-    def __init__(self, path):
-        super().__init__(path)
-        self.path, self.reads = path, []
-        self.names = [self.add(age) for age in range(100, 140)]
-        self.as_scheduler()
-
-    def read(self, file, *, seconds):
-        self.reads.append(file)
-        return super().read(file, seconds=seconds)
-
-    def add(self, age):
-        name = backed_up.name_at(age)
-        result = drill.Drill(backup=name, at=1.0, seconds=1.0)
-        (self.path / f"{name}.db").touch()
-        (self.path / f"{name}.json").write_bytes(manifest.encode(backed_up.manifest(name, age)))
-        (self.path / f"{name}.drill").write_bytes(drill.encode(result))
-        return name
-
-    def as_scheduler(self, cache=None):
-        """Read the catalogue and save the index, as a scheduler does."""
-        repository = BackupRepository(self, "c", float, cache=cache)
-        repository.catalogue()
-        repository.save_index()
-
-    def catalogue(self, cache=None):
-        self.reads.clear()
-        return BackupRepository(self, "c", float, cache=cache).catalogue()
-
-    def without_index(self):
-        (self.path / INDEX).unlink()
-        return self.catalogue()
+from tests.adapters.backups.indexed_folder import IndexedFolder
 
 
 @pytest.fixture
 def folder(tmp_path):
-    return Folder(tmp_path)
+    return IndexedFolder(tmp_path)
 
 
 def test_listing_reads_only_the_index_file_and_the_metadata_of_the_newest_two_backups(folder):
-    found = folder.catalogue()
-    assert (len(found.backups), len(found.drills), len(folder.reads)) == (40, 40, 5)
-    assert found == folder.without_index()
+    catalogue = folder.catalogue()
+    assert (len(catalogue.backups), len(catalogue.drills), len(folder.reads)) == (40, 40, 5)
+    assert catalogue == folder.catalogue_without_index()
     assert INDEX not in folder.files()
 
 
@@ -64,8 +25,8 @@ def test_the_list_of_backups_is_correct_even_if_the_index_file_is_stale(folder):
     for name, suffix in zip(folder.names[5:], (".db", ".json", ".drill"), strict=False):
         folder.delete(name + suffix)
     for age in range(10):
-        folder.add(age)
-    assert folder.catalogue() == folder.without_index()
+        folder.add_backup(age)
+    assert folder.catalogue() == folder.catalogue_without_index()
 
 
 def test_listing_backups_detects_that_the_newest_manifest_is_corrupt(folder):
@@ -88,20 +49,20 @@ def test_a_damaged_index_is_ignored_and_replaced(folder, damage):
     expected, intact = folder.catalogue(), (folder.path / INDEX).read_bytes()
     folder.write(INDEX, damage(intact))
     assert folder.catalogue() == expected
-    folder.as_scheduler()
+    folder.update_index()
     assert (folder.path / INDEX).read_bytes() == intact
 
 
 def test_the_index_file_is_not_rewritten_if_only_one_backup_was_added(folder):
     before = (folder.path / INDEX).read_bytes()
-    folder.add(0)
-    folder.as_scheduler()
+    folder.add_backup(0)
+    folder.update_index()
     assert (folder.path / INDEX).read_bytes() == before
 
 
 def test_a_scheduler_caches_backup_manifests_if_the_index_file_cannot_be_written(folder):
-    expected, cache = folder.without_index(), CatalogueCache()
+    expected, cache = folder.catalogue_without_index(), CatalogueCache()
     (folder.path / INDEX).mkdir()
-    folder.as_scheduler(cache)
+    folder.update_index(cache)
     assert folder.catalogue(cache) == expected
     assert len(folder.reads) == 4

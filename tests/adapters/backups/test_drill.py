@@ -30,7 +30,7 @@ NAME = backed_up.name_at(0)
 CLUSTER = backed_up.manifest(NAME).cluster
 
 
-class Source:
+class DrillSource:
     """One member with a few keys, and a folder for its backup."""
 
     def __init__(self, cluster, folder):
@@ -54,7 +54,8 @@ class Source:
     def repository(self):
         return BackupRepository(self.target(), CLUSTER, time.time)
 
-    def backup(self, user="", **fields):
+    def back_up(self, user="", **fields):
+        """Store a snapshot of the member as a backup, and return its manifest."""
         file = self.folder / "backups" / f"{NAME}.db"
         etcdctl(self.version, self.url, "snapshot", "save", str(file), user=user)
         content = file.read_bytes()
@@ -70,7 +71,8 @@ class Source:
         self.repository().verify_and_commit(manifest, seconds=PATIENCE)
         return manifest
 
-    def drill(self, manifest, **tools):
+    def run_drill(self, manifest, **tools):
+        """Drill the backup.  Return the result, or CommandFailed if the drill could not run."""
         events = queue.SimpleQueue()
         with closing(
             DrillPort(events.put, self.target, CLUSTER, evolve(self.tools, **tools))
@@ -85,21 +87,21 @@ class Source:
 @pytest.fixture(params=VERSIONS)
 def source(request, tmp_path):
     with etcd_cluster(request.param, 1, tmp_path / "etcd") as cluster:
-        yield Source(cluster, tmp_path)
+        yield DrillSource(cluster, tmp_path)
 
 
 def test_a_restore_drill_passes_despite_later_writes_authentication_and_an_alarm(source):
     put(source.url, "later", "yes")
     call(source.url, "/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "CORRUPT"})
     enable_users(source.version, source.url, "root:secret")
-    drill = source.drill(source.backup(user="root:secret"))
+    drill = source.run_drill(source.back_up(user="root:secret"))
     assert (drill.failure, drill.hash_compared) == ("", True)
 
 
-def _log(source, *values):
+def back_up_and_log(source, *values):
     """Take a backup, then log one segment per value.  Return the manifest and the segment files."""
     cluster_id = Gateway(source.url, PATIENCE).status().cluster_id
-    manifest = source.backup(cluster_id=cluster_id)
+    manifest = source.back_up(cluster_id=cluster_id)
     tail = Tail(cluster_id, manifest.revision, LogClock())
     with closing(Watch(source.url, cluster_id, manifest.revision, tail.add)):
         for value in values:
@@ -112,16 +114,16 @@ def _log(source, *values):
 
 
 def test_a_restore_drill_replays_the_change_log_and_reports_a_damaged_or_missing_file(source):
-    manifest, segments = _log(source, "a", "b", "c")
-    drill = source.drill(manifest)
+    manifest, segments = back_up_and_log(source, "a", "b", "c")
+    drill = source.run_drill(manifest)
     assert (drill.passed_with_intact_log, drill.hash_compared) == (True, True)
     assert drill.log_revision == manifest.revision + 3
     segments[1].write_bytes(segments[1].read_bytes()[:-1])
-    drill = source.drill(manifest)
+    drill = source.run_drill(manifest)
     assert (drill.passed, drill.log_revision) == (True, manifest.revision + 1)
     assert f"{segments[1].name} is damaged" in drill.log_failure
     segments[0].unlink()
-    drill = source.drill(manifest)
+    drill = source.run_drill(manifest)
     assert (drill.passed, drill.log_revision) == (True, 0)
     assert "is missing" in drill.log_failure
     repository = source.repository()
@@ -129,13 +131,15 @@ def test_a_restore_drill_replays_the_change_log_and_reports_a_damaged_or_missing
     assert not list((source.folder / "backups").iterdir())
 
 
-@pytest.mark.parametrize("kept", [0, 1], ids=["all compacted", "partly compacted"])
-def test_a_restore_drill_checks_the_replayed_change_log_against_the_members_hash(source, kept):
-    manifest, _ = _log(source, "a", "b", "balance=0400")
-    for revision in (manifest.revision + 1, manifest.revision + 3 - kept):
+@pytest.mark.parametrize("kept_revisions", [0, 1], ids=["all compacted", "partly compacted"])
+def test_a_restore_drill_checks_the_replayed_change_log_against_the_members_hash(
+    source, kept_revisions
+):
+    manifest, _ = back_up_and_log(source, "a", "b", "balance=0400")
+    for revision in (manifest.revision + 1, manifest.revision + 3 - kept_revisions):
         Gateway(source.url, PATIENCE).compact(revision)
     source.repository().log.write_hash(NAME, hashed(source.cluster).hashes["m0"])
-    drill = source.drill(manifest)
+    drill = source.run_drill(manifest)
     assert (drill.passed_with_intact_log, drill.hash_compared, drill.log_matches) == (
         True,
         True,
@@ -144,47 +148,47 @@ def test_a_restore_drill_checks_the_replayed_change_log_against_the_members_hash
     next(source.folder.rglob("*.hash")).unlink()
     overwrite(source.database, b"balance=0400", b"balance=0900")
     source.repository().log.write_hash(NAME, hashed(source.cluster).hashes["m0"])
-    drill = source.drill(manifest)
+    drill = source.run_drill(manifest)
     assert (drill.passed, drill.log_matches) == (True, False)
     assert "its change log differs from the members' data" in drill.result
 
 
 def test_a_restore_drill_fails_if_a_value_in_the_backup_is_corrupted(source):
     overwrite(source.database, b"balance=1000", b"balance=9000")
-    assert "differs from the members' data" in source.drill(source.backup()).failure
+    assert "differs from the members' data" in source.run_drill(source.back_up()).failure
 
 
 def test_a_restore_drill_fails_if_etcd_cannot_start_from_the_backup(source):
     break_entry(source.database, b"unread")
-    failure = source.drill(source.backup()).failure
+    failure = source.run_drill(source.back_up()).failure
     assert failure.startswith("does not restore: ")
     assert "unmarshal" in failure
 
 
 def test_a_restore_drill_skips_the_hash_comparison_after_a_compaction(source):
     Gateway(source.url, PATIENCE).compact(put(source.url, "account", "closed"))
-    drill = source.drill(source.backup())
+    drill = source.run_drill(source.back_up())
     assert (drill.failure, drill.hash_compared) == ("", False)
 
 
 def test_a_local_failure_during_a_restore_drill_does_not_mark_the_backup_as_bad(source):
-    manifest = source.backup()
+    manifest = source.back_up()
     abandoned = source.folder / "scratch" / "etcd-mesos-drill-killed"
     abandoned.mkdir()
     (abandoned / "locked").touch()
-    killed = source.folder / "killed"
-    killed.write_text("#!/bin/sh\nkill -KILL $$\n")
-    killed.chmod(0o755)
-    assert "status -9" in source.drill(manifest, etcd=killed).reason
-    assert "MiB are needed" in source.drill(evolve(manifest, size=2**60)).reason
-    assert "-scratch-dir" in source.drill(manifest, folder=source.folder / "missing").reason
-    assert "no etcdutl" in source.drill(manifest, restorer=None).reason
-    assert "with etcd 3.9.0" in source.drill(evolve(manifest, etcd_version="3.9.0")).reason
+    killed_etcd = source.folder / "killed"
+    killed_etcd.write_text("#!/bin/sh\nkill -KILL $$\n")
+    killed_etcd.chmod(0o755)
+    assert "status -9" in source.run_drill(manifest, etcd=killed_etcd).reason
+    assert "MiB are needed" in source.run_drill(evolve(manifest, size=2**60)).reason
+    assert "-scratch-dir" in source.run_drill(manifest, folder=source.folder / "missing").reason
+    assert "no etcdutl" in source.run_drill(manifest, restorer=None).reason
+    assert "with etcd 3.9.0" in source.run_drill(evolve(manifest, etcd_version="3.9.0")).reason
 
 
 @pytest.mark.parametrize("source", VERSIONS[-1:], indirect=True)
 def test_the_result_of_a_restore_drill_is_stored_and_is_deleted_with_its_backup(source):
-    source.backup()
+    source.back_up()
     drill = Drill(backup=NAME, at=1.0, seconds=2.0, failure="does not restore")
     source.repository().save_drill(drill)
     repository = source.repository()

@@ -22,11 +22,11 @@ from tests.adapters.backups.peers import USER, FileServer, Handler, WebHdfsHandl
 from tests.adapters.backups.places import CLUSTER, LIMITS, access, snapshot_like, target_of
 from tests.support.free_ports import free_port
 
-SENT = snapshot_like(300_000)
+SNAPSHOT = snapshot_like(300_000)
 
 
 @define
-class Ways:
+class NameNodeState:
     """The state that the NameNodes of a test share."""
 
     standby: set[int] = field(factory=set)
@@ -39,18 +39,20 @@ class Ways:
 class NameNode(WebHdfsHandler):
     """A NameNode that can be a standby or require delegation tokens."""
 
-    ways: ClassVar[Ways]
+    state: ClassVar[NameNodeState]
 
-    def allowed(self, *tokens: str) -> bool:
+    def authorize(self, *tokens: str) -> bool:
         if self.is_data:
             return True
-        if self.server.server_address[1] in self.ways.standby:
-            self.complain(403, "StandbyException")
+        if self.server.server_address[1] in self.state.standby:
+            self.respond_with_exception(403, "StandbyException")
         elif self.query["op"] == ["RENEWDELEGATIONTOKEN"]:
-            self.ways.renewed.extend(self.query["token"])
-            self.say(200, b'{"long": 1320962673997}')
-        elif self.ways.tokens and self.query.get("delegation", [""])[0] not in self.ways.tokens:
-            self.complain(401, "SecurityException", "…SecretManager$InvalidToken: token is expired")
+            self.state.renewed.extend(self.query["token"])
+            self.respond(200, b'{"long": 1320962673997}')
+        elif self.state.tokens and self.query.get("delegation", [""])[0] not in self.state.tokens:
+            self.respond_with_exception(
+                401, "SecurityException", "…SecretManager$InvalidToken: token is expired"
+            )
         else:
             return True
         return False
@@ -59,50 +61,50 @@ class NameNode(WebHdfsHandler):
 class HttpFs(WebHdfsHandler):
     """Imitates HttpFS, which is its own DataNode and does not rename onto an existing file."""
 
-    def give(self) -> None:
+    def handle_get(self) -> None:
         if self.query["op"] == ["OPEN"]:
-            Handler.give(self)
+            Handler.handle_get(self)
         else:
-            super().give()
+            super().handle_get()
 
-    def take(self) -> None:
+    def handle_put(self) -> None:
         if self.query["op"] == ["RENAME"]:
-            if free := not self.destination().exists():
+            if renamed := not self.destination().exists():
                 self.file().replace(self.destination())
-            self.say(200, json.dumps({"boolean": free}).encode())
+            self.respond(200, json.dumps({"boolean": renamed}).encode())
         elif self.query["op"] == ["MKDIRS"]:
-            super().take()
+            super().handle_put()
         elif self.query.get("data") != ["true"]:
-            self.say(307, Location=f"{self.server.url}{self.path}&data=true")
+            self.respond(307, Location=f"{self.server.url}{self.path}&data=true")
         elif self.headers["Content-Type"] != "application/octet-stream":
-            self.say(400)
+            self.respond(400)
         else:
-            Handler.take(self)
+            Handler.handle_put(self)
 
 
 @pytest.fixture
 def namenodes(tmp_path: Path) -> Iterator[list[FileServer]]:
     """Yield two NameNodes of one file system."""
-    NameNode.ways = Ways()
+    NameNode.state = NameNodeState()
     with ExitStack() as stack:
         yield [stack.enter_context(file_server(tmp_path / "hdfs", NameNode)) for _ in range(2)]
 
 
-def address(*servers: FileServer) -> str:
+def hdfs_url(*servers: FileServer) -> str:
     hosts = ", ".join(server.url.removeprefix("http://") for server in servers)
     return f"hdfs://{USER}@{hosts}/etcd"
 
 
-def goes_round(target: Target, file: str) -> None:
+def assert_round_trip(target: Target, file: str) -> None:
     """Assert that a snapshot can be uploaded, listed, read and deleted."""
-    way = target.prepare_upload(file, size=len(SENT), seconds=60.0)
-    target.finish(file, way, send(iter([SENT]), len(SENT), way, LIMITS))
+    upload = target.prepare_upload(file, size=len(SNAPSHOT), seconds=60.0)
+    target.finish(file, upload, send(iter([SNAPSHOT]), len(SNAPSHOT), upload, LIMITS))
     assert file in target.files()
     with target.read(file, seconds=60.0) as blocks:
-        assert b"".join(blocks) == SENT
+        assert b"".join(blocks) == SNAPSHOT
     target.write("x.json", b"{}")
-    for one in (file, "x.json"):
-        target.delete(one)
+    for name in (file, "x.json"):
+        target.delete(name)
     assert target.files() == ()
 
 
@@ -110,26 +112,26 @@ def goes_round(target: Target, file: str) -> None:
 def test_the_hdfs_client_finds_the_active_namenode_after_each_failover(
     namenodes: list[FileServer],
 ) -> None:
-    """This holds after a failover.  If none is active, the error has each NameNode's response."""
+    """If no NameNode is active, the error has the response of each one."""
     first, second = (server.server_address[1] for server in namenodes)
-    target = target_of(access(address(*namenodes)))
+    target = target_of(access(hdfs_url(*namenodes)))
     for standby in ({first}, {second}, {first}):
-        NameNode.ways.standby = standby
-        goes_round(target, "x.db")
-    NameNode.ways.standby = standbys = {first, second}
+        NameNode.state.standby = standby
+        assert_round_trip(target, "x.db")
+    NameNode.state.standby = standbys = {first, second}
     with pytest.raises(TargetFailed, match="listing the folder") as caught:
         target.files()
     assert all(f"127.0.0.1:{port}: StandbyException" in str(caught.value) for port in standbys)
 
 
 def test_an_unreachable_namenode_is_skipped(namenodes: list[FileServer]) -> None:
-    place = address(namenodes[0]).replace("@", f"@127.0.0.1:{free_port()},")
-    goes_round(target_of(access(place)), "x.db")
+    url = hdfs_url(namenodes[0]).replace("@", f"@127.0.0.1:{free_port()},")
+    assert_round_trip(target_of(access(url)), "x.db")
 
 
 def test_an_httpfs_server_can_be_used_as_backup_storage(tmp_path: Path) -> None:
     with file_server(tmp_path / "hdfs", HttpFs) as server:
-        goes_round(target_of(access(address(server))), "x.db")
+        assert_round_trip(target_of(access(hdfs_url(server))), "x.db")
 
 
 def test_an_expired_hdfs_token_is_replaced_from_the_credentials_file_without_a_restart(
@@ -138,14 +140,14 @@ def test_an_expired_hdfs_token_is_replaced_from_the_credentials_file_without_a_r
     """The scheduler needs no restart."""
     file = tmp_path / "token"
     file.write_text("first")
-    NameNode.ways.tokens = {"first"}
+    NameNode.state.tokens = {"first"}
     place = target_access(
-        TargetConfig(backup_url=address(*namenodes), backup_credentials_file=str(file))
+        TargetConfig(backup_url=hdfs_url(*namenodes), backup_credentials_file=str(file))
     )
     assert place is not None
     target = opener(place, CLUSTER)()
-    goes_round(target, "x.db")
-    NameNode.ways.tokens = {"second"}
+    assert_round_trip(target, "x.db")
+    NameNode.state.tokens = {"second"}
     with pytest.raises(
         TargetFailed, match="is expired; put a new token into -backup-credentials-f"
     ):
@@ -154,25 +156,25 @@ def test_an_expired_hdfs_token_is_replaced_from_the_credentials_file_without_a_r
     with pytest.raises(TargetFailed, match="is expired"):
         target.files()
     file.write_text("second\n")
-    goes_round(target, "x.db")
-    assert NameNode.ways.renewed == ["first", "second"]
+    assert_round_trip(target, "x.db")
+    assert NameNode.state.renewed == ["first", "second"]
 
 
 @pytest.mark.parametrize("count", [4_000, 20_000])
 def test_a_folder_with_thousands_of_files_is_listed_completely(tmp_path: Path, count: int) -> None:
     """The response is streamed, so its length is not limited."""
 
-    class Many(WebHdfsHandler):
-        def list(self) -> None:
-            statuses = [status(f"{n}.db") for n in range(count)]
-            self.say(200, json.dumps({"FileStatuses": {"FileStatus": statuses}}).encode())
+    class LargeFolder(WebHdfsHandler):
+        def list_status(self) -> None:
+            statuses = [file_status(f"{n}.db") for n in range(count)]
+            self.respond(200, json.dumps({"FileStatuses": {"FileStatus": statuses}}).encode())
 
-    with file_server(tmp_path / "hdfs", Many) as server:
-        files = target_of(access(address(server))).files()
+    with file_server(tmp_path / "hdfs", LargeFolder) as server:
+        files = target_of(access(hdfs_url(server))).files()
     assert files == tuple(f"{n}.db" for n in range(count))
 
 
-def status(name: str) -> dict[str, object]:
+def file_status(name: str) -> dict[str, object]:
     """Return a FileStatus with all the fields that a NameNode sends."""
     return {
         "accessTime": 1320171722771,
@@ -193,12 +195,12 @@ def status(name: str) -> dict[str, object]:
 
 def test_an_html_response_is_reported_as_invalid_webhdfs(tmp_path: Path) -> None:
 
-    class Web(WebHdfsHandler):
-        def give(self) -> None:
-            self.say(200, b"<html>")
+    class HtmlServer(WebHdfsHandler):
+        def handle_get(self) -> None:
+            self.respond(200, b"<html>")
 
     with (
-        file_server(tmp_path / "hdfs", Web) as server,
+        file_server(tmp_path / "hdfs", HtmlServer) as server,
         pytest.raises(TargetFailed, match="listing the folder: not a valid WebHDFS response"),
     ):
-        target_of(access(address(server))).files()
+        target_of(access(hdfs_url(server))).files()

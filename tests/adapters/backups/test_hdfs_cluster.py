@@ -17,8 +17,8 @@ NEAREST = HOSTS[0]
 @pytest.fixture
 def hdfs(tmp_path):
     datanodes_of.cache_clear()  # an earlier test may have used the same port
-    with hdfs_cluster(tmp_path) as started:
-        yield started
+    with hdfs_cluster(tmp_path) as cluster:
+        yield cluster
 
 
 def write(hdfs):
@@ -26,6 +26,7 @@ def write(hdfs):
 
 
 def read(hdfs):
+    """Read the file that `write` stores, and assert that it is intact."""
     with target_of(hdfs.access).read("x.db", seconds=60.0) as blocks:
         assert b"".join(blocks) == b"data"
 

@@ -24,9 +24,9 @@ from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, FileServer, Handle
 from tests.adapters.backups.places import LIMITS, access, snapshot_like, target_of
 
 CERTIFICATE = Path(__file__).parent / "localhost.pem"
-NAME = "store.test"
+HOST = "store.test"
 """A host that only the proxy knows."""
-WHO = "me:p@ss"
+CREDENTIALS = "me:p@ss"
 
 
 class Tunnel(socketserver.StreamRequestHandler):
@@ -36,14 +36,16 @@ class Tunnel(socketserver.StreamRequestHandler):
 
     def handle(self) -> None:
         head = [line.decode().strip() for line in iter(self.rfile.readline, b"\r\n")]
-        self.server.asked.append(head[0].split()[1])
-        shown = f"Proxy-Authorization: Basic {base64.b64encode(WHO.encode()).decode()}"
-        if shown not in head:
+        self.server.destinations.append(head[0].split()[1])
+        authorization = (
+            f"Proxy-Authorization: Basic {base64.b64encode(CREDENTIALS.encode()).decode()}"
+        )
+        if authorization not in head:
             self.wfile.write(b"HTTP/1.1 407 Proxy Authentication Required\r\n\r\n")
             return
-        with socket.create_connection(self.server.behind) as behind:
+        with socket.create_connection(self.server.backend) as backend:
             self.wfile.write(b"HTTP/1.1 200 Connection established\r\n\r\n")
-            pairs = {self.connection: behind, behind: self.connection}
+            pairs = {self.connection: backend, backend: self.connection}
             with contextlib.suppress(ConnectionError):
                 while True:
                     for ready in select.select(list(pairs), [], [])[0]:
@@ -54,12 +56,12 @@ class Tunnel(socketserver.StreamRequestHandler):
 
 
 class Proxy(socketserver.ThreadingTCPServer):
-    """A proxy that connects every host name to the address `behind`."""
+    """A proxy that connects every host name to the address `backend`."""
 
-    def __init__(self, behind: tuple[str, int]) -> None:
+    def __init__(self, backend: tuple[str, int]) -> None:
         super().__init__(("127.0.0.1", 0), Tunnel)
-        self.behind = behind
-        self.asked: list[str] = []
+        self.backend = backend
+        self.destinations: list[str] = []
 
 
 @pytest.fixture
@@ -85,29 +87,29 @@ def proxy(server: FileServer, monkeypatch: pytest.MonkeyPatch) -> Iterator[Proxy
 
 
 def test_scheduler_and_executors_use_the_proxy(proxy: Proxy) -> None:
-    target = target_of(access(f"https://{NAME}/etcd", TOKEN, UPLOAD_TOKEN))
-    sent = snapshot_like(300_000)
-    way = target.prepare_upload("x.db", size=len(sent), seconds=60.0)
-    send(iter([sent]), len(sent), way, LIMITS)
+    target = target_of(access(f"https://{HOST}/etcd", TOKEN, UPLOAD_TOKEN))
+    snapshot = snapshot_like(300_000)
+    upload = target.prepare_upload("x.db", size=len(snapshot), seconds=60.0)
+    send(iter([snapshot]), len(snapshot), upload, LIMITS)
     with target.read("x.db", seconds=60.0) as blocks:
-        assert b"".join(blocks) == sent
-    assert set(proxy.asked) == {f"{NAME}:443"}
+        assert b"".join(blocks) == snapshot
+    assert set(proxy.destinations) == {f"{HOST}:443"}
 
 
 def test_virtual_addressing_names_the_bucket_in_the_host(proxy: Proxy, server: FileServer) -> None:
     class Bucket(Handler):
-        def allowed(self, *tokens: str) -> bool:
+        def authorize(self, *tokens: str) -> bool:
             return True
 
-        def give(self) -> None:
+        def handle_get(self) -> None:
             server.requests.append(f"GET {self.path}")
-            self.say(200, b"<ListBucketResult/>")
+            self.respond(200, b"<ListBucketResult/>")
 
     server.RequestHandlerClass = Bucket
     place = access("s3://store/etcd", "key:secret", endpoint="https://test")
     target = target_of(evolve(place, s3_addressing="virtual"))
     send(iter([b"x"]), 1, target.prepare_upload("x.db", size=1, seconds=60.0), LIMITS)
-    assert set(proxy.asked) == {f"{NAME}:443"}
+    assert set(proxy.destinations) == {f"{HOST}:443"}
     assert [line.partition("?")[0] for line in server.requests] == ["GET /", "PUT /etcd/demo/x.db"]
 
 
@@ -120,7 +122,7 @@ def test_no_proxy_hosts_and_plain_http_urls_bypass_the_proxy(
     monkeypatch.delenv("NO_PROXY")
     with file_server(tmp_path / "plain") as plain:
         target_of(access(f"{plain.url}/etcd", TOKEN)).write("x.json", b"{}")
-    assert proxy.asked == []
+    assert proxy.destinations == []
 
 
 @pytest.mark.usefixtures("quick_retries")
@@ -129,5 +131,5 @@ def test_a_proxy_refusal_is_reported_without_the_password(
 ) -> None:
     monkeypatch.setenv("HTTPS_PROXY", f"http://me:planted@127.0.0.1:{proxy.server_address[1]}")
     with pytest.raises(TargetFailed, match="HTTPS_PROXY refused the connection: 407") as caught:
-        target_of(access(f"https://{NAME}/etcd", TOKEN)).files()
+        target_of(access(f"https://{HOST}/etcd", TOKEN)).files()
     assert "planted" not in str(caught.value)

@@ -27,7 +27,7 @@ REFUSALS: list[str] = []
 """The error codes with which to refuse the next PUTs."""
 
 
-class Store(BaseHTTPRequestHandler):
+class FakeS3(BaseHTTPRequestHandler):
     """Reads each PUT completely, and refuses it with 400 while REFUSALS has codes."""
 
     def do_PUT(self) -> None:
@@ -36,12 +36,12 @@ class Store(BaseHTTPRequestHandler):
         if signature := self.headers["Authorization"]:
             SIGNED_BY.append(signature.partition("Credential=")[2].partition("/")[0])
         code = REFUSALS.pop(0) if REFUSALS else ""
-        self._answer(400 if code else 200, f"<Error><Code>{code}</Code></Error>" if code else "")
+        self._respond(400 if code else 200, f"<Error><Code>{code}</Code></Error>" if code else "")
 
     def do_GET(self) -> None:
-        self._answer(200, "<ListBucketResult/>")
+        self._respond(200, "<ListBucketResult/>")
 
-    def _answer(self, status: int, text: str) -> None:
+    def _respond(self, status: int, text: str) -> None:
         self.send_response(status)
         self.send_header("Content-Length", str(len(text)))
         self.end_headers()
@@ -53,7 +53,7 @@ class Store(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def store() -> Iterator[str]:
-    with ThreadingHTTPServer(("127.0.0.1", 0), Store) as server:
+    with ThreadingHTTPServer(("127.0.0.1", 0), FakeS3) as server:
         Thread(target=server.serve_forever, daemon=True).start()
         yield f"http://127.0.0.1:{server.server_port}"
         server.shutdown()
@@ -63,8 +63,8 @@ def test_a_part_is_sent_again_after_a_transient_s3_error(store: str) -> None:
     """The error code decides, not the status.  Parts have an MD5 even at the largest part size."""
     PUTS.clear()
     REFUSALS[:] = ["RequestTimeout", "BadDigest"]
-    way = UploadTarget(means=Means.PUT, parts=(f"{store}/b/x",), part_bytes=s3.MAX_PART_BYTES)
-    send(iter([b"snapshot"]), 8, way, LIMITS)
+    upload = UploadTarget(means=Means.PUT, parts=(f"{store}/b/x",), part_bytes=s3.MAX_PART_BYTES)
+    send(iter([b"snapshot"]), 8, upload, LIMITS)
     assert PUTS == ["wyLT3inSsMXi4BHa1ed98g=="] * 3
 
 
@@ -81,7 +81,7 @@ def aws(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_changed_keys_in_the_aws_credentials_file_are_used(store: str, aws: Path) -> None:
 
-    def signed_by(key: str) -> str:
+    def signing_key_after_writing(key: str) -> str:
         text = f"[default]\naws_access_key_id = {key}\naws_secret_access_key = s\n"
         (aws / "credentials").write_text(text)
         target.files()
@@ -90,7 +90,10 @@ def test_changed_keys_in_the_aws_credentials_file_are_used(store: str, aws: Path
 
     (aws / "credentials").write_text("[default]\naws_access_key_id=a\naws_secret_access_key=s\n")
     target = s3.S3Target(s3.resolve_account(store, "eu-west-1", "", ""), "b", "x")
-    assert [signed_by("first"), signed_by("second")] == ["first", "second"]
+    assert [signing_key_after_writing("first"), signing_key_after_writing("second")] == [
+        "first",
+        "second",
+    ]
 
 
 def test_aws_access_keys_rotated_during_an_upload_sign_the_next_request(
@@ -98,15 +101,15 @@ def test_aws_access_keys_rotated_during_an_upload_sign_the_next_request(
 ) -> None:
     """Keys that a cron job writes expire after an hour, even during an upload."""
 
-    def write(key: str) -> None:
+    def write_credentials(key: str) -> None:
         text = f"[default]\naws_access_key_id = {key}\naws_secret_access_key = s\n"
         (aws / "credentials").write_text(text)
 
-    write("first")
+    write_credentials("first")
     monkeypatch.setattr(s3, "RENEW_EVERY", 0.0)
     target = s3.S3Target(s3.resolve_account(store, "eu-west-1", "", ""), "b", "x")
     target.prepare_upload("x.db", size=1, seconds=60.0)
-    write("second")
+    write_credentials("second")
     SIGNED_BY.clear()
     target.write("x.json", b"{}")
     assert SIGNED_BY == ["second"]
@@ -130,27 +133,27 @@ def test_a_session_token_is_renewed_if_it_would_expire_during_the_upload(
     store: str, aws: Path
 ) -> None:
     """A presigned URL expires with the role's token that signed it."""
-    answer = aws / "answer.json"
-    (aws / "config").write_text(f"[default]\ncredential_process = cat {answer}\n")
+    output = aws / "answer.json"
+    (aws / "config").write_text(f"[default]\ncredential_process = cat {output}\n")
 
-    def offer(token: str, minutes: int) -> None:
-        ends = (datetime.now(UTC) + timedelta(minutes=minutes)).isoformat()
+    def set_token(token: str, minutes: int) -> None:
+        expiry = (datetime.now(UTC) + timedelta(minutes=minutes)).isoformat()
         keys = {"AccessKeyId": "k", "SecretAccessKey": "s", "SessionToken": token}
-        answer.write_text(json.dumps({"Version": 1, "Expiration": ends, **keys}))
+        output.write_text(json.dumps({"Version": 1, "Expiration": expiry, **keys}))
 
     def token_for(seconds: float) -> str:
-        way = target.prepare_upload("x.db", size=1, seconds=seconds)
-        return parse_qs(urlsplit(way.parts[0]).query)["X-Amz-Security-Token"][0]
+        upload = target.prepare_upload("x.db", size=1, seconds=seconds)
+        return parse_qs(urlsplit(upload.parts[0]).query)["X-Amz-Security-Token"][0]
 
-    offer("first", 30)
+    set_token("first", 30)
     target = s3.S3Target(s3.resolve_account(store, "eu-west-1", "", ""), "b", "x")
-    offer("second", 60)
+    set_token("second", 60)
     assert token_for(20 * 60) == "first"
     assert token_for(40 * 60) == "second"
 
 
 @pytest.mark.parametrize(
-    ("given", "asked"),
+    ("configured", "normalized"),
     [
         ("https://S3.Example:443/", "https://s3.example"),
         ("http://store:80", "http://store"),
@@ -158,14 +161,20 @@ def test_a_session_token_is_renewed_if_it_would_expire_during_the_upload(
         ("https://[fd00::80]", "https://[fd00::80]"),
     ],
 )
-def test_the_endpoint_is_normalized_to_match_the_signed_host(given: str, asked: str) -> None:
+def test_the_endpoint_is_normalized_to_match_the_signed_host(
+    configured: str, normalized: str
+) -> None:
     """Otherwise the server responds with SignatureDoesNotMatch."""
-    assert s3.resolve_account(given, "eu-west-1", "k", "s").endpoint == asked
+    assert s3.resolve_account(configured, "eu-west-1", "k", "s").endpoint == normalized
 
 
 def test_every_regions_endpoint_has_the_domain_that_botocore_lists() -> None:
     partitions = Session().get_data("partitions")["partitions"]
-    regions = {name: one["outputs"]["dnsSuffix"] for one in partitions for name in one["regions"]}
+    regions = {
+        name: partition["outputs"]["dnsSuffix"]
+        for partition in partitions
+        for name in partition["regions"]
+    }
     assert len(regions) > 30
     for region, suffix in regions.items():
         if not region.endswith("-global"):

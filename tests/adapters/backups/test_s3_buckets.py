@@ -77,7 +77,10 @@ def test_only_standard_aws_endpoints_are_rewritten_for_the_buckets_region():
 
 
 def add_logs(aws, log, backups, kept):
-    """Return the segments of each backup.  `kept` has their counts, and other logs are deleted."""
+    """Write change logs for that many `backups`, and return each backup's segments.
+
+    `kept` maps a backup's number to its count of segments.  The other logs count as deleted.
+    """
     segments = {}
     for number in range(backups):
         at = 1_700_000_000 + 1800 * number

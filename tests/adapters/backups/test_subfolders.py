@@ -15,7 +15,7 @@ from etcdmesos.adapters.backups.targets import s3
 from etcdmesos.adapters.backups.targets.target_url import Access, opener
 from etcdmesos.backups.changes import Extent
 from tests.adapters.backups.peers import TOKEN, WebHdfsHandler, file_server
-from tests.adapters.backups.places import CLUSTER, PLACES, access, s3_place, target_of
+from tests.adapters.backups.places import CLUSTER, PLACES, access, read_file, s3_place, target_of
 from tests.adapters.backups.s3_front import S3Front, s3_front
 from tests.support.waiting import until
 
@@ -26,19 +26,14 @@ LOG = "20261122T204500Z-0123abcd-g1-e1.log"
 
 @pytest.fixture(params=sorted(PLACES))
 def place(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Access]:
-    with PLACES[request.param](tmp_path) as found:
-        yield found
+    with PLACES[request.param](tmp_path) as place:
+        yield place
 
 
 @pytest.fixture
-def behind_front(tmp_path: Path) -> Iterator[tuple[Target, S3Front]]:
-    with s3_place(tmp_path) as found, s3_front(found.s3_endpoint) as front:
-        yield target_of(evolve(found, s3_endpoint=front.endpoint)), front
-
-
-def content(target: Target, file: str) -> bytes:
-    with target.read(file, seconds=60.0) as blocks:
-        return b"".join(blocks)
+def proxied_s3(tmp_path: Path) -> Iterator[tuple[Target, S3Front]]:
+    with s3_place(tmp_path) as place, s3_front(place.s3_endpoint) as front:
+        yield target_of(evolve(place, s3_endpoint=front.endpoint)), front
 
 
 def test_delete_folder_rejects_anything_but_a_subfolder_name(place: Access) -> None:
@@ -78,44 +73,46 @@ def test_requests_for_a_subfolder_pick_up_rotated_credentials(tmp_path: Path) ->
 
 
 def test_change_log_segments_are_stored_outside_the_s3_prefix_of_the_clusters_backups(
-    behind_front: tuple[Target, S3Front], monkeypatch: pytest.MonkeyPatch
+    proxied_s3: tuple[Target, S3Front], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Released versions list every key with the cluster's prefix."""
-    target, front = behind_front
+    target, front = proxied_s3
     monkeypatch.setattr(s3, "_DELETED_AT_ONCE", 2)
     target.files()
-    [listing] = front.ways.asked
+    [listing] = front.quirks.requests
     for n in range(3):
         target.below(LOG).write(f"{n}.seg", b"segment")
     target.delete_folder(LOG)
 
-    asked = front.ways.asked[1:]
-    assert not any(one.key.startswith(listing.key) for one in asked)
-    assert all(one.key.startswith(listing.key.removesuffix(f"{CLUSTER}/")) for one in asked)
-    actions = [one.action.removeprefix("s3:") for one in asked]
+    requests = front.quirks.requests[1:]
+    assert not any(request.key.startswith(listing.key) for request in requests)
+    assert all(
+        request.key.startswith(listing.key.removesuffix(f"{CLUSTER}/")) for request in requests
+    )
+    actions = [request.action.removeprefix("s3:") for request in requests]
     assert actions == [*["PutObject"] * 3, "ListBucket", *["DeleteObject"] * 2]
     assert target.below(LOG).files() == ()
 
 
 def test_many_change_log_folders_on_s3_are_listed_with_one_request(
-    behind_front: tuple[Target, S3Front],
+    proxied_s3: tuple[Target, S3Front],
 ) -> None:
-    target, front = behind_front
+    target, front = proxied_s3
     backups = [f"20261122T{hour:02}4500Z-0123abcd-g1-e1" for hour in range(20)]
     extent = Extent(after=1, last=2, since=1.0, until=2.0)
     for backup in (backups[0], backups[-1]):
         target.below(f"{backup}.log").write(extent.file_name, b"segment")
-    front.ways.asked.clear()
+    front.quirks.requests.clear()
     assert ChangeLog(target).listings(backups) == [(extent,), *[()] * 18, (extent,)]
-    assert len(front.ways.asked) == 1
+    assert len(front.quirks.requests) == 1
 
 
 def test_delete_folder_works_on_an_s3_store_without_bulk_delete(
-    behind_front: tuple[Target, S3Front],
+    proxied_s3: tuple[Target, S3Front],
 ) -> None:
-    target, front = behind_front
-    front.ways.hides_missing = front.ways.deletes_singly = True
+    target, front = proxied_s3
+    front.quirks.hides_missing = front.quirks.deletes_singly = True
     target.below(LOG).write("1.seg", b"segment")
     target.delete_folder(LOG)
     with pytest.raises(NotThere):
-        content(target.below(LOG), "1.seg")
+        read_file(target.below(LOG), "1.seg")

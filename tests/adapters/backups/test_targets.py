@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,20 +14,26 @@ from etcdmesos.adapters.backups.targets import s3
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.backups.targets.target_url import Access, opener
 from etcdmesos.adapters.backups.targets.trial_write import try_writing
-from etcdmesos.backups.manifest import Manifest, origin_of
+from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.events import BackupDamaged
+from tests.adapters.backups.manifests import NOW, ORIGIN, manifest_for
 from tests.adapters.backups.peers import TOKEN, file_server
-from tests.adapters.backups.places import CLUSTER, PLACES, access, send, snapshot_like, target_of
+from tests.adapters.backups.places import (
+    CLUSTER,
+    PLACES,
+    access,
+    read_file,
+    send,
+    snapshot_like,
+    target_of,
+)
 from tests.adapters.etcd.peers import answering, peer
-from tests.adapters.restore.restore_harness import Backups, fetch_command, fetched, scheduler
+from tests.adapters.restore.restore_harness import BackupCreator, download, fetch_command, scheduler
 from tests.support.free_ports import free_port
 from tests.support.real_swift import BUCKET, KEY
 
 pytestmark = pytest.mark.real
-
-ORIGIN = origin_of("framework")
-NOW = 1_795_000_000.0
 
 
 @pytest.fixture(scope="module", params=sorted(PLACES))
@@ -47,38 +52,15 @@ def target(place: Access) -> Target:
     return target
 
 
-def content(target: Target, file: str) -> bytes:
-    with target.read(file, seconds=60.0) as blocks:
-        return b"".join(blocks)
-
-
-def manifest(name: str, sent: bytes, **changes: object) -> Manifest:
-    fields = {
-        "name": name,
-        "cluster": CLUSTER,
-        "cluster_id": "0" * 16,
-        "generation": 1,
-        "member": "etcd-1",
-        "taken_at": NOW,
-        "revision": 7,
-        "term": 2,
-        "etcd_version": "3.5.30",
-        "size": len(sent),
-        "sha256": hashlib.sha256(sent).hexdigest(),
-        "tool": "test",
-    }
-    return Manifest(**{**fields, **changes})  # type: ignore[arg-type]
-
-
-def backup(target: Target, repository: BackupRepository, sent: bytes) -> Manifest:
+def back_up(target: Target, repository: BackupRepository, sent: bytes) -> Manifest:
     """Upload and commit `sent` as a backup, and return its manifest."""
     name = repository.new_name(ORIGIN, 1, 1)
     file = name + ".db"
-    way = target.prepare_upload(file, size=len(sent), seconds=60.0)
-    target.finish(file, way, send(way, sent))
-    made = manifest(name, sent)
-    repository.verify_and_commit(made, seconds=60.0)
-    return made
+    upload = target.prepare_upload(file, size=len(sent), seconds=60.0)
+    target.finish(file, upload, send(upload, sent))
+    manifest = manifest_for(name, sent)
+    repository.verify_and_commit(manifest, seconds=60.0)
+    return manifest
 
 
 def test_a_snapshot_uploaded_after_its_backup_was_cancelled_is_listed_as_unfinished(
@@ -87,9 +69,9 @@ def test_a_snapshot_uploaded_after_its_backup_was_cancelled_is_listed_as_unfinis
     """An executor that the scheduler could not reach may still upload."""
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
     name = repository.new_name(ORIGIN, 1, 1)
-    way = target.prepare_upload(name + ".db", size=1000, seconds=60.0)
-    target.abandon(name + ".db", way)
-    send(way, snapshot_like(1000))
+    upload = target.prepare_upload(name + ".db", size=1000, seconds=60.0)
+    target.abandon(name + ".db", upload)
+    send(upload, snapshot_like(1000))
     assert [name for name, _ in repository.catalogue().unfinished] == [name]
     repository.delete(name)
     assert target.files() == ()
@@ -97,10 +79,10 @@ def test_a_snapshot_uploaded_after_its_backup_was_cancelled_is_listed_as_unfinis
 
 def test_a_verified_backup_is_listed_in_the_catalogue(target: Target) -> None:
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
-    made = backup(target, repository, snapshot_like(100_000))
+    manifest = back_up(target, repository, snapshot_like(100_000))
     for reader in (repository, BackupRepository(target, CLUSTER, lambda: NOW)):
         catalogue = reader.catalogue()
-        assert catalogue.backups == (made,)
+        assert catalogue.backups == (manifest,)
         assert catalogue.unfinished == ()
 
 
@@ -114,9 +96,9 @@ def test_a_snapshot_without_a_manifest_is_listed_as_unfinished(target: Target) -
     assert catalogue.unfinished[0][1] == NOW
 
 
-@pytest.mark.parametrize("wrong", ["truncated", "changed", "another"])
+@pytest.mark.parametrize("damage", ["truncated", "changed", "another"])
 def test_a_backup_fails_verification_if_the_stored_snapshot_differs_from_the_sent_one(
-    target: Target, wrong: str
+    target: Target, damage: str
 ) -> None:
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
     sent = snapshot_like(100_000)
@@ -124,20 +106,20 @@ def test_a_backup_fails_verification_if_the_stored_snapshot_differs_from_the_sen
         "truncated": sent[:-1000],
         "changed": sent[:500] + b"!" + sent[501:],
         "another": snapshot_like(100_001),
-    }[wrong]
+    }[damage]
     name = repository.new_name(ORIGIN, 1, 1)
-    way = target.prepare_upload(name + ".db", size=len(sent), seconds=60.0)
-    target.finish(name + ".db", way, send(way, stored))
+    upload = target.prepare_upload(name + ".db", size=len(sent), seconds=60.0)
+    target.finish(name + ".db", upload, send(upload, stored))
     with pytest.raises(TargetFailed, match="damaged"):
-        repository.verify_and_commit(manifest(name, sent), seconds=60.0)
+        repository.verify_and_commit(manifest_for(name, sent), seconds=60.0)
     assert repository.catalogue().backups == ()
 
 
 def test_deleting_a_backup_removes_its_files_and_no_others(target: Target) -> None:
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
-    made = backup(target, repository, snapshot_like(1000))
+    manifest = back_up(target, repository, snapshot_like(1000))
     target.write("operators-own.txt", b"mine")
-    repository.delete(made.name)
+    repository.delete(manifest.name)
     assert repository.catalogue().backups == ()
     assert target.files() == ("operators-own.txt",)
 
@@ -158,11 +140,11 @@ def test_clusters_that_share_backup_storage_do_not_see_each_others_files(
     place: Access, target: Target
 ) -> None:
     other = opener(place, CLUSTER + "-2")()
-    backup(target, BackupRepository(target, CLUSTER, lambda: NOW), snapshot_like(100))
+    back_up(target, BackupRepository(target, CLUSTER, lambda: NOW), snapshot_like(100))
     assert other.files() == ()
 
 
-# S3 alone
+# S3 only
 
 
 @pytest.mark.parametrize("place", ["s3"], indirect=True)
@@ -174,25 +156,25 @@ def test_large_snapshots_are_uploaded_to_s3_in_parts(
     sent = snapshot_like(11 * 1024 * 1024)
     abandoned = target.prepare_upload("x.db", size=len(sent), seconds=60.0)
     assert len(abandoned.parts) == 5
-    way = target.prepare_upload("y.db", size=len(sent), seconds=60.0)
-    tags = send(way, sent)
+    upload = target.prepare_upload("y.db", size=len(sent), seconds=60.0)
+    tags = send(upload, sent)
     assert len(tags) == 3
     assert target.files() == ()
-    target.finish("y.db", way, tags)
-    assert content(target, "y.db") == sent
+    target.finish("y.db", upload, tags)
+    assert read_file(target, "y.db") == sent
 
 
 # Refusals
 
 
-def _refusal(place: Access) -> str:
+def write_error(place: Access) -> str:
     """Return the one-line error with which a write to `place` fails."""
     target = target_of(place)
     with pytest.raises(TargetFailed) as caught:
         target.write("x.json", b"content")
-    said = str(caught.value)
-    assert "\n" not in said
-    return said
+    message = str(caught.value)
+    assert "\n" not in message
+    return message
 
 
 def test_wrong_credentials_are_refused_and_not_shown_in_the_error(place: Access) -> None:
@@ -204,9 +186,9 @@ def test_wrong_credentials_are_refused_and_not_shown_in_the_error(place: Access)
         "file": ("file:///proc/planted",),
     }[place.url.scheme]
     wrong = access(url, *secrets, endpoint=place.s3_endpoint)
-    said = _refusal(wrong)
-    assert "planted-wrong" not in said
-    assert place.url.scheme != "http" or "-backup-credentials-file" in said
+    message = write_error(wrong)
+    assert "planted-wrong" not in message
+    assert place.url.scheme != "http" or "-backup-credentials-file" in message
 
 
 def test_a_server_that_is_down_is_reported_as_connection_refused() -> None:
@@ -216,7 +198,7 @@ def test_a_server_that_is_down_is_reported_as_connection_refused() -> None:
         access(f"hdfs://a@127.0.0.1:{port}/etcd"),
         access(f"http://127.0.0.1:{port}/etcd", TOKEN),
     ):
-        assert "connection refused" in _refusal(wrong)
+        assert "connection refused" in write_error(wrong)
 
 
 def test_a_redirect_is_reported_with_only_its_scheme_and_host() -> None:
@@ -232,8 +214,8 @@ def test_a_redirect_is_reported_with_only_its_scheme_and_host() -> None:
 def test_a_login_page_is_not_mistaken_for_empty_backup_storage() -> None:
     """Such a page comes with status 200 for every request."""
     page = b"<html><body>Please log in</body></html>"
-    answer = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(page), page)
-    with peer(answering(answer)) as url:
+    response = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(page), page)
+    with peer(answering(response)) as url:
         for place in (
             access("s3://bucket/x", "key:planted", endpoint=url),
             access(f"hdfs://{url.removeprefix('http://')}/x"),
@@ -248,7 +230,7 @@ def test_a_login_page_is_not_mistaken_for_empty_backup_storage() -> None:
 def test_the_error_for_http_409_advises_creating_the_clusters_backup_folder() -> None:
     """WebDAV responds with 409 to a PUT into a missing folder."""
     with peer(answering(b"HTTP/1.1 409 Conflict\r\nContent-Length: 4\r\n\r\nhtml")) as url:
-        assert "create the cluster's folder first" in _refusal(access(f"{url}/x"))
+        assert "create the cluster's folder first" in write_error(access(f"{url}/x"))
 
 
 def test_an_unparsable_index_is_an_error_and_is_not_overwritten(tmp_path: Path) -> None:
@@ -274,14 +256,17 @@ def test_a_forbidden_manifest_does_not_hide_other_backups(tmp_path: Path) -> Non
     with file_server(tmp_path) as server:
         target = target_of(access(f"{server.url}/etcd", TOKEN))
         repository = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW)
-        old = backup(target, repository, snapshot_like(2000))
-        repository.catalogue()  # so that the next one has another name
-        new = backup(target, repository, snapshot_like(3000))
-        server.faults.withhold = 403
+        old = back_up(target, repository, snapshot_like(2000))
+        repository.catalogue()  # so that the next backup has another name
+        new = back_up(target, repository, snapshot_like(3000))
+        server.faults.refuse_download = 403
         server.faults.suffix = f"{old.name}.json"
-        told = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW).catalogue()
-        assert ([one.name for one in told.backups], told.broken) == ([new.name], (old.name,))
-        assert told.unfinished == ()
+        catalogue = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW).catalogue()
+        assert ([listed.name for listed in catalogue.backups], catalogue.broken) == (
+            [new.name],
+            (old.name,),
+        )
+        assert catalogue.unfinished == ()
         server.faults.suffix = "-e1.json"
         with pytest.raises(TargetFailed, match="403"):
             BackupRepository(target, CLUSTER, wall_clock=lambda: NOW).catalogue()
@@ -291,23 +276,23 @@ def test_backups_that_are_ignored_are_logged_in_one_line(target: Target, caplog)
     """A lifecycle rule may archive every backup after a month, and they are listed every hour."""
     repository = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW)
     for _ in range(3):
-        made = backup(target, repository, snapshot_like(2000))
+        manifest = back_up(target, repository, snapshot_like(2000))
         repository.catalogue()
-        target.write(f"{made.name}.json", b"{")
+        target.write(f"{manifest.name}.json", b"{")
     caplog.clear()
     assert len(BackupRepository(target, CLUSTER, wall_clock=lambda: NOW).catalogue().broken) == 3
-    assert [one.count for one in caplog.records] == [3]
+    assert [record.count for record in caplog.records] == [3]
 
 
-@pytest.mark.parametrize("left", [None, b"[", b"<html>"])
-def test_a_lost_or_damaged_index_is_rebuilt(tmp_path: Path, left: bytes | None) -> None:
+@pytest.mark.parametrize("damaged_content", [None, b"[", b"<html>"])
+def test_a_lost_or_damaged_index_is_rebuilt(tmp_path: Path, damaged_content: bytes | None) -> None:
     """No backup is forgotten after a manual cleanup or a full disk."""
     with PLACES["http"](tmp_path) as place:
         target_of(place).write("a.json", b"one")
         index = next(tmp_path.glob("*index.json"))
         index.unlink()
-        if left is not None:
-            index.write_bytes(left)
+        if damaged_content is not None:
+            index.write_bytes(damaged_content)
         assert target_of(place).files() == ("a.json",)
         target_of(place).write("b.json", b"two")
         assert json.loads(index.read_bytes()) == {"files": ["a.json", "b.json"]}
@@ -317,42 +302,42 @@ def test_a_restore_delivers_the_uploaded_bytes_and_rejects_a_truncated_backup(
     target: Target, place: Access, tmp_path: Path
 ) -> None:
     """The scheduler relays the backup to an executor that has no credentials."""
-    backups = Backups(target)
+    backups = BackupCreator(target)
     older = backups.add(snapshot_like(500_000))
     newest = backups.add(sent := snapshot_like(3_000_000), revision=9)
-    with scheduler(opener(place, CLUSTER)) as here:
-        assert here.sound(Source(name=older.name)).sha256 == older.sha256
-        point = here.sound()
+    with scheduler(opener(place, CLUSTER)) as restore_port:
+        assert restore_port.assert_restorable(Source(name=older.name)).sha256 == older.sha256
+        point = restore_port.assert_restorable()
         assert (point.name, point.revision, point.size) == (newest.name, 9, len(sent))
-        saved = fetched(fetch_command(here.publish(point)), tmp_path)
+        saved = download(fetch_command(restore_port.publish(point)), tmp_path)
         assert (tmp_path / saved.path).read_bytes() == sent
-        way = target.prepare_upload(f"{newest.name}.db", size=len(sent), seconds=60.0)
-        target.finish(f"{newest.name}.db", way, send(way, sent[:-100]))
-        assert here.checks() == BackupDamaged(
+        upload = target.prepare_upload(f"{newest.name}.db", size=len(sent), seconds=60.0)
+        target.finish(f"{newest.name}.db", upload, send(upload, sent[:-100]))
+        assert restore_port.check_backup() == BackupDamaged(
             source=Source(),
             name=newest.name,
             reason="is damaged: its integrity hash is missing or wrong",
         )
-        assert here.sound(None, newest.name).name == older.name
+        assert restore_port.assert_restorable(None, newest.name).name == older.name
 
 
 def test_a_backup_name_is_not_reused_after_the_clock_goes_back(tmp_path: Path) -> None:
     """A committed backup would be overwritten."""
     target = DirectoryTarget(tmp_path / "backups")
-    made = backup(target, BackupRepository(target, CLUSTER, lambda: NOW), snapshot_like(1000))
-    again = BackupRepository(target, CLUSTER, lambda: NOW)
-    again.catalogue()
-    assert again.new_name(ORIGIN, 1, 1) > made.name
+    manifest = back_up(target, BackupRepository(target, CLUSTER, lambda: NOW), snapshot_like(1000))
+    restarted = BackupRepository(target, CLUSTER, lambda: NOW)
+    restarted.catalogue()
+    assert restarted.new_name(ORIGIN, 1, 1) > manifest.name
 
 
 def test_a_fetched_snapshot_is_readable_only_by_its_owner(tmp_path: Path) -> None:
     """A snapshot holds all of etcd's data.  A killed fetch's partial file does not interfere."""
     target = DirectoryTarget(tmp_path / "backups")
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
-    made = backup(target, repository, snapshot_like(1000))
+    manifest = back_up(target, repository, snapshot_like(1000))
     file = tmp_path / "fetched.db"
     (tmp_path / ".fetched.db.partial").touch(0o644)
-    repository.fetch(made, file, seconds=60.0)
+    repository.fetch(manifest, file, seconds=60.0)
     assert file.stat().st_mode & 0o777 == 0o600
 
 
@@ -383,14 +368,14 @@ def test_an_indexed_but_missing_manifest_does_not_hide_other_backups(tmp_path: P
     with PLACES["http"](tmp_path) as place:
         target = target_of(place)
         repository = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW)
-        old = backup(target, repository, snapshot_like(2000))
-        repository.catalogue()  # so that the next one has another name
-        new = backup(target, repository, snapshot_like(3000))
+        old = back_up(target, repository, snapshot_like(2000))
+        repository.catalogue()  # so that the next backup has another name
+        new = back_up(target, repository, snapshot_like(3000))
         (lost,) = tmp_path.glob(f"*{old.name}.json")
         lost.unlink()
-        told = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW).catalogue()
-        assert [one.name for one in told.backups] == [new.name]
-        assert [name for name, _ in told.unfinished] == [old.name]
+        catalogue = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW).catalogue()
+        assert [listed.name for listed in catalogue.backups] == [new.name]
+        assert [name for name, _ in catalogue.unfinished] == [old.name]
 
 
 @pytest.mark.parametrize("kind", sorted(PLACES))

@@ -35,7 +35,7 @@ from tests.support.real_etcd import VERSIONS, EtcdCluster, binary, enable_users,
 NAME = "20261122T204500Z-0a0b0c0d-g1-e4"
 FILE = NAME + ".db"
 VALUES = 8
-WITHIN = 60.0
+TIMEOUT = 60.0
 
 
 @pytest.fixture(scope="module", params=VERSIONS)
@@ -51,33 +51,36 @@ def etcd(
         yield cluster
 
 
-class Executor:
+class Uploader:
     """An executor's upload adapter and the events that it emits."""
 
     def __init__(self, sandbox: Path) -> None:
         self.sandbox = sandbox
-        self.said: queue.SimpleQueue[Event] = queue.SimpleQueue()
-        self.port = BackupUpload(self.said.put, sandbox=sandbox)
+        self.events: queue.SimpleQueue[Event] = queue.SimpleQueue()
+        self.port = BackupUpload(self.events.put, sandbox=sandbox)
 
-    def send(self, etcd: EtcdCluster, way: UploadTarget, name: str = NAME, **limits: float) -> None:
+    def send(
+        self, etcd: EtcdCluster, upload: UploadTarget, name: str = NAME, **limits: float
+    ) -> None:
         command = SendBackup(
             name=name,
             client_url=etcd.members[0].client_url,
-            way=way,
-            seconds=limits.get("seconds", WITHIN),
-            idle_seconds=limits.get("idle_seconds", WITHIN),
+            way=upload,
+            seconds=limits.get("seconds", TIMEOUT),
+            idle_seconds=limits.get("idle_seconds", TIMEOUT),
         )
         self.port.submit(command)
 
-    def end(self) -> Event:
+    def next_result(self) -> Event:
         """Wait for the next event that is not a progress report, and return it."""
         while True:
-            event = self.said.get(timeout=WITHIN)
+            event = self.events.get(timeout=TIMEOUT)
             if not isinstance(event, BackupMoved):
                 return event
 
-    def failure(self) -> str:
-        event = self.end()
+    def assert_failed(self) -> str:
+        """Assert that the upload fails with one line that has no secret, and return that line."""
+        event = self.next_result()
         assert isinstance(event, CommandFailed), event
         assert "\n" not in event.reason
         assert "planted" not in event.reason
@@ -85,10 +88,10 @@ class Executor:
 
 
 @pytest.fixture
-def executor(tmp_path: Path) -> Iterator[Executor]:
-    made = Executor(tmp_path)
-    yield made
-    made.port.close()
+def uploader(tmp_path: Path) -> Iterator[Uploader]:
+    uploader = Uploader(tmp_path)
+    yield uploader
+    uploader.port.close()
 
 
 @pytest.fixture
@@ -97,7 +100,7 @@ def server(tmp_path: Path) -> Iterator[FileServer]:
         yield server
 
 
-def way_of(server: FileServer) -> tuple[Target, UploadTarget]:
+def prepare_upload(server: FileServer) -> tuple[Target, UploadTarget]:
     """Return a target on `server`, and a prepared upload of FILE to it."""
     target = target_of(access(f"{server.url}/planted-path", TOKEN, UPLOAD_TOKEN))
     return target, target.prepare_upload(FILE, size=1, seconds=60.0)
@@ -109,80 +112,80 @@ def way_of(server: FileServer) -> tuple[Target, UploadTarget]:
 @pytest.mark.real
 @pytest.mark.parametrize("kind", sorted(PLACES))
 def test_etcds_own_tool_accepts_the_uploaded_snapshot(
-    kind: str, etcd: EtcdCluster, executor: Executor, tmp_path: Path
+    kind: str, etcd: EtcdCluster, uploader: Uploader, tmp_path: Path
 ) -> None:
     """The snapshot has the last revision, and the reported size and hash."""
     with PLACES[kind](tmp_path / "place") as place:
         target = target_of(place)
-        way = target.prepare_upload(FILE, size=VALUES << 19, seconds=60.0)
-        executor.send(etcd, way)
-        sent = executor.end()
+        upload = target.prepare_upload(FILE, size=VALUES << 19, seconds=60.0)
+        uploader.send(etcd, upload)
+        sent = uploader.next_result()
         assert isinstance(sent, BackupSent), sent
         assert sent.revision == VALUES + 1
-        target.finish(FILE, way, sent.tags)
-        content = BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=WITHIN)
+        target.finish(FILE, upload, sent.tags)
+        content = BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=TIMEOUT)
         assert (content.size, content.sha256) == (sent.size, sent.sha256)
-        with target.read(FILE, seconds=WITHIN) as blocks:
+        with target.read(FILE, seconds=TIMEOUT) as blocks:
             (tmp_path / "snapshot.db").write_bytes(b"".join(blocks))
     tool = "etcdctl" if etcd.version.startswith("3.4") else "etcdutl"
-    said = subprocess.check_output(
+    output = subprocess.check_output(
         [binary(etcd.version, tool), "snapshot", "status", tmp_path / "snapshot.db"],
         text=True,
         env={"ETCDCTL_API": "3"},
     )
-    assert f", {VALUES + 1}, " in said
+    assert f", {VALUES + 1}, " in output
 
 
 @pytest.mark.real
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_lagging_member_catches_up_before_its_snapshot(
-    version: str, executor: Executor, server: FileServer, tmp_path: Path
+    version: str, uploader: Uploader, server: FileServer, tmp_path: Path
 ) -> None:
     """The cluster has users, and later an alarm under which etcd refuses every read."""
     with etcd_cluster(version, 3, tmp_path / "e") as cluster:
         leader = cluster.leading()
         follower = next(member for member in cluster.members if member is not leader)
         enable_users(version, leader.client_url, "root:secret")
-        root = Gateway(leader.client_url, WITHIN, user=EtcdUser(lambda: ("root", "secret")))
-        token, _ = Gateway(follower.client_url, WITHIN).authenticate("root", "secret")
+        root = Gateway(leader.client_url, TIMEOUT, user=EtcdUser(lambda: ("root", "secret")))
+        token, _ = Gateway(follower.client_url, TIMEOUT).authenticate("root", "secret")
         command = SendBackup(
             name=NAME,
             client_url=follower.client_url,
-            way=way_of(server)[1],
-            seconds=WITHIN,
-            idle_seconds=WITHIN,
+            way=prepare_upload(server)[1],
+            seconds=TIMEOUT,
+            idle_seconds=TIMEOUT,
             user_token=token,
         )
 
         def sent_revision() -> int:
-            sent = executor.end()
+            sent = uploader.next_result()
             assert isinstance(sent, BackupSent), sent
             return sent.revision
 
         follower.signal(signal.SIGSTOP)
         for _ in range(VALUES):
             root.call("/v3/kv/put", {"key": "AAAA", "value": "A" * 2**20})
-        executor.port.submit(command)
+        uploader.port.submit(command)
         follower.signal(signal.SIGCONT)
         assert sent_revision() == VALUES + 1
 
         root.raise_alarm(Alarm(member_id=leader.member_id(), kind="CORRUPT"))
-        executor.port.submit(command)
+        uploader.port.submit(command)
         assert sent_revision() == VALUES + 1
 
 
 @pytest.mark.real
 def test_parts_have_the_size_that_the_upload_target_specifies(
-    etcd: EtcdCluster, executor: Executor, server: FileServer
+    etcd: EtcdCluster, uploader: Uploader, server: FileServer
 ) -> None:
     """Only the necessary parts are used.
 
     Their number varies, because etcd's file also has free pages.
     """
-    _, one = way_of(server)
-    parts = tuple(f"{one.parts[0]}.{n:02}.db" for n in range(64))
-    executor.send(etcd, evolve(one, parts=parts, part_bytes=1 << 20))
-    sent = executor.end()
+    _, upload = prepare_upload(server)
+    parts = tuple(f"{upload.parts[0]}.{n:02}.db" for n in range(64))
+    uploader.send(etcd, evolve(upload, parts=parts, part_bytes=1 << 20))
+    sent = uploader.next_result()
     assert isinstance(sent, BackupSent), sent
     sizes = [size for name, size in sorted(server.stored().items()) if name.startswith(NAME)]
     assert sum(sizes) == sent.size
@@ -205,170 +208,175 @@ def test_parts_have_the_size_that_the_upload_target_specifies(
     ],
 )
 def test_an_upload_fails_on_a_storage_fault_and_succeeds_once_the_storage_recovers(
-    etcd: EtcdCluster, executor: Executor, server: FileServer, fault: str, amount: int, reason: str
+    etcd: EtcdCluster, uploader: Uploader, server: FileServer, fault: str, amount: int, reason: str
 ) -> None:
-    target, way = way_of(server)
+    target, upload = prepare_upload(server)
     setattr(server.faults, fault, amount)
-    executor.send(etcd, way, idle_seconds=3.0 if fault == "stall_after" else WITHIN)
-    said = executor.failure()
-    assert reason in said
+    uploader.send(etcd, upload, idle_seconds=3.0 if fault == "stall_after" else TIMEOUT)
+    message = uploader.assert_failed()
+    assert reason in message
     assert FILE not in server.stored()
-    target.abandon(FILE, way)
+    target.abandon(FILE, upload)
     setattr(server.faults, fault, 0 if fault == "refuse" else -1)
-    _, way = way_of(server)
-    executor.send(etcd, way)
-    assert isinstance(executor.end(), BackupSent)
-    BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=WITHIN)
+    _, upload = prepare_upload(server)
+    uploader.send(etcd, upload)
+    assert isinstance(uploader.next_result(), BackupSent)
+    BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=TIMEOUT)
 
 
 def test_the_response_to_a_large_upload_may_exceed_the_idle_timeout(server: FileServer) -> None:
     """Some servers first copy the whole file to another disk or store."""
-    _, way = way_of(server)
-    server.faults.late = 2.0
+    _, upload = prepare_upload(server)
+    server.faults.response_delay = 2.0
     size = 80 * 1024 * 1024
     blocks = iter([bytes(1024 * 1024)] * (size // (1024 * 1024)))
-    send(blocks, size, way, Limits(idle=1.0, total=WITHIN))
+    send(blocks, size, upload, Limits(idle=1.0, total=TIMEOUT))
     assert FILE in server.stored()
 
 
 @pytest.mark.real
 def test_reading_back_detects_a_silently_truncated_upload(
-    etcd: EtcdCluster, executor: Executor, server: FileServer
+    etcd: EtcdCluster, uploader: Uploader, server: FileServer
 ) -> None:
-    target, way = way_of(server)
+    target, upload = prepare_upload(server)
     server.faults.truncate_to = 1 << 20
-    executor.send(etcd, way)
-    assert isinstance(executor.end(), BackupSent)
+    uploader.send(etcd, upload)
+    assert isinstance(uploader.next_result(), BackupSent)
     with pytest.raises(TargetFailed, match="damaged"):
-        BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=WITHIN)
+        BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=TIMEOUT)
 
 
 @pytest.mark.real
 def test_a_stalled_upload_blocks_a_second_upload_and_can_be_stopped(
-    etcd: EtcdCluster, executor: Executor, server: FileServer
+    etcd: EtcdCluster, uploader: Uploader, server: FileServer
 ) -> None:
-    _, way = way_of(server)
+    _, upload = prepare_upload(server)
     server.faults.stall_after = 1 << 20
-    executor.send(etcd, way, idle_seconds=WITHIN)
-    assert isinstance(executor.said.get(timeout=WITHIN), BackupMoved)
-    executor.send(etcd, way, name="another")
-    assert "an earlier backup" in executor.failure()
-    executor.port.submit(StopBackup(name=NAME))
-    executor.end()
-    assert executor.failure()
+    uploader.send(etcd, upload, idle_seconds=TIMEOUT)
+    assert isinstance(uploader.events.get(timeout=TIMEOUT), BackupMoved)
+    uploader.send(etcd, upload, name="another")
+    assert "an earlier backup" in uploader.assert_failed()
+    uploader.port.submit(StopBackup(name=NAME))
+    uploader.next_result()
+    assert uploader.assert_failed()
     assert FILE not in server.stored()
 
 
 @pytest.mark.real
 def test_a_snapshot_too_large_for_the_target_is_not_sent(
-    etcd: EtcdCluster, executor: Executor, server: FileServer
+    etcd: EtcdCluster, uploader: Uploader, server: FileServer
 ) -> None:
-    _, way = way_of(server)
-    executor.send(etcd, evolve(way, part_bytes=1000))
-    assert "more than the target accepts" in executor.failure()
+    _, upload = prepare_upload(server)
+    uploader.send(etcd, evolve(upload, part_bytes=1000))
+    assert "more than the target accepts" in uploader.assert_failed()
     assert not [request for request in server.requests if FILE in request]
 
 
 @pytest.mark.real
 def test_upload_to_a_missing_folder_fails_and_names_the_folder(
-    etcd: EtcdCluster, executor: Executor
+    etcd: EtcdCluster, uploader: Uploader
 ) -> None:
-    way = UploadTarget(means=Means.FILE, parts=("/proc/nobody/x.db",), part_bytes=1 << 40)
-    executor.send(etcd, way)
-    assert "writing to /proc/nobody: no such file or directory" in executor.failure()
+    upload = UploadTarget(means=Means.FILE, parts=("/proc/nobody/x.db",), part_bytes=1 << 40)
+    uploader.send(etcd, upload)
+    assert "writing to /proc/nobody: no such file or directory" in uploader.assert_failed()
 
 
 @pytest.mark.real
 def test_upload_to_a_closed_port_fails_with_connection_refused(
-    etcd: EtcdCluster, executor: Executor
+    etcd: EtcdCluster, uploader: Uploader
 ) -> None:
     url = f"http://127.0.0.1:{free_port()}/planted?planted"
-    executor.send(etcd, UploadTarget(means=Means.PUT, parts=(url,), part_bytes=1 << 40))
-    assert "connection refused" in executor.failure()
+    uploader.send(etcd, UploadTarget(means=Means.PUT, parts=(url,), part_bytes=1 << 40))
+    assert "connection refused" in uploader.assert_failed()
 
 
-# A snapshot that was kept
+# A snapshot that is saved in the sandbox
 
 
-def keep(executor: Executor, content: bytes) -> Kept:
+def save_in_sandbox(uploader: Uploader, content: bytes) -> Kept:
     """Save `content` as a snapshot in the sandbox, and return its description."""
-    folder = executor.sandbox / "reseed" / "2"
+    folder = uploader.sandbox / "reseed" / "2"
     folder.mkdir(parents=True)
     (folder / "snapshot.db").write_bytes(content)
     digest = hashlib.sha256(content).hexdigest()
     return Kept(path="reseed/2/snapshot.db", sha256=digest, revision=7, term=3)
 
 
-def send_kept(executor: Executor, way: UploadTarget, kept: Kept) -> None:
-    nobody = f"http://127.0.0.1:{free_port()}"
-    executor.port.submit(
+def send_saved(uploader: Uploader, upload: UploadTarget, kept: Kept) -> None:
+    closed_url = f"http://127.0.0.1:{free_port()}"
+    uploader.port.submit(
         SendBackup(
-            name=NAME, client_url=nobody, way=way, seconds=WITHIN, idle_seconds=5.0, kept=kept
+            name=NAME,
+            client_url=closed_url,
+            way=upload,
+            seconds=TIMEOUT,
+            idle_seconds=5.0,
+            kept=kept,
         )
     )
 
 
 def test_a_snapshot_saved_in_the_sandbox_is_uploaded_without_a_running_etcd(
-    executor: Executor, server: FileServer
+    uploader: Uploader, server: FileServer
 ) -> None:
-    target, way = way_of(server)
-    kept = keep(executor, snapshot_like(1_000_000))
-    send_kept(executor, way, kept)
-    sent = executor.end()
+    target, upload = prepare_upload(server)
+    kept = save_in_sandbox(uploader, snapshot_like(1_000_000))
+    send_saved(uploader, upload, kept)
+    sent = uploader.next_result()
     assert isinstance(sent, BackupSent), sent
     assert (sent.size, sent.sha256, sent.revision, sent.term) == (1_000_000, kept.sha256, 7, 3)
-    content = BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=WITHIN)
+    content = BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=TIMEOUT)
     assert (content.size, content.sha256) == (sent.size, sent.sha256)
 
 
 def test_the_upload_of_a_saved_snapshot_is_aborted_if_the_file_has_changed(
-    executor: Executor, server: FileServer
+    uploader: Uploader, server: FileServer
 ) -> None:
-    _, way = way_of(server)
-    kept = keep(executor, snapshot_like(1_000_000))
-    (executor.sandbox / kept.path).write_bytes(snapshot_like(1_000_000)[:-1] + b"!")
-    send_kept(executor, way, kept)
-    assert "its SHA-256 is now" in executor.failure()
+    _, upload = prepare_upload(server)
+    kept = save_in_sandbox(uploader, snapshot_like(1_000_000))
+    (uploader.sandbox / kept.path).write_bytes(snapshot_like(1_000_000)[:-1] + b"!")
+    send_saved(uploader, upload, kept)
+    assert "its SHA-256 is now" in uploader.assert_failed()
     assert FILE not in server.stored()
 
 
 def test_the_upload_of_a_saved_snapshot_fails_if_the_file_is_missing(
-    executor: Executor, server: FileServer
+    uploader: Uploader, server: FileServer
 ) -> None:
-    _, way = way_of(server)
-    kept = keep(executor, snapshot_like(1000))
-    (executor.sandbox / kept.path).unlink()
-    send_kept(executor, way, kept)
-    assert "snapshot.db cannot be read: No such file or directory" in executor.failure()
+    _, upload = prepare_upload(server)
+    kept = save_in_sandbox(uploader, snapshot_like(1000))
+    (uploader.sandbox / kept.path).unlink()
+    send_saved(uploader, upload, kept)
+    assert "snapshot.db cannot be read: No such file or directory" in uploader.assert_failed()
 
 
 @pytest.mark.real
 def test_upload_waits_for_a_busy_member(
-    etcd: EtcdCluster, executor: Executor, server: FileServer
+    etcd: EtcdCluster, uploader: Uploader, server: FileServer
 ) -> None:
-    """Its status may take as long as any other part of the transfer."""
+    """The member's status may take as long as any other part of the transfer."""
     member = etcd.members[0]
     member.signal(signal.SIGSTOP)
     pause = threading.Timer(3.0, member.signal, [signal.SIGCONT])
     pause.start()
-    executor.send(etcd, way_of(server)[1])
+    uploader.send(etcd, prepare_upload(server)[1])
     pause.join()
-    sent = executor.end()
+    sent = uploader.next_result()
     assert isinstance(sent, BackupSent), sent
 
 
 def test_nothing_is_uploaded_if_etcd_refuses_the_connection(
-    executor: Executor, server: FileServer
+    uploader: Uploader, server: FileServer
 ) -> None:
-    _, way = way_of(server)
-    executor.port.submit(
+    _, upload = prepare_upload(server)
+    uploader.port.submit(
         SendBackup(
             name=NAME,
             client_url=f"http://127.0.0.1:{free_port()}",
-            way=way,
+            way=upload,
             seconds=5.0,
             idle_seconds=1.0,
         )
     )
-    assert executor.failure() == "connection refused"
+    assert uploader.assert_failed() == "connection refused"
     assert not [request for request in server.requests if FILE in request]

@@ -13,26 +13,28 @@ from etcdmesos.backups.keys import Difference, Entry
 from tests.support.real_etcd import PATIENCE, VERSIONS, etcd_cluster, etcdctl
 
 
-def write(keys: KeyClient, texts: dict[bytes, bytes]) -> None:
+def create_keys(keys: KeyClient, texts: dict[bytes, bytes]) -> None:
     """Write all of `texts`.  None of the keys may exist yet."""
-    wanted = [Entry(key=key, value=value) for key, value in texts.items()]
-    for first in range(0, len(wanted), 100):
-        batch = [Difference(in_backup=one, in_cluster=None) for one in wanted[first : first + 100]]
+    entries = [Entry(key=key, value=value) for key, value in texts.items()]
+    for first in range(0, len(entries), 100):
+        batch = [
+            Difference(in_backup=entry, in_cluster=None) for entry in entries[first : first + 100]
+        ]
         assert keys.put_back(batch) == []
 
 
 @pytest.mark.real
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_snapshot_is_read_as_etcd_reads_it(tmp_path, version):
-    chance = random.Random(version)
+    rng = random.Random(version)
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster:
         gateway = Gateway(cluster.members[0].client_url, PATIENCE)
         keys = KeyClient([gateway])
         texts = {
-            f"/{n % 7}/{n:05}".encode(): chance.randbytes(chance.choice((0, 10, 5000)))
+            f"/{n % 7}/{n:05}".encode(): rng.randbytes(rng.choice((0, 10, 5000)))
             for n in range(3000)
         }
-        write(keys, texts)
+        create_keys(keys, texts)
         etcdctl(version, gateway.client_url, "del", "--prefix", "/3/")
         etcdctl(version, gateway.client_url, "put", "/3/00003", "again")
         gateway.compact(keys.revision(b"/") - 1)
@@ -41,9 +43,9 @@ def test_a_snapshot_is_read_as_etcd_reads_it(tmp_path, version):
         etcdctl(version, gateway.client_url, "snapshot", "save", str(path))
         with Database(path) as database:
             for prefix in (b"/", b"/3/", b"/5/", b"/none/"):
-                found = list(database.newest(prefix))
-                assert found == list(keys.read_prefix(prefix))
-        assert len(found) == 0
+                entries = list(database.newest(prefix))
+                assert entries == list(keys.read_prefix(prefix))
+        assert len(entries) == 0
 
 
 def test_a_file_that_is_not_a_snapshot_is_rejected(tmp_path):

@@ -1,4 +1,4 @@
-"""What the snapshot writer promises its callers: errors, files, leases and memory."""
+"""Rewriting a snapshot: its errors, its output file, its leases and its use of memory."""
 
 from __future__ import annotations
 
@@ -13,44 +13,25 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.adapters.etcd_files.database import Database, NotReadable
-from etcdmesos.adapters.etcd_files.protobuf import Message, encode_message
+from etcdmesos.adapters.etcd_files.protobuf import Message
 from etcdmesos.adapters.etcd_files.rewrite import MissingRevision, read_snapshot_facts, rewrite
-from etcdmesos.backups.changes import Change, Revision
+from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.restored import FALLBACK_TTL_SECONDS
-from tests.adapters.etcd.recorded_etcd import running
-from tests.support.real_etcd import VERSIONS
+from tests.adapters.etcd_files.snapshots import SNAPSHOT_REVISION, put_revision
+from tests.adapters.etcd_files.snapshots import snapshot as snapshot
 from tests.support.waiting import LIMIT
 
 pytestmark = pytest.mark.real
-LAST = 41
-"""The revision of the snapshot."""
-
-
-def put(number: int, key: bytes = b"key", size: int = 1, lease: int = 0, ttl: int = 0) -> Revision:
-    """Return revision `number`, which puts `key` with a value of `size` bytes."""
-    entry = encode_message({1: key, 2: number, 3: number, 4: 1, 5: bytes(size), 6: lease})
-    return Revision(number, 0.0, (Change(False, entry),), ((lease, ttl),) if lease else ())
-
-
-@pytest.fixture(scope="module")
-def snapshot(tmp_path_factory) -> Path:
-    """Return a snapshot with branch, overflow and free pages, inline buckets, and lease 1 with a
-    TTL of 1,000 s."""
-    folder = tmp_path_factory.mktemp("snapshot")
-    with running(VERSIONS[-1], folder) as etcd:
-        etcd.call("Lease/LeaseGrant", {1: 1000, 2: 1})
-        for n in range(2, LAST + 1):
-            etcd.call("KV/Put", {1: b"%d" % (n % 9), 2: bytes(5000 if n % 9 == 0 else 300), 3: 1})
-        etcd.compact(20)
-        return etcd.save(folder / "snapshot.db")
 
 
 def test_rewriting_a_snapshot_is_deterministic_and_gives_a_file_with_mode_600(snapshot, tmp_path):
     first, second = tmp_path / "first", tmp_path / "second"
     second.write_bytes(bytes(10**6))
-    written = rewrite(snapshot, first, map(put, range(LAST + 1, 60)))
+    written = rewrite(snapshot, first, map(put_revision, range(SNAPSHOT_REVISION + 1, 60)))
     overlapping = [*range(2, 50), *range(45, 60)]
-    assert rewrite(snapshot, second, map(put, overlapping), max_bytes=written.size) == written
+    assert (
+        rewrite(snapshot, second, map(put_revision, overlapping), max_bytes=written.size) == written
+    )
     content = second.read_bytes()
     assert written == (59, len(content), hashlib.sha256(content).hexdigest(), False, {})
     assert first.read_bytes() == content
@@ -60,7 +41,10 @@ def test_rewriting_a_snapshot_is_deterministic_and_gives_a_file_with_mode_600(sn
 def test_a_rewritten_snapshot_is_compacted_only_if_it_would_exceed_the_size_limit(
     snapshot, tmp_path
 ):
-    revisions, path = [put(n, size=5000) for n in range(LAST + 1, 90)], tmp_path / "new"
+    revisions, path = (
+        [put_revision(n, size=5000) for n in range(SNAPSHOT_REVISION + 1, 90)],
+        tmp_path / "new",
+    )
     whole = rewrite(snapshot, path, revisions)
     small = rewrite(snapshot, path, iter(revisions), max_bytes=whole.size - 1)
     content = path.read_bytes()
@@ -72,9 +56,9 @@ def test_a_rewritten_snapshot_is_compacted_only_if_it_would_exceed_the_size_limi
 @pytest.mark.parametrize(
     ("revisions", "until", "missing"),
     [
-        ([put(43)], 0, 42),
-        ([put(42), put(44)], 44, 43),
-        ([put(42), put(43)], 50, 44),
+        ([put_revision(43)], 0, 42),
+        ([put_revision(42), put_revision(44)], 44, 43),
+        ([put_revision(42), put_revision(43)], 50, 44),
         ([], 42, 42),
         ([Revision(42, 0.0, ())], 0, 42),
     ],
@@ -92,10 +76,10 @@ def test_rewriting_a_snapshot_ignores_change_log_errors_beyond_the_requested_rev
     snapshot, tmp_path, error
 ):
     def revisions(last):
-        yield from map(put, range(LAST + 1, last + 1))
+        yield from map(put_revision, range(SNAPSHOT_REVISION + 1, last + 1))
         raise error
 
-    for until in (30, LAST, 45):
+    for until in (30, SNAPSHOT_REVISION, 45):
         assert rewrite(snapshot, tmp_path / "new", revisions(until), until=until).revision == until
     with pytest.raises(type(error)) as raised:
         rewrite(snapshot, tmp_path / "new", revisions(45))
@@ -106,19 +90,22 @@ def test_rewriting_a_snapshot_ignores_change_log_errors_beyond_the_requested_rev
 def test_rewriting_a_snapshot_in_place_is_refused(snapshot):
     with pytest.raises(ValueError, match="in place"):
         rewrite(snapshot, snapshot)
-    assert read_snapshot_facts(snapshot).revision == LAST
+    assert read_snapshot_facts(snapshot).revision == SNAPSHOT_REVISION
 
 
 def test_a_rewritten_snapshot_gives_each_lease_its_last_known_ttl(snapshot, tmp_path):
     """There are more leases than the writer holds in memory."""
     many = [(lease, 77) for lease in range(10, 12_000)]
     leases = [(1, 0), (2, 0), (3, 5), (4, 5), (5, 0), (2**64 - 1, 9), *many, (3, 0), (4, 6), (5, 7)]
-    revisions = (put(n, lease=one, ttl=ttl) for n, (one, ttl) in enumerate(leases, LAST + 1))
+    revisions = (
+        put_revision(n, lease=lease, ttl=ttl)
+        for n, (lease, ttl) in enumerate(leases, SNAPSHOT_REVISION + 1)
+    )
     rewrite(snapshot, tmp_path / "new", revisions)
     with Database(tmp_path / "new") as database:
         stored = [Message(value) for _, value in database.reader.entries(b"lease")]
     expected = [(1, 1000), (2, FALLBACK_TTL_SECONDS), (3, 5), (4, 6), (5, 7), *many, (2**64 - 1, 9)]
-    assert [(one.get_int(1), one.get_int(2)) for one in stored] == expected
+    assert [(message.get_int(1), message.get_int(2)) for message in stored] == expected
 
 
 def test_rewriting_a_snapshot_reports_the_leases_in_use_whose_ttl_it_had_to_guess(
@@ -126,7 +113,10 @@ def test_rewriting_a_snapshot_reports_the_leases_in_use_whose_ttl_it_had_to_gues
 ):
     """Lease 1 has a former TTL, 3 becomes known, and 4 loses its key."""
     puts = [(b"a", 1, 0), (b"b", 2, 0), (b"c", 3, 0), (b"d", 3, 9), (b"e", 4, 0), (b"e", 0, 0)]
-    revisions = (put(n, key, 1, lease, ttl) for n, (key, lease, ttl) in enumerate(puts, LAST + 1))
+    revisions = (
+        put_revision(n, key, 1, lease, ttl)
+        for n, (key, lease, ttl) in enumerate(puts, SNAPSHOT_REVISION + 1)
+    )
     assert rewrite(snapshot, tmp_path / "new", revisions).guessed_ttls == {
         1: 1000,
         2: FALLBACK_TTL_SECONDS,
@@ -165,38 +155,47 @@ def test_a_damaged_snapshot_is_rejected_and_not_rehashed(snapshot, data):
 def test_a_damaged_snapshot_with_a_valid_checksum_causes_no_unexpected_exception(snapshot, changes):
     """etcd also hashes a database that was damaged on a member's disk."""
     content = bytearray(snapshot.read_bytes()[:-32])
-    for page, offset, wrong in changes:
+    for page, offset, garbage in changes:
         at = (page * 4096 + offset) % len(content)
-        content[at : at + len(wrong)] = wrong
+        content[at : at + len(garbage)] = garbage
     damaged, path = snapshot.with_name("damaged"), snapshot.with_name("new")
     damaged.write_bytes(content + hashlib.sha256(content).digest())
-    for how in ({}, {"until": 30}, {"max_bytes": 1}):
+    for options in ({}, {"until": 30}, {"max_bytes": 1}):
         with suppress(NotReadable):
-            rewrite(damaged, path, **how)
+            rewrite(damaged, path, **options)
     with suppress(NotReadable), Database(damaged) as database:
         list(database.newest(b""))
 
 
-_GROWTH = """
+_PRINT_MEMORY_GROWTH = """
 import sys
 from pathlib import Path
 from etcdmesos.adapters.etcd_files.rewrite import rewrite
-from tests.adapters.etcd_files.test_rewrite import LAST, put
+from tests.adapters.etcd_files.snapshots import SNAPSHOT_REVISION, put_revision
+from tests.adapters.etcd_files.snapshots import snapshot as snapshot
 
 def peak():
     return int(Path("/proc/self/status").read_text().partition("VmHWM:")[2].split()[0])
 
 snapshot, first, second = map(Path, sys.argv[1:])
 before = peak()
-rewrite(snapshot, first, (put(n, b"%1000d" % n, 1000, n) for n in range(LAST + 1, 20_000)))
+numbers = range(SNAPSHOT_REVISION + 1, 20_000)
+rewrite(snapshot, first, (put_revision(n, b"%1000d" % n, 1000, n) for n in numbers))
 rewrite(first, second, until=19_000, max_bytes=1)
 print((peak() - before) * 1024)
 """
 
 
 def test_rewriting_uses_less_memory_than_half_the_file_size(snapshot, tmp_path):
-    command = [sys.executable, "-c", _GROWTH, snapshot, tmp_path / "first", tmp_path / "second"]
+    command = [
+        sys.executable,
+        "-c",
+        _PRINT_MEMORY_GROWTH,
+        snapshot,
+        tmp_path / "first",
+        tmp_path / "second",
+    ]
     root = Path(__file__).parents[3]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, cwd=root)
-    assert done.returncode == 0, done.stderr
-    assert int(done.stdout) < (tmp_path / "second").stat().st_size / 2
+    process = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, cwd=root)
+    assert process.returncode == 0, process.stderr
+    assert int(process.stdout) < (tmp_path / "second").stat().st_size / 2

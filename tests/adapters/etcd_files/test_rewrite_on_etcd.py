@@ -16,8 +16,8 @@ from etcdmesos.adapters.etcd_files.protobuf import Message, encode_message
 from etcdmesos.adapters.etcd_files.rewrite import Compacted, read_snapshot_facts, rewrite
 from etcdmesos.backups.changes import Users
 from etcdmesos.backups.restored import FALLBACK_TTL_SECONDS
-from tests.adapters.etcd.recorded_etcd import ALL_KEYS, Etcd, Record, recorded, running
-from tests.adapters.etcd_files.test_rewrite import put
+from tests.adapters.etcd.recorded_etcd import Etcd, Record, recorded, running
+from tests.adapters.etcd_files.snapshots import assert_usable, put_revision
 from tests.support.real_etcd import VERSIONS, enable_users, etcdctl
 
 pytestmark = [pytest.mark.real, pytest.mark.parametrize("version", VERSIONS)]
@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.real, pytest.mark.parametrize("version", VERSIONS)]
 KEY = st.integers(0, 7)
 SIZE = st.sampled_from((0, 1, 100, 3000, 4096, 40_000, 150_000))
 LEASE = st.integers(0, 3)
-"""0 is none.  The TTL of lease 3 is unknown to the log."""
+"""0 means no lease.   The TTL of lease 3 is unknown to the log."""
 PUT = st.tuples(st.just("put"), KEY, SIZE, LEASE)
 STEP = st.one_of(
     PUT,
@@ -42,12 +42,12 @@ STEP = st.one_of(
 STEPS = st.lists(STEP, min_size=4, max_size=20)
 
 
-class Client:
+class StepRunner:
     """Runs the generated steps against etcd, and records the results."""
 
     def __init__(self, etcd: Etcd, record: Record) -> None:
         self._etcd, self._record = etcd, record
-        self._chance = random.Random(0)
+        self._rng = random.Random(0)
         self._ids = itertools.count(2**62)
         self._leases: dict[int, int] = {}
         self.granted: dict[int, int] = {}
@@ -57,18 +57,18 @@ class Client:
             getattr(self, name)(*arguments)
             self._record.note()
 
-    def put(self, *how: int) -> None:
-        self._etcd.call("KV/Put", self._put(*how))
+    def put(self, *arguments: int) -> None:
+        self._etcd.call("KV/Put", self._put(*arguments))
 
     def delete(self, first: int, count: int) -> None:
         self._etcd.call("KV/DeleteRange", {1: b"k%02d" % first, 2: b"k%02d" % (first + count)})
 
     def transaction(self, puts, delete_first: bool) -> None:
-        """etcd lets a delete without an end overlap with later puts."""
+        """Send `puts` in one transaction.  etcd lets them overlap with an open-ended delete."""
         requests = [{3: encode_message({1: b"k04", 2: b"\0"})}] * delete_first
-        requests += [{2: self._put(*how)} for _, *how in puts]
+        requests += [{2: self._put(*arguments)} for _, *arguments in puts]
         self._etcd.call(
-            "KV/Txn", b"".join(encode_message({2: encode_message(one)}) for one in requests)
+            "KV/Txn", b"".join(encode_message({2: encode_message(request)}) for request in requests)
         )
 
     def many(self, count: int) -> None:
@@ -79,10 +79,16 @@ class Client:
             self._etcd.call("Lease/LeaseRevoke", {1: self._leases.pop(lease)})
 
     def compact(self, back: int) -> None:
-        """Compacted at a revision that deletes and puts a key, etcd 3.5.30 loses it and exits."""
+        """Compact `back` revisions ago, unless that revision both deletes and puts a key.
+
+        After a compaction at such a revision, etcd 3.5.30 loses the key and exits.
+        """
         revision = self._record.revision - back
         changes = [
-            c for one in self._record.revisions if one.number == revision for c in one.changes
+            change
+            for recorded_revision in self._record.revisions
+            if recorded_revision.number == revision
+            for change in recorded_revision.changes
         ]
         keys = {Message(change.entry).get_bytes(1) for change in changes}
         if revision > self._record.compacted and len(keys) == len(changes):
@@ -94,23 +100,12 @@ class Client:
             self.granted[new] = 1000 + len(self.granted)
             self._record.ttls[new] = 0 if lease == 3 else self.granted[new]
             self._etcd.call("Lease/LeaseGrant", {1: self.granted[new], 2: new})
-        value = self._chance.randbytes(size)
+        value = self._rng.randbytes(size)
         return encode_message({1: b"k%02d" % key, 2: value, 3: self._leases.get(lease, 0)})
 
     def ttls(self) -> dict[int, int]:
         """Return the TTLs of the leases that exist now."""
         return {lease: self.granted[lease] for lease in self._leases.values()}
-
-
-def assert_usable(etcd: Etcd) -> None:
-    """Assert that etcd can change or free every page of keys, and then defragment."""
-    revision = etcd.revision()
-    etcd.call("KV/Put", {1: b"new", 2: b"1"})
-    etcd.call("KV/DeleteRange", ALL_KEYS)
-    etcd.call("KV/Put", {1: b"new", 2: b"2"})
-    etcd.compact(revision + 3)
-    etcd.call("Maintenance/Defragment")
-    assert etcd.keys() == [(b"new", b"2", revision + 3, revision + 3, 1, 0)]
 
 
 def assert_restores(version, path, record: Record, revision, compacted, ttls) -> None:
@@ -164,7 +159,7 @@ def test_any_history_is_restored_exactly(version, before, after, bumped, choice)
             running(version, folder / "source", seed, bump=1000 * bumped) as source,
             recorded(source) as record,
         ):
-            client = Client(source, record)
+            client = StepRunner(source, record)
             client.run(before)
             assert read_snapshot_facts(source.save(early))[:2] == (
                 record.revision,
@@ -176,10 +171,10 @@ def test_any_history_is_restored_exactly(version, before, after, bumped, choice)
             client.run([("compact", 0)])
         ttls, last = {**record.ttls, **early_ttls}, record.revision
 
-        def chosen(oldest: int) -> int:
+        def choose_revision(oldest: int) -> int:
             return oldest + choice % (last + 1 - oldest)
 
-        until, path = chosen(read_snapshot_facts(early).revision), folder / "forwards.db"
+        until, path = choose_revision(read_snapshot_facts(early).revision), folder / "forwards.db"
         assert rewrite(early, path, record.revisions, until=until).revision == until
         compacted = min(
             c for r, c in record.hashes if r == until and c >= read_snapshot_facts(early).compacted
@@ -187,7 +182,7 @@ def test_any_history_is_restored_exactly(version, before, after, bumped, choice)
         assert_restores(version, path, record, until, compacted, ttls)
 
         compacted = read_snapshot_facts(late).compacted
-        until, path = chosen(max(1, compacted)), folder / "backwards.db"
+        until, path = choose_revision(max(1, compacted)), folder / "backwards.db"
         assert rewrite(late, path, until=until).revision == until
         assert_restores(version, path, record, until, compacted, client.ttls())
         if compacted > 1:
@@ -205,7 +200,7 @@ def test_etcd_can_compact_a_rewritten_snapshot_with_many_pages(tmp_path, version
     """A branch page has 120 leaves, and each of these values takes a leaf."""
     with running(version, tmp_path / "empty") as etcd:
         empty = etcd.save(tmp_path / "empty.db")
-    rewrite(empty, tmp_path / "new.db", (put(n, b"%d" % n, 20_000) for n in range(2, 123)))
+    rewrite(empty, tmp_path / "new.db", (put_revision(n, b"%d" % n, 20_000) for n in range(2, 123)))
     with running(version, tmp_path / "new", tmp_path / "new.db") as etcd:
         etcd.call("KV/Put", {1: b"122", 2: b"replaced"})
         etcd.compact(123)

@@ -72,7 +72,7 @@ def test_head_returns_the_length_and_no_body(server: ArtifactServer) -> None:
 def test_a_path_that_names_no_artifact_gets_a_one_line_404(
     server: ArtifactServer, tmp_path: Path
 ) -> None:
-    """No listing, no traversal, no file under another's hash."""
+    """The server lists no folder, allows no traversal, and serves no file under another hash."""
     etcd, other = server.sha256("etcd"), server.sha256("etcd-mesos executor")
     paths = [
         *("", "favicon.ico", "etcd", etcd, f"{etcd}/", f"{other}/etcd", f"{etcd}/etcd/more"),
@@ -84,28 +84,28 @@ def test_a_path_that_names_no_artifact_gets_a_one_line_404(
     assert fetch(server.uri("etcd", "127.0.0.1"), "POST")[0] == 405
 
 
-@pytest.mark.parametrize("how", ["replaced", "overwritten", "truncated", "removed", "in place"])
+@pytest.mark.parametrize("change", ["replaced", "overwritten", "truncated", "removed", "in place"])
 def test_changing_the_file_on_disk_does_not_change_the_artifact(
-    server: ArtifactServer, files: dict[str, Path], how: str
+    server: ArtifactServer, files: dict[str, Path], change: str
 ) -> None:
     """An upgrade may replace the file before or during a download."""
     path = files["etcd"]
     with DIRECT.open(server.uri("etcd", "127.0.0.1"), timeout=60) as download:
-        begun = download.read(1000)
-        if how == "replaced":
+        first_bytes = download.read(1000)
+        if change == "replaced":
             (path.parent / "new").write_bytes(SMALL)
             (path.parent / "new").rename(path)
-        elif how == "overwritten":
+        elif change == "overwritten":
             path.write_bytes(SMALL)
-        elif how == "truncated":
+        elif change == "truncated":
             os.truncate(path, 10)
-        elif how == "removed":
+        elif change == "removed":
             path.unlink()
         else:
             with open(path, "r+b") as file:
                 file.seek(20 * 1024 * 1024)
                 file.write(b"other")
-        assert begun + download.read() == BIG
+        assert first_bytes + download.read() == BIG
     assert fetch(server.uri("etcd", "127.0.0.1"))[2] == BIG
 
 
@@ -119,15 +119,15 @@ def test_a_stalled_download_does_not_block_concurrent_downloads(server: Artifact
 def test_memory_does_not_grow_with_the_downloads(server: ArtifactServer) -> None:
     """Ten downloads that stall at their beginning hold a few chunks each, not the file."""
     uri = server.uri("etcd", "127.0.0.1")
-    before = resident()
+    before = resident_bytes()
     downloads = [DIRECT.open(uri, timeout=60) for _ in range(10)]
     fetch(server.uri("etcd-mesos executor", "127.0.0.1"))
-    assert resident() - before < 60 * 1024 * 1024 < 10 * len(BIG)
+    assert resident_bytes() - before < 60 * 1024 * 1024 < 10 * len(BIG)
     for download in downloads:
         download.close()
 
 
-def resident() -> int:
+def resident_bytes() -> int:
     """Return this process's resident memory in bytes."""
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
@@ -169,7 +169,7 @@ def read_link(descriptor: str) -> str:
 
 
 def test_an_unusable_binary_is_a_usage_error_with_its_path(tmp_path: Path) -> None:
-    """Missing, a folder, a FIFO, empty, not executable: one line each, before serving."""
+    """A missing, empty or non-executable file, a folder or a FIFO is refused before serving."""
     plain, empty, pipe = tmp_path / "plain", tmp_path / "empty", tmp_path / "pipe"
     plain.write_bytes(SMALL)
     plain.chmod(0o644)

@@ -23,22 +23,22 @@ from tests.support.free_ports import free_port
 from tests.support.name_servers import name_servers
 from tests.support.waiting import until
 
-PATIENT = Limits(total=60.0)
+LONG_LIMITS = Limits(total=60.0)
 CERTIFICATE = Path(__file__).parents[1] / "backups" / "localhost.pem"
 HEAD = b"HTTP/1.1 200 OK\r\n\r\n"
 
 
-def fetched(url, **options):
-    with request("GET", url, **{"limits": PATIENT, **options}) as answer:
-        return answer.body(1000)
+def get_body(url, **options):
+    with request("GET", url, **{"limits": LONG_LIMITS, **options}) as response:
+        return response.body(1000)
 
 
-def dribbling(begin):
+def trickling_handler(prefix):
     """Return a handler that sends `begin`, and then single bytes forever."""
 
     def serve(connection):
         connection.recv(65536)
-        connection.sendall(begin)
+        connection.sendall(prefix)
         while True:
             connection.sendall(b"x")
             time.sleep(0.05)
@@ -46,7 +46,7 @@ def dribbling(begin):
     return serve
 
 
-def secured(serve):
+def with_tls(serve):
     """Wrap the handler `serve` in TLS."""
 
     def handle(connection):
@@ -59,29 +59,29 @@ def secured(serve):
 
 
 @pytest.mark.parametrize(
-    ("begin", "says"),
+    ("prefix", "message"),
     [(b"HTTP/1.1 200 OK\r\nX: ", "no answer"), (HEAD, "the response is not complete")],
 )
 @pytest.mark.parametrize("scheme", ["http", "https"])
-def test_the_total_timeout_ends_a_trickling_response(scheme, begin, says, monkeypatch):
+def test_the_total_timeout_ends_a_trickling_response(scheme, prefix, message, monkeypatch):
     monkeypatch.setenv("SSL_CERT_FILE", str(CERTIFICATE))
-    serve = dribbling(begin)
-    with peer(secured(serve) if scheme == "https" else serve) as url:
-        with pytest.raises(RequestFailed, match=f"^{says} within 0.3 s$"):
-            fetched(url.replace("http", scheme), limits=Limits(total=0.3))
+    serve = trickling_handler(prefix)
+    with peer(with_tls(serve) if scheme == "https" else serve) as url:
+        with pytest.raises(RequestFailed, match=f"^{message} within 0.3 s$"):
+            get_body(url.replace("http", scheme), limits=Limits(total=0.3))
 
 
 def test_an_unresponsive_address_leaves_time_for_the_next_address(monkeypatch):
     """For example, packets to a host's IPv6 address may be dropped."""
 
-    class Lossy(socket.socket):
+    class DropsIpv6(socket.socket):
         def connect(self, address):
             if self.family == socket.AF_INET6:
                 time.sleep(self.gettimeout())
                 raise TimeoutError
             super().connect(address)
 
-    def both(host, port, **_):
+    def resolve_to_both(host, port, **_):
         kind = (socket.SOCK_STREAM, socket.IPPROTO_TCP, "")
         return [
             (socket.AF_INET6, *kind, ("::1", port, 0, 0)),
@@ -89,16 +89,16 @@ def test_an_unresponsive_address_leaves_time_for_the_next_address(monkeypatch):
         ]
 
     with peer(answering(HEAD + b"here")) as url:
-        monkeypatch.setattr(socket, "socket", Lossy)
-        monkeypatch.setattr(socket, "getaddrinfo", both)
-        assert fetched(url, limits=Limits(total=3.0)) == b"here"
+        monkeypatch.setattr(socket, "socket", DropsIpv6)
+        monkeypatch.setattr(socket, "getaddrinfo", resolve_to_both)
+        assert get_body(url, limits=Limits(total=3.0)) == b"here"
 
 
 def test_the_address_that_last_worked_is_tried_first(monkeypatch):
     """An address that drops packets would otherwise cost seconds on every request."""
     tried = []
 
-    class Noting(socket.socket):
+    class RecordingSocket(socket.socket):
         def connect(self, address):
             if self.type == socket.SOCK_STREAM:
                 tried.append(address[0])
@@ -108,9 +108,9 @@ def test_the_address_that_last_worked_is_tried_first(monkeypatch):
         peer(answering(HEAD + b"here")) as url,
         name_servers(monkeypatch, there=["127.0.0.9", "127.0.0.1"]),
     ):
-        monkeypatch.setattr(socket, "socket", Noting)
-        there = url.replace("127.0.0.1", "there")
-        assert fetched(there) == fetched(there) == b"here"
+        monkeypatch.setattr(socket, "socket", RecordingSocket)
+        named_url = url.replace("127.0.0.1", "there")
+        assert get_body(named_url) == get_body(named_url) == b"here"
     assert tried == ["127.0.0.9", "127.0.0.1", "127.0.0.1"]
 
 
@@ -118,7 +118,7 @@ def test_an_unroutable_address_does_not_mask_the_real_error(monkeypatch):
     """An example is a host's IPv6 address on an IPv4-only network."""
     with name_servers(monkeypatch, ended=["127.0.0.1", "fe80::1"]):
         with pytest.raises(NotConnected, match=r"^connection refused$"):
-            fetched(f"http://ended:{free_port()}/")
+            get_body(f"http://ended:{free_port()}/")
 
 
 def test_dns_lookups_resume_after_a_resolver_thread_failed_to_start(monkeypatch):
@@ -142,7 +142,7 @@ def test_dns_lookups_resume_after_a_resolver_thread_failed_to_start(monkeypatch)
 def test_a_stalled_server_hits_the_idle_timeout_before_the_total_timeout():
     with peer(lambda connection: connection.recv(65536) and connection.recv(1)) as url:
         with pytest.raises(RequestFailed, match=r"^no answer: no data was transferred for 0.2 s$"):
-            fetched(url, limits=Limits(idle=0.2, total=60.0))
+            get_body(url, limits=Limits(idle=0.2, total=60.0))
 
 
 def test_tcp_keepalive_probes_a_silent_server_within_10_seconds():
@@ -152,23 +152,26 @@ def test_tcp_keepalive_probes_a_silent_server_within_10_seconds():
     def serve(connection):
         connection.recv(65536)
         port = connection.getpeername()[1]
-        until(lambda: timers.extend(keepalive_timers(port)) or timers, "there is a timer")
+        until(
+            lambda: timers.extend(keepalive_timers(port)) or timers,
+            "the connection has a keepalive timer",
+        )
         connection.sendall(HEAD)
 
     with peer(serve) as url:
-        fetched(url)
+        get_body(url)
     assert 0 < timers[0] <= 10.0
 
 
 def keepalive_timers(port):
     """Return the seconds until the next keepalive, for each connection from the local `port`."""
     rows = [row.split() for row in Path("/proc/net/tcp").read_text().splitlines()[1:]]
-    of_port = [row[5].split(":") for row in rows if row[1].endswith(f":{port:04X}")]
-    return [int(ticks, 16) / 100 for kind, ticks in of_port if kind == "02"]
+    timers = [row[5].split(":") for row in rows if row[1].endswith(f":{port:04X}")]
+    return [int(ticks, 16) / 100 for kind, ticks in timers if kind == "02"]
 
 
 @pytest.mark.parametrize(
-    ("answer", "kind"),
+    ("raw_response", "error_type"),
     [
         (b"HTTP/1.1 200 OK\r\nX: y\r\n", RequestFailed),
         (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhalf", RequestFailed),
@@ -177,11 +180,11 @@ def keepalive_timers(port):
         (HEAD + b"x" * 1001, BadResponse),
     ],
 )
-def test_a_truncated_oversized_or_non_http_response_fails(answer, kind):
-    with peer(answering(answer)) as url:
-        with pytest.raises(kind) as caught:
-            fetched(url)
-    assert type(caught.value) is kind
+def test_a_truncated_oversized_or_non_http_response_fails(raw_response, error_type):
+    with peer(answering(raw_response)) as url:
+        with pytest.raises(error_type) as caught:
+            get_body(url)
+    assert type(caught.value) is error_type
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
@@ -198,12 +201,12 @@ def test_another_thread_can_cancel_a_request(scheme, sent, monkeypatch):
         with suppress(OSError):
             connection.recv(1)
 
-    with peer(secured(serve) if scheme == "https" else serve) as url:
+    with peer(with_tls(serve) if scheme == "https" else serve) as url:
         url = url.replace("http", scheme)
         with pytest.raises(RequestFailed, match="cancelled"):
-            fetched(url, cancellation=cancellation)
+            get_body(url, cancellation=cancellation)
         with pytest.raises(NotConnected, match="cancelled"):
-            fetched(url, cancellation=cancellation)
+            get_body(url, cancellation=cancellation)
 
 
 def test_an_early_rejection_is_returned_despite_a_connection_reset():
@@ -224,26 +227,26 @@ def test_an_early_rejection_is_returned_despite_a_connection_reset():
 
     with peer(serve) as url:
         length = 101 * 100_000
-        with request("PUT", url, limits=PATIENT, body=blocks(), length=length) as answer:
-            assert (answer.status, answer.excerpt()) == (403, "no room")
+        with request("PUT", url, limits=LONG_LIMITS, body=blocks(), length=length) as response:
+            assert (response.status, response.excerpt()) == (403, "no room")
 
 
 @pytest.mark.parametrize("url", ["", "ftp://h/", "http://", "http://h:x/", "http://[::1/"])
 def test_an_invalid_url_is_rejected_before_connecting(url):
     with pytest.raises(NotConnected, match="not an http"):
-        fetched(url)
+        get_body(url)
 
 
 def test_an_unknown_host_is_named_in_the_error():
-    """It may come from a redirect: a NameNode may use DataNode names that only it can resolve."""
-    host = f"datanode-{'1' * 60}"  # too long for any DNS to be asked
+    """The host may come from a redirect: a NameNode may use names that only it can resolve."""
+    host = f"datanode-{'1' * 60}"  # too long to be sent to a name server
     with pytest.raises(NotConnected, match=f"^the host name '{host}' is not known$"):
-        fetched(f"http://{host}:9864/webhdfs/v1/x?token=secret")
+        get_body(f"http://{host}:9864/webhdfs/v1/x?token=secret")
 
 
 def test_an_invalid_header_is_not_quoted_in_the_error():
-    """It may be a secret."""
+    """The header may be a secret."""
     with pytest.raises(NotConnected, match="characters") as caught:
-        fetched(f"http://127.0.0.1:{free_port()}", headers={"Authorization": "planted\r\nX: y"})
+        get_body(f"http://127.0.0.1:{free_port()}", headers={"Authorization": "planted\r\nX: y"})
     assert "planted" not in str(caught.value)
     assert caught.value.__cause__ is None

@@ -58,7 +58,7 @@ async def endless(request: Request) -> Response:
     return StreamingResponse(ticks())
 
 
-async def halting(request: Request) -> Response:
+async def stalling(request: Request) -> Response:
     async def blocks() -> AsyncIterator[bytes]:
         yield b"tick\n"
         await asyncio.sleep(3600)
@@ -67,8 +67,8 @@ async def halting(request: Request) -> Response:
 
 
 def app() -> Starlette:
-    paths = {"/": hello, "/slow": slow, "/endless": endless, "/halting": halting}
-    return Starlette(routes=[Route(*one, methods=["GET", "POST"]) for one in paths.items()])
+    paths = {"/": hello, "/slow": slow, "/endless": endless, "/halting": stalling}
+    return Starlette(routes=[Route(*route, methods=["GET", "POST"]) for route in paths.items()])
 
 
 @pytest.fixture
@@ -82,9 +82,9 @@ def server() -> Iterator[HttpServer]:
 def get(server: HttpServer, path: str) -> http.client.HTTPResponse:
     """Send a GET without any proxy.  Close the returned response to close its connection."""
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    answer = direct.open(f"http://127.0.0.1:{server.port}{path}", timeout=60)
-    assert isinstance(answer, http.client.HTTPResponse)
-    return answer
+    response = direct.open(f"http://127.0.0.1:{server.port}{path}", timeout=60)
+    assert isinstance(response, http.client.HTTPResponse)
+    return response
 
 
 def test_requests_are_answered_as_soon_as_start_returns() -> None:
@@ -165,7 +165,7 @@ def test_close_ends_endless_responses_promptly_and_logs_nothing(
 
 def test_clients_that_connect_during_close_do_not_hang(server: HttpServer) -> None:
     """Each client gets a response, an EOF or a refusal."""
-    ends: list[bytes] = []
+    first_bytes: list[bytes] = []
 
     def visit() -> None:
         while True:
@@ -175,18 +175,18 @@ def test_clients_that_connect_during_close_do_not_hang(server: HttpServer) -> No
                 return
             with client, contextlib.suppress(ConnectionError):
                 client.sendall(b"GET / HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n")
-                ends.append(client.recv(1))
+                first_bytes.append(client.recv(1))
 
     with ThreadPoolExecutor() as pool:
         visits = [pool.submit(visit) for _ in range(4)]
         server.close()
-        for one in visits:
-            one.result(60)
-    assert set(ends) <= {b"H", b""}
+        for future in visits:
+            future.result(60)
+    assert set(first_bytes) <= {b"H", b""}
 
 
 @pytest.fixture
-def impatient() -> Iterator[HttpServer]:
+def short_timeout_server() -> Iterator[HttpServer]:
     """Yield a server whose timeouts are short, but long enough for a busy test machine."""
     server = HttpServer(app(), "127.0.0.1", 0, timeouts=ClientTimeouts(request=1.0, stall=1.0))
     server.start()
@@ -194,17 +194,17 @@ def impatient() -> Iterator[HttpServer]:
     server.close()
 
 
-def connected(server: HttpServer) -> socket.socket:
+def connect(server: HttpServer) -> socket.socket:
     return socket.create_connection(("127.0.0.1", server.port), timeout=60)
 
 
-def until_cut(client: socket.socket) -> bytes:
+def read_until_closed(client: socket.socket) -> bytes:
     """Return all bytes received until the server closes the connection."""
-    came = b""
+    received = b""
     with contextlib.suppress(ConnectionError):
         while block := client.recv(65536):
-            came += block
-    return came
+            received += block
+    return received
 
 
 @pytest.mark.parametrize(
@@ -215,23 +215,25 @@ def until_cut(client: socket.socket) -> bytes:
         pytest.param(b"POST /slow HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\n1", id="body"),
     ],
 )
-def test_an_unfinished_request_is_disconnected(impatient: HttpServer, sent: bytes) -> None:
-    with connected(impatient) as client:
+def test_an_unfinished_request_is_disconnected(
+    short_timeout_server: HttpServer, sent: bytes
+) -> None:
+    with connect(short_timeout_server) as client:
         client.sendall(sent)
-        until_cut(client)
+        read_until_closed(client)
 
 
-def test_an_unfinished_second_request_is_disconnected(impatient: HttpServer) -> None:
-    with connected(impatient) as client:
+def test_an_unfinished_second_request_is_disconnected(short_timeout_server: HttpServer) -> None:
+    with connect(short_timeout_server) as client:
         client.sendall(b"GET / HTTP/1.1\r\nHost: h\r\n\r\nGET / HT")
-        assert until_cut(client).count(b"200 OK") == 1
+        assert read_until_closed(client).count(b"200 OK") == 1
 
 
 def test_a_client_that_does_not_read_its_response_is_disconnected() -> None:
-    """It would hold a descriptor and the buffered response."""
+    """Such a client would hold a descriptor and the buffered response."""
     ended = threading.Event()
 
-    async def hoard(request: Request) -> Response:
+    async def large_stream(request: Request) -> Response:
         async def blocks() -> AsyncIterator[bytes]:
             try:
                 while True:
@@ -242,22 +244,24 @@ def test_a_client_that_does_not_read_its_response_is_disconnected() -> None:
 
         return StreamingResponse(blocks())
 
-    patience = ClientTimeouts(request=10.0, stall=0.2)
-    server = HttpServer(Starlette(routes=[Route("/", hoard)]), "127.0.0.1", 0, timeouts=patience)
+    timeouts = ClientTimeouts(request=10.0, stall=0.2)
+    server = HttpServer(
+        Starlette(routes=[Route("/", large_stream)]), "127.0.0.1", 0, timeouts=timeouts
+    )
     server.start()
-    with connected(server) as client:
+    with connect(server) as client:
         client.sendall(b"GET / HTTP/1.1\r\nHost: h\r\n\r\n")
         assert ended.wait(60)
     server.close()
 
 
 def test_a_streaming_response_does_not_time_out_while_the_client_keeps_reading(
-    impatient: HttpServer,
+    short_timeout_server: HttpServer,
 ) -> None:
-    with get(impatient, "/endless") as answer:
-        until = time.monotonic() + 2.5
-        while time.monotonic() < until:
-            assert answer.read(5) == b"tick\n"
+    with get(short_timeout_server, "/endless") as response:
+        deadline = time.monotonic() + 2.5
+        while time.monotonic() < deadline:
+            assert response.read(5) == b"tick\n"
 
 
 def test_idle_connections_do_not_lock_out_an_active_client(
@@ -266,52 +270,52 @@ def test_idle_connections_do_not_lock_out_an_active_client(
     """The connections that were idle longest are closed, and that is logged once."""
     monkeypatch.setattr(LimitedListener, "_said_at", -WARNING_INTERVAL_SECONDS)
     with contextlib.ExitStack() as stack:
-        crowd = [stack.enter_context(connected(server)) for _ in range(MAX_CONNECTIONS + 50)]
-        for client in (stack.enter_context(connected(server)), crowd[-1]):
+        clients = [stack.enter_context(connect(server)) for _ in range(MAX_CONNECTIONS + 50)]
+        for client in (stack.enter_context(connect(server)), clients[-1]):
             client.sendall(b"GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
-            assert b"200 OK" in until_cut(client)
-        assert [until_cut(client) for client in crowd[:50]] == [b""] * 50
-    said = [r for r in caplog.records if r.message.startswith("closing connections")]
-    assert len(said) == 1
+            assert b"200 OK" in read_until_closed(client)
+        assert [read_until_closed(client) for client in clients[:50]] == [b""] * 50
+    warnings = [r for r in caplog.records if r.message.startswith("closing connections")]
+    assert len(warnings) == 1
 
 
-@pytest.mark.parametrize("spares", [True, False])
+@pytest.mark.parametrize("protects_responses", [True, False])
 def test_evicting_the_oldest_client_at_the_connection_limit_is_configurable(
-    spares: bool,
+    protects_responses: bool,
 ) -> None:
     """File downloads are protected.
 
     Event streams are not, because the new client may be a supervisor's liveness check.
     """
-    patience = ClientTimeouts(request=60.0, stall=60.0, protects_responses=spares)
-    server = HttpServer(app(), "127.0.0.1", 0, timeouts=patience)
+    timeouts = ClientTimeouts(request=60.0, stall=60.0, protects_responses=protects_responses)
+    server = HttpServer(app(), "127.0.0.1", 0, timeouts=timeouts)
     server.start()
     with contextlib.ExitStack() as stack:
         stack.callback(server.close)
-        crowd = [stack.enter_context(connected(server)) for _ in range(MAX_CONNECTIONS)]
-        for client in crowd:
+        clients = [stack.enter_context(connect(server)) for _ in range(MAX_CONNECTIONS)]
+        for client in clients:
             client.sendall(b"GET /halting HTTP/1.1\r\nHost: h\r\n\r\n")
             assert client.recv(1) == b"H"
-        with connected(server) as late, contextlib.suppress(ConnectionError):
+        with connect(server) as late, contextlib.suppress(ConnectionError):
             late.sendall(b"GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
-            assert (b"200 OK" in until_cut(late)) != spares
-        if spares:
-            assert crowd[0].recv(1)
+            assert (b"200 OK" in read_until_closed(late)) != protects_responses
+        if protects_responses:
+            assert clients[0].recv(1)
         else:
-            until_cut(crowd[0])
-            assert crowd[1].recv(1)
+            read_until_closed(clients[0])
+            assert clients[1].recv(1)
 
 
 def test_the_server_does_not_change_signal_handlers() -> None:
     """The initial handlers vary: a shell starts a background job with SIGINT ignored."""
     handled = (signal.SIGINT, signal.SIGTERM)
-    before = [signal.getsignal(one) for one in handled]
+    before = [signal.getsignal(number) for number in handled]
     server = HttpServer(app(), "127.0.0.1", 0)
     server.start()
-    while_serving = [signal.getsignal(one) for one in handled]
+    while_serving = [signal.getsignal(number) for number in handled]
     server.close()
     assert while_serving == before
-    assert [signal.getsignal(one) for one in handled] == before
+    assert [signal.getsignal(number) for number in handled] == before
 
 
 def test_requests_are_not_logged(server: HttpServer, caplog: pytest.LogCaptureFixture) -> None:
@@ -341,13 +345,13 @@ def test_listening_on_ipv6_without_kernel_support_is_a_usage_error(
 ) -> None:
     """This happens when the kernel was started with ipv6.disable=1."""
 
-    class Older(socket.socket):
+    class Ipv4OnlySocket(socket.socket):
         def __init__(self, family: int = -1, *rest: Any) -> None:
             if family == socket.AF_INET6:
                 raise OSError(errno.EAFNOSUPPORT, os.strerror(errno.EAFNOSUPPORT))
             super().__init__(family, *rest)
 
-    monkeypatch.setattr(socket, "socket", Older)
+    monkeypatch.setattr(socket, "socket", Ipv4OnlySocket)
     with pytest.raises(BadUsage, match="port 0 of ::1: address family not supported"):
         listen("::1", 0)
 

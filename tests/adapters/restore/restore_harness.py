@@ -28,13 +28,14 @@ from etcdmesos.executor.commands import FetchSnapshot
 from etcdmesos.protocol.orders import SavedSnapshot
 from etcdmesos.statemachine.step import Command, Event
 from tests.adapters.backups.places import CLUSTER, send
+from tests.support.real_etcd import binary
 
 ORIGIN = origin_of("framework")
 TIMEOUT_SECONDS = 60.0
 
 
 @contextmanager
-def served(relay: Relay) -> Iterator[str]:
+def serve_relay(relay: Relay) -> Iterator[str]:
     """Serve `relay` over HTTP, and yield its base URL."""
     server = HttpServer(Starlette(routes=[relay.route]), "127.0.0.1", 0)
     server.start()
@@ -45,33 +46,33 @@ def served(relay: Relay) -> Iterator[str]:
 
 
 @frozen
-class Scheduler:
-    """A scheduler's restore port, and the queue of its events."""
+class PortDriver:
+    """One of a scheduler's ports, usually the restore port, and the queue of its events."""
 
     port: RestorePort
-    said: queue.SimpleQueue[Event]
+    events: queue.SimpleQueue[Event]
 
-    def asks(self, command: Command) -> Event:
+    def execute(self, command: Command) -> Event:
         """Submit `command`, and return the next event."""
         self.port.submit(command)
-        return self.said.get(timeout=60.0)
+        return self.events.get(timeout=60.0)
 
-    def checks(self, source: Source | None = None, *refused: str, origin: str = "") -> Event:
+    def check_backup(self, source: Source | None = None, *refused: str, origin: str = "") -> Event:
         """Check `source` (by default the latest backup), skipping `refused`.  Return the event."""
-        wanted = source or Source()
-        return self.asks(
-            CheckBackup(source=wanted, origin=origin, refused=refused, seconds=TIMEOUT_SECONDS)
+        chosen = source or Source()
+        return self.execute(
+            CheckBackup(source=chosen, origin=origin, refused=refused, seconds=TIMEOUT_SECONDS)
         )
 
-    def sound(self, source: Source | None = None, *refused: str) -> RestorePoint:
+    def assert_restorable(self, source: Source | None = None, *refused: str) -> RestorePoint:
         """Assert that `source` passes its check, and return its restore point."""
-        event = self.checks(source, *refused)
+        event = self.check_backup(source, *refused)
         assert isinstance(event, BackupChecked), event
         return event.point
 
     def publish(self, point: RestorePoint, seconds: float = TIMEOUT_SECONDS) -> SnapshotPublished:
         """Publish the snapshot of `point` at a temporary URL."""
-        event = self.asks(PublishSnapshot(point=point, seconds=seconds))
+        event = self.execute(PublishSnapshot(point=point, seconds=seconds))
         assert isinstance(event, SnapshotPublished), event
         return event
 
@@ -80,22 +81,22 @@ class Scheduler:
 def scheduler(
     opener: Callable[[], Target] | None,
     tools: Tools | None = None,
-    elsewhere: Callable[[str], Target] | None = None,
-) -> Iterator[Scheduler]:
-    """Run a restore port.  `opener` opens its own target, and `elsewhere` a target by URL."""
+    open_url: Callable[[str], Target] | None = None,
+) -> Iterator[PortDriver]:
+    """Run a restore port.  `opener` opens its own target, and `open_url` a target by URL."""
     relay, events = Relay(), queue.SimpleQueue[Event]()
     missing_tools = Tools(etcd=Path("/nonexistent"), restorer=None)
-    with served(relay) as address:
+    with serve_relay(relay) as address:
         port = RestorePort(
             events.put,
             relay=relay,
             address=address,
             snapshots=Snapshots(
-                tools=tools or missing_tools, opener=opener, cluster=CLUSTER, open_url=elsewhere
+                tools=tools or missing_tools, opener=opener, cluster=CLUSTER, open_url=open_url
             ),
         )
         try:
-            yield Scheduler(port, events)
+            yield PortDriver(port, events)
         finally:
             port.close()
 
@@ -115,11 +116,12 @@ def fetch_command(published: SnapshotPublished, **changes: Any) -> FetchSnapshot
     return evolve(fetch, **changes)
 
 
-def fetched(fetch: FetchSnapshot, sandbox: Path) -> SavedSnapshot:
+def download(fetch: FetchSnapshot, sandbox: Path) -> SavedSnapshot:
+    """Download a snapshot into `sandbox`, as an executor does."""
     return download_snapshot(fetch, sandbox, lambda: None)
 
 
-class Backups:
+class BackupCreator:
     """Creates committed backups at a target, one second apart."""
 
     def __init__(self, target: Target) -> None:
@@ -148,3 +150,8 @@ class Backups:
         )
         self.repository.verify_and_commit(manifest, seconds=10.0)
         return manifest
+
+
+def restore_tools(version: str) -> Tools:
+    tool = "etcdctl" if version.startswith("3.4") else "etcdutl"
+    return Tools(etcd=binary(version), restorer=binary(version, tool))

@@ -12,47 +12,49 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.events import BackupDamaged
 from etcdmesos.config.target import source_access
 from tests.adapters.backups.places import CLUSTER, PLACES, access, snapshot_like, target_of
-from tests.adapters.restore.restore_harness import Backups, fetch_command, fetched, scheduler
+from tests.adapters.restore.restore_harness import BackupCreator, download, fetch_command, scheduler
 from tests.cli.scheduler_setups import config_of
 
-SENT = snapshot_like(300_000)
+SNAPSHOT = snapshot_like(300_000)
 
 
 @pytest.mark.parametrize("kind", sorted(PLACES.keys() - {"file"}))
 def test_another_clusters_backup_is_found_and_fetched(kind: str, tmp_path: Path) -> None:
     """The scheduler needs no backup target of its own."""
     with PLACES[kind](tmp_path / "place") as place:
-        backups = Backups(target_of(place))
-        older, newer = backups.add(snapshot_like(1000)), backups.add(SENT, revision=9)
+        backups = BackupCreator(target_of(place))
+        older, newer = backups.add(snapshot_like(1000)), backups.add(SNAPSHOT, revision=9)
         (tmp_path / "secrets").write_text("\n".join((*place.secrets, "")))
-        given = [f"-restore-credentials-file={tmp_path}/secrets"] if place.secrets else []
-        config = config_of(["-master=m:5050", f"-backup-s3-endpoint={place.s3_endpoint}", *given])
+        flags = [f"-restore-credentials-file={tmp_path}/secrets"] if place.secrets else []
+        config = config_of(["-master=m:5050", f"-backup-s3-endpoint={place.s3_endpoint}", *flags])
 
-        def elsewhere(folder: str) -> Target:
+        def open_url(folder: str) -> Target:
             return opener(*source_access(config, folder))()
 
         folder = f"{place.url}/{CLUSTER}"
-        with scheduler(None, elsewhere=elsewhere) as here:
-            named = here.sound(Source.parse(f"{folder}/{older.name}.db", "", "mine"))
+        with scheduler(None, open_url=open_url) as restore_port:
+            named = restore_port.assert_restorable(
+                Source.parse(f"{folder}/{older.name}.db", "", "mine")
+            )
             assert (named.name, named.sha256) == (f"{folder}/{older.name}", older.sha256)
-            newest = here.sound(Source.parse(f"{folder}/latest", "", "mine"))
+            newest = restore_port.assert_restorable(Source.parse(f"{folder}/latest", "", "mine"))
             assert (newest.name, newest.revision) == (f"{folder}/{newer.name}", 9)
-            saved = fetched(fetch_command(here.publish(newest)), tmp_path)
-            assert (tmp_path / saved.path).read_bytes() == SENT
-            backups.target.write(f"{newer.name}.db", SENT[:-100])
-            damaged = here.checks(Source(name=f"{folder}/latest"))
+            saved = download(fetch_command(restore_port.publish(newest)), tmp_path)
+            assert (tmp_path / saved.path).read_bytes() == SNAPSHOT
+            backups.target.write(f"{newer.name}.db", SNAPSHOT[:-100])
+            damaged = restore_port.check_backup(Source(name=f"{folder}/latest"))
             assert isinstance(damaged, BackupDamaged)
             assert damaged.name == newest.name
-            assert here.sound(damaged.source, damaged.name).name == named.name
+            assert restore_port.assert_restorable(damaged.source, damaged.name).name == named.name
 
 
 def test_checking_a_backup_url_reports_malformed_s3_credentials(tmp_path: Path) -> None:
     """The URL may arrive through the admin interface, long after startup."""
 
-    def elsewhere(folder: str) -> Target:
+    def open_url(folder: str) -> Target:
         return target_of(access(folder, "planted"))
 
-    with scheduler(None, elsewhere=elsewhere) as here:
-        event = here.checks(Source(name="s3://bucket/other/latest"))
+    with scheduler(None, open_url=open_url) as restore_port:
+        event = restore_port.check_backup(Source(name="s3://bucket/other/latest"))
     assert isinstance(event, BackupDamaged)
     assert event.reason == "must contain KEY:SECRET for s3://"

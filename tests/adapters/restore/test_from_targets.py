@@ -26,10 +26,10 @@ from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, FileServer, file_s
 from tests.adapters.backups.places import CLUSTER, access, snapshot_like, target_of
 from tests.adapters.restore.restore_harness import (
     ORIGIN,
-    Backups,
-    Scheduler,
+    BackupCreator,
+    PortDriver,
+    download,
     fetch_command,
-    fetched,
     scheduler,
 )
 from tests.support.power_cut import durable_writes
@@ -44,59 +44,59 @@ def server(tmp_path: Path) -> Iterator[FileServer]:
 
 
 @pytest.fixture
-def here(server: FileServer) -> Iterator[Scheduler]:
+def restore_port(server: FileServer) -> Iterator[PortDriver]:
     place = access(f"{server.url}/etcd", TOKEN, UPLOAD_TOKEN)
-    with scheduler(opener(place, CLUSTER)) as made:
-        yield made
+    with scheduler(opener(place, CLUSTER)) as driver:
+        yield driver
 
 
-def backups_at(server: FileServer) -> Backups:
-    return Backups(target_of(access(f"{server.url}/etcd", TOKEN, UPLOAD_TOKEN)))
+def backups_at(server: FileServer) -> BackupCreator:
+    return BackupCreator(target_of(access(f"{server.url}/etcd", TOKEN, UPLOAD_TOKEN)))
 
 
 @pytest.mark.usefixtures("quick_retries")
 def test_a_transient_read_failure_does_not_mark_the_backup_damaged(
-    server: FileServer, here: Scheduler
+    server: FileServer, restore_port: PortDriver
 ) -> None:
-    made = backups_at(server).add(CONTENT)
+    manifest = backups_at(server).add(CONTENT)
     server.faults.cut_reading_after = 1_000_000
-    event = here.checks()
+    event = restore_port.check_backup()
     assert isinstance(event, CommandFailed)
     assert "planted" not in event.reason
     server.faults.heal()
-    assert here.sound().name == made.name
+    assert restore_port.assert_restorable().name == manifest.name
 
 
 def test_the_timeout_for_verifying_a_backup_grows_with_its_size(
-    server: FileServer, here: Scheduler
+    server: FileServer, restore_port: PortDriver
 ) -> None:
-    """Its upload had more time too.  Otherwise it could not be restored from a slow target."""
-    made = backups_at(server).add(CONTENT)
-    event = here.asks(CheckBackup(source=Source(), origin="", refused=(), seconds=0.0))
+    """The upload had more time too.  Otherwise a slow target would prevent the restore."""
+    manifest = backups_at(server).add(CONTENT)
+    event = restore_port.execute(CheckBackup(source=Source(), origin="", refused=(), seconds=0.0))
     assert isinstance(event, BackupChecked)
-    assert event.point.name == made.name
+    assert event.point.name == manifest.name
 
 
 def test_the_check_before_a_restore_reports_that_no_matching_backup_exists(
-    server: FileServer, here: Scheduler
+    server: FileServer, restore_port: PortDriver
 ) -> None:
-    """There may be none at all, none of that name, or none of this framework."""
-    for source, origin, says in (
+    """The target has no backup at all, none of that name, or none of this framework."""
+    for source, origin, reason in (
         (Source(), "", "there is no backup"),
         (Source(name="20261122T204500Z-0a0b0c0d-g1-e4"), "", "no backup 20261122T204500Z"),
     ):
-        event = here.checks(source, origin=origin)
+        event = restore_port.check_backup(source, origin=origin)
         assert isinstance(event, BackupDamaged)
         assert event.name == ""
-        assert says in event.reason
-    theirs = backups_at(server).add(CONTENT, origin=origin_of("another"))
-    event = here.checks(origin=ORIGIN)
+        assert reason in event.reason
+    foreign = backups_at(server).add(CONTENT, origin=origin_of("another"))
+    event = restore_port.check_backup(origin=ORIGIN)
     assert isinstance(event, BackupDamaged)
-    assert theirs.name in event.reason
+    assert foreign.name in event.reason
 
 
 def test_a_manifest_without_its_snapshot_is_a_damaged_backup(
-    server: FileServer, here: Scheduler
+    server: FileServer, restore_port: PortDriver
 ) -> None:
     """The previous backup is used only on request.
 
@@ -108,62 +108,62 @@ def test_a_manifest_without_its_snapshot_is_a_damaged_backup(
     (file,) = server.folder.glob(f"*{newest.name}.db")
     file.unlink()
     for _ in range(2):
-        event = here.checks()
+        event = restore_port.check_backup()
         assert isinstance(event, BackupDamaged)
         assert event.name == newest.name
         backups.target.delete(f"{newest.name}.db")
-    assert here.sound(None, newest.name).name == older.name
+    assert restore_port.assert_restorable(None, newest.name).name == older.name
 
 
 def test_backups_copied_from_another_cluster_are_rejected(server: FileServer) -> None:
-    """They must be restored by the original cluster's URL."""
+    """Such backups must be restored by the original cluster's URL."""
     backups = backups_at(server)
     backups.add(CONTENT)
-    wanted = CheckBackup(source=Source(), origin="", refused=(), seconds=60.0)
-    event = check_restore_source(wanted, BackupRepository(backups.target, "staging", lambda: 0.0))
+    command = CheckBackup(source=Source(), origin="", refused=(), seconds=60.0)
+    event = check_restore_source(command, BackupRepository(backups.target, "staging", lambda: 0.0))
     assert isinstance(event, BackupDamaged)
     assert "from another cluster" in event.reason
 
 
 def test_a_download_url_is_invalid_once_expired_or_replaced(
-    server: FileServer, here: Scheduler, tmp_path: Path
+    server: FileServer, restore_port: PortDriver, tmp_path: Path
 ) -> None:
     backups_at(server).add(CONTENT)
-    point = here.sound()
-    first = here.publish(point)
-    second = here.publish(point)
+    point = restore_port.assert_restorable()
+    first = restore_port.publish(point)
+    second = restore_port.publish(point)
     for url in (first.url, second.url[:-1] + ("a" if second.url[-1] != "a" else "b")):
         with pytest.raises(SandboxError, match="404"):
-            fetched(fetch_command(first, url=url), tmp_path)
+            download(fetch_command(first, url=url), tmp_path)
     (sandbox := tmp_path / "another sandbox").mkdir()
     with durable_writes(sandbox):
-        assert fetched(fetch_command(second), sandbox).size == len(CONTENT)
+        assert download(fetch_command(second), sandbox).size == len(CONTENT)
     with pytest.raises(SandboxError, match="404"):
-        fetched(fetch_command(here.publish(point, seconds=0.0)), tmp_path)
+        download(fetch_command(restore_port.publish(point, seconds=0.0)), tmp_path)
 
 
 @pytest.mark.usefixtures("quick_retries")
 def test_a_backups_download_url_returns_404_once_it_is_fully_downloaded_or_revoked(
-    server: FileServer, here: Scheduler, tmp_path: Path
+    server: FileServer, restore_port: PortDriver, tmp_path: Path
 ) -> None:
     """An interrupted download may be retried."""
     backups_at(server).add(CONTENT)
-    lent = here.publish(here.sound())
+    published = restore_port.publish(restore_port.assert_restorable())
     server.faults.cut_reading_after = 1_000_000
     with pytest.raises(SandboxError, match="ends after"):
-        fetched(fetch_command(lent), tmp_path)
+        download(fetch_command(published), tmp_path)
     server.faults.heal()
-    assert fetched(fetch_command(lent), tmp_path).size == len(CONTENT)
+    assert download(fetch_command(published), tmp_path).size == len(CONTENT)
     with pytest.raises(SandboxError, match="404"):
-        fetched(fetch_command(lent), tmp_path)
-    another = here.publish(here.sound())
-    here.asks(UnpublishSnapshot())
+        download(fetch_command(published), tmp_path)
+    revoked = restore_port.publish(restore_port.assert_restorable())
+    restore_port.execute(UnpublishSnapshot())
     with pytest.raises(SandboxError, match="404"):
-        fetched(fetch_command(another), tmp_path)
+        download(fetch_command(revoked), tmp_path)
 
 
 @pytest.mark.parametrize(
-    ("changes", "says"),
+    ("changes", "reason"),
     [
         ({"size": len(CONTENT) - 1}, "is longer than the expected"),
         ({"size": len(CONTENT) + 1}, "ends after"),
@@ -171,68 +171,72 @@ def test_a_backups_download_url_returns_404_once_it_is_fully_downloaded_or_revok
     ],
 )
 def test_a_download_with_a_wrong_size_or_hash_leaves_no_file(
-    server: FileServer, here: Scheduler, tmp_path: Path, changes: dict[str, object], says: str
+    server: FileServer,
+    restore_port: PortDriver,
+    tmp_path: Path,
+    changes: dict[str, object],
+    reason: str,
 ) -> None:
     backups_at(server).add(CONTENT)
-    lent = here.publish(here.sound())
-    with pytest.raises(SandboxError, match=says) as caught:
-        fetched(fetch_command(lent, **changes), tmp_path)
-    assert lent.url not in str(caught.value)
+    published = restore_port.publish(restore_port.assert_restorable())
+    with pytest.raises(SandboxError, match=reason) as caught:
+        download(fetch_command(published, **changes), tmp_path)
+    assert published.url not in str(caught.value)
     assert list((tmp_path / "reseed" / "2").iterdir()) == []
 
 
 @pytest.mark.usefixtures("quick_retries")
 def test_a_backup_download_fails_if_it_is_cut_off_or_stalls_and_a_retry_succeeds(
-    server: FileServer, here: Scheduler, tmp_path: Path
+    server: FileServer, restore_port: PortDriver, tmp_path: Path
 ) -> None:
     backups_at(server).add(CONTENT)
-    point = here.sound()
+    point = restore_port.assert_restorable()
     server.faults.cut_reading_after = 1_000_000
     with pytest.raises(SandboxError, match="ends after"):
-        fetched(fetch_command(here.publish(point)), tmp_path)
+        download(fetch_command(restore_port.publish(point)), tmp_path)
     server.faults.heal()
     server.faults.free.clear()
     server.faults.stall_reading = True
     with pytest.raises(SandboxError, match="no answer"):
-        fetched(fetch_command(here.publish(point)), tmp_path)
+        download(fetch_command(restore_port.publish(point)), tmp_path)
     server.faults.heal()
-    assert fetched(fetch_command(here.publish(point)), tmp_path).size == len(CONTENT)
+    assert download(fetch_command(restore_port.publish(point)), tmp_path).size == len(CONTENT)
 
 
 def test_a_backup_storage_error_reaches_the_executor_without_secrets(
-    server: FileServer, here: Scheduler, tmp_path: Path
+    server: FileServer, restore_port: PortDriver, tmp_path: Path
 ) -> None:
     backups = backups_at(server)
-    made = backups.add(CONTENT)
-    point = here.sound()
-    backups.target.delete(f"{made.name}.db")
+    manifest = backups.add(CONTENT)
+    point = restore_port.assert_restorable()
+    backups.target.delete(f"{manifest.name}.db")
     with pytest.raises(SandboxError, match=r"answered 502: reading .*refused with 404") as caught:
-        fetched(fetch_command(here.publish(point)), tmp_path)
+        download(fetch_command(restore_port.publish(point)), tmp_path)
     assert "planted" not in str(caught.value)
 
 
 def test_a_cancelled_fetch_leaves_no_file(
-    server: FileServer, here: Scheduler, tmp_path: Path
+    server: FileServer, restore_port: PortDriver, tmp_path: Path
 ) -> None:
     backups_at(server).add(CONTENT)
-    lent = here.publish(here.sound())
+    published = restore_port.publish(restore_port.assert_restorable())
 
-    def go_on() -> None:
+    def raise_cancelled() -> None:
         raise SandboxError("cancelled")
 
     with pytest.raises(SandboxError, match="cancelled"):
-        download_snapshot(fetch_command(lent), tmp_path, go_on)
+        download_snapshot(fetch_command(published), tmp_path, raise_cancelled)
     assert list((tmp_path / "reseed" / "2").iterdir()) == []
 
 
 def test_the_integrity_hash_detects_damage_at_any_block_size() -> None:
-    for step in (1, 7, 31, 32, 33, 1000, 5000):
+    for block_size in (1, 7, 31, 32, 33, 1000, 5000):
         content = snapshot_like(4096)
         for damaged in (False, True):
-            found = SnapshotHash()
+            digest = SnapshotHash()
             if damaged:
                 content = content[:10] + b"!" + content[11:]
-            for at in range(0, len(content), step):
-                found.update(content[at : at + step])
-            assert found.is_intact is not damaged
-            assert (found.size, found.sha256) == (4096, hashlib.sha256(content).hexdigest())
+            for at in range(0, len(content), block_size):
+                digest.update(content[at : at + block_size])
+            assert digest.is_intact is not damaged
+            assert (digest.size, digest.sha256) == (4096, hashlib.sha256(content).hexdigest())

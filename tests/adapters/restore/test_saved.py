@@ -13,16 +13,16 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
-from etcdmesos.adapters.restore.port import Tools
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.events import BackupDamaged
 from tests.adapters.backups.places import CLUSTER
 from tests.adapters.etcd.peers import post
 from tests.adapters.restore.restore_harness import (
-    Backups,
-    Scheduler,
+    BackupCreator,
+    PortDriver,
+    download,
     fetch_command,
-    fetched,
+    restore_tools,
     scheduler,
 )
 from tests.support.real_etcd import PATIENT, VERSIONS, EtcdProcess, binary, etcd_cluster
@@ -36,29 +36,24 @@ def version(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
-def tools_of(version: str) -> Tools:
-    tool = "etcdctl" if version.startswith("3.4") else "etcdutl"
-    return Tools(etcd=binary(version), restorer=binary(version, tool))
-
-
 @pytest.fixture
 def member(version: str, tmp_path: Path) -> Iterator[EtcdProcess]:
     """Yield a member that has 12 writes."""
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster:
-        one = cluster.members[0]
+        member = cluster.members[0]
         for n in range(12):
             key = base64.b64encode(f"key-{n}".encode()).decode()
-            post(one.client_url, "/v3/kv/put", {"key": key, "value": "eA=="})
-        yield one
+            post(member.client_url, "/v3/kv/put", {"key": key, "value": "eA=="})
+        yield member
 
 
 @pytest.fixture
-def here(version: str) -> Iterator[Scheduler]:
-    with scheduler(None, tools_of(version)) as made:
-        yield made
+def restore_port(version: str) -> Iterator[PortDriver]:
+    with scheduler(None, restore_tools(version)) as driver:
+        yield driver
 
 
-def snapshot_of(member: EtcdProcess, file: Path) -> None:
+def save_snapshot(member: EtcdProcess, file: Path) -> None:
     tool = binary(member.version, "etcdctl")
     command = [str(tool), f"--endpoints={member.client_url}", *PATIENT]
     command += ["snapshot", "save", str(file)]
@@ -66,35 +61,35 @@ def snapshot_of(member: EtcdProcess, file: Path) -> None:
 
 
 def test_a_snapshot_file_or_data_directory_is_restorable_unless_damaged(
-    member: EtcdProcess, here: Scheduler, tmp_path: Path
+    member: EtcdProcess, restore_port: PortDriver, tmp_path: Path
 ) -> None:
     """Both have every write, and the saved directory is not modified."""
     file, data = tmp_path / "saved.db", tmp_path / "saved"
-    snapshot_of(member, file)
+    save_snapshot(member, file)
     member.signal(signal.SIGTERM)
     assert member.process is not None
     member.process.wait(60)
     shutil.copytree(member.folder / "data", data)
     before = contents(data)
     for path in (file, data):
-        point = here.sound(Source(path=str(path)))
+        point = restore_port.assert_restorable(Source(path=str(path)))
         assert (point.name, point.path, point.revision) == (str(path), str(path), 13)
-        lent = here.publish(point)
-        assert lent.point == point
-        assert fetched(fetch_command(lent), tmp_path / "sandbox").sha256 == point.sha256
+        published = restore_port.publish(point)
+        assert published.point == point
+        assert download(fetch_command(published), tmp_path / "sandbox").sha256 == point.sha256
     assert contents(data) == before
-    _damaged(here, file, data)
+    assert_rejected_after_damage(restore_port, file, data)
 
 
 def test_a_source_that_the_schedulers_user_cannot_read_is_refused_with_a_remedy(
-    here: Scheduler, tmp_path: Path
+    restore_port: PortDriver, tmp_path: Path
 ) -> None:
     data = tmp_path / "saved"
     data.mkdir(mode=0)
     user = os.geteuid()
     os.seteuid(user or 65534)  # root can read everything
     try:
-        result = here.checks(Source(path=str(data)))
+        result = restore_port.check_backup(Source(path=str(data)))
     finally:
         os.seteuid(user)
         data.rmdir()
@@ -103,58 +98,64 @@ def test_a_source_that_the_schedulers_user_cannot_read_is_refused_with_a_remedy(
 
 
 def test_a_backup_in_a_local_folder_is_found_by_name_or_as_latest(
-    member: EtcdProcess, here: Scheduler, tmp_path: Path
+    member: EtcdProcess, restore_port: PortDriver, tmp_path: Path
 ) -> None:
-    """Its details come from its manifest.  A file named `latest` takes precedence."""
+    """The backup's details come from its manifest.  A file named `latest` takes precedence."""
     file, folder = tmp_path / "saved.db", tmp_path / "last week" / CLUSTER
-    snapshot_of(member, file)
-    backups = Backups(DirectoryTarget(folder))
+    save_snapshot(member, file)
+    backups = BackupCreator(DirectoryTarget(folder))
     older, newer = backups.add(file.read_bytes()), backups.add(file.read_bytes(), revision=9)
-    for wanted, found in (("latest", newer), (older.name, older), (f"{older.name}.db", older)):
-        address = f"file://{tmp_path}/last%20week/{CLUSTER}/{wanted}"
-        point = here.sound(Source.parse(address, "", "mine"))
-        assert (point.path, point.etcd_version) == (f"{folder}/{found.name}.db", "3.5.30")
+    for name, expected in (("latest", newer), (older.name, older), (f"{older.name}.db", older)):
+        address = f"file://{tmp_path}/last%20week/{CLUSTER}/{name}"
+        point = restore_port.assert_restorable(Source.parse(address, "", "mine"))
+        assert (point.path, point.etcd_version) == (f"{folder}/{expected.name}.db", "3.5.30")
         assert (
-            fetched(fetch_command(here.publish(point)), tmp_path / "sandbox").sha256 == found.sha256
+            download(fetch_command(restore_port.publish(point)), tmp_path / "sandbox").sha256
+            == expected.sha256
         )
     (folder / "latest").symlink_to(file)
-    assert here.sound(Source(path=f"{folder}/latest")).path == f"{folder}/latest"
-    nothing = here.checks(Source(path=f"{tmp_path}/latest"))
-    assert isinstance(nothing, BackupDamaged)
-    assert (nothing.name, nothing.reason) == ("", f"{tmp_path}/latest: there is no backup")
+    assert (
+        restore_port.assert_restorable(Source(path=f"{folder}/latest")).path == f"{folder}/latest"
+    )
+    event = restore_port.check_backup(Source(path=f"{tmp_path}/latest"))
+    assert isinstance(event, BackupDamaged)
+    assert (event.name, event.reason) == ("", f"{tmp_path}/latest: there is no backup")
 
 
 def test_damaged_backups_in_a_folder_are_skipped_from_newest_to_oldest(
-    member: EtcdProcess, here: Scheduler, tmp_path: Path
+    member: EtcdProcess, restore_port: PortDriver, tmp_path: Path
 ) -> None:
     """-restore-older also skips a damaged manifest.
 
     It stops after the oldest backup, or at once if `latest` is a file.
     """
     file, folder = tmp_path / "saved.db", tmp_path / CLUSTER
-    snapshot_of(member, file)
-    backups = Backups(DirectoryTarget(folder))
+    save_snapshot(member, file)
+    backups = BackupCreator(DirectoryTarget(folder))
     oldest, older, newer = (backups.add(file.read_bytes(), revision=n) for n in (7, 8, 9))
-    files = [f"{folder}/{one.name}.db" for one in (newer, older, oldest)]
+    files = [f"{folder}/{backup.name}.db" for backup in (newer, older, oldest)]
     Path(files[0]).write_bytes(b"damaged")
     (folder / f"{older.name}.json").write_text("damaged")
     latest = Source(path=f"{folder}/latest")
     assert latest.is_latest
-    assert [damage_found(here, latest, *files[:n]) for n in (0, 1, 3)] == [*files[:2], ""]
-    assert here.sound(latest, *files[:2]).path == files[2]
+    assert [assert_check_fails(restore_port, latest, *files[:n]) for n in (0, 1, 3)] == [
+        *files[:2],
+        "",
+    ]
+    assert restore_port.assert_restorable(latest, *files[:2]).path == files[2]
     (folder / "latest").write_bytes(b"damaged")
-    assert damage_found(here, latest) == latest.path
-    assert damage_found(here, latest, latest.path) == ""
+    assert assert_check_fails(restore_port, latest) == latest.path
+    assert assert_check_fails(restore_port, latest, latest.path) == ""
 
 
-def damage_found(here: Scheduler, source: Source, *refused: str) -> str:
+def assert_check_fails(restore_port: PortDriver, source: Source, *refused: str) -> str:
     """Assert that the check fails, and return the damaged backup's name, if any."""
-    event = here.checks(source, *refused)
+    event = restore_port.check_backup(source, *refused)
     assert isinstance(event, BackupDamaged), event
     return event.name
 
 
-def _damaged(here: Scheduler, file: Path, data: Path) -> None:
+def assert_rejected_after_damage(restore_port: PortDriver, file: Path, data: Path) -> None:
     """Damage the snapshot file and the data directory, and assert that both are rejected."""
     content = bytearray(file.read_bytes())
     half = file.with_name("half.db")
@@ -162,16 +163,16 @@ def _damaged(here: Scheduler, file: Path, data: Path) -> None:
     content[len(content) // 2] ^= 1
     file.write_bytes(content)
     shutil.rmtree(data / "member" / "wal")
-    for path, says in (
+    for path, reason in (
         (file, "hash"),
         (half, "is truncated"),
         (data, "has no member/wal"),
         (data / "x", "is neither"),
     ):
-        event = here.checks(Source(path=str(path)))
+        event = restore_port.check_backup(Source(path=str(path)))
         assert isinstance(event, BackupDamaged), event
         assert event.name == str(path)
-        assert says in event.reason
+        assert reason in event.reason
 
 
 def contents(folder: Path) -> dict[str, bytes]:

@@ -28,8 +28,8 @@ VERSION = "3.5.30"
 def cluster(tmp_path_factory):
     """Yield a one-member cluster with a low limit on operations per transaction."""
     folder = tmp_path_factory.mktemp("etcd")
-    with etcd_cluster(VERSION, 1, folder, "--max-txn-ops=16") as started:
-        yield started
+    with etcd_cluster(VERSION, 1, folder, "--max-txn-ops=16") as cluster:
+        yield cluster
 
 
 @pytest.fixture
@@ -44,37 +44,45 @@ def entries(texts, lease=0):
     return [Entry(key=k.encode(), value=v.encode(), lease=lease) for k, v in sorted(texts.items())]
 
 
-def write(keys, texts):
+def create_keys(keys, texts):
     assert (
-        keys.put_back([Difference(in_backup=one, in_cluster=None) for one in entries(texts)]) == []
+        keys.put_back([Difference(in_backup=entry, in_cluster=None) for entry in entries(texts)])
+        == []
     )
 
 
-def texts_below(keys, prefix=b"/"):
-    return {one.key.decode(): one.value.decode() for one in keys.read_prefix(prefix)}
+def values_below(keys, prefix=b"/"):
+    return {entry.key.decode(): entry.value.decode() for entry in keys.read_prefix(prefix)}
 
 
-def told(_outcome):
+def ignore_progress(_outcome):
     """Ignore a progress report."""
 
 
 def test_deleted_and_changed_keys_are_restored(keys):
     backup = {f"/orders/{n:04}": f"order {n}" for n in range(500)}
-    now = {**{k: v for k, v in backup.items() if k > "/orders/0250"}, "/orders/0300": "changed"}
+    current = {**{k: v for k, v in backup.items() if k > "/orders/0250"}, "/orders/0300": "changed"}
     others = {"/orders/new": "newer", "/others": "not asked for"}
-    write(keys, {**now, **others})
-    wanted = KeyRestoreOptions(prefix=b"/orders/")
-    dry = put_back(entries(backup), keys, KeyRestoreOptions(prefix=b"/orders/", dry_run=True), told)
-    assert texts_below(keys) == {**now, **others}
-    outcome = put_back(entries(backup), keys, wanted, told)
-    assert texts_below(keys) == {**backup, **others}
-    assert outcome == dry
+    create_keys(keys, {**current, **others})
+    options = KeyRestoreOptions(prefix=b"/orders/")
+    dry_run = put_back(
+        entries(backup), keys, KeyRestoreOptions(prefix=b"/orders/", dry_run=True), ignore_progress
+    )
+    assert values_below(keys) == {**current, **others}
+    outcome = put_back(entries(backup), keys, options, ignore_progress)
+    assert values_below(keys) == {**backup, **others}
+    assert outcome == dry_run
     assert outcome.written_counts == {Kind.DELETED: 251, Kind.CHANGED: 1}
     assert (outcome.same, outcome.newer) == (248, 1)
-    again = put_back(entries(backup), keys, wanted, told)
-    assert (again.written_counts.total(), again.same) == (0, 500)
-    put_back(entries(backup), keys, KeyRestoreOptions(prefix=b"/orders/", delete_newer=True), told)
-    assert texts_below(keys) == {**backup, "/others": "not asked for"}
+    repeated = put_back(entries(backup), keys, options, ignore_progress)
+    assert (repeated.written_counts.total(), repeated.same) == (0, 500)
+    put_back(
+        entries(backup),
+        keys,
+        KeyRestoreOptions(prefix=b"/orders/", delete_newer=True),
+        ignore_progress,
+    )
+    assert values_below(keys) == {**backup, "/others": "not asked for"}
 
 
 def test_concurrent_writes_are_not_overwritten(keys, cluster, monkeypatch):
@@ -82,19 +90,19 @@ def test_concurrent_writes_are_not_overwritten(keys, cluster, monkeypatch):
     monkeypatch.setattr(paging, "PAGE_KEYS", 10)
     monkeypatch.setattr(backup_keys, "BATCH_KEYS", 5)
     backup = {f"/{n:03}": "old" for n in range(40)}
-    write(keys, dict.fromkeys(backup, "new"))
-    put_back_first = keys.put_back
+    create_keys(keys, dict.fromkeys(backup, "new"))
+    original_put_back = keys.put_back
 
-    def after_somebody(batch):
-        monkeypatch.setattr(keys, "put_back", put_back_first)
+    def put_back_after_a_concurrent_write(batch):
+        monkeypatch.setattr(keys, "put_back", original_put_back)
         for key in ("/001", "/030"):
             etcdctl(VERSION, cluster.members[0].client_url, "put", key, "newest")
-        return put_back_first(batch)
+        return original_put_back(batch)
 
-    monkeypatch.setattr(keys, "put_back", after_somebody)
-    outcome = put_back(entries(backup), keys, KeyRestoreOptions(prefix=b"/"), told)
+    monkeypatch.setattr(keys, "put_back", put_back_after_a_concurrent_write)
+    outcome = put_back(entries(backup), keys, KeyRestoreOptions(prefix=b"/"), ignore_progress)
     assert outcome.changed_meanwhile.first == [b"/001", b"/030"]
-    assert texts_below(keys) == {**backup, "/001": "newest", "/030": "newest"}
+    assert values_below(keys) == {**backup, "/001": "newest", "/030": "newest"}
 
 
 def test_leased_keys_are_skipped_or_restored_as_the_options_say(keys, cluster):
@@ -103,16 +111,18 @@ def test_leased_keys_are_skipped_or_restored_as_the_options_say(keys, cluster):
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
     etcdctl(VERSION, url, "put", "/living", "new", f"--lease={lease}")
     backup = entries({"/dead": "old", "/living": "old"}, lease=7)
-    skipped = put_back(backup, keys, KeyRestoreOptions(prefix=b"/", skip_leased=True), told)
-    assert texts_below(keys) == {"/living": "new"}
+    skipped = put_back(
+        backup, keys, KeyRestoreOptions(prefix=b"/", skip_leased=True), ignore_progress
+    )
+    assert values_below(keys) == {"/living": "new"}
     assert skipped.skipped.first == [b"/dead", b"/living"]
-    outcome = put_back(backup, keys, KeyRestoreOptions(prefix=b"/"), told)
+    outcome = put_back(backup, keys, KeyRestoreOptions(prefix=b"/"), ignore_progress)
     assert outcome.unleased.first == [b"/dead"]
-    assert texts_below(keys) == {"/dead": "old", "/living": "new"}
-    put_back(backup, keys, KeyRestoreOptions(prefix=b"/", overwrite_leased=True), told)
-    assert texts_below(keys) == {"/dead": "old", "/living": "old"}
-    found = {one.key: one.lease for one in keys.read_prefix(b"/")}
-    assert found == {b"/dead": 0, b"/living": int(lease, 16)}
+    assert values_below(keys) == {"/dead": "old", "/living": "new"}
+    put_back(backup, keys, KeyRestoreOptions(prefix=b"/", overwrite_leased=True), ignore_progress)
+    assert values_below(keys) == {"/dead": "old", "/living": "old"}
+    leases = {entry.key: entry.lease for entry in keys.read_prefix(b"/")}
+    assert leases == {b"/dead": 0, b"/living": int(lease, 16)}
 
 
 def test_restoring_a_prefix_skips_keys_that_currently_have_a_lease(keys, cluster):
@@ -120,26 +130,28 @@ def test_restoring_a_prefix_skips_keys_that_currently_have_a_lease(keys, cluster
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
     for key in ("/lock", "/owner"):
         etcdctl(VERSION, url, "put", key, "held", f"--lease={lease}")
-    write(keys, {"/newer": "1"})
-    wanted = KeyRestoreOptions(prefix=b"/", delete_newer=True)
-    outcome = put_back(entries({"/owner": "old"}), keys, wanted, told)
-    assert texts_below(keys) == {"/lock": "held", "/owner": "held"}
+    create_keys(keys, {"/newer": "1"})
+    options = KeyRestoreOptions(prefix=b"/", delete_newer=True)
+    outcome = put_back(entries({"/owner": "old"}), keys, options, ignore_progress)
+    assert values_below(keys) == {"/lock": "held", "/owner": "held"}
     assert outcome.skipped.first == [b"/lock", b"/owner"]
 
 
 def test_a_key_that_gains_a_lease_during_the_restore_is_left_unchanged(keys, cluster):
     url = cluster.members[0].client_url
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
-    write(keys, {"/changed": "held", "/newer": "held"})
+    create_keys(keys, {"/changed": "held", "/newer": "held"})
     for key, backup in ("/changed", ["/changed"]), ("/missing", ["/missing"]), ("/newer", []):
 
         def lock(_revision, key=key):
             etcdctl(VERSION, url, "put", key, "held", f"--lease={lease}")
 
-        wanted = KeyRestoreOptions(prefix=key.encode(), exact=True, delete_newer=True)
-        outcome = put_back(entries(dict.fromkeys(backup, "old")), keys, wanted, told, lock)
+        options = KeyRestoreOptions(prefix=key.encode(), exact=True, delete_newer=True)
+        outcome = put_back(
+            entries(dict.fromkeys(backup, "old")), keys, options, ignore_progress, lock
+        )
         assert outcome.changed_meanwhile.first == [key.encode()]
-        assert texts_below(keys)[key] == "held"
+        assert values_below(keys)[key] == "held"
 
 
 def test_restoring_keys_succeeds_even_if_a_transactions_response_is_lost(keys, monkeypatch):
@@ -147,18 +159,20 @@ def test_restoring_keys_succeeds_even_if_a_transactions_response_is_lost(keys, m
     lost = []
 
     def call(gateway, path, request, within=None):
-        answer = original(gateway, path, request, within)
+        response = original(gateway, path, request, within)
         if path.endswith("txn") and not lost:
-            lost.append(answer)
+            lost.append(response)
             raise GatewayError(Outcome.UNKNOWN, "the connection was cut")
-        return answer
+        return response
 
     original = Gateway.call
     monkeypatch.setattr(Gateway, "call", call)
-    outcome = put_back(entries({"/a": "1", "/b": "2"}), keys, KeyRestoreOptions(prefix=b"/"), told)
+    outcome = put_back(
+        entries({"/a": "1", "/b": "2"}), keys, KeyRestoreOptions(prefix=b"/"), ignore_progress
+    )
     assert lost
     assert (outcome.written_counts.total(), outcome.changed_meanwhile.count) == (2, 0)
-    assert texts_below(keys) == {"/a": "1", "/b": "2"}
+    assert values_below(keys) == {"/a": "1", "/b": "2"}
 
 
 def test_a_value_too_large_for_etcd_is_reported_and_the_rest_restored(tmp_path):
@@ -167,16 +181,16 @@ def test_a_value_too_large_for_etcd_is_reported_and_the_rest_restored(tmp_path):
     with etcd_cluster(VERSION, 1, tmp_path / "etcd", f"--max-request-bytes={10 * mib}") as cluster:
         keys = KeyClient([Gateway(cluster.members[0].client_url, PATIENCE)])
         backup = {"/1": "old", "/2": "x" * 12 * mib, "/3": "y" * 7 * mib, "/4": "old"}
-        write(keys, {"/3": backup["/3"]})
-        write(keys, {"/1": "z" * 7 * mib, "/4": "new"})
-        outcome = put_back(entries(backup), keys, KeyRestoreOptions(prefix=b"/"), told)
+        create_keys(keys, {"/3": backup["/3"]})
+        create_keys(keys, {"/1": "z" * 7 * mib, "/4": "new"})
+        outcome = put_back(entries(backup), keys, KeyRestoreOptions(prefix=b"/"), ignore_progress)
         assert outcome.too_large.first == [b"/2"]
         assert (outcome.same, outcome.written_counts, outcome.changed_meanwhile.count) == (
             1,
             {Kind.CHANGED: 2},
             0,
         )
-        assert texts_below(keys) == {key: backup[key] for key in ("/1", "/3", "/4")}
+        assert values_below(keys) == {key: backup[key] for key in ("/1", "/3", "/4")}
 
 
 def test_a_user_needs_permissions_only_for_the_restored_keys(tmp_path):
@@ -189,16 +203,16 @@ def test_a_user_needs_permissions_only_for_the_restored_keys(tmp_path):
         etcdctl(VERSION, url, "user", "add", "shop:secret")
         etcdctl(VERSION, url, "user", "grant-role", "shop", "shop")
         enable_users(VERSION, url, "root:secret")
-        backup, wanted = entries({"/orders/1": "1"}), KeyRestoreOptions(prefix=b"/orders/")
+        backup, options = entries({"/orders/1": "1"}), KeyRestoreOptions(prefix=b"/orders/")
         with pytest.raises(GatewayError, match="user name is empty"):
-            put_back(backup, KeyClient([Gateway(url, PATIENCE)]), wanted, told)
+            put_back(backup, KeyClient([Gateway(url, PATIENCE)]), options, ignore_progress)
         keys = KeyClient([Gateway(url, PATIENCE, EtcdUser(lambda: ("shop", "secret")))])
-        assert put_back(backup, keys, wanted, told).written_counts.total() == 1
-        backup, wanted = (
+        assert put_back(backup, keys, options, ignore_progress).written_counts.total() == 1
+        backup, options = (
             entries({"/app": "1", "/app-2": "2"}),
             KeyRestoreOptions(prefix=b"/app", exact=True),
         )
-        assert put_back(backup, keys, wanted, told).written_counts.total() == 1
+        assert put_back(backup, keys, options, ignore_progress).written_counts.total() == 1
 
 
 def test_reading_and_restoring_large_values_keeps_etcds_responses_near_the_page_size(keys, cluster):
@@ -206,11 +220,11 @@ def test_reading_and_restoring_large_values_keeps_etcds_responses_near_the_page_
     backup = {f"/{n:03}": "old" for n in range(100)}
     large = "x" * 200_000
     for key in backup:
-        write(keys, {key: large})
-    with relayed(cluster.members[0].client_url) as (url, sizes):
+        create_keys(keys, {key: large})
+    with recording_relay(cluster.members[0].client_url) as (url, sizes):
         watched = KeyClient([Gateway(url, PATIENCE)])
-        assert texts_below(watched) == dict.fromkeys(backup, large)
-        stale = [Difference(in_backup=one, in_cluster=None) for one in entries(backup)]
+        assert values_below(watched) == dict.fromkeys(backup, large)
+        stale = [Difference(in_backup=entry, in_cluster=None) for entry in entries(backup)]
         assert watched.put_back(stale) == stale
     assert sizes[0] < 2 * len(large)
     assert max(sizes) < 1.5 * paging.PAGE_BYTES  # base64 adds a third
@@ -219,39 +233,44 @@ def test_reading_and_restoring_large_values_keeps_etcds_responses_near_the_page_
 def test_reading_keys_resumes_with_a_small_page_after_a_failover(keys, cluster):
     """A large page may be what killed the previous member."""
     texts = {f"/{n:03}": "x" * 10_000 for n in range(40)}
-    write(keys, texts)
+    create_keys(keys, texts)
     member = cluster.members[0].client_url
-    with relayed(member, answers=4) as (dying, _), relayed(member) as (other, sizes):
-        assert texts_below(KeyClient([Gateway(dying, PATIENCE), Gateway(other, PATIENCE)])) == texts
+    with (
+        recording_relay(member, max_responses=4) as (dying, _),
+        recording_relay(member) as (other, sizes),
+    ):
+        assert (
+            values_below(KeyClient([Gateway(dying, PATIENCE), Gateway(other, PATIENCE)])) == texts
+        )
     assert sizes[0] < 20_000
 
 
 def test_reading_a_prefix_in_many_small_ranges_misses_no_key(keys, monkeypatch):
     monkeypatch.setattr(paging, "RANGE_KEYS", 3)
     texts = {f"/{n * 7}": "" for n in range(200)}
-    write(keys, {**texts, "0": "outside"})
-    assert [one.key.decode() for one in keys.read_prefix(b"/")] == sorted(texts)
+    create_keys(keys, {**texts, "0": "outside"})
+    assert [entry.key.decode() for entry in keys.read_prefix(b"/")] == sorted(texts)
 
 
 @contextmanager
-def relayed(url, answers=math.inf):
+def recording_relay(url, max_responses=math.inf):
     """Relay to the member at `url`.  Yield the relay's URL and a list of the response sizes.
 
-    After `answers` responses, the relay closes connections without responding.
+    After `max_responses` responses, the relay closes connections without responding.
     """
     sizes = []
 
     class Relay(BaseHTTPRequestHandler):
         def do_POST(self):
             body = self.rfile.read(int(self.headers["Content-Length"]))
-            if len(sizes) >= answers:
+            if len(sizes) >= max_responses:
                 return
             with closing(HTTPConnection(url.removeprefix("http://"), timeout=PATIENCE)) as etcd:
                 etcd.request("POST", self.path, body)
-                answer = etcd.getresponse()
-                content = answer.read()
+                response = etcd.getresponse()
+                content = response.read()
             sizes.append(len(content))
-            self.send_response_only(answer.status)
+            self.send_response_only(response.status)
             self.send_header("Content-Length", str(len(content)))
             self.end_headers()
             self.wfile.write(content)

@@ -13,9 +13,14 @@ from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import Source
 from tests.adapters.backups.places import CLUSTER
 from tests.adapters.etcd.recorded_etcd import running
-from tests.adapters.etcd_files.test_rewrite import put
-from tests.adapters.restore.restore_harness import Backups, fetch_command, fetched, scheduler
-from tests.adapters.restore.test_saved import tools_of
+from tests.adapters.etcd_files.snapshots import put_revision
+from tests.adapters.restore.restore_harness import (
+    BackupCreator,
+    download,
+    fetch_command,
+    restore_tools,
+    scheduler,
+)
 from tests.support.real_etcd import VERSIONS
 
 pytestmark = pytest.mark.real
@@ -23,7 +28,8 @@ pytestmark = pytest.mark.real
 ACTIVATE, NOSPACE, CORRUPT = 1, 1, 2
 
 
-def noticed(content: bytes) -> bool:
+def has_alarm(content: bytes) -> bool:
+    """Return whether a scan finds an alarm.  The scan must pass the bytes through unchanged."""
     notices: list[bool] = []
     blocks = (content[at : at + 7] for at in range(0, len(content), 7))
     assert b"".join(scan_for_alarms(blocks, lambda: notices.append(True))) == content
@@ -34,14 +40,14 @@ def noticed(content: bytes) -> bool:
 def test_a_restored_cluster_has_no_alarm(version: str, alarm: int, tmp_path: Path) -> None:
     with running(version, tmp_path / "source") as etcd:
         etcd.call("KV/Put", {1: b"order", 2: b"paid"})
-        assert not noticed(etcd.save(tmp_path / "sound.db").read_bytes())
+        assert not has_alarm(etcd.save(tmp_path / "sound.db").read_bytes())
         etcd.call("Maintenance/Alarm", {1: ACTIVATE, 3: alarm})
         file = etcd.save(tmp_path / "alarm.db")
-    assert noticed(file.read_bytes())
-    backups = Backups(DirectoryTarget(tmp_path / CLUSTER))
+    assert has_alarm(file.read_bytes())
+    backups = BackupCreator(DirectoryTarget(tmp_path / CLUSTER))
     backup = backups.add(file.read_bytes(), revision=2)
     extent = Extent(after=2, last=3, since=backup.taken_at, until=backup.taken_at + 1)
-    segment = Segment(cluster_id="", extent=extent, revisions=[put(3, lease=255)])
+    segment = Segment(cluster_id="", extent=extent, revisions=[put_revision(3, lease=255)])
     backups.repository.log.write(backup.name, segment)
     sources = [
         Source(),
@@ -51,15 +57,15 @@ def test_a_restored_cluster_has_no_alarm(version: str, alarm: int, tmp_path: Pat
         Source(path=str(file)),
     ]
     for number, source in enumerate(sources):
-        with scheduler(lambda: backups.target, tools_of(version)) as first:
-            point = first.sound(source)
+        with scheduler(lambda: backups.target, restore_tools(version)) as first:
+            point = first.assert_restorable(source)
         assert ("CORRUPT alarm" in point.caveat) == (alarm == CORRUPT)
         assert ("guessed: 00000000000000ff (60 s)" in point.caveat) == (source == Source())
         sandbox = tmp_path / str(number)
-        with scheduler(lambda: backups.target, tools_of(version)) as second:
+        with scheduler(lambda: backups.target, restore_tools(version)) as second:
             published = second.publish(point)
             assert (published.point.sha256, published.point.caveat) == (point.sha256, point.caveat)
-            snapshot = sandbox / fetched(fetch_command(published), sandbox).path
+            snapshot = sandbox / download(fetch_command(published), sandbox).path
         with running(version, sandbox / "etcd", snapshot) as etcd:
             etcd.call("KV/Put", {1: b"order", 2: b"sent"})
             assert etcd.revision() == point.revision + 1

@@ -13,9 +13,14 @@ from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import Source
 from tests.adapters.backups.places import CLUSTER
 from tests.adapters.etcd.recorded_etcd import running
-from tests.adapters.etcd_files.test_rewrite_on_etcd import assert_usable
-from tests.adapters.restore.restore_harness import Backups, fetch_command, fetched, scheduler
-from tests.adapters.restore.test_saved import tools_of
+from tests.adapters.etcd_files.snapshots import assert_usable
+from tests.adapters.restore.restore_harness import (
+    BackupCreator,
+    download,
+    fetch_command,
+    restore_tools,
+    scheduler,
+)
 from tests.support.real_etcd import VERSIONS, etcdctl
 
 pytestmark = pytest.mark.real
@@ -43,16 +48,16 @@ def test_a_restore_without_leased_keys_survives_a_scheduler_failover(
 ) -> None:
     file, target = tmp_path / "saved.db", DirectoryTarget(tmp_path / CLUSTER)
     save_with_locks(version, file)
-    Backups(target).add(file.read_bytes(), revision=6)
+    BackupCreator(target).add(file.read_bytes(), revision=6)
     for source, revision in (Source(), 6), (Source(path=str(file), at=Moment(revision=5)), 5):
-        with scheduler(lambda: target, tools_of(version)) as first:
-            point = first.sound(evolve(source, without_leased=True))
+        with scheduler(lambda: target, restore_tools(version)) as first:
+            point = first.assert_restorable(evolve(source, without_leased=True))
         sandbox = tmp_path / str(revision)
-        with scheduler(lambda: target, tools_of(version)) as second:
-            second.sound(source)  # it must not reuse this snapshot, which has the locks
+        with scheduler(lambda: target, restore_tools(version)) as second:
+            second.assert_restorable(source)  # it must not reuse this snapshot, which has the locks
             published = second.publish(point)
             assert published.point == point
-            snapshot = sandbox / fetched(fetch_command(published), sandbox).path
+            snapshot = sandbox / download(fetch_command(published), sandbox).path
         assert b"holder" not in snapshot.read_bytes()
         with running(version, sandbox / "etcd", snapshot) as etcd:
             assert (etcd.revision(), etcd.keys()) == (revision, [(b"data", b"plain", 4, 5, 2, 0)])

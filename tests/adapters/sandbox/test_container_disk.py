@@ -13,20 +13,11 @@ from etcdmesos.etcd.disk_budget import MARGIN_BYTES
 from etcdmesos.executor.commands import Room
 from etcdmesos.executor.events import KeptRemoved
 from tests.adapters.mesos.test_agent import Posted
-from tests.executor.scripted_agent import ScriptedAgent
+from tests.adapters.sandbox.disk_agent import ENFORCED_QUOTA_FLAGS
+from tests.adapters.sandbox.disk_agent import agent as agent
 
 MIB = 1024 * 1024
-ENFORCED = {"enforce_container_disk_quota": "true", "isolation": "posix/cpu,disk/du"}
 KEPT = ("reseed/1/snapshot.db", "reseed/2/snapshot.db", "aside/etcd-1-1")
-
-
-@pytest.fixture
-def agent(monkeypatch):
-    agent = ScriptedAgent()
-    monkeypatch.setenv("MESOS_AGENT_ENDPOINT", agent.endpoint)
-    agent.start()
-    yield agent
-    agent.stop()
 
 
 @pytest.fixture
@@ -38,72 +29,76 @@ def sandbox(tmp_path):
     return tmp_path
 
 
-def room(mib):
+def limit_of(mib):
+    """Return a disk limit of `mib` MiB plus the margin, under which KEPT may be deleted."""
     return Room(limit=mib * MIB + MARGIN_BYTES, spare=KEPT[:2], set_aside=KEPT[2:])
 
 
-def left(sandbox):
+def remaining_paths(sandbox):
     return [path for path in KEPT if (sandbox / path).exists()]
 
 
 def test_freeing_disk_space_deletes_no_more_files_than_needed(agent, sandbox):
-    agent.flags = ENFORCED
+    agent.flags = ENFORCED_QUOTA_FLAGS
     posted = Posted()
     disk = ContainerDisk(posted, sandbox)
-    disk.require_space(2 * MIB, room(7))
-    assert left(sandbox) == [*KEPT]
-    disk.require_space(2 * MIB, room(4))
-    assert left(sandbox) == [KEPT[2]]
+    disk.require_space(2 * MIB, limit_of(7))
+    assert remaining_paths(sandbox) == [*KEPT]
+    disk.require_space(2 * MIB, limit_of(4))
+    assert remaining_paths(sandbox) == [KEPT[2]]
     assert posted.next(KeptRemoved).paths == KEPT[:2]
-    disk.require_space(2 * MIB, room(3))
-    assert left(sandbox) == []
+    disk.require_space(2 * MIB, limit_of(3))
+    assert remaining_paths(sandbox) == []
     assert (sandbox / "data/etcd-1/db").exists()
 
 
 def test_freeing_space_on_a_full_disk_never_deletes_a_former_data_directory(agent, sandbox):
-    """It may be the only copy of acknowledged writes."""
-    agent.flags = ENFORCED
+    """That directory may be the only copy of acknowledged writes."""
+    agent.flags = ENFORCED_QUOTA_FLAGS
     more_than_is_free = 2 * free_bytes(sandbox)
     ContainerDisk(Posted(), sandbox).free_space(
-        more_than_is_free, room(2 * more_than_is_free // MIB)
+        more_than_is_free, limit_of(2 * more_than_is_free // MIB)
     )
-    assert left(sandbox) == [KEPT[2]]
+    assert remaining_paths(sandbox) == [KEPT[2]]
 
 
 def test_a_request_for_more_space_than_the_sandbox_limit_allows_is_refused(agent, sandbox):
     """The agent would kill the container, and the member with it."""
-    agent.flags = ENFORCED
+    agent.flags = ENFORCED_QUOTA_FLAGS
     with pytest.raises(
         SandboxError, match=r"the sandbox is limited to 18 MiB \(-sandbox-disk-limit\)"
     ):
-        ContainerDisk(Posted(), sandbox).require_space(2 * MIB, room(2))
-    assert left(sandbox) == [KEPT[2]], "deleting it would not have helped"
+        ContainerDisk(Posted(), sandbox).require_space(2 * MIB, limit_of(2))
+    assert remaining_paths(sandbox) == [KEPT[2]], "deleting it would not have helped"
 
 
 @pytest.mark.parametrize(
     "flags",
-    [ENFORCED | {"enforce_container_disk_quota": "false"}, ENFORCED | {"isolation": "posix/cpu"}],
+    [
+        ENFORCED_QUOTA_FLAGS | {"enforce_container_disk_quota": "false"},
+        ENFORCED_QUOTA_FLAGS | {"isolation": "posix/cpu"},
+    ],
 )
 def test_nothing_is_deleted_if_the_limit_is_not_enforced(agent, sandbox, flags):
     agent.flags = flags
-    ContainerDisk(Posted(), sandbox).require_space(2 * MIB, room(2))
-    assert left(sandbox) == [*KEPT]
+    ContainerDisk(Posted(), sandbox).require_space(2 * MIB, limit_of(2))
+    assert remaining_paths(sandbox) == [*KEPT]
 
 
 def test_freeing_space_deletes_only_snapshots_if_the_disk_limit_may_not_apply(agent, sandbox):
     """Nothing is refused because of a limit that may not apply."""
-    ContainerDisk(Posted(), sandbox).require_space(2 * MIB, room(3))
-    assert left(sandbox) == [KEPT[2]]
+    ContainerDisk(Posted(), sandbox).require_space(2 * MIB, limit_of(3))
+    assert remaining_paths(sandbox) == [KEPT[2]]
 
 
 def test_sandbox_files_do_not_count_against_the_size_of_a_persistent_volume(agent, tmp_path):
     """A reseed writes nothing to the sandbox in that case."""
-    agent.flags = ENFORCED
+    agent.flags = ENFORCED_QUOTA_FLAGS
     (tmp_path / "volume").mkdir()
     with attach_volume(tmp_path, tmp_path / "volume"):
         (tmp_path / "large.log").write_bytes(os.urandom(4 * MIB))
         disk = ContainerDisk(Posted(), tmp_path)
-        disk.require_space(2 * MIB, room(3))
+        disk.require_space(2 * MIB, limit_of(3))
         (tmp_path / "data" / "db").write_bytes(os.urandom(2 * MIB))
         with pytest.raises(SandboxError, match=r"the volume has 19 MiB \(-volume-size\)"):
-            disk.require_space(2 * MIB, room(3))
+            disk.require_space(2 * MIB, limit_of(3))

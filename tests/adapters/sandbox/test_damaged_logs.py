@@ -12,13 +12,13 @@ from etcdmesos.adapters.etcd_files.protobuf import encode_message
 from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.own_data import log_damage
 from tests.adapters.etcd.peers import post
-from tests.adapters.sandbox.test_log_end import entry, state, write_log
+from tests.adapters.sandbox.etcd_helpers import FAST_ELECTION
+from tests.adapters.sandbox.wal_files import entry_record, state_record, write_log
 from tests.support.real_etcd import VERSIONS, etcd_cluster, wait_until_idle
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 
-FAST_ELECTION = ("--heartbeat-interval=10", "--election-timeout=50")
 SECTOR = 512
 
 
@@ -46,7 +46,10 @@ def more_writes(data, rng):
     for index in range(end.last_index + 1, end.last_index + rng.randint(3, 6)):
         put = encode_message({1: b"k", 2: b"x" * rng.randint(300, 1500)})
         request = encode_message({100: encode_message({1: index}), 4: put})
-        for kind, record in (entry(end.term, index, request), state(end.term, end.commit_index)):
+        for kind, record in (
+            entry_record(end.term, index, request),
+            state_record(end.term, end.commit_index),
+        ):
             frame, crc = wal.encode_frame(kind, record, crc)
             frames += frame
     return frames
@@ -106,7 +109,7 @@ def etcd_starts(member):
 )
 def test_etcd_does_not_start_on_a_log_that_is_called_damaged(member, seeds):
     data = member.folder / "data"
-    refused = {}
+    started_by_seed = {}
     for seed in seeds:
         rng = random.Random(seed)
         shutil.rmtree(data, ignore_errors=True)
@@ -118,9 +121,9 @@ def test_etcd_does_not_start_on_a_log_that_is_called_damaged(member, seeds):
             fault(log, len(intact), rng)
         path.write_bytes(log + bytes(rng.choice([0, 8192, 8192])))
         if log_damage(data):
-            refused[seed] = etcd_starts(member)
-    assert [seed for seed, started in refused.items() if started] == []
-    assert refused, "no tail was compared"
+            started_by_seed[seed] = etcd_starts(member)
+    assert [seed for seed, started in started_by_seed.items() if started] == []
+    assert started_by_seed, "no tail was compared"
 
 
 def test_etcd_starts_on_the_generated_writes_without_a_fault(member):
@@ -136,7 +139,9 @@ def test_etcd_starts_on_the_generated_writes_without_a_fault(member):
 @pytest.mark.parametrize(("later_writes", "damaged"), [(0, False), (3, True)])
 def test_garbage_counts_as_damage_if_synced_writes_follow_it(tmp_path, later_writes, damaged):
     indexes = range(1, 4 + later_writes)
-    write_log(tmp_path, [record for n in indexes for record in (entry(1, n), state(1, n))])
+    write_log(
+        tmp_path, [record for n in indexes for record in (entry_record(1, n), state_record(1, n))]
+    )
     [path] = wal.log_files(tmp_path)
     log = bytearray(path.read_bytes())
     third = [offset for kind, offset in wal.frames(log) if kind == wal.ENTRY][2]

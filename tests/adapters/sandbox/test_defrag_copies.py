@@ -10,8 +10,7 @@ from etcdmesos.adapters.sandbox.defrag_copies import delete_failed_copies
 from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess
 from etcdmesos.adapters.sandbox.files import free_bytes
 from tests.adapters.mesos.test_agent import Posted
-from tests.adapters.sandbox.test_etcd_process import start_on_free_ports
-from tests.adapters.sandbox.test_own_data import serves
+from tests.adapters.sandbox.etcd_helpers import is_serving, start_command_on_free_ports
 from tests.support.real_etcd import PATIENCE, VERSIONS, binary
 from tests.support.small_disk import fill, small_disk
 from tests.support.waiting import until
@@ -20,14 +19,14 @@ from tests.support.waiting import until
 @pytest.mark.real
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_defragmentation_that_fills_the_disk_leaves_it_as_it_was(version, tmp_path):
-    start = start_on_free_ports()
+    start = start_command_on_free_ports()
     gateway = Gateway(start.arguments[-1].partition("=")[2], PATIENCE)
     with (
         small_disk(tmp_path / "disk", mebibytes=160) as disk,
         closing(EtcdProcess(Posted(), sandbox=disk, binary=str(binary(version)))) as process,
     ):
         process.submit(start)
-        until(lambda: serves(gateway), "etcd serves")
+        until(lambda: is_serving(gateway), "etcd serves")
         for _ in range(4):
             gateway.call("/v3/kv/put", {"key": "aw==", "value": "eHh4" * 350_000})
         gateway.defragment()

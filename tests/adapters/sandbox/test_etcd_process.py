@@ -38,7 +38,7 @@ from etcdmesos.executor.model import ExecutorRecord, Held
 from etcdmesos.executor.plans import member_arguments
 from etcdmesos.statemachine.step import Event
 from tests.adapters.mesos.test_agent import Posted
-from tests.adapters.sandbox.test_own_data import serves
+from tests.adapters.sandbox.etcd_helpers import is_serving, start_command_on_free_ports
 from tests.executor.test_daemon import process_exited
 from tests.executor.world import SPEC
 from tests.support.free_ports import free_port
@@ -63,18 +63,7 @@ def process(posted: Posted, tmp_path: Path) -> Iterator[EtcdProcess]:
     process.close()
 
 
-def start_on_free_ports():
-    client_url = f"http://127.0.0.1:{free_port()}"
-    arguments = (
-        "--data-dir=d",
-        f"--listen-peer-urls=http://127.0.0.1:{free_port()}",
-        f"--listen-client-urls={client_url}",
-        f"--advertise-client-urls={client_url}",
-    )
-    return StartEtcd(run=1, arguments=arguments)
-
-
-def script(folder: Path, text: str) -> str:
+def write_script(folder: Path, text: str) -> str:
     path = folder / "program"
     path.write_text("#!/bin/sh\n" + text)
     path.chmod(0o755)
@@ -97,7 +86,7 @@ def test_prepare_creates_a_private_data_directory_and_reports_the_version(
 
 def test_prepare_fails_if_the_binary_is_not_etcd(posted: Posted, tmp_path: Path) -> None:
     """The version check runs before there is a task, and Prepare reports its failure."""
-    process = EtcdProcess(posted, sandbox=tmp_path, binary=script(tmp_path, "echo hello"))
+    process = EtcdProcess(posted, sandbox=tmp_path, binary=write_script(tmp_path, "echo hello"))
     process.submit(PREPARE)
     failed = posted.next(ev.CommandFailed)
     assert failed.command == PREPARE
@@ -144,7 +133,7 @@ def test_a_member_behind_a_nat_listens_on_its_agents_local_address(
     posted.next(ev.EtcdStarted)
     assert spec.client_url == f"http://127.0.0.5:{spec.client_port}"
     gateway = Gateway(spec.client_url, PATIENCE)
-    until(lambda: serves(gateway), "etcd serves")
+    until(lambda: is_serving(gateway), "etcd serves")
     assert gateway.list_members().members[0].client_urls == (spec.advertised_url,)
 
 
@@ -175,7 +164,7 @@ def test_a_disk_without_room_for_the_quota_is_refused(tmp_path: Path) -> None:
 def test_a_missing_outdated_or_non_etcd_binary_is_refused(
     tmp_path: Path, text: str | None, reason: str
 ) -> None:
-    path = script(tmp_path, text) if text is not None else str(tmp_path / "missing")
+    path = write_script(tmp_path, text) if text is not None else str(tmp_path / "missing")
     with pytest.raises(CannotStart, match=reason):
         etcd_version(path)
 
@@ -191,8 +180,8 @@ def test_a_binary_that_is_not_executable_is_refused(tmp_path: Path) -> None:
 
 def test_etcd_reads_no_options_from_the_environment() -> None:
     """ETCD_NAME and the like would contradict the arguments; etcd then refuses to start."""
-    given = {"PATH": "/bin", "ETCD_NAME": "x", "ETCD_MESOS_LOG_DIR": "y", "No_Proxy": "z"}
-    assert child_environment(given) == {"PATH": "/bin"}
+    environment = {"PATH": "/bin", "ETCD_NAME": "x", "ETCD_MESOS_LOG_DIR": "y", "No_Proxy": "z"}
+    assert child_environment(environment) == {"PATH": "/bin"}
 
 
 # Running
@@ -202,7 +191,7 @@ def test_the_adapter_reports_when_etcd_starts_is_signalled_and_exits(
     process: EtcdProcess, posted: Posted
 ) -> None:
     """Signalling a process that has been reaped fails."""
-    process.submit(start_on_free_ports())
+    process.submit(start_command_on_free_ports())
     pid = posted.next(ev.EtcdStarted).pid
     process.submit(SignalEtcd(run=1, signal=signal.SIGKILL))
     exited = posted.exit_after_signal()
@@ -217,15 +206,15 @@ def test_an_exit_that_races_with_signals_is_reported_exactly_once(
 ) -> None:
     """Ctrl-C reaches the whole process group, and is also forwarded to the exiting child."""
     process = EtcdProcess(posted, sandbox=tmp_path, binary="/bin/sleep")
-    passed_on = 100
+    signal_count = 100
     for run in range(1, 31):
         process.submit(StartEtcd(run=run, arguments=("1000",)))
         os.kill(posted.next(ev.EtcdStarted).pid, signal.SIGTERM)
-        for _ in range(passed_on):
+        for _ in range(signal_count):
             process.submit(SignalEtcd(run=run, signal=signal.SIGTERM))
         # Each signal posts one result, and the exit is posted somewhere among them.
-        told = [type(posted.next(Event)) for _ in range(passed_on + 1)]
-        assert told.count(ev.EtcdExited) == 1
+        event_types = [type(posted.next(Event)) for _ in range(signal_count + 1)]
+        assert event_types.count(ev.EtcdExited) == 1
     process.close()
 
 
@@ -240,7 +229,7 @@ def test_starting_a_missing_etcd_binary_fails_with_the_os_error(
 
 def test_the_log_tail_covers_only_the_current_run(posted: Posted, tmp_path: Path) -> None:
     """A removal message from an earlier run must not count for the next one."""
-    path = script(tmp_path, 'echo "run $1"; exit "$1"')
+    path = write_script(tmp_path, 'echo "run $1"; exit "$1"')
     process = EtcdProcess(posted, sandbox=tmp_path, binary=path)
     for run in (1, 2):
         process.submit(StartEtcd(run=run, arguments=(str(run),)))
@@ -254,7 +243,7 @@ def test_the_log_tail_covers_only_the_current_run(posted: Posted, tmp_path: Path
 def test_closing_the_adapter_kills_and_reaps_the_etcd_process(
     process: EtcdProcess, posted: Posted
 ) -> None:
-    process.submit(start_on_free_ports())
+    process.submit(start_command_on_free_ports())
     pid = posted.next(ev.EtcdStarted).pid
     process.close()
     assert process_exited(pid)
@@ -318,20 +307,20 @@ def test_only_the_removed_member_logs_its_removal(
 ) -> None:
     """The member that remains does not log the words by which an executor detects a removal."""
     with etcd_cluster(version, 1, tmp_path) as cluster:
-        alone = cluster.members[0]
+        voter = cluster.members[0]
         learner = cluster.add_learner()
         probe = MemberProbe(posted)
-        probe.submit(ProbeMember(run=1, client_url=alone.client_url))
+        probe.submit(ProbeMember(run=1, client_url=voter.client_url))
         health = posted.next(ev.MemberProbed).health
         assert health.is_serving_voter
         member_id = learner.member_id()
         assert learner.process is not None
-        Gateway(alone.client_url, PATIENCE).remove_member(member_id)
+        Gateway(voter.client_url, PATIENCE).remove_member(member_id)
         learner.process.wait(60)
         assert MEMBER_REMOVED_MESSAGE in learner.log()
-        assert MEMBER_REMOVED_MESSAGE not in alone.log()
-        nobody = f"http://127.0.0.1:{free_port()}"
-        probe.submit(ProbeMember(run=1, client_url=nobody))
+        assert MEMBER_REMOVED_MESSAGE not in voter.log()
+        closed_url = f"http://127.0.0.1:{free_port()}"
+        probe.submit(ProbeMember(run=1, client_url=closed_url))
         assert "refused" in posted.next(ev.CommandFailed).reason
         probe.close()
 

@@ -18,7 +18,8 @@ from etcdmesos.executor.commands import ReadLog
 from etcdmesos.executor.events import LogRead, SnapshotSaved
 from tests.adapters.etcd.peers import post
 from tests.adapters.mesos.test_agent import Posted
-from tests.adapters.sandbox.test_reseed_work import COPY, contents, put
+from tests.adapters.sandbox.etcd_helpers import file_hashes, put_key
+from tests.adapters.sandbox.reseed_commands import RUN_COPY
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
 from tests.support.waiting import until
@@ -33,14 +34,16 @@ CHANGES = {
 }
 
 
-def keys_of_copy(member):
+def kill_and_read_keys(member):
     """Kill the member, and return the keys in a copy's snapshot.  The data must not change."""
     member.kill()
-    before, posted = contents(member.folder / "data"), Posted()
-    with closing(Reseed(posted, sandbox=member.folder, binary=str(binary(member.version)))) as work:
-        work.submit(evolve(COPY, data_directory="data", name=member.name))
+    before, posted = file_hashes(member.folder / "data"), Posted()
+    with closing(
+        Reseed(posted, sandbox=member.folder, binary=str(binary(member.version)))
+    ) as reseed:
+        reseed.submit(evolve(RUN_COPY, data_directory="data", name=member.name))
         saved = posted.next(SnapshotSaved).snapshot
-    assert contents(member.folder / "data") == before
+    assert file_hashes(member.folder / "data") == before
     with Database(member.folder / saved.path) as database:
         assert database.facts.revision == saved.revision
         return [
@@ -48,7 +51,7 @@ def keys_of_copy(member):
         ]
 
 
-def isolated_leader(cluster):
+def isolate_leader(cluster):
     """Kill the followers, and return the leader, the followers and all member IDs.
 
     The leader appends entries for two more seconds.
@@ -56,13 +59,13 @@ def isolated_leader(cluster):
     leader = cluster.leading()
     others = [member for member in cluster.members if member is not leader]
     ids = [member.member_id() for member in (leader, *others)]
-    put(leader.client_url, "committed")
+    put_key(leader.client_url, "committed")
     for member in others:
         member.kill()
     return leader, others, ids
 
 
-def append(leader, request):
+def append_uncommitted(leader, request):
     """Make a request that reaches the log, but is not committed."""
     data = leader.folder / "data"
     before = wal.read_log_end(data).last_index
@@ -75,7 +78,8 @@ def append(leader, request):
     until(lambda: wal.read_log_end(data).last_index > before, "the entry is in the log")
 
 
-def writing(key):
+def put_request(key):
+    """Return a function that puts `key` through a gateway, with a value of several sectors."""
     request = {"key": base64.b64encode(key.encode()).decode(), "value": "eHh4" * 1000}
     return lambda gateway: gateway.call("/v3/kv/put", request)
 
@@ -85,46 +89,46 @@ def test_a_snapshot_of_a_data_directory_includes_its_intact_uncommitted_wal_entr
     version, change, tmp_path
 ):
     with etcd_cluster(version, 2, tmp_path, *OPTIONS) as cluster:
-        leader, _, ids = isolated_leader(cluster)
-        append(leader, lambda gateway: CHANGES[change](gateway, ids))
-        append(leader, writing("tail"))
-        append(leader, writing("torn"))
+        leader, _, ids = isolate_leader(cluster)
+        append_uncommitted(leader, lambda gateway: CHANGES[change](gateway, ids))
+        append_uncommitted(leader, put_request("tail"))
+        append_uncommitted(leader, put_request("torn"))
         leader.kill()
         [log] = wal.log_files(leader.folder / "data")
         with log.open("r+b") as file:
             file.seek(file.read(65536).index(b"torn") // 512 * 512 + 1024)
             file.write(bytes(512))
-        assert keys_of_copy(leader) == ["committed", "tail"]
+        assert kill_and_read_keys(leader) == ["committed", "tail"]
 
 
 def test_a_snapshot_of_a_data_directory_omits_wal_entries_overwritten_by_a_new_leader(
     version, tmp_path
 ):
     with etcd_cluster(version, 3, tmp_path, *OPTIONS) as cluster:
-        leader, others, _ = isolated_leader(cluster)
-        append(leader, writing("overwritten"))
+        leader, others, _ = isolate_leader(cluster)
+        append_uncommitted(leader, put_request("overwritten"))
         leader.kill()
         for member in others:
             member.start(f"{member.name}={member.peer_url}")
         until(others[0].leader, "the others have a leader")
         leader.start(f"{leader.name}={leader.peer_url}")
         until(leader.leader, "the former leader follows")
-        put(leader.client_url, "new")
+        put_key(leader.client_url, "new")
         status = leader.status()
         for member in cluster.members:
             member.kill()
         end = wal.read_log_end(leader.folder / "data")
         assert (end.last_term, end.last_index) == (status.term, status.commit_index)
-        assert keys_of_copy(leader) == ["committed", "new"]
+        assert kill_and_read_keys(leader) == ["committed", "new"]
 
 
 def test_a_zeroed_block_in_the_wal_does_not_make_the_data_look_older(version, tmp_path):
     with etcd_cluster(version, 1, tmp_path) as cluster:
         [member] = cluster.members
         for key in ("first", "zeroed", "third"):
-            writing(key)(Gateway(member.client_url, PATIENCE))
+            put_request(key)(Gateway(member.client_url, PATIENCE))
         older_copy = member.status().commit_index
-        put(member.client_url, "last")
+        put_key(member.client_url, "last")
         member.process.terminate()
         member.process.wait()
         [log] = wal.log_files(member.folder / "data")
@@ -132,10 +136,10 @@ def test_a_zeroed_block_in_the_wal_does_not_make_the_data_look_older(version, tm
             file.seek(file.read(65536).index(b"zeroed"))
             file.write(bytes(4096))
         posted = Posted()
-        with closing(Reseed(posted, sandbox=member.folder, binary=str(binary(version)))) as work:
-            work.submit(ReadLog(data_directory="data"))
+        with closing(Reseed(posted, sandbox=member.folder, binary=str(binary(version)))) as reseed:
+            reseed.submit(ReadLog(data_directory="data"))
             assert posted.next(LogRead).end.commit_index > older_copy
-        assert keys_of_copy(member) == ["first", "zeroed", "third", "last"]
+        assert kill_and_read_keys(member) == ["first", "zeroed", "third", "last"]
 
 
 def test_a_snapshot_of_a_data_directory_has_every_write_of_a_multi_file_wal(version, tmp_path):
@@ -148,4 +152,4 @@ def test_a_snapshot_of_a_data_directory_has_every_write_of_a_multi_file_wal(vers
         learner.kill()
         for member in (voter, learner):
             assert len(wal.log_files(member.folder / "data")) == 2
-            assert keys_of_copy(member) == ["k"] * 65
+            assert kill_and_read_keys(member) == ["k"] * 65

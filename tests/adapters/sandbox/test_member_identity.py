@@ -24,56 +24,62 @@ from etcdmesos.executor.events import CommandDone, CommandFailed, KeyMade
 from tests.support.authorities import Ca
 
 HOUR = 3600.0
-WITHIN = 60.0
+TIMEOUT = 60.0
 
 
-def authority(folder, name):
-    made = new_authority(time.time() - DAY, time.time() + DAY)
-    (folder / f"{name}.crt").write_bytes(made.certificate)
-    (folder / f"{name}.key").write_bytes(made.key)
+def create_ca(folder, name):
+    ca = new_authority(time.time() - DAY, time.time() + DAY)
+    (folder / f"{name}.crt").write_bytes(ca.certificate)
+    (folder / f"{name}.key").write_bytes(ca.key)
     return Authority.read(f"{folder}/{name}.crt", f"{folder}/{name}.key")
 
 
-class Member:
+class MemberDriver:
     """An executor's port, and the scheduler that signs for it."""
 
     def __init__(self, folder):
-        self.said = queue.Queue()
+        self.events = queue.Queue()
         self.folder = folder
-        self.port = MemberIdentity(self.said.put, sandbox=folder / "sandbox")
+        self.port = MemberIdentity(self.events.put, sandbox=folder / "sandbox")
         self.port.submit(MakeKey())
-        made = self.said.get(timeout=WITHIN)
-        assert isinstance(made, KeyMade)
-        self.public_key = made.public_key
+        event = self.events.get(timeout=TIMEOUT)
+        assert isinstance(event, KeyMade)
+        self.public_key = event.public_key
 
-    def install(self, by, *, clock=0.0, lifetime=HOUR, key=""):
-        """Sign a certificate with the CA `by`, `clock` seconds in the future, and install it."""
+    def install(self, issuer, *, clock_offset=0.0, lifetime=HOUR, key=""):
+        """Install a certificate that `issuer` signs with a clock `clock_offset` seconds ahead."""
         contents = member_contents(
-            framework="f", member="m", hosts=["h"], now=time.time() + clock, lifetime=lifetime
+            framework="f",
+            member="m",
+            hosts=["h"],
+            now=time.time() + clock_offset,
+            lifetime=lifetime,
         )
-        return self.take(by.sign((key or self.public_key).encode(), contents).decode(), by)
+        return self.install_signed(
+            issuer.sign((key or self.public_key).encode(), contents).decode(), issuer
+        )
 
     def expiry(self):
         self.port.submit(ReadExpiry())
-        return self.said.get(timeout=WITHIN).expiry
+        return self.events.get(timeout=TIMEOUT).expiry
 
-    def take(self, certificate, by):
+    def install_signed(self, certificate, issuer):
         """Install a signed certificate, and return the resulting event."""
-        order = InstallCertificate(
+        command = InstallCertificate(
             certificate=certificate,
             certificate_file="tls/member.crt",
-            authorities=by.certificates.decode(),
+            authorities=issuer.certificates.decode(),
             authorities_file="tls/ca.crt",
             server_name=members_name("f"),
         )
-        self.port.submit(order)
-        return self.said.get(timeout=WITHIN)
+        self.port.submit(command)
+        return self.events.get(timeout=TIMEOUT)
 
 
 @pytest.fixture
 def member(tmp_path):
     (tmp_path / "sandbox").mkdir()
-    member = Member(tmp_path)
+    member = MemberDriver(tmp_path)
     yield member
     member.port.close()
 
@@ -82,54 +88,56 @@ def test_a_certificate_is_installed_without_memfd_create(tmp_path, monkeypatch) 
     """The Python builds of uv and conda use an old C library that lacks it."""
     monkeypatch.delattr(os, "memfd_create", raising=False)
     (tmp_path / "sandbox").mkdir()
-    member = Member(tmp_path)
+    member = MemberDriver(tmp_path)
     try:
-        assert isinstance(member.install(authority(tmp_path, "a")), CommandDone)
+        assert isinstance(member.install(create_ca(tmp_path, "a")), CommandDone)
         assert member.port.tls_identity().context.get_ca_certs()
     finally:
         member.port.close()
 
 
-@pytest.mark.parametrize("clock", [-HOUR, 0.0, HOUR])
-def test_a_new_certificate_is_accepted_despite_an_hour_of_clock_skew(member, clock) -> None:
+@pytest.mark.parametrize("clock_offset", [-HOUR, 0.0, HOUR])
+def test_a_new_certificate_is_accepted_despite_an_hour_of_clock_skew(member, clock_offset) -> None:
     """A certificate's validity starts before the time of signing."""
-    said = member.install(authority(member.folder, "a"), clock=clock, lifetime=2 * HOUR)
-    assert isinstance(said, CommandDone)
+    event = member.install(
+        create_ca(member.folder, "a"), clock_offset=clock_offset, lifetime=2 * HOUR
+    )
+    assert isinstance(event, CommandDone)
 
 
 def test_signing_uses_the_current_time_after_a_clock_correction(member) -> None:
     """The scheduler read the clock at startup, when it may have been wrong by hours."""
-    by, signed = authority(member.folder, "a"), queue.Queue()
-    port = CertificatePort(signed.put, by)
+    issuer, signed = create_ca(member.folder, "a"), queue.Queue()
+    port = CertificatePort(signed.put, issuer)
     contents = member_contents(
         framework="f", member="m", hosts=["h"], now=time.time() + 10 * HOUR, lifetime=HOUR
     )
     port.submit(SignCertificate(task_id="t", public_key=member.public_key, contents=contents))
-    answer = signed.get(timeout=WITHIN)
+    response = signed.get(timeout=TIMEOUT)
     port.close()
-    assert isinstance(member.take(answer.certificate, by), CommandDone)
-    assert answer.until == pytest.approx(contents.until)  # by the requester's clock
+    assert isinstance(member.install_signed(response.certificate, issuer), CommandDone)
+    assert response.until == pytest.approx(contents.until)  # by the requester's clock
 
 
 def test_a_scheduler_gets_another_certificate_when_its_clock_is_put_back(tmp_path) -> None:
     """Members would refuse the first one for hours, or for ever."""
-    by, now = authority(tmp_path, "a"), time.time()
+    issuer, now = create_ca(tmp_path, "a"), time.time()
     clock = iter([now + 10 * HOUR, now])
     tls_identity = self_renewing_identity(
-        by, "scheduler", members_name("f"), HOUR, lambda: next(clock)
+        issuer, "scheduler", members_name("f"), HOUR, lambda: next(clock)
     )
     first = tls_identity()
     with pytest.raises(ssl.SSLError, match="not yet valid"):
-        check_handshake(first, by.certificates)
-    check_handshake(tls_identity(), by.certificates)
+        check_handshake(first, issuer.certificates)
+    check_handshake(tls_identity(), issuer.certificates)
 
 
 def test_a_certificate_from_an_untrusted_ca_is_refused(member) -> None:
     """etcd keeps the certificate that its peers trust."""
-    assert isinstance(member.install(authority(member.folder, "a")), CommandDone)
+    assert isinstance(member.install(create_ca(member.folder, "a")), CommandDone)
     file = member.folder / "sandbox" / "tls" / "member.crt"
     before = file.read_bytes()
-    refused = member.install(authority(member.folder, "b"))
+    refused = member.install(create_ca(member.folder, "b"))
     assert isinstance(refused, CommandFailed)
     assert "not trusted" in refused.reason
     assert file.read_bytes() == before
@@ -137,18 +145,18 @@ def test_a_certificate_from_an_untrusted_ca_is_refused(member) -> None:
 
 def test_the_trusted_cas_are_fixed_for_the_lifetime_of_the_task(member) -> None:
     """etcd does not reload its CA file."""
-    old, new = authority(member.folder, "a"), authority(member.folder, "b")
+    old, new = create_ca(member.folder, "a"), create_ca(member.folder, "b")
     assert isinstance(member.install(old), CommandDone)
     (member.folder / "both.crt").write_bytes(old.certificates + new.certificates)
-    for key, taken in (("a", CommandDone), ("b", CommandFailed)):
+    for key, expected_event in (("a", CommandDone), ("b", CommandFailed)):
         both = Authority.read(f"{member.folder}/both.crt", f"{member.folder}/{key}.key")
-        assert isinstance(member.install(both), taken)
+        assert isinstance(member.install(both), expected_event)
         assert member.port.tls_identity().authorities == old.certificates
 
 
 def test_a_member_that_trusts_two_cas_accepts_certificates_from_both(member) -> None:
     """This makes a CA rotation possible."""
-    certificates = [authority(member.folder, name).certificates for name in ("a", "b")]
+    certificates = [create_ca(member.folder, name).certificates for name in ("a", "b")]
     (member.folder / "both.crt").write_bytes(b"".join(certificates))
     for key in ("a", "b"):
         both = Authority.read(f"{member.folder}/both.crt", f"{member.folder}/{key}.key")
@@ -156,7 +164,7 @@ def test_a_member_that_trusts_two_cas_accepts_certificates_from_both(member) -> 
 
 
 def test_an_expired_certificate_is_refused(member) -> None:
-    refused = member.install(authority(member.folder, "a"), lifetime=-HOUR)
+    refused = member.install(create_ca(member.folder, "a"), lifetime=-HOUR)
     assert isinstance(refused, CommandFailed)
     assert "expired" in refused.reason
     with pytest.raises(NoIdentity):
@@ -165,8 +173,8 @@ def test_an_expired_certificate_is_refused(member) -> None:
 
 def test_a_certificate_for_another_key_is_refused(member) -> None:
     """etcd could not use it."""
-    other = Member(member.folder)
-    refused = member.install(authority(member.folder, "a"), key=other.public_key)
+    other = MemberDriver(member.folder)
+    refused = member.install(create_ca(member.folder, "a"), key=other.public_key)
     other.port.close()
     assert isinstance(refused, CommandFailed)
     assert "key" in refused.reason
@@ -189,15 +197,19 @@ def test_a_running_member_reports_the_old_expiry_after_the_ca_is_renewed(
 
 
 @pytest.mark.parametrize(
-    ("of_root", "of_intermediate"), [(SOON, LATE), (LATE, SOON)], ids=["root", "intermediate"]
+    ("root_expiry", "intermediate_expiry"),
+    [(SOON, LATE), (LATE, SOON)],
+    ids=["root", "intermediate"],
 )
 def test_the_chain_expires_with_its_earliest_ca_certificate(
-    member, of_root, of_intermediate
+    member, root_expiry, intermediate_expiry
 ) -> None:
     """Clients may depend on either certificate, but etcd needs only one of them."""
     root = Ca("root")
     ca = Ca("intermediate", root)
-    signer = ca.install(member.folder, ca.certificate(of_intermediate), root.certificate(of_root))
+    signer = ca.install(
+        member.folder, ca.certificate(intermediate_expiry), root.certificate(root_expiry)
+    )
     member.install(signer)
     assert signer.chain_until == member.expiry().chain_until == SOON
     assert member.expiry().trusted_until == LATE

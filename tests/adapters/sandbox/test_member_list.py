@@ -12,14 +12,14 @@ from etcdmesos.adapters.etcd_files.protobuf import encode_message
 from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.member_list import read_members
 from etcdmesos.adapters.sandbox.raft_index import raise_index
-from tests.adapters.sandbox.test_log_end import entry, state, write_log
+from tests.adapters.sandbox.wal_files import entry_record, state_record, write_log
 from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster, etcdctl
 from tests.support.waiting import until
 
-FAST = ("--heartbeat-interval=50", "--election-timeout=500", "--strict-reconfig-check=false")
+OPTIONS = ("--heartbeat-interval=50", "--election-timeout=500", "--strict-reconfig-check=false")
 
 
-def assert_disk_agrees(member):
+def assert_stored_list_matches_etcd(member):
     gateway = Gateway(member.client_url, PATIENCE)
     listed = until(gateway.list_members, "etcd lists its members", ignoring=(GatewayError,))
     assert read_members(member.folder / "data") == listed.members
@@ -31,7 +31,9 @@ def assert_disk_agrees(member):
 def test_the_list_follows_accepted_changes_and_ignores_rejected_ones(
     version, snapshot_count, tmp_path
 ):
-    with etcd_cluster(version, 1, tmp_path, *FAST, f"--snapshot-count={snapshot_count}") as cluster:
+    with etcd_cluster(
+        version, 1, tmp_path, *OPTIONS, f"--snapshot-count={snapshot_count}"
+    ) as cluster:
         [first] = cluster.members
         gateway = Gateway(first.client_url, PATIENCE)
         urls = [cluster.new_member().peer_url for _ in range(3)]
@@ -40,12 +42,12 @@ def test_the_list_follows_accepted_changes_and_ignores_rejected_ones(
         unstarted = gateway.add_learner([urls[0]])
         with pytest.raises(GatewayError, match="too many learner"):
             gateway.add_learner([urls[1]])
-        assert_disk_agrees(first)
+        assert_stored_list_matches_etcd(first)
         gateway.remove_member(unstarted.id)
         peer_urls = f"--peer-urls={','.join(sorted([first.peer_url, urls[2]]))}"
         for flag in (peer_urls, f"--peer-urls={first.peer_url}"):
             etcdctl(version, first.client_url, "member", "update", first.member_id(), flag)
-            assert_disk_agrees(first)
+            assert_stored_list_matches_etcd(first)
         second = cluster.add_learner()
 
         def promoted():
@@ -54,7 +56,7 @@ def test_the_list_follows_accepted_changes_and_ignores_rejected_ones(
             return not any(member.learner for member in gateway.list_members().members)
 
         until(promoted, "the learner is promoted", ignoring=(GatewayError,))
-        assert_disk_agrees(second)
+        assert_stored_list_matches_etcd(second)
         listed = gateway.list_members().members
         first.kill()
         assert read_members(first.folder / "data") == listed
@@ -66,7 +68,7 @@ def test_the_list_follows_accepted_changes_and_ignores_rejected_ones(
 @pytest.mark.real
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_restored_cluster_does_not_list_the_former_members(version, tmp_path):
-    with etcd_cluster(version, 1, tmp_path, *FAST) as cluster:
+    with etcd_cluster(version, 1, tmp_path, *OPTIONS) as cluster:
         etcdctl(version, cluster.members[0].client_url, "snapshot", "save", f"{tmp_path}/saved")
         cluster.members.append(seed := cluster.new_member())
         data, initial = seed.folder / "data", f"{seed.name}={seed.peer_url}"
@@ -76,11 +78,11 @@ def test_a_restored_cluster_does_not_list_the_former_members(version, tmp_path):
         subprocess.run([tool, "snapshot", "restore", tmp_path / "saved", *flags], check=True)
         raise_index(data, 1 << 40)
         assert [member.name for member in read_members(data)] == [seed.name]
-        seed.start(initial, options=FAST)
-        assert_disk_agrees(seed)
+        seed.start(initial, options=OPTIONS)
+        assert_stored_list_matches_etcd(seed)
 
 
-def change(term, index, kind, **fields):
+def membership_change(term, index, kind, **fields):
     data = encode_message({2: kind, 3: 10, 4: json.dumps(fields).encode()})
     return wal.ENTRY, encode_message({1: wal.MEMBERSHIP_CHANGE, 2: term, 3: index, 4: data})
 
@@ -88,11 +90,11 @@ def change(term, index, kind, **fields):
 LEARNER = {"peerURLs": ["http://a:1"], "isLearner": True}
 ATTRIBUTES = encode_message({1: 10, 2: encode_message({1: b"etcd-4", 2: b"http://a:2"})})
 LOG = [
-    change(2, 1, wal.ADD_LEARNER, **LEARNER),
-    entry(2, 2, encode_message({1301: ATTRIBUTES})),  # as etcd 3.6 publishes a name
-    state(2, 2),
-    change(2, 3, wal.REMOVE_MEMBER),  # the next leader overwrites this
-    change(3, 3, wal.ADD_VOTER, isPromote=True),
+    membership_change(2, 1, wal.ADD_LEARNER, **LEARNER),
+    entry_record(2, 2, encode_message({1301: ATTRIBUTES})),  # as etcd 3.6 publishes a name
+    state_record(2, 2),
+    membership_change(2, 3, wal.REMOVE_MEMBER),  # the next leader overwrites this
+    membership_change(3, 3, wal.ADD_VOTER, isPromote=True),
 ]
 
 

@@ -30,7 +30,8 @@ from etcdmesos.executor.plans import member_arguments
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.sandbox import MOVED_FILE
 from tests.adapters.mesos.test_agent import Posted
-from tests.adapters.sandbox.test_log_end import state, write_log
+from tests.adapters.sandbox.etcd_helpers import is_serving
+from tests.adapters.sandbox.wal_files import state_record, write_log
 from tests.executor.world import SPEC
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcdctl
@@ -42,7 +43,7 @@ NAME = "etcd-1"
 DATA = f"data/{NAME}"
 
 
-class Task:
+class MemberTask:
     """One task's etcd, in a sandbox of its own."""
 
     def __init__(self, version: str, sandbox: Path, spec: MemberSpec) -> None:
@@ -65,7 +66,7 @@ class Task:
         self.process.submit(StartEtcd(run=1, arguments=member_arguments(self.spec, DATA)))
         self.posted.next(ev.EtcdStarted)
         gateway = Gateway(self.spec.client_url, PATIENCE)
-        until(lambda: serves(gateway), "etcd serves")
+        until(lambda: is_serving(gateway), "etcd serves")
         return gateway.status().member_id
 
     def restart(self):
@@ -77,40 +78,35 @@ class Task:
         self.posted.exit_after_signal()
 
 
-def serves(gateway: Gateway) -> bool:
-    try:
-        return gateway.status().is_serving_voter
-    except Exception:
-        return False
-
-
-Tasks = Callable[..., Task]
+TaskFactory = Callable[..., MemberTask]
 
 
 @pytest.fixture
-def task_of(tmp_path: Path, spec: MemberSpec) -> Iterator[Tasks]:
+def new_task(tmp_path: Path, spec: MemberSpec) -> Iterator[TaskFactory]:
     """Yield a factory of tasks whose processes are stopped at the end of the test."""
-    made: list[Task] = []
+    tasks: list[MemberTask] = []
 
-    def make(name: str, version: str = VERSIONS[-1], of: MemberSpec = spec) -> Task:
-        made.append(Task(version, tmp_path / name, of))
-        return made[-1]
+    def make(name: str, version: str = VERSIONS[-1], member_spec: MemberSpec = spec) -> MemberTask:
+        tasks.append(MemberTask(version, tmp_path / name, member_spec))
+        return tasks[-1]
 
     yield make
-    for one in made:
-        one.process.close()
+    for task in tasks:
+        task.process.close()
 
 
 @pytest.fixture
 def spec() -> MemberSpec:
     peer, client = free_port(), free_port()
-    alone = f"{NAME}=http://127.0.0.1:{peer}"
-    return evolve(SPEC, host="127.0.0.1", peer_port=peer, client_port=client, initial_cluster=alone)
+    initial_cluster = f"{NAME}=http://127.0.0.1:{peer}"
+    return evolve(
+        SPEC, host="127.0.0.1", peer_port=peer, client_port=client, initial_cluster=initial_cluster
+    )
 
 
 @pytest.fixture
-def elsewhere() -> Iterator[Path]:
-    """A folder on another file system than the sandboxes."""
+def other_file_system() -> Iterator[Path]:
+    """Yield a folder on another file system than the sandboxes."""
     if not Path("/dev/shm").is_dir():
         pytest.skip("there is no second file system")
     folder = Path(tempfile.mkdtemp(dir="/dev/shm"))
@@ -120,14 +116,14 @@ def elsewhere() -> Iterator[Path]:
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_the_next_task_restarts_with_the_data_of_a_killed_one(
-    task_of: Tasks, spec: MemberSpec, version: str
+    new_task: TaskFactory, spec: MemberSpec, version: str
 ) -> None:
     """The member ID stays the same.  The old sandbox keeps only a note of the new location."""
-    first = task_of("first", version)
+    first = new_task("first", version)
     member_id = first.run()
     etcdctl(version, spec.client_url, "put", "key", "value")
     first.kill()
-    second = task_of("second", version)
+    second = new_task("second", version)
     own = OwnData(sandbox=str(first.sandbox), member_id=member_id)
     assert second.run(own) == member_id
     assert etcdctl(version, spec.client_url, "get", "key", "--print-value-only") == "value\n"
@@ -135,31 +131,31 @@ def test_the_next_task_restarts_with_the_data_of_a_killed_one(
     assert (first.sandbox / MOVED_FILE).read_text() == f"{second.sandbox}\n"
     second.kill()
     # A task that knows only the first sandbox finds the data through the note.
-    third = task_of("third", version)
+    third = new_task("third", version)
     assert third.run(own) == member_id
 
 
 def test_data_is_moved_across_file_systems(
-    task_of: Tasks, elsewhere: Path, spec: MemberSpec
+    new_task: TaskFactory, other_file_system: Path, spec: MemberSpec
 ) -> None:
     """The original is deleted, or a later task might start from it."""
     version = VERSIONS[-1]
-    first = task_of("first", version)
+    first = new_task("first", version)
     member_id = first.run()
     etcdctl(version, spec.client_url, "put", "key", "value")
     first.kill()
-    second = task_of(str(elsewhere / "second"))
+    second = new_task(str(other_file_system / "second"))
     second.run(OwnData(sandbox=str(first.sandbox), member_id=member_id))
     assert etcdctl(version, spec.client_url, "get", "key", "--print-value-only") == "value\n"
     assert not any((first.sandbox / "data").iterdir())
 
 
 def test_data_that_an_etcd_has_open_is_not_moved(
-    tmp_path: Path, task_of: Tasks, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, new_task: TaskFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two etcds of one member would each forget what the other one promised."""
     monkeypatch.setattr(own_data, "LET_GO_WITHIN", 0.1)
-    task = task_of("first")
+    task = new_task("first")
     member_id = task.run()
     (tmp_path / "second").mkdir()
     own = OwnData(sandbox=str(task.sandbox), member_id=member_id)
@@ -169,36 +165,36 @@ def test_data_that_an_etcd_has_open_is_not_moved(
     assert (task.sandbox / DATA / "member").is_dir()
 
 
-@pytest.mark.parametrize("version", ["with a lock", "of before"])
+@pytest.mark.parametrize("executor_kind", ["with a lock", "older, without a lock"])
 def test_data_of_a_running_executor_is_not_moved(
-    tmp_path: Path, task_of: Tasks, monkeypatch: pytest.MonkeyPatch, version: str
+    tmp_path: Path, new_task: TaskFactory, monkeypatch: pytest.MonkeyPatch, executor_kind: str
 ) -> None:
-    """Its etcd has just crashed, and will be started again."""
+    """The executor's etcd has just crashed, and will be started again."""
     monkeypatch.setattr(own_data, "LET_GO_WITHIN", 0.1)
-    task = task_of("first")
+    task = new_task("first")
     member_id = task.run()
     task.kill()
     (tmp_path / "second").mkdir()
     own = OwnData(sandbox=str(task.sandbox), member_id=member_id)
     command = Prepare(data_directory=DATA, host="127.0.0.1", ports=(), room_bytes=1, own_data=own)
-    if version == "with a lock":
-        lives: IO[bytes] | subprocess.Popen[bytes] = lock_sandbox(task.sandbox)
+    if executor_kind == "with a lock":
+        executor: IO[bytes] | subprocess.Popen[bytes] = lock_sandbox(task.sandbox)
     else:
-        lives = subprocess.Popen(["sleep", "1000"], cwd=task.sandbox)
+        executor = subprocess.Popen(["sleep", "1000"], cwd=task.sandbox)
     with pytest.raises(CannotStart, match="an executor is still using"):
         prepare(command, tmp_path / "second")
-    if isinstance(lives, subprocess.Popen):
-        lives.kill()
-        lives.wait()
+    if isinstance(executor, subprocess.Popen):
+        executor.kill()
+        executor.wait()
     else:
-        lives.close()
+        executor.close()
     prepare(command, tmp_path / "second")
     assert (tmp_path / "second" / DATA / "member").is_dir()
 
 
-def test_data_with_another_member_id_is_not_used(tmp_path: Path, task_of: Tasks) -> None:
+def test_data_with_another_member_id_is_not_used(tmp_path: Path, new_task: TaskFactory) -> None:
     """The write-ahead log identifies the owner of the data."""
-    task = task_of("first")
+    task = new_task("first")
     member_id = task.run()
     task.kill()
     for own in (
@@ -213,17 +209,17 @@ def test_data_with_another_member_id_is_not_used(tmp_path: Path, task_of: Tasks)
 
 
 def test_a_member_finds_its_data_directory_after_an_interrupted_reseed_renamed_it(
-    task_of: Tasks, spec: MemberSpec
+    new_task: TaskFactory, spec: MemberSpec
 ) -> None:
     """A power cut during a reseed leaves another cluster's data in the data directory."""
     version = VERSIONS[-1]
-    first = task_of("first", version)
+    first = new_task("first", version)
     member_id = first.run()
     first.kill()
     aside = first.sandbox / "aside" / f"{NAME}-2"
     aside.parent.mkdir()
     (first.sandbox / DATA).rename(aside)
-    seed = task_of("seed", version, evolve(spec, token="another"))
+    seed = new_task("seed", version, evolve(spec, token="another"))
     seed.run()
     seed.kill()
     (seed.sandbox / DATA).rename(first.sandbox / DATA)
@@ -239,16 +235,16 @@ def test_a_member_finds_its_data_directory_after_an_interrupted_reseed_renamed_i
 
 
 def test_a_member_on_a_volume_gets_its_original_data_back_after_an_abandoned_reseed(
-    tmp_path: Path, task_of: Tasks, spec: MemberSpec
+    tmp_path: Path, new_task: TaskFactory, spec: MemberSpec
 ) -> None:
     """The previous sandbox may be gone, but the volume holds both data directories."""
     volume, version = tmp_path / "volume", VERSIONS[-1]
     volume.mkdir()
 
     @contextmanager
-    def run(name: str, of: MemberSpec = spec, own: OwnData | None = None) -> Iterator[str]:
+    def run(name: str, member_spec: MemberSpec = spec, own: OwnData | None = None) -> Iterator[str]:
         """Run a task with the volume attached, and yield its member ID."""
-        task = task_of(name, version, of)
+        task = new_task(name, version, member_spec)
         (task.sandbox / "volume").symlink_to(volume)
         with own_data.attach_volume(task.sandbox, task.sandbox / "volume"):
             yield task.run(own)
@@ -257,50 +253,50 @@ def test_a_member_on_a_volume_gets_its_original_data_back_after_an_abandoned_res
     with run("first") as member_id:
         pass
     (volume / DATA).rename(volume / "aside" / f"{NAME}-2")
-    with run("seed", evolve(spec, token="another")) as another:
-        assert another != member_id
+    with run("seed", evolve(spec, token="another")) as seed_id:
+        assert seed_id != member_id
     own = OwnData(sandbox=str(tmp_path / "collected"), member_id=member_id)
-    with run("after", own=own) as found:
-        assert found == member_id
+    with run("after", own=own) as restarted_id:
+        assert restarted_id == member_id
     assert [path.name for path in (volume / "aside").iterdir()] == ["failed-2"]
 
 
 def test_a_new_task_finds_the_previous_tasks_data_without_knowing_its_container_id(
-    tmp_path: Path, task_of: Tasks, spec: MemberSpec
+    tmp_path: Path, new_task: TaskFactory, spec: MemberSpec
 ) -> None:
     """Mesos keeps all sandboxes of an agent in one tree, and a link to the last run of each."""
     runs = "slaves/S1/frameworks/fw/executors/{}/runs"
     for name in ("etcd-1-1", "etcd-1-2"):
         (tmp_path / runs.format(name)).mkdir(parents=True)
-    first = task_of(f"{runs.format('etcd-1-1')}/a")
+    first = new_task(f"{runs.format('etcd-1-1')}/a")
     (first.sandbox.parent / "latest").symlink_to(first.sandbox)
     member_id = first.run()
     first.kill()
-    second = task_of(f"{runs.format('etcd-1-2')}/b")
-    below = RecordedTask(
+    second = new_task(f"{runs.format('etcd-1-2')}/b")
+    relative_sandbox = RecordedTask(
         id="etcd-1-1", purpose=Purpose.SERVER, agent_id="S1", executor_id="etcd-1-1"
     ).sandbox("fw")
-    assert second.run(OwnData(sandbox=below, member_id="")) == member_id
+    assert second.run(OwnData(sandbox=relative_sandbox, member_id="")) == member_id
 
 
 def test_a_members_data_is_reported_as_missing_if_its_previous_sandbox_is_gone(
-    tmp_path: Path, task_of: Tasks
+    tmp_path: Path, new_task: TaskFactory
 ) -> None:
     """DataMissing prevents useless retries."""
-    task = task_of("first")
+    task = new_task("first")
     task.prepare(OwnData(sandbox=str(tmp_path / "collected"), member_id=""))
     assert str(tmp_path / "collected") in task.posted.next(ev.DataMissing).reason
 
 
 @pytest.mark.parametrize("damage", [lambda file: os.truncate(file, 0), os.remove])
-def test_data_with_a_damaged_log_is_taken_over_but_etcd_is_not_started(task_of, damage):
+def test_data_with_a_damaged_log_is_taken_over_but_etcd_is_not_started(new_task, damage):
     """The new task keeps the database, which an operator may still rescue."""
-    first = task_of("first")
+    first = new_task("first")
     own = OwnData(sandbox=str(first.sandbox), member_id=first.run())
     first.kill()
     for file in (first.sandbox / DATA / "member/wal").glob("*.wal"):
         damage(file)
-    second = task_of("second")
+    second = new_task("second")
     for _ in range(2):  # The second time, the data is already in place, as on a volume.
         second.prepare(own)
         second.posted.next(ev.EtcdPrepared)
@@ -309,8 +305,8 @@ def test_data_with_a_damaged_log_is_taken_over_but_etcd_is_not_started(task_of, 
     assert (second.sandbox / DATA / "member/snap/db").exists()
 
 
-def test_etcd_is_not_restarted_after_its_data_was_moved_aside(tmp_path, task_of):
-    task = task_of("first")
+def test_etcd_is_not_restarted_after_its_data_was_moved_aside(tmp_path, new_task):
+    task = new_task("first")
     task.run()
     task.kill()
     (task.sandbox / DATA).rename(tmp_path / "aside")
@@ -321,8 +317,8 @@ def test_etcd_is_not_restarted_after_its_data_was_moved_aside(tmp_path, task_of)
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("first_page", [0, 2])
-def test_the_error_of_etcd_on_a_damaged_database_is_recognized(task_of, version, first_page):
-    task = task_of("first", version)
+def test_the_error_of_etcd_on_a_damaged_database_is_recognized(new_task, version, first_page):
+    task = new_task("first", version)
     task.run()
     task.kill()
     with open(task.sandbox / DATA / "member/snap/db", "r+b") as database:
@@ -357,15 +353,15 @@ def test_data_is_found_after_the_agents_work_directory_has_moved(tmp_path: Path)
     """The stored paths still name the old location, for example a smaller disk."""
     runs = "slaves/S1/frameworks/fw/executors/{}/runs/c"
     before, now = tmp_path / "before", tmp_path / "now"
-    first, second, ours = (now / runs.format(name) for name in ("e-1", "e-2", "e-3"))
+    first, second, own_sandbox = (now / runs.format(name) for name in ("e-1", "e-2", "e-3"))
     own = OwnData(sandbox=str(before / runs.format("e-1")), member_id="")
-    ours.mkdir(parents=True)
+    own_sandbox.mkdir(parents=True)
     with pytest.raises(DataInaccessible, match=f"not under .*, {now}: move"):
-        own_data.find_member_data(own, ours, NAME)
+        own_data.find_member_data(own, own_sandbox, NAME)
     first.mkdir(parents=True)
     (first / MOVED_FILE).write_text(f"{before / runs.format('e-2')}\n")
-    write_log(second / DATA, [state(1, 0)])
-    assert own_data.find_member_data(own, ours, NAME) == second / DATA
+    write_log(second / DATA, [state_record(1, 0)])
+    assert own_data.find_member_data(own, own_sandbox, NAME) == second / DATA
 
 
 def test_data_is_copied_without_copy_file_range(
@@ -381,7 +377,7 @@ def test_data_is_copied_without_copy_file_range(
 
 def test_an_unusable_file_on_a_volume_is_named_with_its_path_there(tmp_path):
     sandbox, volume = tmp_path / "sandbox", tmp_path / "volume"
-    write_log(volume / DATA, [state(1, 0)])
+    write_log(volume / DATA, [state_record(1, 0)])
     database = volume / DATA / "member/snap/db"
     database.mkdir(parents=True)  # not even root can open this
     sandbox.mkdir()
@@ -407,7 +403,7 @@ def test_a_log_that_may_not_be_read_does_not_count_as_damaged():
     with tempfile.TemporaryDirectory() as folder:
         sandbox = Path(folder)
         sandbox.chmod(0o755)
-        write_log(sandbox / DATA, [state(1, 0)])
+        write_log(sandbox / DATA, [state_record(1, 0)])
         next(sandbox.rglob("*.wal")).chmod(0)
         os.seteuid(user or 65534)  # root may read every file
         try:

@@ -23,9 +23,9 @@ CONTENT = b"#!/bin/sh\n" + b"x" * 100_000
 
 
 @contextmanager
-def serving(port: int, sent: int = len(CONTENT)) -> Iterator[threading.Event]:
+def serve_tool(port: int, sent: int = len(CONTENT)) -> Iterator[threading.Event]:
     """Serve the tool's first `sent` bytes, and yield an event that is set after a request."""
-    asked = threading.Event()
+    requested = threading.Event()
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -33,7 +33,7 @@ def serving(port: int, sent: int = len(CONTENT)) -> Iterator[threading.Event]:
             self.send_header("Content-Length", str(len(CONTENT)))
             self.end_headers()
             self.wfile.write(CONTENT[:sent])
-            asked.set()
+            requested.set()
 
         def log_request(self, *_: object) -> None:
             pass
@@ -42,37 +42,37 @@ def serving(port: int, sent: int = len(CONTENT)) -> Iterator[threading.Event]:
         thread = threading.Thread(target=server.serve_forever)
         thread.start()
         try:
-            yield asked
+            yield requested
         finally:
             server.shutdown()
             thread.join()
 
 
-def tool(port: int, sha256: str = hashlib.sha256(CONTENT).hexdigest()) -> Tool:
+def tool_at(port: int, sha256: str = hashlib.sha256(CONTENT).hexdigest()) -> Tool:
     return Tool(name="etcdutl", url=f"http://127.0.0.1:{port}/etcdutl", sha256=sha256)
 
 
-def in_sandbox(sandbox: Path, wanted: Tool) -> Path:
-    return ensure_tool(wanted, sandbox, threading.Event())
+def fetch_tool(sandbox: Path, tool: Tool) -> Path:
+    return ensure_tool(tool, sandbox, threading.Event())
 
 
 @contextmanager
-def fetching(
-    sandbox: Path, wanted: Tool, cancelled: threading.Event | None = None
+def fetch_in_background(
+    sandbox: Path, tool: Tool, cancelled: threading.Event | None = None
 ) -> Iterator[list[Path | Exception]]:
     """Fetch the tool in a thread, and yield a list that receives the path or the error."""
-    came: list[Path | Exception] = []
+    results: list[Path | Exception] = []
 
     def fetch() -> None:
         try:
-            came.append(ensure_tool(wanted, sandbox, cancelled or threading.Event()))
+            results.append(ensure_tool(tool, sandbox, cancelled or threading.Event()))
         except (SandboxError, Cancelled) as error:
-            came.append(error)
+            results.append(error)
 
     thread = threading.Thread(target=fetch)
     thread.start()
     try:
-        yield came
+        yield results
     finally:
         thread.join(60)
         assert not thread.is_alive()
@@ -80,30 +80,30 @@ def fetching(
 
 def test_a_prefetched_etcdutl_is_used_while_the_artifact_server_is_down(tmp_path: Path) -> None:
     port = free_port()
-    with serving(port):
-        prefetch_tool(tool(port), tmp_path, threading.Event())
-    prefetch_tool(tool(port), tmp_path, threading.Event())
-    assert in_sandbox(tmp_path, tool(port)) == tmp_path / "etcdutl"
+    with serve_tool(port):
+        prefetch_tool(tool_at(port), tmp_path, threading.Event())
+    prefetch_tool(tool_at(port), tmp_path, threading.Event())
+    assert fetch_tool(tmp_path, tool_at(port)) == tmp_path / "etcdutl"
 
 
 def test_etcdutl_is_downloaded_again_if_the_prefetched_file_differs(tmp_path: Path) -> None:
     """The prefetched file, perhaps of another version, is left unchanged."""
     (tmp_path / "etcdutl").write_bytes(b"older")
     port = free_port()
-    with serving(port):
-        assert in_sandbox(tmp_path, tool(port)).read_bytes() == CONTENT
+    with serve_tool(port):
+        assert fetch_tool(tmp_path, tool_at(port)).read_bytes() == CONTENT
     assert (tmp_path / "etcdutl").read_bytes() == b"older"
 
 
 def test_an_interrupted_download_is_retried_until_it_is_complete(tmp_path: Path) -> None:
     port = free_port()
-    with fetching(tmp_path, tool(port)) as came:
-        with serving(port, sent=50_000) as asked:
-            assert asked.wait(60)
-        assert not came
-        with serving(port):
-            until(lambda: came, "it is fetched")
-    (path,) = came
+    with fetch_in_background(tmp_path, tool_at(port)) as results:
+        with serve_tool(port, sent=50_000) as requested:
+            assert requested.wait(60)
+        assert not results
+        with serve_tool(port):
+            until(lambda: results, "the tool is fetched")
+    (path,) = results
     assert isinstance(path, Path)
     assert path.read_bytes() == CONTENT
     assert path.stat().st_mode & 0o777 == 0o700
@@ -111,15 +111,15 @@ def test_an_interrupted_download_is_retried_until_it_is_complete(tmp_path: Path)
 
 def test_downloading_etcdutl_from_an_unreachable_server_can_be_cancelled(tmp_path: Path) -> None:
     cancelled = threading.Event()
-    with fetching(tmp_path, tool(free_port()), cancelled) as came:
+    with fetch_in_background(tmp_path, tool_at(free_port()), cancelled) as results:
         cancelled.set()
-    assert isinstance(came[0], Cancelled)
+    assert isinstance(results[0], Cancelled)
 
 
 def test_an_etcdutl_download_with_the_wrong_checksum_fails_and_leaves_no_file(
     tmp_path: Path,
 ) -> None:
     port = free_port()
-    with serving(port), pytest.raises(SandboxError, match="has the wrong SHA-256"):
-        in_sandbox(tmp_path, tool(port, "00"))
+    with serve_tool(port), pytest.raises(SandboxError, match="has the wrong SHA-256"):
+        fetch_tool(tmp_path, tool_at(port, "00"))
     assert not [path for path in tmp_path.rglob("*") if path.is_file()]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import hashlib
 import os
 import shutil
@@ -34,15 +33,20 @@ from etcdmesos.executor.commands import (
     PutBack,
     ReadLog,
     RemoveKept,
-    RestoreSeed,
-    RunCopy,
     SaveSnapshot,
 )
 from etcdmesos.executor.model import ExecutorRecord, Held
 from etcdmesos.protocol.orders import Tool
 from tests.adapters.etcd.peers import post
 from tests.adapters.mesos.test_agent import Posted
-from tests.adapters.sandbox.test_log_end import state, write_log
+from tests.adapters.sandbox.etcd_helpers import file_hashes, put_key
+from tests.adapters.sandbox.reseed_commands import (
+    ASIDE_DIRECTORY,
+    DATA_DIRECTORY,
+    RUN_COPY,
+    restore_seed_command,
+)
+from tests.adapters.sandbox.wal_files import state_record, write_log
 from tests.support.power_cut import durable_writes
 from tests.support.quiet_server import QuietServer
 from tests.support.real_etcd import (
@@ -59,33 +63,9 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 
-DATA = "m0/data"
-ASIDE = "aside/m0-2"
-COPY = RunCopy(
-    generation=2,
-    data_directory=DATA,
-    copy_directory="reseed/2/copy",
-    name="m0",
-    applied_index=77,
-    path="reseed/2/copy.db",
-)
 
-
-def put(url: str, key: str) -> None:
-    post(url, "/v3/kv/put", {"key": base64.b64encode(key.encode()).decode(), "value": "eA=="})
-
-
-def keys(url: str) -> int:
+def count_keys(url: str) -> int:
     return int(post(url, "/v3/kv/range", {"key": "AA==", "range_end": "AA=="}).get("count", 0))
-
-
-def contents(folder: Path) -> dict[str, str]:
-    """Return the SHA-256 of every file under `folder`, by relative path."""
-    return {
-        str(path.relative_to(folder)): hashlib.sha256(path.read_bytes()).hexdigest()
-        for path in folder.rglob("*")
-        if path.is_file()
-    }
 
 
 @pytest.fixture(params=VERSIONS)
@@ -102,17 +82,17 @@ def posted() -> Posted:
 def survivor(version: str, tmp_path: Path) -> Iterator[EtcdProcess]:
     """Yield the only survivor of three members.  It has 40 writes and no leader."""
     with etcd_cluster(version, 3, tmp_path) as cluster:
-        one = cluster.members[0]
+        member = cluster.members[0]
         for n in range(40):
-            put(one.client_url, f"key-{n}")
+            put_key(member.client_url, f"key-{n}")
         for other in cluster.members[1:]:
             other.kill()
-        until(lambda: not one.status().leader, "the survivor knows no leader")
-        yield one
+        until(lambda: not member.status().leader, "the survivor knows no leader")
+        yield member
 
 
 @pytest.fixture
-def work(version: str, posted: Posted, tmp_path: Path) -> Iterator[Reseed]:
+def reseed(version: str, posted: Posted, tmp_path: Path) -> Iterator[Reseed]:
     reseed = Reseed(posted, sandbox=tmp_path, binary=str(binary(version)))
     yield reseed
     reseed.close()
@@ -124,19 +104,21 @@ def stop(member: EtcdProcess) -> None:
     member.process.wait(60)
 
 
-def tool_of(version: str) -> Path:
+def restore_tool_path(version: str) -> Path:
     return binary(version, "etcdctl" if version.startswith("3.4") else "etcdutl")
 
 
 @pytest.fixture
-def served(version: str) -> Iterator[Tool]:
+def served_tool(version: str) -> Iterator[Tool]:
     """Serve the restore tool of a different etcd version than the member runs."""
-    with serving(tool_of(next(other for other in VERSIONS if other != version))) as tool:
+    with serve_tool(
+        restore_tool_path(next(other for other in VERSIONS if other != version))
+    ) as tool:
         yield tool
 
 
 @contextmanager
-def serving(path: Path) -> Iterator[Tool]:
+def serve_tool(path: Path) -> Iterator[Tool]:
     handler = partial(SimpleHTTPRequestHandler, directory=str(path.parent))
     handler.log_message = lambda *_: None  # type: ignore[attr-defined]
     with QuietServer(("127.0.0.1", 0), handler) as server:
@@ -153,104 +135,99 @@ def serving(path: Path) -> Iterator[Tool]:
             thread.join()
 
 
-def restore_of(saved: ev.SnapshotSaved, tool: Tool, member: EtcdProcess) -> RestoreSeed:
-    return RestoreSeed(
-        generation=2,
-        tool=tool,
-        snapshot=saved.snapshot.path,
-        sha256=saved.snapshot.sha256,
-        data_directory=DATA,
-        aside=ASIDE,
-        name="m0",
-        peer_url=member.peer_url,
-        token="demo/f/2",
-        bump_revision=0,
-    )
-
-
 def test_reseeding_from_a_survivor_keeps_every_write_and_can_be_undone(
-    survivor: EtcdProcess, work: Reseed, served: Tool, posted: Posted, tmp_path: Path
+    survivor: EtcdProcess, reseed: Reseed, served_tool: Tool, posted: Posted, tmp_path: Path
 ) -> None:
     """The snapshot is taken without quorum.  PutBack restores the data byte for byte."""
     status = Gateway(survivor.client_url, PATIENCE).status()
     url, path = survivor.client_url, "reseed/2/snapshot.db"
     with durable_writes(tmp_path, scratch=["m[0-2]"]):
-        work.submit(SaveSnapshot(generation=2, client_url=url, path=path, data_directory=DATA))
+        reseed.submit(
+            SaveSnapshot(generation=2, client_url=url, path=path, data_directory=DATA_DIRECTORY)
+        )
         saved = posted.next(ev.SnapshotSaved)
     assert saved.snapshot.revision == status.revision == 41
     assert saved.snapshot.applied_index == status.applied_index
     stop(survivor)
-    before = contents(tmp_path / DATA)
-    work.submit(ReadLog(data_directory=DATA))
+    before = file_hashes(tmp_path / DATA_DIRECTORY)
+    reseed.submit(ReadLog(data_directory=DATA_DIRECTORY))
     end = posted.next(ev.LogRead).end
     assert end.commit_index == status.commit_index
     assert (end.cluster_id, end.member_id) == (status.cluster_id, status.member_id)
     assert end.term >= status.term
-    restore = restore_of(saved, served, survivor)
+    restore = restore_seed_command(saved, served_tool, survivor)
     with durable_writes(tmp_path, scratch=["m[12]", "*.log", "tools/*"]):
-        work.submit(restore)
+        reseed.submit(restore)
         posted.next(ev.SeedRestored)
-    assert contents(tmp_path / ASIDE) == before
+    assert file_hashes(tmp_path / ASIDE_DIRECTORY) == before
     survivor.start(f"m0={survivor.peer_url}")
     until(survivor.leader, "the seed serves")
     seed = Gateway(survivor.client_url, PATIENCE)
     assert seed.status().cluster_id != status.cluster_id
     assert [member.name for member in seed.list_members().members] == ["m0"]
-    assert keys(survivor.client_url) == 40
-    put(survivor.client_url, "one more")
+    assert count_keys(survivor.client_url) == 40
+    put_key(survivor.client_url, "one more")
     survivor.kill()
-    work.submit(PutBack(data_directory=DATA, aside=ASIDE, failed="aside/failed-2", remove=()))
+    reseed.submit(
+        PutBack(
+            data_directory=DATA_DIRECTORY, aside=ASIDE_DIRECTORY, failed="aside/failed-2", remove=()
+        )
+    )
     posted.next(ev.CommandDone)
-    assert contents(tmp_path / DATA) == before
+    assert file_hashes(tmp_path / DATA_DIRECTORY) == before
     assert (tmp_path / "aside/failed-2/member").is_dir()
 
 
 def test_a_snapshot_includes_leases_that_etcd_has_not_yet_flushed_to_its_database(
-    version: str, work: Reseed, posted: Posted, tmp_path: Path
+    version: str, reseed: Reseed, posted: Posted, tmp_path: Path
 ) -> None:
     """A lease has no revision that shows its absence.  Without the file, etcd sends its data."""
     with etcd_cluster(version, 1, tmp_path, "--backend-batch-interval=1h") as cluster:
         url = cluster.members[0].client_url
-        for leases, data in enumerate((DATA, "deleted"), 1):
+        for leases, data in enumerate((DATA_DIRECTORY, "deleted"), 1):
             post(url, "/v3/lease/grant", {"TTL": "1000"})
             wait_until_idle(url)
-            work.submit(SaveSnapshot(generation=2, client_url=url, path="s", data_directory=data))
-            saved, found = posted.next(ev.SnapshotSaved).snapshot, SnapshotHash()
-            found.update((tmp_path / "s").read_bytes())
-            assert (found.is_intact, found.size, found.sha256) == (True, saved.size, saved.sha256)
+            reseed.submit(SaveSnapshot(generation=2, client_url=url, path="s", data_directory=data))
+            saved, digest = posted.next(ev.SnapshotSaved).snapshot, SnapshotHash()
+            digest.update((tmp_path / "s").read_bytes())
+            assert (digest.is_intact, digest.size, digest.sha256) == (
+                True,
+                saved.size,
+                saved.sha256,
+            )
             with Database(tmp_path / "s") as database:
                 assert len(list(database.reader.entries(LEASES))) == leases
 
 
 def test_a_snapshot_from_a_copy_of_the_data_directory_has_every_acknowledged_write(
-    survivor: EtcdProcess, work: Reseed, posted: Posted, tmp_path: Path
+    survivor: EtcdProcess, reseed: Reseed, posted: Posted, tmp_path: Path
 ) -> None:
     """A member restarted without quorum would not serve them.  The copy is deleted afterwards."""
     survivor.kill()
-    before = contents(tmp_path / DATA)
+    before = file_hashes(tmp_path / DATA_DIRECTORY)
     with durable_writes(tmp_path, scratch=["m[0-2]", "*.log", "copy"]):
-        work.submit(COPY)
+        reseed.submit(RUN_COPY)
         saved = posted.next(ev.SnapshotSaved).snapshot
-    assert contents(tmp_path / DATA) == before
-    assert not (tmp_path / COPY.copy_directory).exists()
+    assert file_hashes(tmp_path / DATA_DIRECTORY) == before
+    assert not (tmp_path / RUN_COPY.copy_directory).exists()
     assert saved.applied_index == 77
     assert saved.revision == 41
     assert (tmp_path / saved.path).stat().st_size == saved.size
 
 
 def test_the_timeout_for_snapshotting_a_stopped_member_grows_with_its_database_size(
-    survivor: EtcdProcess, work: Reseed, posted: Posted, monkeypatch: pytest.MonkeyPatch
+    survivor: EtcdProcess, reseed: Reseed, posted: Posted, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two minutes are not enough on every disk."""
     survivor.kill()
     monkeypatch.setattr(data_copy, "COPY_SERVES_WITHIN", 0.0)
     monkeypatch.setattr(data_copy, "COPY_BYTES_PER_SECOND", 64 * 1024)
-    work.submit(COPY)
+    reseed.submit(RUN_COPY)
     posted.next(ev.SnapshotSaved)
 
 
-UNTIL_SEEN = """#!/bin/sh
-# An etcd that ends once the test has looked at it.
+ETCD_THAT_WAITS_FOR_THE_TEST = """#!/bin/sh
+# An etcd that exits only after the test has inspected it.
 {etcd} "$@" & pid=$!
 trap 'read seen < looked; kill $pid' TERM
 echo $pid > started
@@ -270,57 +247,57 @@ def test_snapshotting_a_stopped_member_uses_only_the_ports_of_its_mesos_task(
     survivor.kill()
     os.mkfifo(tmp_path / "looked")
     etcd, started = tmp_path / "etcd-until-seen", tmp_path / "started"
-    etcd.write_text(UNTIL_SEEN.format(etcd=binary(version)))
+    etcd.write_text(ETCD_THAT_WAITS_FOR_THE_TEST.format(etcd=binary(version)))
     etcd.chmod(0o755)
-    with closing(Reseed(posted, sandbox=tmp_path, binary=str(etcd))) as work:
-        work.submit(evolve(COPY, ports=tuple(ports)))
+    with closing(Reseed(posted, sandbox=tmp_path, binary=str(etcd))) as reseed:
+        reseed.submit(evolve(RUN_COPY, ports=tuple(ports)))
         until(lambda: started.exists() and started.read_text().endswith("\n"), "the copy runs")
         pid = int(started.read_text())
-        until(lambda: len(listening(pid)) >= len(ports), "the copy listens")
-        found = listening(pid)
+        until(lambda: len(listening_addresses(pid)) >= len(ports), "the copy listens")
+        addresses = listening_addresses(pid)
         (tmp_path / "looked").write_text("yes\n")
         posted.next(ev.SnapshotSaved)
-    assert {port for _, port in found} == set(ports)
-    assert {host for host, _ in found}.isdisjoint({"127.0.0.1", "0.0.0.0"})
+    assert {port for _, port in addresses} == set(ports)
+    assert {host for host, _ in addresses}.isdisjoint({"127.0.0.1", "0.0.0.0"})
 
 
-def listening(pid: int) -> set[tuple[str, int]]:
+def listening_addresses(pid: int) -> set[tuple[str, int]]:
     """Return the TCP addresses on which process `pid` listens."""
-    process, found, sockets = Path(f"/proc/{pid}"), set(), set()
-    for one in (process / "fd").iterdir():
+    process, addresses, sockets = Path(f"/proc/{pid}"), set(), set()
+    for descriptor in (process / "fd").iterdir():
         with suppress(FileNotFoundError):  # closed since
-            sockets.add(os.readlink(one))
+            sockets.add(os.readlink(descriptor))
     for line in (process / "net/tcp").read_text().splitlines()[1:]:
-        _, local, _, state, *_, inode = line.split()[:10]
-        if state == "0A" and f"socket:[{inode}]" in sockets:
+        _, local, _, state_record, *_, inode = line.split()[:10]
+        if state_record == "0A" and f"socket:[{inode}]" in sockets:
             host, port = local.split(":")
-            found.add((socket.inet_ntoa(bytes.fromhex(host)[::-1]), int(port, 16)))
-    return found
+            addresses.add((socket.inet_ntoa(bytes.fromhex(host)[::-1]), int(port, 16)))
+    return addresses
 
 
 def test_reseeding_from_a_stopped_member_needs_no_password_and_keeps_authentication_on(
-    version: str, work: Reseed, served: Tool, posted: Posted, tmp_path: Path
+    version: str, reseed: Reseed, served_tool: Tool, posted: Posted, tmp_path: Path
 ) -> None:
     """No password is available when a stopped member's data is examined."""
     with etcd_cluster(version, 1, tmp_path) as cluster:
         [member] = cluster.members
-        put(member.client_url, "key")
+        put_key(member.client_url, "key")
         enable_users(version, member.client_url, "root:secret")
         member.kill()
-        work.submit(COPY)
+        reseed.submit(RUN_COPY)
         saved = posted.next(ev.SnapshotSaved)
         assert saved.snapshot.revision == 2
-        work.submit(restore_of(saved, served, member))
+        reseed.submit(restore_seed_command(saved, served_tool, member))
         posted.next(ev.SeedRestored)
         member.start(f"m0={member.peer_url}")
         until(member.leader, "the seed serves")
         assert "user name is empty" in Gateway(member.client_url, PATIENCE).list_members().refusal
-        words = ("get", "key", "--print-value-only")
-        assert etcdctl(version, member.client_url, *words, user="root:secret") == "x\n"
+        arguments = ("get", "key", "--print-value-only")
+        assert etcdctl(version, member.client_url, *arguments, user="root:secret") == "x\n"
 
 
 def test_a_reseeded_cluster_rejects_auth_tokens_from_earlier_clusters(
-    version: str, work: Reseed, served: Tool, posted: Posted, tmp_path: Path
+    version: str, reseed: Reseed, served_tool: Tool, posted: Posted, tmp_path: Path
 ) -> None:
     """etcd would otherwise wait for the token's raft index, and the client would hang.  The second
     seed has only an old snapshot, and the third one has a copy of the second one's data."""
@@ -329,21 +306,25 @@ def test_a_reseeded_cluster_rejects_auth_tokens_from_earlier_clusters(
         url = member.client_url
         gateway = Gateway(url, PATIENCE)
         for n in range(20):
-            put(url, f"key-{n}")
+            put_key(url, f"key-{n}")
         enable_users(version, url, "root:secret")
         for generation, data_is_lost in enumerate((False, True, False), 2):
             etcdctl(version, url, "put", "last", str(generation), user="root:secret")
             token, _ = gateway.authenticate("root", "secret")
             member.kill()
             if data_is_lost:
-                shutil.rmtree(tmp_path / DATA / "member")
+                shutil.rmtree(tmp_path / DATA_DIRECTORY / "member")
                 time.sleep(1.0)  # only the clock orders these seeds, in whole seconds
             else:
-                work.submit(evolve(COPY, path=f"reseed/{generation}/copy.db"))
+                reseed.submit(evolve(RUN_COPY, path=f"reseed/{generation}/copy.db"))
                 saved = posted.next(ev.SnapshotSaved)
-            work.submit(evolve(restore_of(saved, served, member), aside=f"aside/m0-{generation}"))
+            reseed.submit(
+                evolve(
+                    restore_seed_command(saved, served_tool, member), aside=f"aside/m0-{generation}"
+                )
+            )
             posted.next(ev.SeedRestored)
-            end = read_log_end(tmp_path / DATA)
+            end = read_log_end(tmp_path / DATA_DIRECTORY)
             assert end.last_index == end.commit_index > int(token.partition(".")[2])
             member.start(f"m0={member.peer_url}")
             until(member.leader, "the seed serves")
@@ -363,66 +344,72 @@ DAMAGES_ITS_FIRST_RESULT = """#!/bin/sh
 
 
 def test_a_reseeded_member_serves_even_if_raising_its_raft_index_fails(
-    version: str, work: Reseed, posted: Posted, tmp_path: Path, caplog: pytest.LogCaptureFixture
+    version: str, reseed: Reseed, posted: Posted, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The attempt fails after it has changed the log, so the snapshot is restored again."""
     script = tmp_path / "etcdutl"
-    script.write_text(DAMAGES_ITS_FIRST_RESULT.format(tool=tool_of(version), data=DATA))
+    script.write_text(
+        DAMAGES_ITS_FIRST_RESULT.format(tool=restore_tool_path(version), data=DATA_DIRECTORY)
+    )
     script.chmod(0o755)
-    with etcd_cluster(version, 1, tmp_path) as cluster, serving(script) as tool:
+    with etcd_cluster(version, 1, tmp_path) as cluster, serve_tool(script) as tool:
         [member] = cluster.members
-        put(member.client_url, "before")
+        put_key(member.client_url, "before")
         member.kill()
-        work.submit(COPY)
-        work.submit(restore_of(posted.next(ev.SnapshotSaved), tool, member))
+        reseed.submit(RUN_COPY)
+        reseed.submit(restore_seed_command(posted.next(ev.SnapshotSaved), tool, member))
         posted.next(ev.SeedRestored)
         assert "the raft index cannot be raised" in caplog.text
         member.start(f"m0={member.peer_url}")
         until(member.leader, "the seed serves")
-        put(member.client_url, "after")
-        assert keys(member.client_url) == 2
+        put_key(member.client_url, "after")
+        assert count_keys(member.client_url) == 2
 
 
 def test_a_failed_restore_leaves_the_original_data_recoverable(
-    survivor: EtcdProcess, work: Reseed, served: Tool, posted: Posted, tmp_path: Path
+    survivor: EtcdProcess, reseed: Reseed, served_tool: Tool, posted: Posted, tmp_path: Path
 ) -> None:
     """The cases are a wrong tool checksum, a wrong snapshot checksum and an invalid snapshot."""
-    work.submit(SaveSnapshot(generation=2, client_url=survivor.client_url, path="s.db"))
+    reseed.submit(SaveSnapshot(generation=2, client_url=survivor.client_url, path="s.db"))
     saved = posted.next(ev.SnapshotSaved)
     stop(survivor)
-    before = contents(tmp_path / DATA)
-    restore = restore_of(saved, served, survivor)
-    work.submit(evolve(restore, tool=evolve(served, sha256="00")))
+    before = file_hashes(tmp_path / DATA_DIRECTORY)
+    restore = restore_seed_command(saved, served_tool, survivor)
+    reseed.submit(evolve(restore, tool=evolve(served_tool, sha256="00")))
     assert "has the wrong SHA-256" in posted.next(ev.CommandFailed).reason
-    work.submit(evolve(restore, sha256="00"))
+    reseed.submit(evolve(restore, sha256="00"))
     assert "its SHA-256 is now" in posted.next(ev.CommandFailed).reason
-    assert contents(tmp_path / DATA) == before
+    assert file_hashes(tmp_path / DATA_DIRECTORY) == before
     # The checksum matches, but the file is not a snapshot.
     rubbish = tmp_path / "rubbish.db"
     rubbish.write_bytes(bytes(1024))
     digest = hashlib.sha256(bytes(1024)).hexdigest()
-    work.submit(evolve(restore, snapshot="rubbish.db", sha256=digest))
+    reseed.submit(evolve(restore, snapshot="rubbish.db", sha256=digest))
     reason = posted.next(ev.CommandFailed).reason
-    assert reason.startswith(served.name)
+    assert reason.startswith(served_tool.name)
     assert "\n" not in reason
     for _ in range(2):
-        work.submit(PutBack(data_directory=DATA, aside=ASIDE, failed="aside/f", remove=()))
+        reseed.submit(
+            PutBack(
+                data_directory=DATA_DIRECTORY, aside=ASIDE_DIRECTORY, failed="aside/f", remove=()
+            )
+        )
         posted.next(ev.CommandDone)
-        assert contents(tmp_path / DATA) == before
+        assert file_hashes(tmp_path / DATA_DIRECTORY) == before
 
 
 def test_cleaning_up_reseed_files_deletes_only_the_given_paths_and_is_idempotent(
-    work: Reseed, posted: Posted, tmp_path: Path
+    reseed: Reseed, posted: Posted, tmp_path: Path
 ) -> None:
     for path in ("aside/m0-2/member/wal/0.wal", "aside/m0-9/kept", "reseed/2/snapshot.db"):
         (tmp_path / path).parent.mkdir(parents=True)
         (tmp_path / path).write_text("x")
     for _ in range(2):
-        work.submit(RemoveKept(paths=("aside/m0-2", "reseed/2/snapshot.db")))
+        reseed.submit(RemoveKept(paths=("aside/m0-2", "reseed/2/snapshot.db")))
         posted.next(ev.CommandDone)
-        assert [str(one.relative_to(tmp_path)) for one in tmp_path.rglob("*") if one.is_file()] == [
-            "aside/m0-9/kept"
-        ]
+        assert [
+            str(file.relative_to(tmp_path)) for file in tmp_path.rglob("*") if file.is_file()
+        ] == ["aside/m0-9/kept"]
         assert not (tmp_path / "reseed/2").exists()
 
 
@@ -431,54 +418,54 @@ def test_cancelling_a_snapshot_of_copied_data_kills_its_etcd_and_deletes_the_cop
 ) -> None:
     if version != VERSIONS[-1]:
         pytest.skip("one version is enough")
-    write_log(tmp_path / DATA, [state(1, 0)])
+    write_log(tmp_path / DATA_DIRECTORY, [state_record(1, 0)])
     script = tmp_path / "etcd"
     # Write and rename, so that the test never reads an empty pid file.
     write_pid = f"echo $$ > {tmp_path}/new && mv {tmp_path}/new {tmp_path}/pid"
     script.write_text(f"#!/bin/sh\n{write_pid}\nexec sleep 1000\n")
     script.chmod(0o755)
-    work = Reseed(posted, sandbox=tmp_path, binary="etcd")
-    work.submit(COPY)
+    reseed = Reseed(posted, sandbox=tmp_path, binary="etcd")
+    reseed.submit(RUN_COPY)
     until(lambda: (tmp_path / "pid").exists(), "the copy runs")
-    work.submit(CancelWork())
+    reseed.submit(CancelWork())
     posted.next(ev.CommandDone)
     assert posted.next(ev.CommandFailed).reason == "stopped before it finished"
     pid = int((tmp_path / "pid").read_text())
     with pytest.raises(ProcessLookupError):
         os.kill(pid, 0)
-    assert not (tmp_path / COPY.copy_directory).exists()
-    work.close()
+    assert not (tmp_path / RUN_COPY.copy_directory).exists()
+    reseed.close()
 
 
 # Tests that need no etcd
 
 
-def failing(posted: Posted, tmp_path: Path, do: Callable[[Reseed], None]) -> str:
-    """Run `do` on a Reseed without an etcd binary, and return the reason of the failure."""
-    work = Reseed(posted, sandbox=tmp_path, binary="./missing")
-    do(work)
+def failure_reason(posted: Posted, tmp_path: Path, action: Callable[[Reseed], None]) -> str:
+    """Run `action` on a Reseed without an etcd binary, and return the reason of the failure."""
+    reseed = Reseed(posted, sandbox=tmp_path, binary="./missing")
+    action(reseed)
     reason = posted.next(ev.CommandFailed).reason
-    work.close()
+    reseed.close()
     return reason
 
 
 def test_the_data_directory_is_not_copied_if_the_disk_lacks_space(
     posted: Posted, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (tmp_path / DATA).mkdir(parents=True)
+    (tmp_path / DATA_DIRECTORY).mkdir(parents=True)
     full = os.statvfs_result((4096, 4096, 10, 10, 10, 1, 1, 1, 0, 255))
     monkeypatch.setattr(os, "statvfs", lambda _: full)
-    reason = failing(posted, tmp_path, lambda work: work.submit(COPY))
+    reason = failure_reason(posted, tmp_path, lambda reseed: reseed.submit(RUN_COPY))
     assert reason == "the disk has 0 MiB free, but 186 MiB are needed"
 
 
 def test_copied_data_is_deleted_if_the_temporary_etcd_cannot_start(
     posted: Posted, tmp_path: Path
 ) -> None:
-    write_log(tmp_path / DATA, [state(1, 0)])
-    reason = failing(posted, tmp_path, lambda work: work.submit(COPY))
+    write_log(tmp_path / DATA_DIRECTORY, [state_record(1, 0)])
+    reason = failure_reason(posted, tmp_path, lambda reseed: reseed.submit(RUN_COPY))
     assert reason == "the temporary etcd: No such file or directory"
-    assert not (tmp_path / COPY.copy_directory).exists()
+    assert not (tmp_path / RUN_COPY.copy_directory).exists()
 
 
 def test_reading_a_missing_empty_or_invalid_wal_raises_an_error(tmp_path: Path) -> None:

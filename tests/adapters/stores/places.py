@@ -26,7 +26,7 @@ class Place(Protocol):
         """Open a store for a new writer."""
         ...
 
-    def plant(self, encoded: bytes) -> None:
+    def write_raw(self, encoded: bytes) -> None:
         """Write `encoded` directly as the record, to simulate damage or another version."""
         ...
 
@@ -38,7 +38,7 @@ class InMemory:
     def session(self) -> ErasableStore[Record]:
         return MemoryStore(self._backend)
 
-    def plant(self, encoded: bytes) -> None:
+    def write_raw(self, encoded: bytes) -> None:
         self._backend.data = encoded
         self._backend.version += 1
 
@@ -51,7 +51,7 @@ class InFile:
     def session(self) -> ErasableStore[Record]:
         return FileStore(self._folder, "etcd-test")
 
-    def plant(self, encoded: bytes) -> None:
+    def write_raw(self, encoded: bytes) -> None:
         self._version += 1
         folder = self._folder / "etcd-test"
         folder.mkdir(parents=True, exist_ok=True)
@@ -65,7 +65,7 @@ class Sessions:
     def __init__(self) -> None:
         self._by_size: dict[int, list[ZooKeeperSession]] = {}
 
-    def of(self, size: int) -> Iterator[ZooKeeperSession]:
+    def cycle_for(self, size: int) -> Iterator[ZooKeeperSession]:
         """Return an endless cycle of three sessions on the ensemble of `size` servers."""
         if size not in self._by_size:
             url = ZooKeeperUrl.parse(real_zookeeper.shared(size).url("/any"))
@@ -82,13 +82,13 @@ class Sessions:
 
 class InZooKeeper:
     def __init__(self, size: int, _folder: Path, sessions: Sessions) -> None:
-        self._sessions = sessions.of(size)
+        self._sessions = sessions.cycle_for(size)
         self._path = f"/contract/{uuid.uuid4().hex}"
 
     def session(self) -> ErasableStore[Record]:
         return ZooKeeperStore(next(self._sessions), self._path, "etcd-test")
 
-    def plant(self, encoded: bytes) -> None:
+    def write_raw(self, encoded: bytes) -> None:
         session, znode = next(self._sessions), f"{self._path}/etcd-test/record"
         session.make_path(znode)
         session.send_request(lambda client: client.set_async(znode, encoded))

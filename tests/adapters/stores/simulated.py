@@ -42,7 +42,7 @@ class InSimulation:
         self._clock.run_until(self._clock.now + 1.0)
         return _InVirtualTime(ZooKeeperRecord(client, self._path), self._clock, self._lock)
 
-    def plant(self, encoded: bytes) -> None:
+    def write_raw(self, encoded: bytes) -> None:
         tree = self._service.tree
         znode = tree.znodes.get(self._path)
         write = (

@@ -24,7 +24,8 @@ RECORD = Record(
 )
 
 
-def opened(folder, post=lambda _: None, machine="", **settings):
+def open_store(folder, post=lambda _: None, machine="", **settings):
+    """Open and load the store in `folder`.  `machine` names a scheduler's state folder."""
     notes = FileHistory(folder, "f", FOLDER)
     local = None
     if machine:
@@ -36,9 +37,10 @@ def opened(folder, post=lambda _: None, machine="", **settings):
     return store
 
 
-def ended(folder):
+def removed_origins(folder):
+    """Return the clusters that a new scheduler finds to be deliberately removed."""
     events = []
-    opened(folder, events.append, backups=BACKUPS)
+    open_store(folder, events.append, backups=BACKUPS)
     return {origin for event in events for origin in event.origins}
 
 
@@ -46,11 +48,11 @@ def ended(folder):
 def test_uninstalling_a_framework_marks_only_its_own_cluster_as_deliberately_removed(
     tmp_path, framework
 ):
-    opened(tmp_path, backups=BACKUPS).save(RECORD)
-    store = opened(tmp_path)
+    open_store(tmp_path, backups=BACKUPS).save(RECORD)
+    store = open_store(tmp_path)
     store.save(evolve(RECORD, framework_id=framework, uninstalling=True))
     store.delete()
-    assert ended(tmp_path) == ({ORIGIN} if framework == "fw-1" else set())
+    assert removed_origins(tmp_path) == ({ORIGIN} if framework == "fw-1" else set())
     store.drop_notes([ORIGIN])
     assert not (tmp_path / "f" / FOLDER).exists()
 
@@ -61,16 +63,17 @@ def test_uninstalling_a_framework_marks_only_its_own_cluster_as_deliberately_rem
 def test_discarding_scheduler_state_marks_the_cluster_as_removed_except_in_rebuild_mode(
     tmp_path, mode, damaged
 ):
-    opened(tmp_path, backups=BACKUPS).save(RECORD)
+    open_store(tmp_path, backups=BACKUPS).save(RECORD)
     if damaged:
         (tmp_path / "f" / "record.json").write_text("damaged")
-    opened(tmp_path, run_mode=mode).put_aside()
-    assert ended(tmp_path) == (set() if mode is RunMode.REBUILD else {ORIGIN})
+    open_store(tmp_path, run_mode=mode).put_aside()
+    assert removed_origins(tmp_path) == (set() if mode is RunMode.REBUILD else {ORIGIN})
 
 
-def served(folder, machine=""):
+def served_origins(folder, machine=""):
+    """Return the clusters that a new scheduler on `machine` knows to have served clients."""
     events = []
-    opened(folder, events.append, machine)
+    open_store(folder, events.append, machine)
     return {origin for event in events for origin in event.served}
 
 
@@ -81,10 +84,10 @@ def uninstall(store):
 
 @pytest.mark.parametrize("has_served", [True, False])
 def test_a_cluster_that_has_served_leaves_a_trace_until_it_is_uninstalled(tmp_path, has_served):
-    opened(tmp_path).save(evolve(RECORD, served=has_served))
+    open_store(tmp_path).save(evolve(RECORD, served=has_served))
     (tmp_path / "f" / "record.json").unlink()
-    assert served(tmp_path) == ({ORIGIN} if has_served else set())
-    uninstall(opened(tmp_path))
+    assert served_origins(tmp_path) == ({ORIGIN} if has_served else set())
+    uninstall(open_store(tmp_path))
     assert not (tmp_path / "f" / FOLDER).exists()
 
 
@@ -92,25 +95,25 @@ def test_a_cluster_that_has_served_leaves_a_trace_until_it_is_uninstalled(tmp_pa
 def test_one_state_folder_tells_all_schedulers_about_a_cluster_whose_store_was_wiped(
     tmp_path, machine
 ):
-    opened(tmp_path, machine="leader").save(RECORD)
-    opened(tmp_path, machine="standby")
+    open_store(tmp_path, machine="leader").save(RECORD)
+    open_store(tmp_path, machine="standby")
     shutil.rmtree(tmp_path / "f")
-    assert served(tmp_path, machine) == served(tmp_path) == {ORIGIN}
+    assert served_origins(tmp_path, machine) == served_origins(tmp_path) == {ORIGIN}
 
 
 @pytest.mark.parametrize("remove", [uninstall, StoreWithEndings.put_aside])
 @pytest.mark.parametrize("last_framework", ["fw-1", "restored"])
 def test_removing_a_cluster_cancels_its_traces_on_other_machines(tmp_path, remove, last_framework):
-    opened(tmp_path, machine="other").save(RECORD)
-    store = opened(tmp_path)
+    open_store(tmp_path, machine="other").save(RECORD)
+    store = open_store(tmp_path)
     store.save(evolve(RECORD, framework_id=last_framework))
     remove(store)
     store.drop_notes([ORIGIN])
-    assert not served(tmp_path, "other")
+    assert not served_origins(tmp_path, "other")
 
 
 def test_unreadable_notes_delay_only_a_new_cluster(tmp_path):
-    store = opened(tmp_path)
+    store = open_store(tmp_path)
     (tmp_path / "f" / FOLDER).touch()
     with pytest.raises(StoreUnavailable):
         store.load()

@@ -32,7 +32,7 @@ from tests.support.waiting import until
 RECORD = Record(cluster_name="test", framework_name="etcd-test", target_size=3)
 NEXT = evolve(RECORD, epoch=1)
 
-HOLDER = """
+LOCK_HOLDER = """
 import sys, time
 from pathlib import Path
 from etcdmesos.adapters.stores.file import FileStore
@@ -57,9 +57,9 @@ while True:
 
 
 @contextmanager
-def program(text: str, folder: Path) -> Iterator[subprocess.Popen[str]]:
-    """Run the Python code `text`, yield its process once it prints a line, and then kill it."""
-    command = ["setpriv", "--pdeathsig", "KILL", sys.executable, "-c", text, str(folder)]
+def run_python(code: str, folder: Path) -> Iterator[subprocess.Popen[str]]:
+    """Run the Python code `code`, yield its process once it prints a line, and then kill it."""
+    command = ["setpriv", "--pdeathsig", "KILL", sys.executable, "-c", code, str(folder)]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
     try:
@@ -79,7 +79,7 @@ def store(tmp_path: Path) -> FileStore:
 
 
 @pytest.fixture
-def nobody(tmp_path: Path) -> Iterator[None]:
+def unprivileged_user(tmp_path: Path) -> Iterator[None]:
     """Run the test as a non-root owner of `tmp_path`, so that permissions apply."""
     if os.geteuid() != 0:
         yield
@@ -99,7 +99,7 @@ def nobody(tmp_path: Path) -> Iterator[None]:
 def test_the_state_file_has_the_documented_path_mode_and_format(
     store: FileStore, tmp_path: Path
 ) -> None:
-    """DIR/<framework>/record.json, readable by its owner only, one JSON object."""
+    """The file is DIR/<framework>/record.json.  It is private, and holds one JSON object."""
     folder = tmp_path / "etcd-test"
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
     file = folder / "record.json"
@@ -125,18 +125,18 @@ def test_the_state_file_is_private_despite_the_umask_and_existing_files(tmp_path
 
 def test_two_frameworks_in_one_folder_have_separate_state_files_and_locks(tmp_path: Path) -> None:
     """Each framework name has its own record and its own lock."""
-    one, two = FileStore(tmp_path, "etcd-one"), FileStore(tmp_path, "etcd-two")
-    one.take_scheduler_lock()
-    two.take_scheduler_lock()
-    one.save(RECORD)
-    assert two.load() is None
-    one.close()
-    two.close()
+    first, second = FileStore(tmp_path, "etcd-one"), FileStore(tmp_path, "etcd-two")
+    first.take_scheduler_lock()
+    second.take_scheduler_lock()
+    first.save(RECORD)
+    assert second.load() is None
+    first.close()
+    second.close()
 
 
 def test_a_second_scheduler_is_refused_with_the_pid_of_the_lock_holder(tmp_path: Path) -> None:
-    """One line with the holder's process id; kill -9 of the holder frees the lock at once."""
-    with program(HOLDER, tmp_path) as holder:
+    """The error is one line.  Killing the holder with SIGKILL frees the lock at once."""
+    with run_python(LOCK_HOLDER, tmp_path) as holder:
         second = FileStore(tmp_path, "etcd-test")
         with pytest.raises(BadUsage) as caught:
             second.take_scheduler_lock()
@@ -170,17 +170,17 @@ def test_killing_a_process_while_it_saves_leaves_a_complete_state_file(
     """The record is never older than one that was read before the kill."""
     sequence = 0
     for _ in range(15):
-        with program(WRITER, tmp_path) as writer:
-            until(lambda: sequence_in(store) > sequence, "it saves")  # noqa: B023
+        with run_python(WRITER, tmp_path) as writer:
+            until(lambda: stored_sequence(store) > sequence, "the writer saves")  # noqa: B023
             time.sleep(random.uniform(0.0, 0.03))  # Kill at a random moment.
-            sequence = sequence_in(store)
+            sequence = stored_sequence(store)
             writer.kill()
             writer.wait()
-        assert sequence_in(store) >= sequence
+        assert stored_sequence(store) >= sequence
     store.save(NEXT)
 
 
-def sequence_in(store: FileStore) -> int:
+def stored_sequence(store: FileStore) -> int:
     record = store.load()
     assert record is not None
     return record.sequence
@@ -202,9 +202,9 @@ def test_a_write_that_fails_midway_leaves_the_old_state_file_intact(
     assert store.load() == NEXT
 
 
-@pytest.mark.usefixtures("nobody")
+@pytest.mark.usefixtures("unprivileged_user")
 def test_a_permission_error_is_reported_with_the_path(tmp_path: Path) -> None:
-    """It must not be mistaken for an absent record."""
+    """The error must not be mistaken for an absent record."""
     store = FileStore(tmp_path, "etcd-test")
     store.save(RECORD)
     folder = tmp_path / "etcd-test"
@@ -226,9 +226,9 @@ def test_a_permission_error_is_reported_with_the_path(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
 
 
-@pytest.mark.usefixtures("nobody")
+@pytest.mark.usefixtures("unprivileged_user")
 def test_a_save_has_an_unknown_outcome_if_the_folder_cannot_be_synced(tmp_path: Path) -> None:
-    """The folder can't be synced: the save may or may not survive, so it must be read again."""
+    """The save may or may not survive a power cut, so the record must be read again."""
     store = FileStore(tmp_path, "etcd-test")
     store.save(RECORD)
     folder = tmp_path / "etcd-test"

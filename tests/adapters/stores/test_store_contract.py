@@ -28,5 +28,5 @@ class TestStores(FencedRecordStoreContract):
 
     @pytest.fixture(params=[b"", b"\x00\xff", b"{", b"{}", b"[]", b"null", b'{"schema": 1}'])
     def damage(self, request, place):
-        """Writes to the storage directly, which allows more kinds of damage than a save."""
-        return lambda: place.plant(request.param)
+        """Damage the storage directly, which allows more kinds of damage than a save."""
+        return lambda: place.write_raw(request.param)
