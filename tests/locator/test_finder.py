@@ -2,105 +2,20 @@
 
 import pytest
 
-from etcdmesos.errors import Unavailable
-from etcdmesos.locator.choice import NotFound
-from etcdmesos.locator.finder import Finder, LookupTarget
 from etcdmesos.locator.hints import SEED_WAIT_SECONDS
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.proxy.lookup import look_up
 from etcdmesos.proxy.model import ClusterNotFound
 from etcdmesos.statemachine.step import TimerFired
-from tests.locator.make import ID, OTHER_ID, framework, listed, listing, stats, task
-from tests.proxy.test_controller import STAYS, Stage
-
-ADMIN_URL = "http://10.0.0.9:23400"
-
-
-def url(number):
-    return f"http://10.0.0.{number}:31001"
-
-
-class Site:
-    """A master, schedulers and members.  At first, members 1 to 3 serve cluster ID."""
-
-    def __init__(self, admin_urls=(), framework_name="etcd-c"):
-        self.now = 0.0
-        self.responses = {}
-        self.tasks = {}
-        self.listed = {}
-        self.master_is_up = True
-        self.launch(1, 2, 3)
-        self.serve(ID, 1, 2, 3)
-        self.wanted = LookupTarget(
-            cluster_name="c", framework_name=framework_name, admin_urls=admin_urls
-        )
-        self.finder = Finder(self.wanted, self, clock=lambda: self.now)
-
-    def restart_finder(self):
-        memory = self.finder.memory
-        self.finder = Finder(self.wanted, self, clock=lambda: self.now)
-        self.finder.start_from(memory)
-
-    def launch(self, *numbers, generation=1, state=TaskState.RUNNING):
-        token = f"c-{self.listed.get('id', 'fw-1')}-{generation}"
-        for n in numbers:
-            self.tasks[n] = task(
-                n, state, host=f"10.0.0.{n}", generation=str(generation), token=token
-            )
-
-    def serve(self, cluster_id, *numbers):
-        members = listing(*map(listed, numbers), cluster_id=cluster_id)
-        self.responses |= dict.fromkeys(map(url, numbers), members)
-
-    def stop(self, *numbers):
-        for number in numbers:
-            del self.responses[url(number)]
-
-    def announce(self, cluster_id, *numbers, at=ADMIN_URL, **changes):
-        fields = {"framework_name": "etcd-c", "framework_id": "fw-1", "generation": 1, **changes}
-        members = [{"clientURL": url(number)} for number in numbers]
-        self.responses[at] = stats(cluster_id=cluster_id, members=members, **fields)
-
-    def clusters_found(self, seconds=100):
-        """Look up once a second, and return the successive results.  None is a failure."""
-        results = []
-        for _ in range(int(seconds)):
-            self.now += 1
-            try:
-                result = self.finder.find().cluster_id
-            except NotFound:
-                result = None
-            if results[-1:] != [result]:
-                results.append(result)
-        return results
-
-    def member_list(self, url):
-        if url not in self.responses:
-            raise Unavailable("connection refused")
-        return self.responses[url]
-
-    scheduler_stats = member_list
-
-    def frameworks(self, name):
-        if not self.master_is_up:
-            raise Unavailable("connection refused")
-        own = framework(*self.tasks.values(), **self.listed)
-        return [own] if own.name == name else []
-
-    def frameworks_with_id(self, name, framework_id):
-        return [each for each in self.frameworks(name) if each.id == framework_id]
-
-    def agent_count(self):
-        return 5
-
-    def master_address(self):
-        return "master:5050"
+from tests.locator.fake_site import ADMIN_URL, FakeSite
+from tests.locator.make import ID, OTHER_ID
+from tests.proxy.driver import STATIC_FRONT, ProxyDriver
 
 
 @pytest.mark.parametrize("master_is_up", [True, False])
 @pytest.mark.parametrize("name", ["staging", "", "etcd-c"], ids=["new", "older", "other Mesos"])
 def test_another_framework_at_the_schedulers_address_is_ignored(name, master_is_up):
-    site = Site(admin_urls=(ADMIN_URL,))
+    site = FakeSite(admin_urls=(ADMIN_URL,))
     site.announce(ID, 1, 2, 3)
     assert site.clusters_found() == [ID]
     site.master_is_up = master_is_up
@@ -110,7 +25,7 @@ def test_another_framework_at_the_schedulers_address_is_ignored(name, master_is_
     assert "is the scheduler of" in site.finder.scheduler_failure
 
     site.master_is_up = True
-    site.listed["webui_url"] = "http://moved:23400"
+    site.framework_fields["webui_url"] = "http://moved:23400"
     site.announce(ID, 1, 2, 3, at="http://moved:23400")
     assert site.clusters_found() == [ID]
     assert site.finder.scheduler_failure == ""
@@ -119,25 +34,25 @@ def test_another_framework_at_the_schedulers_address_is_ignored(name, master_is_
 @pytest.mark.parametrize("admin_urls", [(), (ADMIN_URL,)])
 @pytest.mark.parametrize("name", ["staging", "", "etcd-c"], ids=["new", "older", "other Mesos"])
 def test_the_first_lookup_ignores_a_scheduler_that_belongs_to_another_framework(name, admin_urls):
-    site = Site(admin_urls)
+    site = FakeSite(admin_urls)
     site.serve(OTHER_ID, 7)
     site.announce(OTHER_ID, 7, framework_name=name, framework_id="fw-2")
     assert site.clusters_found() == [ID]
 
 
 def test_the_finder_uses_configured_scheduler_urls_while_the_mesos_master_is_down():
-    site = Site((ADMIN_URL,))
+    site = FakeSite((ADMIN_URL,))
     site.master_is_up = False
     site.announce(ID, 1, 2, 3)
     assert site.clusters_found() == [ID]
 
 
-@pytest.mark.parametrize(("wanted", "result"), [("etcd-c", ID), ("production", None)])
+@pytest.mark.parametrize(("configured_name", "result"), [("etcd-c", ID), ("production", None)])
 def test_the_finder_takes_the_framework_name_from_the_scheduler_unless_one_is_configured(
-    wanted, result
+    configured_name, result
 ):
-    site = Site((ADMIN_URL,), wanted)
-    site.listed["name"] = "custom"
+    site = FakeSite((ADMIN_URL,), configured_name)
+    site.framework_fields["name"] = "custom"
     site.announce(ID, 1, 2, 3, framework_name="custom")
     assert site.clusters_found() == [result]
     site.restart_finder()
@@ -146,20 +61,20 @@ def test_the_finder_takes_the_framework_name_from_the_scheduler_unless_one_is_co
 
 
 def test_the_finder_does_not_switch_frameworks_while_the_mesos_master_recovers():
-    site = Site((ADMIN_URL,))
-    site.listed["name"] = "not registered again yet"
+    site = FakeSite((ADMIN_URL,))
+    site.framework_fields["name"] = "not registered again yet"
     site.serve(OTHER_ID, 7)
     site.announce(OTHER_ID, 7, framework_name="staging", framework_id="fw-2")
     assert site.clusters_found() == [None]
-    site.listed.clear()
+    site.framework_fields.clear()
     assert site.clusters_found()[-1] == ID
 
 
 def test_the_finder_switches_to_the_new_cluster_after_the_framework_is_reinstalled():
-    site = Site()
+    site = FakeSite()
     site.announce(ID, 1, 2, 3, generation=5)
     assert site.clusters_found() == [ID]
-    site.listed["id"] = "fw-2"
+    site.framework_fields["id"] = "fw-2"
     site.launch(1, 2, 3)
     site.serve(OTHER_ID, 1, 2, 3)
     site.announce(OTHER_ID, 1, 2, 3, framework_id="fw-2")
@@ -167,14 +82,14 @@ def test_the_finder_switches_to_the_new_cluster_after_the_framework_is_reinstall
 
 
 def test_the_cluster_is_found_even_if_the_scheduler_does_not_know_the_cluster_id():
-    site = Site()
+    site = FakeSite()
     site.announce("", framework_id="", knows_cluster=False)
     assert site.clusters_found() == [ID]
     assert site.finder.scheduler_failure == ""
 
 
 def test_the_finder_keeps_the_newer_cluster_if_the_scheduler_reports_an_older_one():
-    site = Site()
+    site = FakeSite()
     site.serve(OTHER_ID, 4)
     site.announce(OTHER_ID, 4, generation=2)
     assert site.clusters_found() == [OTHER_ID]
@@ -183,7 +98,7 @@ def test_the_finder_keeps_the_newer_cluster_if_the_scheduler_reports_an_older_on
 
 
 def test_the_finder_returns_to_an_older_cluster_that_serves_during_an_alarm():
-    site = Site()
+    site = FakeSite()
     site.serve(OTHER_ID, 4)
     site.announce(OTHER_ID, 4, generation=2)
     assert site.clusters_found() == [OTHER_ID]
@@ -192,7 +107,7 @@ def test_the_finder_returns_to_an_older_cluster_that_serves_during_an_alarm():
 
 
 def test_the_finder_ignores_a_cluster_id_that_the_scheduler_has_retracted():
-    site = Site()
+    site = FakeSite()
     site.announce(OTHER_ID, 7)
     assert site.clusters_found() == [None]
     site.announce(OTHER_ID, 7, knows_cluster=False)
@@ -200,7 +115,7 @@ def test_the_finder_ignores_a_cluster_id_that_the_scheduler_has_retracted():
 
 
 def test_without_a_scheduler_a_reseeded_cluster_is_used_once_it_has_a_second_member():
-    site = Site()
+    site = FakeSite()
     assert site.clusters_found() == [ID]
     assert "connection refused" in site.finder.scheduler_failure
     site.stop(2, 3)
@@ -218,7 +133,7 @@ def test_without_a_scheduler_a_reseeded_cluster_is_used_once_it_has_a_second_mem
 
 
 def test_the_finder_switches_to_a_reseeded_cluster_even_if_the_old_one_still_serves():
-    site = Site()
+    site = FakeSite()
     assert site.clusters_found() == [ID]
     site.launch(4, 5, generation=2)
     site.serve(OTHER_ID, 4, 5)
@@ -227,19 +142,19 @@ def test_the_finder_switches_to_a_reseeded_cluster_even_if_the_old_one_still_ser
 
 @pytest.mark.parametrize(("connected", "result"), [(True, OTHER_ID), (False, None)])
 def test_the_finder_waits_before_switching_to_a_new_single_member_cluster(connected, result):
-    site = Site()
+    site = FakeSite()
     assert site.clusters_found() == [ID]
     site.stop(2, 3)
     site.launch(2, 3, state=TaskState.KILLED)
     site.serve(OTHER_ID, 1)
-    site.listed["active"] = connected
+    site.framework_fields["active"] = connected
     assert site.clusters_found(SEED_WAIT_SECONDS) == [None]
     assert site.clusters_found(11)[-1] == result
 
 
 @pytest.mark.parametrize("master_is_up", [True, False])
 def test_the_finder_ignores_another_cluster_that_reuses_the_members_ports(master_is_up):
-    site = Site()
+    site = FakeSite()
     assert site.clusters_found() == [ID]
     site.master_is_up = master_is_up
     site.tasks.clear()
@@ -248,12 +163,12 @@ def test_the_finder_ignores_another_cluster_that_reuses_the_members_ports(master
 
 
 def test_a_drain_notice_reaches_the_proxy_even_if_no_member_answers_the_lookup():
-    site, stage = Site(), Stage(STAYS)
+    site, driver = FakeSite(), ProxyDriver(STATIC_FRONT)
     site.announce(ID, 1, 2, 3)
     site.responses[ADMIN_URL]["members"][0] |= {"id": "1", "draining": True}
     site.stop(1, 2, 3)
     result = look_up(site.finder)
     assert isinstance(result, ClusterNotFound)
-    stage.hear(TimerFired())
-    stage.hear(result)
-    assert stage.model.advice.draining == {"1"}
+    driver.send_event(TimerFired())
+    driver.send_event(result)
+    assert driver.model.advice.draining == {"1"}

@@ -34,8 +34,7 @@ from tests.locator.make import (
 
 
 def test_endpoints_exclude_learners_and_members_that_never_started() -> None:
-    """Neither learners nor members that were added and never started."""
-    found = Cluster.of(
+    result = Cluster.of(
         listing(
             listed(1),
             listed(2, learner=True),
@@ -43,17 +42,17 @@ def test_endpoints_exclude_learners_and_members_that_never_started() -> None:
             listed(4, client_urls=("http://10.0.0.4:31001", "http://four:31001/")),
         )
     )
-    assert [voter.name for voter in found.voters] == ["etcd-1", "etcd-4"]
-    assert found.client_urls == (
+    assert [voter.name for voter in result.voters] == ["etcd-1", "etcd-4"]
+    assert result.client_urls == (
         "http://10.0.0.1:31001",
         "http://10.0.0.4:31001",
         "http://four:31001/",
     )
-    assert found.endpoints == ("10.0.0.1:31001", "10.0.0.4:31001", "four:31001")
+    assert result.endpoints == ("10.0.0.1:31001", "10.0.0.4:31001", "four:31001")
 
 
 @pytest.mark.parametrize(
-    ("own", "told", "reached"),
+    ("advertised", "reported", "expected"),
     [
         ("http://localhost:2379", {}, "http://10.0.0.1:2379"),
         ("http://localhost:2379", {f"{1:016x}": "http://one:2379"}, "http://one:2379"),
@@ -62,16 +61,16 @@ def test_endpoints_exclude_learners_and_members_that_never_started() -> None:
     ],
 )
 def test_a_loopback_client_url_is_never_used_as_an_endpoint(
-    own: str, told: dict[str, str], reached: str
+    advertised: str, reported: dict[str, str], expected: str
 ) -> None:
     """etcd advertises http://localhost:2379 by default.
 
     At that address a proxy, or a front that syncs the member list, would connect to itself.
     """
-    found = Cluster.of(listing(listed(1, client_urls=tuple(own.split())), listed(2)))
-    seen = found.reached_at(told)
-    assert seen.client_urls == (reached, "http://10.0.0.2:31001")
-    assert seen.as_listed == (own == reached)
+    original = Cluster.of(listing(listed(1, client_urls=tuple(advertised.split())), listed(2)))
+    result = original.reached_at(reported)
+    assert result.client_urls == (expected, "http://10.0.0.2:31001")
+    assert result.as_listed == (advertised == expected)
 
 
 # Hints from the master
@@ -86,9 +85,9 @@ def test_discovery_uses_only_the_urls_of_the_clusters_running_tasks_and_its_sche
         task(4, cluster="another"),
         task(5, token="c-fw-0-1"),
     )
-    found = build_master_view([framework(*tasks)], "c")
-    assert found.admin_urls == ("http://10.0.0.9:23400",)
-    [url] = found.client_urls
+    view = build_master_view([framework(*tasks)], "c")
+    assert view.admin_urls == ("http://10.0.0.9:23400",)
+    [url] = view.client_urls
     assert url == "http://" + task(1).labels["etcd-mesos/host"] + ":31001"
 
 
@@ -105,13 +104,15 @@ def test_a_web_ui_link_that_is_not_an_address_gives_no_admin_url() -> None:
 
 
 def test_an_inactive_frameworks_members_are_used_only_if_no_active_framework_has_any() -> None:
-    """A cluster is found while its scheduler is down, but a lost record's cluster is not confused
-    with its successor."""
-    away = framework(task(1, host="old", token="c-fw-0-1"), id="fw-0", active=False)
+    """The members of an inactive framework keep a cluster findable while its scheduler is down.
+
+    They must not be confused with the cluster that succeeds them after a lost record.
+    """
+    inactive = framework(task(1, host="old", token="c-fw-0-1"), id="fw-0", active=False)
     active = framework(task(1, host="new"))
-    assert build_master_view([away, active], "c").client_urls == ("http://new:31001",)
-    assert build_master_view([away], "c").client_urls == ("http://old:31001",)
-    assert build_master_view([away, framework()], "c").client_urls == ("http://old:31001",)
+    assert build_master_view([inactive, active], "c").client_urls == ("http://new:31001",)
+    assert build_master_view([inactive], "c").client_urls == ("http://old:31001",)
+    assert build_master_view([inactive, framework()], "c").client_urls == ("http://old:31001",)
 
 
 # Announcements from the scheduler
@@ -168,40 +169,40 @@ LISTS = st.lists(
 
 @given(LISTS, IDS | st.just(""), IDS | st.just(""))
 def test_only_the_current_cluster_is_ever_chosen(
-    lists: list[MemberList], counts: str, found: str
+    lists: list[MemberList], current_id: str, last_found_id: str
 ) -> None:
     """If the current cluster is unknown, all responses must come from the same cluster."""
-    ids = {one.cluster_id for one in lists}
-    answers = MemberResponses(lists=lists, failures=["x: no"])
+    ids = {member_list.cluster_id for member_list in lists}
+    responses = MemberResponses(lists=lists, failures=["x: no"])
     refused: NotFound | None = None
     try:
-        chosen = choose_cluster(answers, current_id=counts, last_found_id=found)
+        chosen = choose_cluster(responses, current_id=current_id, last_found_id=last_found_id)
     except NotFound as error:
         refused = error
     if refused is None:
         assert chosen.voters
-        assert {chosen.cluster_id} == ({counts} if counts else ids)
+        assert {chosen.cluster_id} == ({current_id} if current_id else ids)
     elif refused.outdated:
-        assert found
-        assert counts not in ("", found) or found not in ids
+        assert last_found_id
+        assert current_id not in ("", last_found_id) or last_found_id not in ids
 
 
 def test_a_reseeded_cluster_is_not_used_until_the_scheduler_reports_its_id() -> None:
     """Another cluster responds at the known endpoints, so the known cluster is outdated too."""
-    answers = MemberResponses(lists=[listing(listed(1), cluster_id=OTHER_ID)])
+    responses = MemberResponses(lists=[listing(listed(1), cluster_id=OTHER_ID)])
     with pytest.raises(NotFound, match="has not announced") as caught:
-        choose_cluster(answers, current_id=ID, last_found_id=ID)
+        choose_cluster(responses, current_id=ID, last_found_id=ID)
     assert caught.value.outdated
-    assert choose_cluster(answers, current_id=OTHER_ID, last_found_id=ID) == cluster(
+    assert choose_cluster(responses, current_id=OTHER_ID, last_found_id=ID) == cluster(
         1, cluster_id=OTHER_ID
     )
 
 
 def test_surviving_members_of_a_former_cluster_are_not_used() -> None:
     """An announcement outdates the former cluster, even if the new one does not respond."""
-    answers = MemberResponses(lists=[listing(listed(1), cluster_id=ID)])
+    responses = MemberResponses(lists=[listing(listed(1), cluster_id=ID)])
     with pytest.raises(NotFound) as caught:
-        choose_cluster(answers, current_id=OTHER_ID, last_found_id=ID)
+        choose_cluster(responses, current_id=OTHER_ID, last_found_id=ID)
     assert caught.value.outdated
 
 

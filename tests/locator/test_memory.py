@@ -4,13 +4,13 @@ import pytest
 
 from etcdmesos.locator.choice import NotFound
 from etcdmesos.mesos.tasks import TaskState
+from tests.locator.fake_site import ADMIN_URL, FakeSite
 from tests.locator.make import ID, OTHER_ID
-from tests.locator.test_finder import ADMIN_URL, Site
 
 
-def restarted(admin_urls=(), *, master_is_up=False):
+def site_after_restart(admin_urls=(), *, master_is_up=False):
     """Return a site without a scheduler, whose new finder remembers cluster ID."""
-    site = Site(admin_urls)
+    site = FakeSite(admin_urls)
     site.announce(ID, 1, 2, 3)
     site.finder.find()
     site.restart_finder()
@@ -31,7 +31,7 @@ def restore(site):
 
 
 def reinstall(site):
-    site.listed["id"] = "fw-2"
+    site.framework_fields["id"] = "fw-2"
     site.tasks.clear()
     site.launch(4)
     site.serve(OTHER_ID, 4)
@@ -43,7 +43,7 @@ def reinstall(site):
     ids=["standby", "lost record", "other framework"],
 )
 def test_the_remembered_cluster_is_used_before_and_after_the_master_returns(scheduler):
-    site = restarted()
+    site = site_after_restart()
     site.stop(1)
     site.announce(OTHER_ID, 7, framework_id="fw-2", **scheduler)
     assert site.clusters_found() == [ID]
@@ -52,23 +52,23 @@ def test_the_remembered_cluster_is_used_before_and_after_the_master_returns(sche
 
 
 def test_a_new_master_that_lists_no_frameworks_yet_changes_nothing():
-    site = restarted(master_is_up=True)
+    site = site_after_restart(master_is_up=True)
     memory = site.finder.memory
-    site.listed["name"] = "not registered again yet"
+    site.framework_fields["name"] = "not registered again yet"
     assert site.clusters_found() == [ID]
     assert site.finder.memory == memory
 
 
 @pytest.mark.parametrize("replace", [reseed, restore, reinstall])
 def test_a_successor_at_the_master_wins_although_the_former_members_serve(replace):
-    site = restarted(master_is_up=True)
+    site = site_after_restart(master_is_up=True)
     replace(site)
     assert site.clusters_found() == [None, OTHER_ID]
 
 
 @pytest.mark.parametrize("replace", [restore, reinstall])
 def test_clients_must_leave_as_soon_as_the_returning_master_lists_a_successor(replace):
-    site = restarted()
+    site = site_after_restart()
     replace(site)
     site.stop(4)
     assert site.clusters_found() == [ID]
@@ -81,8 +81,8 @@ def test_clients_must_leave_as_soon_as_the_returning_master_lists_a_successor(re
 
 
 @pytest.mark.parametrize("phase", ["restoring", "healthy"])
-def test_a_successor_that_was_announced_but_never_reached_ends_the_memory_of_the_former(phase):
-    site = restarted()
+def test_announcing_a_successor_erases_the_remembered_cluster_even_if_it_is_never_reached(phase):
+    site = site_after_restart()
     site.announce(ID if phase == "restoring" else OTHER_ID, 1, 4, generation=2, phase=phase)
     assert site.clusters_found() == [None]
     del site.responses[ADMIN_URL]
@@ -96,7 +96,7 @@ def test_a_successor_that_was_announced_but_never_reached_ends_the_memory_of_the
 def test_without_the_master_a_reinstalled_scheduler_is_followed_only_at_a_configured_url(
     admin_urls, results
 ):
-    site = restarted(admin_urls)
+    site = site_after_restart(admin_urls)
     reinstall(site)
     site.announce(OTHER_ID, 4, framework_id="fw-2")
     assert site.clusters_found() == results
@@ -104,13 +104,13 @@ def test_without_the_master_a_reinstalled_scheduler_is_followed_only_at_a_config
 
 @pytest.mark.parametrize("numbers", [(3,), (1, 2, 3)])
 def test_another_cluster_on_a_remembered_port_makes_the_finder_wait_for_the_master(numbers):
-    site = restarted()
+    site = site_after_restart()
     site.serve(OTHER_ID, *numbers)
     assert site.clusters_found() == [None]
 
 
-def test_a_restart_does_not_lead_back_to_a_former_cluster():
-    site = Site()
+def test_a_restarted_finder_does_not_return_to_a_former_cluster():
+    site = FakeSite()
     site.serve(OTHER_ID, 4)
     site.announce(OTHER_ID, 4, generation=2)
     site.finder.find()
@@ -120,7 +120,7 @@ def test_a_restart_does_not_lead_back_to_a_former_cluster():
 
 
 def test_once_the_master_has_confirmed_the_memory_an_unverified_seed_gets_no_clients():
-    site = restarted(master_is_up=True)
+    site = site_after_restart(master_is_up=True)
     assert site.clusters_found() == [ID]
     site.stop(1, 2)
     reseed(site)

@@ -10,19 +10,19 @@ from etcdmesos.errors import Unavailable
 from etcdmesos.locator.finder import Finder
 from etcdmesos.locator.lookup_sources import SchedulerBusy
 from etcdmesos.mesos.tasks import TaskState
+from tests.locator.fake_site import ADMIN_URL, FakeSite, member_url
 from tests.locator.make import ID, OTHER_ID, listed, listing
-from tests.locator.test_finder import ADMIN_URL, Site, url
 
 OTHER_ADMIN_URL = "http://moved:23400"
 
 
-class CountingSite(Site):
+class CountingSite(FakeSite):
     """The proxy has found the cluster through its scheduler, and its own checks pass."""
 
     def __init__(self, seed=0, agents=5):
         super().__init__()
         self.agents, self.requests, self.scheduler_error = 0, [], None
-        self.finder = Finder(self.wanted, self, clock=lambda: self.now, random=Random(seed).random)
+        self.finder = Finder(self.target, self, clock=lambda: self.now, random=Random(seed).random)
         self.announce_voters(1, 2, 3)
         self.clusters_found(1)
         self.agents, self.finder.members_serve = agents, True
@@ -35,7 +35,7 @@ class CountingSite(Site):
                 "id": listed(number).id,
                 "name": listed(number).name,
                 "role": "voter",
-                "clientURL": url(number),
+                "clientURL": member_url(number),
                 "peerURL": listed(number).peer_urls[0],
             }
             for number in numbers
@@ -43,15 +43,15 @@ class CountingSite(Site):
 
     def stop_scheduler(self):
         del self.responses[ADMIN_URL]
-        self.listed["active"] = False
+        self.framework_fields["active"] = False
 
     def voters(self):
         return [int(voter.id, 16) for voter in self.finder.find().voters]
 
-    def counts(self):
+    def request_counts(self):
         return Counter(kind for kind, _ in self.requests)
 
-    def times(self, kind):
+    def request_times(self, kind):
         return [at for other, at in self.requests if other == kind]
 
     def member_list(self, url):
@@ -70,7 +70,7 @@ class CountingSite(Site):
 
     def frameworks_with_id(self, name, framework_id):
         self.requests.append(("framework", self.now))
-        return [each for each in super().frameworks(name) if each.id == framework_id]
+        return [entry for entry in super().frameworks(name) if entry.id == framework_id]
 
     def agent_count(self):
         return self.agents
@@ -84,7 +84,7 @@ def test_members_are_added_and_removed_without_a_request_to_etcd():
     for corrupt, numbers in ((True, [3, 4]), (False, [2, 3, 4])):
         site.responses[ADMIN_URL]["members"][0]["corrupt"] = corrupt
         assert site.voters() == numbers
-    assert site.counts().keys() == {"scheduler"}
+    assert site.request_counts().keys() == {"scheduler"}
 
 
 def test_a_voter_stays_if_only_etcd_lists_it_or_the_scheduler_is_still_recovering():
@@ -102,22 +102,22 @@ def test_a_voters_url_changes_only_once_etcd_lists_the_new_one():
     site = CountingSite()
     site.responses[ADMIN_URL]["members"][0]["clientURL"] = "https://10.0.0.1:31001"
     for _ in range(3):
-        assert site.finder.find().client_urls[0] == url(1)
-    site.responses[url(2)] = site.responses[url(3)] = listing(
+        assert site.finder.find().client_urls[0] == member_url(1)
+    site.responses[member_url(2)] = site.responses[member_url(3)] = listing(
         listed(1, client_urls=("https://10.0.0.1:31001",)), listed(2), listed(3)
     )
     assert site.finder.find().client_urls[0] == "https://10.0.0.1:31001"
     site.requests.clear()
     site.clusters_found()
-    assert site.counts().keys() == {"scheduler"}
+    assert site.request_counts().keys() == {"scheduler"}
 
 
-def test_members_without_a_quorum_are_left_alone_while_the_scheduler_reports_that():
+def test_members_are_not_queried_while_the_scheduler_reports_that_they_have_no_quorum():
     site = CountingSite()
     site.finder.members_serve = False
     site.responses[ADMIN_URL]["healthy"] = 0
     assert site.clusters_found() == [None]
-    assert site.counts().keys() == {"scheduler"}
+    assert site.request_counts().keys() == {"scheduler"}
 
 
 def test_without_a_scheduler_proxies_read_only_their_framework_and_at_different_times():
@@ -125,20 +125,20 @@ def test_without_a_scheduler_proxies_read_only_their_framework_and_at_different_
     for site in sites:
         site.stop_scheduler()
         assert site.clusters_found(300) == [ID]
-        assert site.counts().keys() == {"scheduler", "framework"}
-        assert site.counts()["framework"] <= 17
-    reads_per_second = Counter(at for site in sites for at in site.times("framework"))
+        assert site.request_counts().keys() == {"scheduler", "framework"}
+        assert site.request_counts()["framework"] <= 17
+    reads_per_second = Counter(at for site in sites for at in site.request_times("framework"))
     assert max(reads_per_second.values()) < len(sites) / 2
 
 
 def test_a_scheduler_that_takes_over_at_another_address_is_found_without_a_search():
     site = CountingSite(agents=10_000)
     site.stop_scheduler()
-    site.listed |= {"active": True, "webui_url": OTHER_ADMIN_URL}
+    site.framework_fields |= {"active": True, "webui_url": OTHER_ADMIN_URL}
     site.announce_voters(1, 2, 3, at=OTHER_ADMIN_URL)
     site.clusters_found(7)
     assert site.finder.scheduler_failure == ""
-    assert site.counts().keys() == {"scheduler", "framework"}
+    assert site.request_counts().keys() == {"scheduler", "framework"}
 
 
 def test_a_new_member_is_found_without_a_scheduler():
@@ -171,10 +171,10 @@ def test_a_reinstalled_cluster_is_found_but_a_large_mesos_is_rarely_searched(
     site.stop_scheduler()
     site.stop(1, 2, 3)
     site.finder.members_serve = False
-    site.listed["name"] = "uninstalled"
+    site.framework_fields["name"] = "uninstalled"
     site.clusters_found(1000)
-    assert site.counts()["search"] <= (4 if agents > 5 else 200)
-    site.listed = {"id": "fw-2", "webui_url": admin_url}
+    assert site.request_counts()["search"] <= (4 if agents > 5 else 200)
+    site.framework_fields = {"id": "fw-2", "webui_url": admin_url}
     site.launch(1, 2, 3)
     site.serve(OTHER_ID, 1, 2, 3)
     site.announce(OTHER_ID, 1, 2, 3, framework_id="fw-2", healthy=1, at=admin_url)
@@ -202,7 +202,7 @@ def test_proxies_back_off_from_an_overloaded_scheduler(error, shortest, longest)
     site.scheduler_error = error
     assert site.clusters_found(300) == [ID]
     assert site.finder.scheduler_failure
-    delays = [later - earlier for earlier, later in pairwise(site.times("scheduler")[-10:])]
+    delays = [later - earlier for earlier, later in pairwise(site.request_times("scheduler")[-10:])]
     assert shortest <= min(delays) < max(delays) <= longest
     site.scheduler_error = None
     site.clusters_found(longest)

@@ -18,30 +18,30 @@ DOCUMENTS = st.recursive(
 )
 
 
-def put_together(blocks: list[bytes], depth: int) -> Any:
+def parse_blocks(blocks: list[bytes], depth: int) -> Any:
     """Parse `blocks`, and return the document reassembled from the parser's callbacks."""
-    found: dict[Path, Any] = {}
+    values: dict[Path, Any] = {}
 
     def put(path: Path, value: Any) -> None:
-        found[path] = value
+        values[path] = value
         if path:
-            above = found[path[:-1]]
-            if isinstance(above, list):
-                assert path[-1] == len(above)
-                above.append(value)
+            parent = values[path[:-1]]
+            if isinstance(parent, list):
+                assert path[-1] == len(parent)
+                parent.append(value)
             else:
-                above[path[-1]] = value
+                parent[path[-1]] = value
 
-    pieces = JsonStreamParser(
+    parser = JsonStreamParser(
         opened=lambda path, is_object: put(path, {} if is_object else []),
         piece=put,
         depths={"deeper": depth + 2},
         depth=depth,
     )
     for block in blocks:
-        pieces.feed(block)
-    pieces.finish()
-    return found[()]
+        parser.feed(block)
+    parser.finish()
+    return values[()]
 
 
 @given(DOCUMENTS, st.integers(1, 3), st.integers(1, 9), st.sampled_from([None, 1]), st.booleans())
@@ -52,27 +52,27 @@ def test_any_document_round_trips_at_any_depth_and_block_size(
         document = {**document, "deeper": document}
     text = json.dumps(document, indent=indent, ensure_ascii=ascii_only)
     data = text.encode("utf-8", "surrogatepass" if ascii_only else "replace")
-    blocks = [data[at : at + size] for at in range(0, len(data), size)]
-    assert put_together(blocks, depth) == json_text.loads(data)
+    blocks = [data[offset : offset + size] for offset in range(0, len(data), size)]
+    assert parse_blocks(blocks, depth) == json_text.loads(data)
 
 
 @given(st.binary(max_size=40), st.integers(1, 5))
 def test_the_parser_accepts_and_rejects_the_same_input_as_loads(data: bytes, size: int) -> None:
-    blocks = [data[at : at + size] for at in range(0, len(data), size)]
+    blocks = [data[offset : offset + size] for offset in range(0, len(data), size)]
     try:
         expected = json_text.loads(data)
     except ValueError:
         with pytest.raises(ValueError):
-            put_together(blocks, 2)
+            parse_blocks(blocks, 2)
     else:
-        assert put_together([data], 2) == put_together(blocks, 2) == expected
+        assert parse_blocks([data], 2) == parse_blocks(blocks, 2) == expected
 
 
 def test_invalid_unicode_is_replaced_in_keys_scalars_and_containers() -> None:
     data = b'{"k\xff": "M\xfcnchen", "tasks": [["\\ud800"]]}'
     for size in range(1, len(data)):
-        blocks = [data[at : at + size] for at in range(0, len(data), size)]
-        assert put_together(blocks, 2) == {"k\ufffd": "M\ufffdnchen", "tasks": [["\ufffd"]]}
+        blocks = [data[offset : offset + size] for offset in range(0, len(data), size)]
+        assert parse_blocks(blocks, 2) == {"k\ufffd": "M\ufffdnchen", "tasks": [["\ufffd"]]}
 
 
 @pytest.mark.parametrize(
@@ -82,4 +82,4 @@ def test_invalid_unicode_is_replaced_in_keys_scalars_and_containers() -> None:
 )  # fmt: skip
 def test_a_malformed_document_raises_value_error(text: str) -> None:
     with pytest.raises(ValueError):
-        put_together([text.encode()], 2)
+        parse_blocks([text.encode()], 2)

@@ -1,4 +1,4 @@
-"""Whatever Mesos passes on can be read, and written again as JSON in UTF-8."""
+"""Any text that Mesos passes on can be parsed, and encoded again as JSON in UTF-8."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from etcdmesos.mesos import json_text
 
 
 @pytest.mark.parametrize(
-    ("sent", "read"),
+    ("sent", "expected"),
     [
         (b'"M\xfcnchen"', "M\ufffdnchen"),
         ('"München"'.encode(), "München"),
@@ -23,20 +23,23 @@ from etcdmesos.mesos import json_text
         (b'{"a": ["\xff"], "\xff": 1}', {"a": ["\ufffd"], "\ufffd": 1}),
     ],
 )
-def test_only_invalid_utf8_and_lone_surrogates_are_replaced(sent: bytes, read: object) -> None:
-    assert json_text.loads(sent) == read
+def test_only_invalid_utf8_and_lone_surrogates_are_replaced(sent: bytes, expected: object) -> None:
+    assert json_text.loads(sent) == expected
 
 
 @given(st.binary(max_size=20))
-def test_any_decoded_string_can_be_encoded_as_utf8(said: bytes) -> None:
+def test_any_decoded_string_can_be_encoded_as_utf8(data: bytes) -> None:
     try:
-        read = json_text.loads(b'["' + said + b'"]')
+        decoded = json_text.loads(b'["' + data + b'"]')
     except ValueError:
         return
-    json.dumps(read, ensure_ascii=False).encode()
+    json.dumps(decoded, ensure_ascii=False).encode()
 
 
 def test_a_resource_with_invalid_utf8_is_dropped() -> None:
-    """It could not be sent back to Mesos unchanged.  A literal U+FFFD can, so it is kept."""
+    """The resource could not be sent back to Mesos unchanged.
+
+    A literal U+FFFD can, so it is kept.
+    """
     offers = b'[{"resources": [{"role": "\xff"}]}, {"resources": [{"role": "\xef\xbf\xbd"}]}]'
     assert json_text.loads(offers) == [{"resources": []}, {"resources": [{"role": "\ufffd"}]}]

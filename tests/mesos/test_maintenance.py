@@ -10,38 +10,38 @@ import pytest
 from etcdmesos.mesos.offers import MachineWindow, ScheduleParser, Unavailability
 
 HOUR = {"start": {"nanoseconds": 60 * 10**9}, "duration": {"nanoseconds": 3600 * 10**9}}
-FOR_EVER = {"start": {"nanoseconds": 60 * 10**9}}
+FOREVER = {"start": {"nanoseconds": 60 * 10**9}}
 
 
-def read(body: bytes) -> tuple[MachineWindow, ...]:
+def parse_schedule(body: bytes) -> tuple[MachineWindow, ...]:
     """Parse `body` as a schedule, one byte at a time."""
-    reading = ScheduleParser()
+    parser = ScheduleParser()
     for byte in body:
-        reading.feed(bytes([byte]))
-    return reading.result()
+        parser.feed(bytes([byte]))
+    return parser.result()
 
 
 def test_a_maintenance_schedule_is_parsed_into_a_window_for_each_machine() -> None:
     """A window without a duration never ends."""
     windows = [
         {"machine_ids": [{"hostname": "node1", "ip": "10.0.0.1"}], "unavailability": HOUR},
-        {"machine_ids": [{"hostname": "node2"}, {"ip": "10.0.0.3"}], "unavailability": FOR_EVER},
+        {"machine_ids": [{"hostname": "node2"}, {"ip": "10.0.0.3"}], "unavailability": FOREVER},
     ]
-    for_ever = Unavailability(start=60.0, end=math.inf)
-    assert read(json.dumps({"windows": windows}).encode()) == (
+    forever = Unavailability(start=60.0, end=math.inf)
+    assert parse_schedule(json.dumps({"windows": windows}).encode()) == (
         MachineWindow(
             hostname="node1", ip="10.0.0.1", window=Unavailability(start=60.0, end=3660.0)
         ),
-        MachineWindow(hostname="node2", window=for_ever),
-        MachineWindow(ip="10.0.0.3", window=for_ever),
+        MachineWindow(hostname="node2", window=forever),
+        MachineWindow(ip="10.0.0.3", window=forever),
     )
-    assert read(b"{}") == ()
+    assert parse_schedule(b"{}") == ()
 
 
 @pytest.mark.parametrize("body", [b"", b"[]", b'{"windows": [{"machine_ids": [{}]}]}'])
 def test_a_malformed_schedule_is_rejected(body: bytes) -> None:
     with pytest.raises((KeyError, TypeError, ValueError)):
-        read(body)
+        parse_schedule(body)
 
 
 def test_a_machine_matches_an_agent_if_every_given_field_matches() -> None:

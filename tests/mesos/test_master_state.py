@@ -19,21 +19,21 @@ from etcdmesos.mesos.master_state import (
 from etcdmesos.mesos.tasks import TaskState
 
 
-def read(state: Any, framework_name: str) -> MasterState:
-    return read_body([json.dumps(state).encode()], framework_name)
+def parse_state(state: Any, framework_name: str) -> MasterState:
+    return parse_state_body([json.dumps(state).encode()], framework_name)
 
 
-def read_body(body: Iterable[bytes], framework_name: str) -> MasterState:
-    reading = StateParser(framework_name)
+def parse_state_body(body: Iterable[bytes], framework_name: str) -> MasterState:
+    parser = StateParser(framework_name)
     for data in body:
-        reading.feed(data)
-    return reading.result()
+        parser.feed(data)
+    return parser.result()
 
 
-def read_tasks(body: bytes) -> Mapping[str, tuple[ListedTask, ...]]:
-    reading = TasksParser()
-    reading.feed(body)
-    return reading.result()
+def parse_tasks(body: bytes) -> Mapping[str, tuple[ListedTask, ...]]:
+    parser = TasksParser()
+    parser.feed(body)
+    return parser.result()
 
 
 def task(task_id: str, state: str = "TASK_RUNNING", **changes: Any) -> dict[str, Any]:
@@ -47,10 +47,10 @@ def framework(name: str = "etcd-c", **changes: Any) -> dict[str, Any]:
 def test_agents_are_counted_as_registered_outstanding_or_unreachable() -> None:
     """An inactive agent counts as registered only if an operator has deactivated it."""
     drained = {"id": "S5", "active": False, "deactivated": True}
-    away = {"id": "S1", "active": False, "deactivated": False}
-    state = read(
+    disconnected = {"id": "S1", "active": False, "deactivated": False}
+    state = parse_state(
         {
-            "slaves": [{"id": "S0"}, away, {"id": "S2", "active": True}, drained],
+            "slaves": [{"id": "S0"}, disconnected, {"id": "S2", "active": True}, drained],
             "recovered_slaves": [{"id": "S3"}, {"id": "S4"}],
             "unreachable_slaves": 3,
             "frameworks": [],
@@ -62,7 +62,7 @@ def test_agents_are_counted_as_registered_outstanding_or_unreachable() -> None:
 
 
 @pytest.mark.parametrize(
-    ("agent", "role", "why"),
+    ("agent", "role", "reason"),
     [
         ({"unreserved_resources": {"cpus": 4.0}}, "*", ""),
         ({"active": False, "deactivated": True}, "*", "deactivation"),
@@ -75,25 +75,25 @@ def test_agents_are_counted_as_registered_outstanding_or_unreachable() -> None:
     ],
 )
 def test_agents_that_the_master_never_offers_are_listed_with_the_reason(
-    agent: dict[str, Any], role: str, why: str
+    agent: dict[str, Any], role: str, reason: str
 ) -> None:
-    reading = StateParser("etcd-c", role)
-    reading.feed(json.dumps({"slaves": [{"id": "S0", **agent}], "frameworks": []}).encode())
-    assert reading.result().withheld == ({"S0": why} if why else {})
+    parser = StateParser("etcd-c", role)
+    parser.feed(json.dumps({"slaves": [{"id": "S0", **agent}], "frameworks": []}).encode())
+    assert parser.result().withheld == ({"S0": reason} if reason else {})
 
 
 def test_the_remaining_quota_is_the_roles_limit_minus_its_consumption() -> None:
     """Mesos ignores the quotas of parent roles."""
     quota = {"limit": {"cpus": 4.0, "mem": 900.0}, "consumed": {"cpus": 1.0, "disk": 9.0}}
     roles = [{"name": "db", "quota": quota}, {"name": "db/etcd", "quota": {"limit": {}}}]
-    for role, left in {"db": {"cpus": 3.0, "mem": 900.0}, "db/etcd": {}, "new": {}}.items():
-        reading = QuotaParser(role)
-        reading.feed(json.dumps({"roles": [{"name": "*"}, *roles]}).encode())
-        assert reading.result() == left
+    for role, remaining in {"db": {"cpus": 3.0, "mem": 900.0}, "db/etcd": {}, "new": {}}.items():
+        parser = QuotaParser(role)
+        parser.feed(json.dumps({"roles": [{"name": "*"}, *roles]}).encode())
+        assert parser.result() == remaining
 
 
 def test_frameworks_that_are_completed_or_have_another_name_are_ignored() -> None:
-    state = read(
+    state = parse_state(
         {
             "slaves": [],
             "frameworks": [framework(), framework("marathon")],
@@ -105,12 +105,12 @@ def test_frameworks_that_are_completed_or_have_another_name_are_ignored() -> Non
 
 
 def test_a_frameworks_tasks_include_unreachable_but_not_completed_ones() -> None:
-    ours = framework(
+    own_framework = framework(
         tasks=[task("t-1")],
         unreachable_tasks=[task("t-2", "TASK_UNREACHABLE")],
         completed_tasks=[task("t-3", "TASK_FINISHED")],
     )
-    state = read({"slaves": [], "frameworks": [ours]}, "etcd-c")
+    state = parse_state({"slaves": [], "frameworks": [own_framework]}, "etcd-c")
     assert [(t.id, t.state) for t in state.frameworks[0].completed] == [("t-3", TaskState.FINISHED)]
     assert [(t.id, t.state) for t in state.frameworks[0].tasks] == [
         ("t-1", TaskState.RUNNING),
@@ -121,8 +121,8 @@ def test_a_frameworks_tasks_include_unreachable_but_not_completed_ones() -> None
 def test_a_repeated_task_label_keeps_its_first_value() -> None:
     """Labels may repeat; one without a value is empty."""
     labels = [{"key": "a", "value": "1"}, {"key": "a", "value": "2"}, {"key": "b"}]
-    ours = framework(tasks=[task("t-1", labels=labels)])
-    state = read({"slaves": [], "frameworks": [ours]}, "etcd-c")
+    own_framework = framework(tasks=[task("t-1", labels=labels)])
+    state = parse_state({"slaves": [], "frameworks": [own_framework]}, "etcd-c")
     assert state.frameworks[0].tasks[0].labels == {"a": "1", "b": ""}
 
 
@@ -140,37 +140,39 @@ def test_a_repeated_task_label_keeps_its_first_value() -> None:
 )
 def test_a_malformed_state_is_rejected_not_read_as_empty(data: Any) -> None:
     with pytest.raises((KeyError, TypeError, ValueError)):
-        read(data, "etcd-c")
+        parse_state(data, "etcd-c")
 
 
 def test_other_frameworks_tasks_are_not_kept_in_memory() -> None:
     others = [task(f"t-{n}", labels=[{"key": "k", "value": "v" * 200}]) for n in range(100)]
-    theirs = json.dumps(framework("marathon", tasks=others)).encode()
-    ours = json.dumps(framework(tasks=[task("etcd-1-1")], webui_url="http://h:1")).encode()
+    other_framework = json.dumps(framework("marathon", tasks=others)).encode()
+    own_framework = json.dumps(framework(tasks=[task("etcd-1-1")], webui_url="http://h:1")).encode()
 
     def body() -> Iterator[bytes]:
         yield b'{"slaves":[],"frameworks":['
         for _ in range(100):
-            yield theirs
+            yield other_framework
             yield b","
-        yield ours
+        yield own_framework
         yield b"]}"
 
     tracemalloc.start()
     try:
-        state = read_body(body(), "etcd-c")
+        state = parse_state_body(body(), "etcd-c")
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
     assert [(f.webui_url, len(f.tasks)) for f in state.frameworks] == [("http://h:1", 1)]
-    assert peak < 10 * len(theirs), f"{peak} bytes for a state of {100 * len(theirs)}"
+    assert peak < 10 * len(other_framework), (
+        f"{peak} bytes for a state of {100 * len(other_framework)}"
+    )
 
 
 def test_tasks_are_grouped_by_framework() -> None:
     """An old master ignores the framework filter of /tasks."""
     tasks = [task("a", framework_id="F1"), task("b", framework_id="F2")]
-    found = read_tasks(json.dumps({"tasks": tasks}).encode())
-    assert {name: [t.id for t in each] for name, each in found.items()} == {
+    by_framework = parse_tasks(json.dumps({"tasks": tasks}).encode())
+    assert {name: [t.id for t in group] for name, group in by_framework.items()} == {
         "F1": ["a"],
         "F2": ["b"],
     }
@@ -179,10 +181,12 @@ def test_tasks_are_grouped_by_framework() -> None:
 @pytest.mark.parametrize("body", [b"{}", b'{"tasks":{}}', b'{"tasks":[7]}', b"[]", b"<html>", b""])
 def test_a_malformed_task_list_is_rejected_not_read_as_empty(body: bytes) -> None:
     with pytest.raises((KeyError, TypeError, ValueError)):
-        read_tasks(body)
+        parse_tasks(body)
 
 
 def test_a_removed_framework_is_unrelated_only_if_it_has_another_name() -> None:
     completed = [framework(), framework("other")]
-    state = read({"slaves": [], "frameworks": [], "completed_frameworks": completed}, "etcd-c")
+    state = parse_state(
+        {"slaves": [], "frameworks": [], "completed_frameworks": completed}, "etcd-c"
+    )
     assert state.unrelated_frameworks == {"id of other"}

@@ -11,8 +11,8 @@ from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import PortRange
 
 
-def data(**changes: Any) -> dict[str, Any]:
-    made: dict[str, Any] = {
+def offer_json(**changes: Any) -> dict[str, Any]:
+    defaults: dict[str, Any] = {
         "id": {"value": "o-1"},
         "agent_id": {"value": "S0"},
         "framework_id": {"value": "fw"},
@@ -34,12 +34,12 @@ def data(**changes: Any) -> dict[str, Any]:
         ],
         "domain": {"fault_domain": {"region": {"name": "eu"}, "zone": {"name": "eu-1"}}},
     }
-    return {**made, **changes}
+    return {**defaults, **changes}
 
 
 def test_an_offers_ids_address_resources_attributes_and_domain_are_parsed() -> None:
-    """Ids, address, resources, attributes as text, and the fault domain."""
-    offer = Offer.from_json(data())
+    """Attributes of every type are converted to text."""
+    offer = Offer.from_json(offer_json())
     assert (offer.id, offer.agent_id, offer.hostname) == ("o-1", "S0", "node1")
     assert offer.address == "10.0.0.1"
     assert offer.attributes == {"rack": "r1", "level": "3", "span": "[1-2,5-9]", "kinds": "{a,b}"}
@@ -49,26 +49,32 @@ def test_an_offers_ids_address_resources_attributes_and_domain_are_parsed() -> N
 
 def test_the_address_falls_back_to_the_hostname() -> None:
     """An offer need not have a URL, attributes or a domain."""
-    bare = {k: v for k, v in data().items() if k not in ("url", "attributes", "domain")}
+    bare = {k: v for k, v in offer_json().items() if k not in ("url", "attributes", "domain")}
     offer = Offer.from_json(bare)
     assert (offer.address, offer.attributes, offer.region) == ("node1", {}, "")
-    assert Offer.from_json(data(url={"address": {"hostname": "x", "port": 1}})).address == "node1"
+    assert (
+        Offer.from_json(offer_json(url={"address": {"hostname": "x", "port": 1}})).address
+        == "node1"
+    )
 
 
 def test_an_offers_maintenance_window_is_parsed() -> None:
     """A window without a duration never ends."""
     start = {"nanoseconds": 1797537477047174144}
     window = {"start": start, "duration": {"nanoseconds": 3600000000000}}
-    down = Offer.from_json(data(unavailability=window)).unavailability
-    assert down is not None
-    assert (round(down.start, 3), down.end - down.start) == (1797537477.047, 3600)
-    for_good = Offer.from_json(data(unavailability={"start": start})).unavailability
-    assert for_good is not None
-    assert for_good.end == math.inf
-    assert Offer.from_json(data()).unavailability is None
+    maintenance = Offer.from_json(offer_json(unavailability=window)).unavailability
+    assert maintenance is not None
+    assert (round(maintenance.start, 3), maintenance.end - maintenance.start) == (
+        1797537477.047,
+        3600,
+    )
+    endless = Offer.from_json(offer_json(unavailability={"start": start})).unavailability
+    assert endless is not None
+    assert endless.end == math.inf
+    assert Offer.from_json(offer_json()).unavailability is None
 
 
-@pytest.mark.parametrize("lacking", ["id", "agent_id", "hostname"])
-def test_an_offer_without_id_agent_or_hostname_is_rejected(lacking: str) -> None:
+@pytest.mark.parametrize("missing", ["id", "agent_id", "hostname"])
+def test_an_offer_without_id_agent_or_hostname_is_rejected(missing: str) -> None:
     with pytest.raises(KeyError):
-        Offer.from_json({k: v for k, v in data().items() if k != lacking})
+        Offer.from_json({k: v for k, v in offer_json().items() if k != missing})

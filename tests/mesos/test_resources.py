@@ -1,4 +1,4 @@
-"""Arithmetic of resources, as Mesos means them."""
+"""Tests of arithmetic on Mesos resources."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ from etcdmesos.mesos.resources import (
 )
 
 PLAIN = {"role": "*"}
-OURS = {"role": "etcd"}
+RESERVED = {"role": "etcd"}
 
-tags = st.sampled_from([PLAIN, OURS, {"role": "*", "revocable": {}}, {"role": "*", "disk": {}}])
+tags = st.sampled_from([PLAIN, RESERVED, {"role": "*", "revocable": {}}, {"role": "*", "disk": {}}])
 scalars = st.lists(
     st.builds(
         Resource,
@@ -54,7 +54,7 @@ def thousandths(resources: tuple[Resource, ...] | list[Resource], name: str) -> 
     return sum(round(r.amount * 1000) for r in resources if r.name == name)
 
 
-def usable(resources: list[Resource]) -> set[int]:
+def usable_ports(resources: list[Resource]) -> set[int]:
     return {
         port
         for r in resources
@@ -76,28 +76,28 @@ def test_take_scalar_takes_the_exact_amount_of_usable_resources_or_raises(
     taken = take_scalar(resources, "cpus", wanted / 1000)
     assert thousandths(taken, "cpus") == wanted
     assert all(part.name == "cpus" and part.usable and part.amount > 0 for part in taken)
-    left = subtract_scalars(resources, taken)
-    assert thousandths(left, "cpus") == thousandths(resources, "cpus") - wanted
-    assert thousandths(left, "mem") == thousandths(resources, "mem")
-    assert all(r.amount >= 0 for r in left)
-    assert [(r.name, r.tags) for r in left] == [(r.name, r.tags) for r in resources]
+    remaining = subtract_scalars(resources, taken)
+    assert thousandths(remaining, "cpus") == thousandths(resources, "cpus") - wanted
+    assert thousandths(remaining, "mem") == thousandths(resources, "mem")
+    assert all(r.amount >= 0 for r in remaining)
+    assert [(r.name, r.tags) for r in remaining] == [(r.name, r.tags) for r in resources]
 
 
 @given(scalars, st.lists(st.integers(1, 2000), max_size=4))
-def test_taking_again_and_again_never_takes_too_much(
+def test_repeated_takes_never_exceed_the_usable_resources(
     resources: list[Resource], wants: list[int]
 ) -> None:
-    left: tuple[Resource, ...] = tuple(resources)
+    remaining: tuple[Resource, ...] = tuple(resources)
     sum_taken = 0
     for wanted in wants:
         try:
-            taken = take_scalar(left, "cpus", wanted / 1000)
+            taken = take_scalar(remaining, "cpus", wanted / 1000)
         except ValueError:
             break
-        left = subtract_scalars(left, taken)
+        remaining = subtract_scalars(remaining, taken)
         sum_taken += wanted
     assert sum_taken <= thousandths([r for r in resources if r.usable], "cpus")
-    assert round(scalar_total(left, "cpus") * 1000) + sum_taken == round(
+    assert round(scalar_total(remaining, "cpus") * 1000) + sum_taken == round(
         scalar_total(resources, "cpus") * 1000
     )
 
@@ -106,16 +106,18 @@ def test_taking_again_and_again_never_takes_too_much(
 def test_lowest_ports_are_distinct_usable_and_never_zero(
     resources: list[Resource], count: int
 ) -> None:
-    assert list(lowest_ports(resources, count)) == sorted(usable(resources))[:count]
+    assert list(lowest_ports(resources, count)) == sorted(usable_ports(resources))[:count]
 
 
 @given(port_lists, st.sets(st.integers(0, 30)))
 def test_without_ports_removes_only_the_given_ports(
     resources: list[Resource], ports: set[int]
 ) -> None:
-    left = without_ports(resources, ports)
-    assert usable(list(left)) == usable(resources) - ports
-    assert [r.tags for r in left if not r.ranges] == [r.tags for r in resources if not r.ranges]
+    remaining = without_ports(resources, ports)
+    assert usable_ports(list(remaining)) == usable_ports(resources) - ports
+    assert [r.tags for r in remaining if not r.ranges] == [
+        r.tags for r in resources if not r.ranges
+    ]
 
 
 @given(port_lists, st.integers(0, 6))
@@ -142,21 +144,21 @@ def test_a_port_that_is_not_offered_cannot_be_taken() -> None:
 
 def test_port_ranges_from_several_resources_are_returned_in_ascending_order() -> None:
     """Ranges come in any order and from several resources."""
-    one = Resource(name="ports", ranges=(PortRange(9, 9), PortRange(1, 2)), tags=PLAIN)
-    other = Resource(name="ports", ranges=(PortRange(4, 5),), tags=OURS)
-    assert port_ranges([one, other]) == (PortRange(1, 2), PortRange(4, 5), PortRange(9, 9))
+    first = Resource(name="ports", ranges=(PortRange(9, 9), PortRange(1, 2)), tags=PLAIN)
+    second = Resource(name="ports", ranges=(PortRange(4, 5),), tags=RESERVED)
+    assert port_ranges([first, second]) == (PortRange(1, 2), PortRange(4, 5), PortRange(9, 9))
 
 
 def test_reserved_resources_are_taken_before_unreserved_ones() -> None:
     taken = take_scalar(
         [
             Resource(name="cpus", amount=1.0, tags=PLAIN),
-            Resource(name="cpus", amount=0.3, tags=OURS),
+            Resource(name="cpus", amount=0.3, tags=RESERVED),
         ],
         "cpus",
         0.5,
     )
-    assert [(part.amount, part.tags) for part in taken] == [(0.3, OURS), (0.2, PLAIN)]
+    assert [(part.amount, part.tags) for part in taken] == [(0.3, RESERVED), (0.2, PLAIN)]
 
 
 @pytest.mark.parametrize(

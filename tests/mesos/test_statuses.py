@@ -17,7 +17,7 @@ from etcdmesos.mesos.tasks import (
 
 
 def test_every_mesos_task_state_belongs_to_exactly_one_category() -> None:
-    """Alive, perhaps alive, dead, or never accepted: no state is two of them or none."""
+    """The categories are alive, possibly alive, dead, and never accepted."""
     kinds = (ALIVE, MAY_RUN, DEAD, REFUSED)
     assert all(sum(state in kind for kind in kinds) == 1 for state in TaskState)
 
@@ -38,15 +38,15 @@ def test_a_task_reported_gone_counts_as_dead_only_once_confirmed(
     state: TaskState,
 ) -> None:
     """A uuid shows that the agent sent the status.  A silent member confirms it as well."""
-    said = TaskStatus(task_id="t", state=state)
-    assert said.terminal
-    assert not said.dead
-    assert evolve(said, uuid="u").dead
-    assert evolve(said, confirmed=True).dead
+    status = TaskStatus(task_id="t", state=state)
+    assert status.terminal
+    assert not status.dead
+    assert evolve(status, uuid="u").dead
+    assert evolve(status, confirmed=True).dead
 
 
 def test_an_unknown_unreachable_or_lost_task_does_not_count_as_dead() -> None:
-    """A task that a master cannot vouch for may still run (invariant 6)."""
+    """A task that the master cannot confirm may still run (invariant 6)."""
     for state in (TaskState.UNKNOWN, TaskState.UNREACHABLE, TaskState.LOST):
         assert not TaskStatus(task_id="t", state=state).dead
 
@@ -103,7 +103,7 @@ def test_a_reconciliation_status_needs_no_uuid_or_agent_id() -> None:
     "data", [{}, {"task_id": {"value": "t"}}, {"task_id": {"value": "t"}, "state": "TASK_ODD"}]
 )
 def test_a_status_without_task_or_state_is_refused(data: dict[str, object]) -> None:
-    """A state of a newer Mesos is an error to the caller, not a guess."""
+    """An unknown state from a newer Mesos raises an error.  The parser does not guess."""
     with pytest.raises((KeyError, ValueError)):
         TaskStatus.from_json(data)
 

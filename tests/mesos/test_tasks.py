@@ -16,16 +16,16 @@ from tests.cluster import make
 from tests.locator.make import listed, listing
 
 
-def launched() -> Task:
+def member_task() -> Task:
     settings = make.settings(1, etcd_options=("--snapshot-count=7",))
-    (place,) = choose_placements([make.offer("a-1")], 1, settings)
-    member = new_member(place, 1, 1, settings)
+    (placement,) = choose_placements([make.offer("a-1")], 1, settings)
+    member = new_member(placement, 1, 1, settings)
     record = make.record(member, size=1)
-    return server_task(member, place, record, settings)
+    return server_task(member, placement, record, settings)
 
 
 def test_task_and_executor_resources_add_up_to_the_configured_amounts() -> None:
-    info = task_info(launched(), "fw-1")
+    info = task_info(member_task(), "fw-1")
     sums: dict[str, float] = {}
     for part in (*info["resources"], *info["executor"]["resources"]):
         if part["type"] == "SCALAR":
@@ -39,7 +39,7 @@ def test_task_and_executor_resources_add_up_to_the_configured_amounts() -> None:
 
 
 def test_executor_info_fetches_the_executor_and_etcd_and_says_where_to_get_etcdutl() -> None:
-    executor = task_info(launched(), "fw-1")["executor"]
+    executor = task_info(member_task(), "fw-1")["executor"]
     assert executor["type"] == "CUSTOM"
     assert executor["framework_id"] == {"value": "fw-1"}
     assert executor["executor_id"] == {"value": "etcd-1-1"}
@@ -58,27 +58,27 @@ def test_the_command_names_a_user_only_if_one_is_configured() -> None:
 
     An empty name would be an unknown account, so it is omitted.
     """
-    task = attrs.evolve(launched(), user="etcd")
+    task = attrs.evolve(member_task(), user="etcd")
     assert task_info(task, "fw-1")["executor"]["command"]["user"] == "etcd"
-    assert "user" not in task_info(launched(), "fw-1")["executor"]["command"]
+    assert "user" not in task_info(member_task(), "fw-1")["executor"]["command"]
 
 
 def test_the_kill_policy_and_the_executor_get_the_same_grace_period() -> None:
-    info = task_info(launched(), "fw-1")
+    info = task_info(member_task(), "fw-1")
     assert info["kill_policy"]["grace_period"] == {"nanoseconds": 15 * 10**9}
     assert info["executor"]["shutdown_grace_period"] == {"nanoseconds": 15 * 10**9}
 
 
 def test_only_the_peer_port_is_published_with_protocol_tcp() -> None:
     """Mesos-DNS builds `_etcd-server._tcp` from every port whose protocol is tcp."""
-    discovery = task_info(launched(), "fw-1")["discovery"]
+    discovery = task_info(member_task(), "fw-1")["discovery"]
     protocols = [(p["name"], p["protocol"]) for p in discovery["ports"]["ports"]]
     assert discovery["name"] == "etcd-server"
     assert protocols == [("peer", "tcp"), ("client", "client")]
 
 
 def test_the_tasks_data_holds_the_member_spec() -> None:
-    task = launched()
+    task = member_task()
     info = task_info(task, "fw-1")
     spec = MemberSpec.from_json(base64.b64decode(info["data"]))
     assert spec.name == "etcd-1"
@@ -89,8 +89,8 @@ def test_the_tasks_data_holds_the_member_spec() -> None:
 
 
 def test_task_labels_identify_the_cluster_the_member_and_its_client_port() -> None:
-    """From the master's state alone one can tell cluster, member, generation and address."""
-    labels = {x["key"]: x["value"] for x in task_info(launched(), "fw-1")["labels"]["labels"]}
+    """The master's state alone identifies the cluster, member, generation and address."""
+    labels = {x["key"]: x["value"] for x in task_info(member_task(), "fw-1")["labels"]["labels"]}
     assert labels["etcd-mesos/cluster"] == "c"
     assert labels["etcd-mesos/member"] == "etcd-1"
     assert labels["etcd-mesos/generation"] == "1"
@@ -98,7 +98,7 @@ def test_task_labels_identify_the_cluster_the_member_and_its_client_port() -> No
 
 
 def test_a_task_info_is_serializable_as_json() -> None:
-    info = task_info(launched(), "fw-1")
+    info = task_info(member_task(), "fw-1")
     assert json.loads(json.dumps(info, allow_nan=False)) == info
 
 
@@ -111,5 +111,5 @@ def test_initial_cluster_prefers_the_peer_urls_from_etcds_member_list() -> None:
     """`etcdctl member update` changes them, and a member with different URLs cannot join."""
     members = [make.member(1, "a", id="1"), make.member(2, "b")]
     changed = listed(1, id="1", peer_urls=("http://one:1", "http://uno:1"))
-    told = initial_cluster(members, listing(changed))
-    assert told == "etcd-1=http://one:1,etcd-1=http://uno:1,etcd-2=http://10.0.0.2:31000"
+    flag = initial_cluster(members, listing(changed))
+    assert flag == "etcd-1=http://one:1,etcd-1=http://uno:1,etcd-2=http://10.0.0.2:31000"

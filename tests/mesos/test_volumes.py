@@ -12,9 +12,9 @@ from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Claim, Resource, claim_of, disk_root, volume_id
 
-OF_ROLE = {"allocation_info": {"role": "etcd"}, "role": "*"}
-ROOT = {"source": {"type": "MOUNT", "mount": {"root": "/mnt/one"}}}
-OF_CSI = {"disk": ROOT, "provider_id": {"value": "a plugin"}}
+ALLOCATED_TO_ROLE = {"allocation_info": {"role": "etcd"}, "role": "*"}
+MOUNT_DISK = {"source": {"type": "MOUNT", "mount": {"root": "/mnt/one"}}}
+CSI_DISK = {"disk": MOUNT_DISK, "provider_id": {"value": "a plugin"}}
 SETTINGS = Settings(
     cluster_name="c",
     framework_name="etcd-c",
@@ -35,47 +35,55 @@ def offer(*resources: Resource) -> Offer:
 
 
 def scalar(name: str, amount: float, **tags: object) -> Resource:
-    said = {"name": name, "type": "SCALAR", "scalar": {"value": amount}, **OF_ROLE, **tags}
-    return Resource.from_json(said)
+    fields = {
+        "name": name,
+        "type": "SCALAR",
+        "scalar": {"value": amount},
+        **ALLOCATED_TO_ROLE,
+        **tags,
+    }
+    return Resource.from_json(fields)
 
 
-def free(*disks: Resource) -> Offer:
+def offer_with_disks(*disks: Resource) -> Offer:
     """Return an offer with enough CPU, memory and ports for a member, plus `disks`."""
     ports = {"range": [{"begin": 31000, "end": 31005}]}
     return offer(
         scalar("cpus", 2.0),
         scalar("mem", 1024.0),
-        Resource.from_json({"name": "ports", "type": "RANGES", "ranges": ports, **OF_ROLE}),
+        Resource.from_json(
+            {"name": "ports", "type": "RANGES", "ranges": ports, **ALLOCATED_TO_ROLE}
+        ),
         *disks,
     )
 
 
 def test_a_member_restarts_on_its_reservation_and_no_other_can_take_it() -> None:
-    (place,) = choose_placements([free(scalar("disk", 4096.0))], 1, SETTINGS)
-    member = new_member(place, 1, 1, SETTINGS)
-    task = server_task(member, place, RECORD, SETTINGS)
+    (placement,) = choose_placements([offer_with_disks(scalar("disk", 4096.0))], 1, SETTINGS)
+    member = new_member(placement, 1, 1, SETTINGS)
+    task = server_task(member, placement, RECORD, SETTINGS)
     assert member.volume_size == 1024.0
-    assert {volume_id(one) for one in task.create} == {"etcd-1.fw"}
-    kept = [*task.resources, *task.executor_resources]
-    assert all(claim_of(one) == RECORD.claim_of("etcd-1") for one in kept)
+    assert {volume_id(resource) for resource in task.create} == {"etcd-1.fw"}
+    reserved = [*task.resources, *task.executor_resources]
+    assert all(claim_of(resource) == RECORD.claim_of("etcd-1") for resource in reserved)
     # The next offer contains the same resources.
-    back = offer(*(Resource.from_json(one.to_json()) for one in kept))
-    assert choose_placements([back], 1, evolve(SETTINGS, volumes=None)) == ()
-    again = restart_placement([back], member, SETTINGS, RECORD.claim_of("etcd-1"))
-    assert again is not None
-    assert again.volume is not None
-    assert volume_id(again.volume) == "etcd-1.fw"
-    assert restart_placement([back], member, SETTINGS, RECORD.claim_of("etcd-2")) is None
-    relaunched = server_task(member, again, RECORD, SETTINGS, own_data=True)
+    next_offer = offer(*(Resource.from_json(resource.to_json()) for resource in reserved))
+    assert choose_placements([next_offer], 1, evolve(SETTINGS, volumes=None)) == ()
+    restart = restart_placement([next_offer], member, SETTINGS, RECORD.claim_of("etcd-1"))
+    assert restart is not None
+    assert restart.volume is not None
+    assert volume_id(restart.volume) == "etcd-1.fw"
+    assert restart_placement([next_offer], member, SETTINGS, RECORD.claim_of("etcd-2")) is None
+    relaunched = server_task(member, restart, RECORD, SETTINGS, own_data=True)
     assert relaunched.reserve == relaunched.create == ()
     # A raised memory limit takes effect only if the agent has enough spare memory.
     larger = evolve(SETTINGS, memory=1024.0)
     for spare, memory in ((600.0, 1024.0), (100.0, 512.0)):
-        beside = offer(*back.resources, scalar("mem", spare))
-        place = restart_placement([beside], member, larger, RECORD.claim_of("etcd-1"))
-        assert place is not None
-        given = (*place.resources, *place.executor_resources)
-        assert sum(one.amount for one in given if one.name == "mem") == memory
+        with_spare = offer(*next_offer.resources, scalar("mem", spare))
+        placement = restart_placement([with_spare], member, larger, RECORD.claim_of("etcd-1"))
+        assert placement is not None
+        assigned = (*placement.resources, *placement.executor_resources)
+        assert sum(resource.amount for resource in assigned if resource.name == "mem") == memory
 
 
 @pytest.mark.parametrize(
@@ -84,9 +92,13 @@ def test_a_member_restarts_on_its_reservation_and_no_other_can_take_it() -> None
         (VolumeType.ROOT, [scalar("disk", 1100.0)], None),
         (VolumeType.ROOT, [scalar("disk", 1280.0)], 1024.0),
         (VolumeType.PATH, [scalar("disk", 4096.0)], None),
-        (VolumeType.MOUNT, [scalar("disk", 256.0), scalar("disk", 5000.0, disk=ROOT)], 5000.0),
-        (VolumeType.MOUNT, [scalar("disk", 256.0), scalar("disk", 1000.0, disk=ROOT)], None),
-        (VolumeType.MOUNT, [scalar("disk", 256.0), scalar("disk", 5000.0, **OF_CSI)], None),
+        (
+            VolumeType.MOUNT,
+            [scalar("disk", 256.0), scalar("disk", 5000.0, disk=MOUNT_DISK)],
+            5000.0,
+        ),
+        (VolumeType.MOUNT, [scalar("disk", 256.0), scalar("disk", 1000.0, disk=MOUNT_DISK)], None),
+        (VolumeType.MOUNT, [scalar("disk", 256.0), scalar("disk", 5000.0, **CSI_DISK)], None),
     ],
 )
 def test_placement_requires_a_disk_of_the_volumes_type_in_addition_to_sandbox_disk(
@@ -94,8 +106,10 @@ def test_placement_requires_a_disk_of_the_volumes_type_in_addition_to_sandbox_di
 ) -> None:
     """A MOUNT disk is always taken whole."""
     volumes = evolve(SETTINGS.volumes, type=kind)
-    places = choose_placements([free(*disks)], 1, evolve(SETTINGS, volumes=volumes))
-    assert [one.volume.amount for one in places if one.volume] == ([] if size is None else [size])
+    placements = choose_placements([offer_with_disks(*disks)], 1, evolve(SETTINGS, volumes=volumes))
+    assert [placement.volume.amount for placement in placements if placement.volume] == (
+        [] if size is None else [size]
+    )
 
 
 @pytest.mark.parametrize(
@@ -113,7 +127,7 @@ def test_a_forgotten_volume_is_created_only_on_its_former_disk(kind, saved, offe
     def with_disks(*roots):
         sources = ({"type": kind.upper(), kind: {"root": root}} for root in roots)
         disks = (scalar("disk", 1024.0, disk={"source": source}) for source in sources)
-        return [free(scalar("disk", 256.0), *disks)]
+        return [offer_with_disks(scalar("disk", 256.0), *disks)]
 
     settings = evolve(SETTINGS, volumes=evolve(SETTINGS.volumes, type=VolumeType(kind)))
     (first,) = choose_placements(with_disks("/own"), 1, settings)
@@ -121,14 +135,16 @@ def test_a_forgotten_volume_is_created_only_on_its_former_disk(kind, saved, offe
     if not saved:
         member = evolve(member, tasks=(evolve(member.tasks[0], launch_config={}),))
     claim = RECORD.claim_of("etcd-1")
-    place = restart_placement(with_disks(*offered), member, settings, claim, recreates_volume=True)
-    assert (place and disk_root(place.volume)) == chosen
+    placement = restart_placement(
+        with_disks(*offered), member, settings, claim, recreates_volume=True
+    )
+    assert (placement and disk_root(placement.volume)) == chosen
 
 
 def test_the_member_that_owns_a_reservation_is_identified_by_its_labels_alone() -> None:
     """Reservations of others have other labels, or none."""
     claim = Claim(framework_id="fw", cluster="c", member="etcd-1")
-    mine = scalar("cpus", 1.0, role="etcd", reservation={"labels": claim.to_json()})
-    other = scalar("cpus", 1.0, role="etcd", reservation={"principal": "somebody"})
-    assert (claim_of(mine), claim_of(other)) == (claim, None)
-    assert (mine.usable, other.usable) == (False, True)
+    claimed = scalar("cpus", 1.0, role="etcd", reservation={"labels": claim.to_json()})
+    other = scalar("cpus", 1.0, role="etcd", reservation={"principal": "another-framework"})
+    assert (claim_of(claimed), claim_of(other)) == (claim, None)
+    assert (claimed.usable, other.usable) == (False, True)

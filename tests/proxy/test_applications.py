@@ -36,7 +36,8 @@ KEY = base64.b64encode(b"key").decode()
 
 
 @pytest.fixture(params=VERSIONS)
-def stack(request, tmp_path):
+def proxied_etcd(request, tmp_path):
+    """Yield a cluster that can be partitioned, and a tcp proxy in front of it."""
     with (
         partitioned_cluster(request.param, tmp_path, "--max-request-bytes=8000000") as etcd,
         closing(master([], etcd)) as mesos,
@@ -54,8 +55,10 @@ def wait_for_routes(front, *members):
         pass
 
 
-def test_proxy_supports_watch_progress_leases_large_values_and_authentication(stack, tmp_path):
-    etcd, front = stack
+def test_proxy_supports_watch_progress_leases_large_values_and_authentication(
+    proxied_etcd, tmp_path
+):
+    etcd, front = proxied_etcd
     log, command = tmp_path / "watch", front.command("watch", "-i")
     with (
         log.open("wb") as output,
@@ -86,15 +89,15 @@ def test_proxy_supports_watch_progress_leases_large_values_and_authentication(st
     assert "user name is empty" in front.etcdctl("get", "key").stderr
 
 
-def test_only_the_watches_on_a_member_without_a_leader_are_closed(stack):
-    etcd, front = stack
+def test_only_the_watches_on_a_member_without_a_leader_are_closed(proxied_etcd):
+    etcd, front = proxied_etcd
     follower = next(member for member in etcd.members if member is not etcd.leading())
-    with ExitStack() as opened:
+    with ExitStack() as stack:
         watches = {}
 
         def watch_on_every_member():
             connection = http.client.HTTPConnection(front.address, timeout=LIMIT)
-            opened.callback(connection.close)
+            stack.callback(connection.close)
             connection.request("POST", "/v3/watch", json.dumps({"create_request": {"key": KEY}}))
             events = connection.getresponse()
             watches[int(json.loads(events.readline())["result"]["header"]["member_id"])] = events
@@ -114,7 +117,7 @@ def test_only_the_watches_on_a_member_without_a_leader_are_closed(stack):
     wait_for_routes(front, *etcd.members)
 
 
-def channels_by_member(etcd, front, opened):
+def channels_by_member(etcd, front, stack):
     """Return a gRPC channel through the proxy to each member, and which member leads."""
     for member in etcd.members:
         until(member.leader, f"{member.name} serves")
@@ -123,7 +126,7 @@ def channels_by_member(etcd, front, opened):
     channels = {}
 
     def reaches_every_member():
-        channel = opened.enter_context(grpc.insecure_channel(front.address, options))
+        channel = stack.enter_context(grpc.insecure_channel(front.address, options))
         listing = rpc.ClusterStub(channel).MemberList(rpc.MemberListRequest(), timeout=LIMIT)
         channels[members[listing.header.member_id]] = channel
         return len(channels) == len(members)
@@ -132,13 +135,15 @@ def channels_by_member(etcd, front, opened):
     return channels, etcd.leading()
 
 
-def test_writes_that_a_killed_leader_has_lost_get_etcds_error_but_a_waiting_lock_does_not(stack):
+def test_writes_that_a_killed_leader_has_lost_get_etcds_error_but_a_waiting_lock_does_not(
+    proxied_etcd,
+):
     """A busy machine may need several attempts, as the proxy must see both terms and the exit."""
-    etcd, front = stack
+    etcd, front = proxied_etcd
 
     def attempt():
-        with ExitStack() as opened, suppress(grpc.RpcError):
-            channels, leader = channels_by_member(etcd, front, opened)
+        with ExitStack() as stack, suppress(grpc.RpcError):
+            channels, leader = channels_by_member(etcd, front, stack)
             followers = [channel for member, channel in channels.items() if member is not leader]
             kv, key = rpc.KVStub(followers[0]), os.urandom(8)
             holder = kv.Put(rpc.PutRequest(key=key + b"/holder"), LIMIT)
@@ -150,7 +155,7 @@ def test_writes_that_a_killed_leader_has_lost_get_etcds_error_but_a_waiting_lock
             logged = front.said().count(FAILED_WRITES)
             leader.kill()
             # The data directory has the member list, so the initial cluster is not needed.
-            opened.callback(leader.start, "", options=etcd.options)
+            stack.callback(leader.start, "", options=etcd.options)
             put = rpc.PutRequest(key=key)
             writes = [rpc.KVStub(channel).Put.future(put, LIMIT) for channel in followers]
             errors = {(write.code(), write.details()) for write in writes}
@@ -166,10 +171,10 @@ def test_writes_that_a_killed_leader_has_lost_get_etcds_error_but_a_waiting_lock
     until(attempt, "the proxy fails both writes, and the lock is granted")
 
 
-def test_the_writes_that_a_paused_leader_holds_are_left_to_etcd(stack):
-    etcd, front = stack
-    with ExitStack() as opened:
-        channels, leader = channels_by_member(etcd, front, opened)
+def test_the_writes_that_a_paused_leader_holds_are_left_to_etcd(proxied_etcd):
+    etcd, front = proxied_etcd
+    with ExitStack() as stack:
+        channels, leader = channels_by_member(etcd, front, stack)
         put = rpc.PutRequest(key=b"key")
         leader.signal(signal.SIGSTOP)
         try:
@@ -205,19 +210,19 @@ def test_without_an_etcd_binary_the_proxy_listens_before_it_finds_a_cluster(tmp_
 
 
 @pytest.fixture
-def reaches():
+def check_until():
     """Yield a function that checks a URL until it has a condition, and returns all results."""
     events = queue.Queue()
 
     def wait(url, member_id, condition):
         results = []
 
-        def checked():
+        def has_condition():
             checks.submit(CheckMember(endpoint=Endpoint(member_id=member_id, url=url)))
             results.append(events.get(timeout=LIMIT))
             return results[-1].condition is condition
 
-        until(checked, f"{url} is {condition.value}")
+        until(has_condition, f"{url} is {condition.value}")
         return results
 
     def keep_result(event):
@@ -230,7 +235,7 @@ def reaches():
 
 @pytest.mark.parametrize(("version", "users"), [(VERSIONS[0], False), (VERSIONS[1], True)])
 def test_health_checks_distinguish_the_ways_in_which_a_member_can_fail(
-    tmp_path, reaches, version, users
+    tmp_path, check_until, version, users
 ):
     with etcd_cluster(version, 2, tmp_path, "--election-timeout=2000") as etcd:
         leader = etcd.leading()
@@ -238,28 +243,30 @@ def test_health_checks_distinguish_the_ways_in_which_a_member_can_fail(
         url, member_id = follower.client_url, follower.member_id()
         if users:
             enable_users(version, url, "root:secret")
-        reaches(url, member_id, Condition.SERVING)
-        assert f"{member_id} now has this address" in reaches(url, "1", Condition.DOWN)[-1].reason
+        check_until(url, member_id, Condition.SERVING)
+        assert (
+            f"{member_id} now has this address" in check_until(url, "1", Condition.DOWN)[-1].reason
+        )
 
-        def is_slow_before_it_misses_its_leader():
+        def degrades_before_losing_its_leader():
             leader.signal(signal.SIGCONT)
-            reaches(url, member_id, Condition.SERVING)
+            check_until(url, member_id, Condition.SERVING)
             leader.signal(signal.SIGSTOP)
-            results = reaches(url, member_id, Condition.NO_LEADER)
+            results = check_until(url, member_id, Condition.NO_LEADER)
             return Condition.DEGRADED in {result.condition for result in results}
 
-        until(is_slow_before_it_misses_its_leader)
-        assert not reaches(leader.client_url, "1", Condition.UNRESPONSIVE)[-1].has_exited
-        reaches(url, member_id, Condition.NO_LEADER)
+        until(degrades_before_losing_its_leader)
+        assert not check_until(leader.client_url, "1", Condition.UNRESPONSIVE)[-1].has_exited
+        check_until(url, member_id, Condition.NO_LEADER)
         follower.kill()
-        until(lambda: reaches(url, member_id, Condition.DOWN)[-1].has_exited)
+        until(lambda: check_until(url, member_id, Condition.DOWN)[-1].has_exited)
         # A refusal alone may come from a firewall.
-        refused = reaches(url, "2", Condition.DOWN)[-1]
+        refused = check_until(url, "2", Condition.DOWN)[-1]
         assert (refused.reason, refused.has_exited) == ("connection refused", False)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_health_checks_tell_a_hung_disk_from_a_late_response(tmp_path, reaches, version):
+def test_health_checks_distinguish_a_hung_disk_from_a_late_response(tmp_path, check_until, version):
     if blocker := slow_disk_blocker():
         pytest.skip(blocker)
     with etcd_cluster(version, 3, tmp_path) as etcd:
@@ -268,34 +275,34 @@ def test_health_checks_tell_a_hung_disk_from_a_late_response(tmp_path, reaches, 
         url, member_id = follower.client_url, follower.member_id()
 
         def completes_a_late_read():
-            reaches(url, member_id, Condition.SERVING)
+            check_until(url, member_id, Condition.SERVING)
             follower.signal(signal.SIGSTOP)
-            reaches(url, member_id, Condition.UNRESPONSIVE)
+            check_until(url, member_id, Condition.UNRESPONSIVE)
             follower.signal(signal.SIGCONT)
-            results = reaches(url, member_id, Condition.SERVING)
+            results = check_until(url, member_id, Condition.SERVING)
             return Condition.BUSY in {result.condition for result in results}
 
         with hung_disk(follower.process.pid):
             post(leader.client_url, "/v3/kv/put", {"key": KEY})
-            reaches(url, member_id, Condition.STUCK)
+            check_until(url, member_id, Condition.STUCK)
         until(completes_a_late_read)
 
 
 def test_a_member_with_a_full_database_counts_as_serving_so_clients_can_delete_keys(
-    tmp_path, reaches
+    tmp_path, check_until
 ):
     with etcd_cluster(VERSIONS[-1], 1, tmp_path, "--quota-backend-bytes=65536") as etcd:
         [member] = etcd.members
         put = {"key": KEY, "value": "eHh4" * 9000}
         until(lambda: "space exceeded" in str(post(member.client_url, "/v3/kv/put", put)))
-        reaches(member.client_url, member.member_id(), Condition.SERVING)
+        check_until(member.client_url, member.member_id(), Condition.SERVING)
 
 
 @pytest.mark.parametrize(
     "response", [b"SSH-2.0\r\n", b"HTTP/1.1 200 OK\r\n\r\n[]", b"HTTP/1.1 404 Not Found\r\n\r\n"]
 )
 def test_a_member_counts_as_down_if_a_server_other_than_etcd_answers_at_its_address(
-    reaches, response
+    check_until, response
 ):
     with peer(answering(response)) as url:
-        assert reaches(url, "1", Condition.DOWN)[-1].reason
+        assert check_until(url, "1", Condition.DOWN)[-1].reason

@@ -12,7 +12,7 @@ from etcdmesos.proxy.model import CheckMember, ClusterFound, FindCluster, Member
 from etcdmesos.proxy.routing import Condition
 from etcdmesos.statemachine.threads import Functions
 from tests.adapters.locator.servers import id_of, master, scheduler, url_of
-from tests.adapters.zookeeper.test_master import Masters, info
+from tests.adapters.zookeeper.masters import DetectedMasters, master_info
 from tests.support.free_ports import free_port
 from tests.support.process_state import leaves_no_trace
 from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
@@ -27,7 +27,7 @@ def etcd(tmp_path_factory):
         yield cluster
 
 
-def config(**settings):
+def make_config(**settings):
     defaults = {"master": f"127.0.0.1:{free_port()}", "cluster_name": "c", "front": "tcp"}
     return ProxyConfig(listen_client_urls=f"http://127.0.0.1:{free_port()}", **defaults | settings)
 
@@ -40,8 +40,10 @@ def serves(proxy_config, etcd):
 
 def test_two_proxies_run_in_one_process_and_stop_separately(etcd):
     with closing(master([], etcd)) as mesos:
-        tcp = config(master=mesos.address)
-        gateway = config(master=mesos.address, front="gateway", etcd_bin=str(binary(etcd.version)))
+        tcp = make_config(master=mesos.address)
+        gateway = make_config(
+            master=mesos.address, front="gateway", etcd_bin=str(binary(etcd.version))
+        )
         with leaves_no_trace(), Proxy(gateway):
             with Proxy(tcp):
                 until(lambda: serves(tcp, etcd) and serves(gateway, etcd), "both proxies serve")
@@ -54,16 +56,16 @@ def test_two_proxies_run_in_one_process_and_stop_separately(etcd):
 
 def test_a_restarted_proxy_serves_without_a_scheduler_while_the_master_hangs(etcd, state_folder):
     with closing(master([], etcd)) as mesos:
-        settings, abandoned = config(master=mesos.address), []
+        settings, abandoned = make_config(master=mesos.address), []
         with Proxy(settings):
             until(lambda: serves(settings, etcd), "the proxy serves")
         [file] = state_folder.iterdir()
-        written = file.stat()
+        first_stat = file.stat()
         mesos.on_get = lambda peer: abandoned.append(peer.hold())
         with leaves_no_trace(), Proxy(settings):
             until(lambda: serves(settings, etcd), "the restarted proxy serves")
-            assert not abandoned, "it has waited for the master's timeout"
-        assert file.stat().st_mtime_ns == written.st_mtime_ns
+            assert not abandoned, "the proxy waited for the master's timeout"
+        assert file.stat().st_mtime_ns == first_stat.st_mtime_ns
 
 
 def test_a_proxy_waits_for_zookeeper_before_it_warns_and_restarts_without_it(
@@ -73,10 +75,10 @@ def test_a_proxy_waits_for_zookeeper_before_it_warns_and_restarts_without_it(
     with (
         closing(scheduler([], etcd, framework_id="fw-1", generation=1)) as active,
         closing(master([], webui=f"http://me:hunter2@{active.address}/stats")) as mesos,
-        closing(Masters()) as masters,
+        closing(DetectedMasters()) as masters,
     ):
-        masters.enter(info(int(mesos.address.rpartition(":")[2])))
-        settings = config(master=masters.line.url(masters.path).replace("//", "//me:hunter2@"))
+        masters.add_candidate(master_info(int(mesos.address.rpartition(":")[2])))
+        settings = make_config(master=masters.line.url(masters.path).replace("//", "//me:hunter2@"))
         with Proxy(settings):
             until(lambda: serves(settings, etcd), "the proxy serves")
         [file] = state_folder.iterdir()
@@ -91,7 +93,7 @@ def test_a_proxy_waits_for_zookeeper_before_it_warns_and_restarts_without_it(
 
 def test_an_embedded_proxy_can_use_custom_member_discovery_and_health_checks(etcd):
     cluster = Cluster.of(Gateway(url_of(etcd), PATIENCE).list_members())
-    settings, checked = config(), set()
+    settings, checked = make_config(), set()
 
     def check(command):
         checked.add(command.endpoint.url)
@@ -112,12 +114,12 @@ def test_a_proxy_that_fails_to_start_releases_its_resources():
     def locator(post, default):
         raise LookupError("no registry")
 
-    proxy = Proxy(config(), locator=locator)
+    proxy = Proxy(make_config(), locator=locator)
     with leaves_no_trace(), pytest.raises(LookupError, match="no registry"):
         proxy.run()
 
 
 def test_a_proxy_can_be_stopped_cleanly_while_zookeeper_is_unreachable():
-    proxy = Proxy(config(master=f"zk://127.0.0.1:{free_port()}/mesos"))
+    proxy = Proxy(make_config(master=f"zk://127.0.0.1:{free_port()}/mesos"))
     with leaves_no_trace(), proxy:
         pass

@@ -17,7 +17,7 @@ CONTROLLER = proxy.Controller()
 FRONT = w.Front(
     kind=w.FrontKind.GRPC_PROXY, syncs_members=False, listen="here:1", advertise="here:1"
 )
-# With equal intervals, timers coincide, and the search has fewer moments to tell apart.
+# With equal intervals, timers coincide, so the search has fewer distinct states.
 SETTINGS = w.Settings(
     front=FRONT,
     lookup_interval=1,
@@ -40,15 +40,15 @@ class Host(Environment):
         self.reseeds = 0
 
     def process_started(self):
-        self.front = self.told = None  # the front is killed with its parent
+        self.front = self.reported_reseeds = None  # the front is killed with its parent
         self.signalled, self.stop_asked = frozenset(), False
 
     def carry_out(self, command):
         alive = self.front is not None and self.front.run == getattr(command, "run", None)
         match command:
             case w.FindCluster():
-                self.told = self.reseeds
-                return w.ClusterFound(cluster=CLUSTERS[self.told])
+                self.reported_reseeds = self.reseeds
+                return w.ClusterFound(cluster=CLUSTERS[self.reported_reseeds])
             case w.StartFront():
                 assert self.front is None, "a second front starts"
                 self.front = command
@@ -85,7 +85,9 @@ class Host(Environment):
             assert model.phase != "ended", "the proxy exits before its front"
             # The check also runs just before an instant command takes effect.
             stopping = self.front.run in self.signalled or model.under_way(w.SignalFront)
-            assert stopping or self.forwards_to(self.told), "clients still reach the old cluster"
+            assert stopping or self.forwards_to(self.reported_reseeds), (
+                "clients still reach the old cluster"
+            )
 
     def settled(self, model):
         if self.stop_asked:
@@ -93,13 +95,13 @@ class Host(Environment):
         return self.front is not None and self.forwards_to(self.reseeds)
 
 
-def explored(controller):
+def explore_proxy(controller):
     return explore(controller, lambda *_: w.Model(settings=SETTINGS), environment=Host, seconds=2)
 
 
 @pytest.mark.slow
 def test_one_proxy_process_runs_and_tracks_the_cluster_in_every_interleaving():
-    result = explored(CONTROLLER)
+    result = explore_proxy(CONTROLLER)
     assert result, str(result)
     assert result.unreached == ("forwarding",)
 
@@ -120,9 +122,9 @@ class TcpHost(Host):
         return super().carry_out(command)
 
     def check(self, model):
-        pending = any(isinstance(asked.command, w.SetRoutes) for asked in model.commands_asked)
+        pending = any(isinstance(request.command, w.SetRoutes) for request in model.commands_asked)
         if self.routes.keep and model.phase != "ended" and not pending:
-            current = endpoints_of(CLUSTERS[self.told])
+            current = endpoints_of(CLUSTERS[self.reported_reseeds])
             assert self.routes.keep.issubset(current), "clients still reach the old cluster"
 
     def settled(self, model):
@@ -143,12 +145,12 @@ def start_two(context):
 
 
 @pytest.mark.parametrize(
-    ("planted", "said"),
+    ("planted", "message"),
     [
         ({"start_front": start_two}, "a second front starts"),
         ({"front_must_stop": proxy.exit_requested}, "clients still reach the old cluster"),
         ({"kill_front": lambda context: context}, "does not settle: still stopping"),
     ],
 )
-def test_exploring_all_interleavings_finds_a_deliberate_bug_in_the_proxy(planted, said):
-    assert said in str(explored(CONTROLLER.variant(**planted)).counterexample)
+def test_exploring_all_interleavings_finds_a_deliberate_bug_in_the_proxy(planted, message):
+    assert message in str(explore_proxy(CONTROLLER.variant(**planted)).counterexample)

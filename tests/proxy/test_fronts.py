@@ -34,7 +34,7 @@ from etcdmesos.proxy.model import (
     StartFront,
 )
 from etcdmesos.statemachine.step import CommandDone, CommandFailed, Event
-from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.mesos.executor_events import Posted
 from tests.cli.test_saved_files import proxy_tls_flags
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import (
@@ -58,7 +58,7 @@ MakeFront = Callable[[str, FrontKind | None], tuple[Front, FrontProcess, Posted]
 
 @pytest.fixture
 def make_front(tmp_path: Path) -> Iterator[MakeFront]:
-    made: list[FrontProcess] = []
+    processes: list[FrontProcess] = []
 
     def make(version: str, kind: FrontKind | None) -> tuple[Front, FrontProcess, Posted]:
         """Create a front of `kind`.  None means that -front is not set."""
@@ -71,15 +71,15 @@ def make_front(tmp_path: Path) -> Iterator[MakeFront]:
         posted = Posted()
         folder = tmp_path / "front"
         folder.mkdir(exist_ok=True)
-        made.append(FrontProcess(posted, folder=folder, binary=str(etcd), address=address))
-        return front, made[-1], posted
+        processes.append(FrontProcess(posted, folder=folder, binary=str(etcd), address=address))
+        return front, processes[-1], posted
 
     yield make
-    for one in made:
-        one.close()
+    for process in processes:
+        process.close()
 
 
-def found(etcd: EtcdCluster) -> Cluster:
+def read_cluster(etcd: EtcdCluster) -> Cluster:
     return Cluster.of(Gateway(etcd.members[0].client_url, PATIENCE).list_members())
 
 
@@ -87,7 +87,7 @@ def etcdctl(
     version: str, address: str, *arguments: str, seconds: float = PATIENCE, value: bytes = b""
 ) -> bool:
     """Run etcdctl with `value` on stdin, and return whether it succeeds."""
-    done = subprocess.run(
+    process = subprocess.run(
         [str(binary(version, "etcdctl")), f"--endpoints={address}", *timeouts(seconds), *arguments],
         capture_output=True,
         input=value,
@@ -95,7 +95,7 @@ def etcdctl(
         timeout=90,
         check=False,
     )
-    return done.returncode == 0
+    return process.returncode == 0
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -106,19 +106,19 @@ def test_each_kind_of_etcd_proxy_serves_clients_and_exits_on_sigterm(
     """The v3 fronts also accept values above etcd's default size limit."""
     front, process, posted = make_front(version, kind)
     with etcd_cluster(version, 1, tmp_path / "etcd", "--max-request-bytes=4194304") as etcd:
-        start = StartFront(run=1, arguments=front.arguments(found(etcd)))
+        start = StartFront(run=1, arguments=front.arguments(read_cluster(etcd)))
         process.submit(start)
         posted.next(FrontStarted)
-        until(lambda: _is_well(process, posted), "the front answers")
+        until(lambda: _is_healthy(process, posted), "the front answers")
         if kind is not FrontKind.V2_PROXY:
             # etcd's own default is 1.5 MiB, etcdctl's 2.
             assert etcdctl(version, front.listen, "put", "key", value=b"x" * 1_900_000)
         process.submit(SignalFront(run=1, signal=signal.SIGTERM))
-        said = {type(event): event for event in (posted.next(Event), posted.next(Event))}
-        assert CommandDone in said
-        ended = said[FrontExited]
-        assert isinstance(ended, FrontExited)
-        assert ended.wait_status in (0, 1, -signal.SIGTERM)
+        events = {type(event): event for event in (posted.next(Event), posted.next(Event))}
+        assert CommandDone in events
+        exit_event = events[FrontExited]
+        assert isinstance(exit_event, FrontExited)
+        assert exit_event.wait_status in (0, 1, -signal.SIGTERM)
         process.submit(SignalFront(run=1, signal=signal.SIGTERM))
         assert "has already exited" in posted.next(CommandFailed).reason
 
@@ -131,11 +131,11 @@ def test_an_etcd_proxy_stays_healthy_when_authentication_is_enabled(
     """The anonymous check is denied, but authenticated clients are served."""
     front, process, posted = make_front(version, kind)
     with etcd_cluster(version, 1, tmp_path / "etcd") as etcd:
-        process.submit(StartFront(run=1, arguments=front.arguments(found(etcd))))
+        process.submit(StartFront(run=1, arguments=front.arguments(read_cluster(etcd))))
         posted.next(FrontStarted)
-        until(lambda: _is_well(process, posted), "the front answers")
+        until(lambda: _is_healthy(process, posted), "the front answers")
         enable_users(version, etcd.members[0].client_url, "root:secret")
-        assert _is_well(process, posted, has_users=found(etcd).has_users)
+        assert _is_healthy(process, posted, has_users=read_cluster(etcd).has_users)
         assert etcdctl(version, front.listen, "--user=root:secret", "put", "key", "value")
 
 
@@ -143,7 +143,7 @@ def test_an_etcd_proxy_stays_healthy_when_authentication_is_enabled(
 def test_grpc_proxy_with_a_certificate_needs_full_urls_to_reach_members_without_tls(
     tmp_path: Path, make_front: MakeFront, users: bool
 ) -> None:
-    """Given bare addresses, it tries TLS and fails its check."""
+    """Given bare addresses, grpc-proxy tries TLS and fails its check."""
     version, root = VERSIONS[-1], "root:secret"
     front, process, posted = make_front(version, FrontKind.GRPC_PROXY)
     files = (flag.partition("=")[2] for flag in proxy_tls_flags(tmp_path))
@@ -154,20 +154,22 @@ def test_grpc_proxy_with_a_certificate_needs_full_urls_to_reach_members_without_
     with etcd_cluster(version, 1, tmp_path / "etcd") as etcd:
         if users:
             enable_users(version, etcd.members[0].client_url, root)
-        process.submit(StartFront(run=1, arguments=front.arguments(found(etcd))))
+        process.submit(StartFront(run=1, arguments=front.arguments(read_cluster(etcd))))
         posted.next(FrontStarted)
-        until(partial(_answers, front), "the front answers")
-        assert not _is_well(process, posted, run=1, has_users=users)
+        until(partial(_responds, front), "the front answers")
+        assert not _is_healthy(process, posted, run=1, has_users=users)
         process.submit(SignalFront(run=1, signal=signal.SIGTERM))
         assert {type(posted.next(Event)) for _ in range(2)} == {CommandDone, FrontExited}
-        process.submit(StartFront(run=2, arguments=front.arguments(found(etcd), by_scheme=True)))
+        process.submit(
+            StartFront(run=2, arguments=front.arguments(read_cluster(etcd), by_scheme=True))
+        )
         posted.next(FrontStarted)
-        until(partial(_is_well, process, posted, run=2, has_users=users), "the front is well")
+        until(partial(_is_healthy, process, posted, run=2, has_users=users), "the front is healthy")
         user = (f"--user={root}",) if users else ()
         assert etcdctl(version, front.listen, *user, "put", "key", "value")
 
 
-def _answers(front: Front) -> bool:
+def _responds(front: Front) -> bool:
     """Return whether the front responds to /health, healthy or not."""
     try:
         return bool(
@@ -177,7 +179,7 @@ def _answers(front: Front) -> bool:
         return False
 
 
-def _is_well(
+def _is_healthy(
     process: FrontProcess,
     posted: Posted,
     kind: FrontKind = FrontKind.GRPC_PROXY,
@@ -202,30 +204,30 @@ def test_an_etcd_proxy_stays_healthy_while_etcd_is_out_of_space(
             pass
         for kind in ETCD_FRONTS:
             front, process, posted = make_front(version, kind)
-            process.submit(StartFront(run=1, arguments=front.arguments(found(etcd))))
+            process.submit(StartFront(run=1, arguments=front.arguments(read_cluster(etcd))))
             posted.next(FrontStarted)
-            until(partial(_is_well, process, posted, kind), f"{kind} answers")
+            until(partial(_is_healthy, process, posted, kind), f"{kind} answers")
             process.close()
 
 
 def test_a_restarted_v2_proxy_forgets_its_former_members(
     tmp_path: Path, make_front: MakeFront
 ) -> None:
-    """It stores its members on disk, and would otherwise keep using them."""
+    """The v2 proxy stores its members on disk, and would otherwise keep using them."""
     front, process, posted = make_front(VERSIONS[-1], FrontKind.V2_PROXY)
     for run in (1, 2):
         with etcd_cluster(VERSIONS[-1], 1, tmp_path / f"etcd-{run}") as etcd:
-            process.submit(StartFront(run=run, arguments=front.arguments(found(etcd))))
+            process.submit(StartFront(run=run, arguments=front.arguments(read_cluster(etcd))))
             posted.next(FrontStarted)
-            until(partial(_is_well, process, posted, run=run), "the front answers")
+            until(partial(_is_healthy, process, posted, run=run), "the front answers")
             process.submit(SignalFront(run=run, signal=signal.SIGTERM))
             assert {type(posted.next(Event)) for _ in range(2)} == {CommandDone, FrontExited}
 
 
 def test_grpc_proxy_syncs_its_member_list_in_etcd_3_5_but_not_in_3_4(make_front: MakeFront) -> None:
-    """Debian's 3.4.23 knows no automatic sync, 3.5.30 does."""
-    follows = {v: make_front(v, FrontKind.GRPC_PROXY)[0].syncs_members for v in VERSIONS}
-    assert follows == {VERSIONS[0]: False, VERSIONS[1]: True}
+    """Debian's etcd 3.4.23 has no automatic sync, but 3.5.30 does."""
+    syncs_members = {v: make_front(v, FrontKind.GRPC_PROXY)[0].syncs_members for v in VERSIONS}
+    assert syncs_members == {VERSIONS[0]: False, VERSIONS[1]: True}
     assert not make_front(VERSIONS[-1], FrontKind.GATEWAY)[0].syncs_members
 
 
@@ -236,23 +238,26 @@ def test_grpc_proxy_with_auto_sync_sends_nothing_to_a_learner(
     version = VERSIONS[-1]
     front, process, posted = make_front(version, FrontKind.GRPC_PROXY)
     with etcd_cluster(version, 1, tmp_path / "etcd") as etcd:
-        process.submit(StartFront(run=1, arguments=front.arguments(found(etcd))))
+        process.submit(StartFront(run=1, arguments=front.arguments(read_cluster(etcd))))
         posted.next(FrontStarted)
-        until(lambda: _is_well(process, posted), "the front answers")
+        until(lambda: _is_healthy(process, posted), "the front answers")
         learner = etcd.add_learner()
         synced = time.monotonic() + 3.0
         while time.monotonic() < synced:
             assert etcdctl(version, front.listen, "get", "key")
         gateway = Gateway(etcd.members[0].client_url, PATIENCE)
-        until(lambda: _promoted(gateway, learner.member_id()), "it is promoted")
+        until(lambda: _try_promote(gateway, learner.member_id()), "the learner is promoted")
         # The front needs a quorum, and so both voters, to read the new member list.  Freeze the
         # first voter only after the front has sent a read to the second.
-        before = _reads(learner)
-        answers = partial(_answers_serializable, version, front)
-        until(lambda: answers() and _reads(learner) > before, "the front has followed")
+        before = _read_count(learner)
+        serves_read = partial(_serves_serializable_read, version, front)
+        until(
+            lambda: serves_read() and _read_count(learner) > before,
+            "the front has sent a read to the new voter",
+        )
         etcd.members[0].signal(signal.SIGSTOP)
         try:
-            until(answers, "the second voter answers alone")
+            until(serves_read, "the second voter answers alone")
         finally:
             etcd.members[0].signal(signal.SIGCONT)
 
@@ -262,20 +267,25 @@ def test_a_watch_survives_a_frozen_member(tmp_path: Path, make_front: MakeFront)
     version = VERSIONS[-1]
     front, process, posted = make_front(version, FrontKind.GRPC_PROXY)
     log = tmp_path / "seen"
-    with etcd_cluster(version, 3, tmp_path / "etcd") as etcd, open(log, "wb") as seen:
-        process.submit(StartFront(run=1, arguments=front.arguments(found(etcd))))
+    with etcd_cluster(version, 3, tmp_path / "etcd") as etcd, open(log, "wb") as output:
+        process.submit(StartFront(run=1, arguments=front.arguments(read_cluster(etcd))))
         posted.next(FrontStarted)
         # The front has one watch of its own.
-        until(lambda: sum(map(_watches, etcd.members)), "the front answers")
-        before = [_watches(member) for member in etcd.members]
-        watcher = _watcher(version, front, seen)
+        until(lambda: sum(map(_watch_count, etcd.members)), "the front answers")
+        before = [_watch_count(member) for member in etcd.members]
+        watcher = _start_watcher(version, front, output)
         try:
-            until(lambda: _told(version, front.listen, log, b"before"), "there is a watch")
-            after = [_watches(member) for member in etcd.members]
-            there = next(n for n in range(3) if after[n] > before[n])
-            etcd.members[there].signal(signal.SIGSTOP)
-            others = ",".join(etcd.members[n].client_url for n in range(3) if n != there)
-            until(lambda: _told(version, others, log, b"after"), "the watch goes on")
+            until(
+                lambda: _put_reaches_watcher(version, front.listen, log, b"before"),
+                "the watch works",
+            )
+            after = [_watch_count(member) for member in etcd.members]
+            watched = next(n for n in range(3) if after[n] > before[n])
+            etcd.members[watched].signal(signal.SIGSTOP)
+            others = ",".join(etcd.members[n].client_url for n in range(3) if n != watched)
+            until(
+                lambda: _put_reaches_watcher(version, others, log, b"after"), "the watch continues"
+            )
         finally:
             watcher.kill()
             watcher.wait()
@@ -284,53 +294,60 @@ def test_a_watch_survives_a_frozen_member(tmp_path: Path, make_front: MakeFront)
 def test_authenticated_watches_keep_working_after_the_first_token_expires(
     tmp_path: Path, make_front: MakeFront
 ) -> None:
-    """grpc-proxy would merge them under the first one's token, which etcd forgets."""
+    """grpc-proxy would merge the watches under the first one's token, which expires."""
     version, root = VERSIONS[-1], "--user=root:secret"
     with etcd_cluster(version, 1, tmp_path / "etcd", "--auth-token-ttl=1") as etcd:
         enable_users(version, etcd.members[0].client_url, "root:secret")
         front, process, posted = make_front(version, None)
-        process.submit(StartFront(run=1, arguments=front.arguments(found(etcd))))
+        process.submit(StartFront(run=1, arguments=front.arguments(read_cluster(etcd))))
         posted.next(FrontStarted)
         until(lambda: etcdctl(version, front.listen, root, "get", "key"), "the front serves")
         watchers, logs = {}, [tmp_path / name for name in ("first", "second")]
 
-        def watches(log: Path) -> bool:
+        def watch_works(log: Path) -> bool:
             """Return whether the watch works.  Restart etcdctl if its token expired too early."""
             if log not in watchers or watchers[log].poll() is not None:
-                with open(log, "wb") as seen:
-                    watchers[log] = _watcher(version, front, seen, root)
-            return _told(version, front.listen, log, log.name.encode(), root)
+                with open(log, "wb") as output:
+                    watchers[log] = _start_watcher(version, front, output, root)
+            return _put_reaches_watcher(version, front.listen, log, log.name.encode(), root)
 
         try:
             for log in logs:
-                until(partial(watches, log), log.name)
+                until(partial(watch_works, log), log.name)
                 time.sleep(3.0)  # polling a token would extend its lifetime
             for log in logs:
-                until(partial(_told, version, front.listen, log, b"later", root), log.name)
+                until(
+                    partial(_put_reaches_watcher, version, front.listen, log, b"later", root),
+                    log.name,
+                )
         finally:
             for watcher in watchers.values():
                 watcher.kill()
                 watcher.wait()
 
 
-def _watcher(version: str, front: Front, seen: IO[bytes], *flags: str) -> subprocess.Popen[bytes]:
+def _start_watcher(
+    version: str, front: Front, output: IO[bytes], *flags: str
+) -> subprocess.Popen[bytes]:
     program = [str(binary(version, "etcdctl")), f"--endpoints={front.listen}", *PATIENT, *flags]
-    return subprocess.Popen([*program, "watch", "key"], stdout=seen, env={"ETCDCTL_API": "3"})
+    return subprocess.Popen([*program, "watch", "key"], stdout=output, env={"ETCDCTL_API": "3"})
 
 
-def _told(version: str, endpoints: str, log: Path, value: bytes, *flags: str) -> bool:
+def _put_reaches_watcher(
+    version: str, endpoints: str, log: Path, value: bytes, *flags: str
+) -> bool:
     """Write `value`, and return whether the watcher's `log` contains it."""
     etcdctl(version, endpoints, *flags, "put", "key", value.decode())
     return value in log.read_bytes()
 
 
-def _watches(member: EtcdProcess) -> int:
-    told = send_request(member.client_url, "/metrics", Deadline.from_now(PATIENCE)).body
-    found = re.search(rb"^etcd_debugging_mvcc_watcher_total (\d+)", told, re.MULTILINE)
-    return int(found[1]) if found is not None else 0
+def _watch_count(member: EtcdProcess) -> int:
+    metrics = send_request(member.client_url, "/metrics", Deadline.from_now(PATIENCE)).body
+    match = re.search(rb"^etcd_debugging_mvcc_watcher_total (\d+)", metrics, re.MULTILINE)
+    return int(match[1]) if match is not None else 0
 
 
-def _promoted(gateway: Gateway, member_id: str) -> bool:
+def _try_promote(gateway: Gateway, member_id: str) -> bool:
     try:
         gateway.promote(member_id)
     except Exception:
@@ -338,14 +355,14 @@ def _promoted(gateway: Gateway, member_id: str) -> bool:
     return True
 
 
-def _reads(member: EtcdProcess) -> int:
+def _read_count(member: EtcdProcess) -> int:
     """Return how many reads clients have sent to `member`."""
     metrics = send_request(member.client_url, "/metrics", Deadline.from_now(PATIENCE)).body
     match = re.search(rb'(?m)^grpc_server_started_total\{grpc_method="Range",.*\} (\d+)', metrics)
     return int(match[1]) if match is not None else 0
 
 
-def _answers_serializable(version: str, front: Front) -> bool:
+def _serves_serializable_read(version: str, front: Front) -> bool:
     # Read a new key, because the front answers repeated reads from its cache.
     key = f"key-{uuid.uuid4()}"
     return etcdctl(version, front.listen, "get", key, "--consistency=s", seconds=2)

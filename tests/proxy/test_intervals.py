@@ -8,24 +8,30 @@ from hypothesis import strategies as st
 
 from etcdmesos.proxy.model import ClusterNotFound, FrontKind
 from etcdmesos.proxy.routing import Condition
-from tests.proxy.test_leader_changes import elect_successor, holds, lost
-from tests.proxy.test_routing import World, ids
+from tests.proxy.simulated_proxy import (
+    SimulatedProxy,
+    elect_successor,
+    is_holding,
+    lost_periods,
+    member_ids,
+)
 
 NOT_FOUND = ClusterNotFound(why="no member responds", outdated=False)
 
 
-def world_with(jitter=0.5, **demand):
-    world = World(jitter=jitter)
-    world.demand(**demand)
-    world.run(20)
-    return world
+def proxy_with_demand(jitter=0.5, **demand):
+    """Return a proxy that has run for 20 s with the clients described by `demand`."""
+    sim = SimulatedProxy(jitter=jitter)
+    sim.demand(**demand)
+    sim.run(20)
+    return sim
 
 
-def requests(world, seconds):
-    """Return the number of checks by member, and of lookups."""
-    world.requests.clear()
-    world.run(seconds)
-    return Counter(world.requests)
+def count_requests(sim, seconds):
+    """Run for `seconds`, and return the number of checks by member, and of lookups."""
+    sim.requests.clear()
+    sim.run(seconds)
+    return Counter(sim.requests)
 
 
 @pytest.mark.parametrize(
@@ -37,7 +43,7 @@ def requests(world, seconds):
     ],
 )
 def test_a_member_is_checked_often_only_while_clients_use_it(demand, checks):
-    sent = requests(world_with(**demand), 100)
+    sent = count_requests(proxy_with_demand(**demand), 100)
     assert [sent[member] for member in (1, 2, 3)] == pytest.approx(checks, abs=1)
     assert sent["lookup"] == pytest.approx(50, abs=1)
 
@@ -50,18 +56,18 @@ def test_a_member_is_checked_often_only_while_clients_use_it(demand, checks):
 def test_only_a_proxy_with_a_waiting_request_hurries_at_a_leader_change(
     planned, demand, least, most
 ):
-    world = world_with(**demand)
-    world.requests.clear()
+    sim = proxy_with_demand(**demand)
+    sim.requests.clear()
     if planned:
-        world.advise(transfer_at=world.now + 5)
-        world.run(5)
-        world.elect(2)
-        world.run(5)
+        sim.advise(transfer_at=sim.now + 5)
+        sim.run(5)
+        sim.elect(2)
+        sim.run(5)
     else:
-        world.kill(1)
-        elect_successor(world)
-        world.run(8.7)
-    checks = Counter(world.requests)
+        sim.kill(1)
+        elect_successor(sim)
+        sim.run(8.7)
+    checks = Counter(sim.requests)
     assert least <= checks[2] <= most
     assert checks[3] <= most
 
@@ -70,76 +76,76 @@ def test_only_a_proxy_with_a_waiting_request_hurries_at_a_leader_change(
 def test_a_lost_write_fails_early_although_its_proxy_was_quiet_when_the_leader_exited(
     start, write_after
 ):
-    world = world_with(used=[2])
-    world.run(start)
-    world.kill(1)
-    world.set(Condition.NO_LEADER, 2, 3)
-    world.run(write_after)
-    written_at = world.now
-    world.run(1 - write_after)
-    world.exited.clear()  # etcd is restarted, so nothing shows the exit any more
-    world.set(Condition.NO_LEADER, 1)
-    world.run(0.4)
-    world.demand(used=[2], waiting=[2])
-    world.elect(2)
-    world.set(Condition.SERVING, 1, 2, 3)
-    world.run(0.5)
-    assert written_at in lost(world)[2]
+    sim = proxy_with_demand(used=[2])
+    sim.run(start)
+    sim.kill(1)
+    sim.set_condition(Condition.NO_LEADER, 2, 3)
+    sim.run(write_after)
+    written_at = sim.now
+    sim.run(1 - write_after)
+    sim.exited.clear()  # etcd is restarted, so nothing shows the exit any more
+    sim.set_condition(Condition.NO_LEADER, 1)
+    sim.run(0.4)
+    sim.demand(used=[2], waiting=[2])
+    sim.elect(2)
+    sim.set_condition(Condition.SERVING, 1, 2, 3)
+    sim.run(0.5)
+    assert written_at in lost_periods(sim)[2]
 
 
 def test_an_earlier_leader_change_that_is_seen_late_does_not_end_the_hold():
-    world = world_with(jitter=1.0)
-    world.run(world.model.checks[min(world.model.checks)].last_at + 15.5 - world.now)
-    world.elect(2)
-    world.advise(transfer_at=world.now + 6)
-    world.run(5.85)
-    world.demand(used=[2], waiting=[2])
-    world.run(0.14)
-    assert (world.model.term.number, holds(world)) == (world.term, True)
+    sim = proxy_with_demand(jitter=1.0)
+    sim.run(sim.model.checks[min(sim.model.checks)].last_at + 15.5 - sim.now)
+    sim.elect(2)
+    sim.advise(transfer_at=sim.now + 6)
+    sim.run(5.85)
+    sim.demand(used=[2], waiting=[2])
+    sim.run(0.14)
+    assert (sim.model.term.number, is_holding(sim)) == (sim.term, True)
 
 
 @given(start=st.floats(0, 10))
 def test_a_watcher_leaves_a_member_that_is_cut_off(start):
-    world = world_with(used=[2])
-    world.run(start)
-    world.set(Condition.NO_LEADER, 2)
-    world.run(4.1)
-    assert (world.accept, world.closed) == ({1, 3}, {2})
+    sim = proxy_with_demand(used=[2])
+    sim.run(start)
+    sim.set_condition(Condition.NO_LEADER, 2)
+    sim.run(4.1)
+    assert (sim.accept, sim.closed) == ({1, 3}, {2})
 
 
 def test_a_member_that_has_restarted_is_checked_before_the_next_one_is_drained():
-    world = world_with(jitter=1.0, used=[2])
-    world.kill(1)
-    world.kill(3)
-    world.run(1)
-    world.set(Condition.SERVING, 1, 3)
-    world.advise(draining=ids(2))
-    world.run(3.5)
-    assert (world.accept, world.drained) == ({1, 3}, [2])
+    sim = proxy_with_demand(jitter=1.0, used=[2])
+    sim.kill(1)
+    sim.kill(3)
+    sim.run(1)
+    sim.set_condition(Condition.SERVING, 1, 3)
+    sim.advise(draining=member_ids(2))
+    sim.run(3.5)
+    assert (sim.accept, sim.drained) == ({1, 3}, [2])
 
 
 def test_an_idle_proxy_backs_off_during_an_outage_until_a_client_comes():
-    world = world_with()
-    world.lookup = NOT_FOUND
-    world.set(Condition.NO_LEADER, 1, 2, 3)
-    world.run(70)
-    assert max(requests(world, 100).values()) <= 11
-    world.set(Condition.SERVING, 1, 2, 3)
-    world.demand(needs_member=True)
-    world.run(0.3)
-    assert world.accept == {1, 2, 3}
+    sim = proxy_with_demand()
+    sim.lookup = NOT_FOUND
+    sim.set_condition(Condition.NO_LEADER, 1, 2, 3)
+    sim.run(70)
+    assert max(count_requests(sim, 100).values()) <= 11
+    sim.set_condition(Condition.SERVING, 1, 2, 3)
+    sim.demand(needs_member=True)
+    sim.run(0.3)
+    assert sim.accept == {1, 2, 3}
 
 
 def test_failing_lookups_back_off_but_still_catch_every_notice_while_there_are_clients():
-    world = world_with(used=[2])
-    world.lookup = NOT_FOUND
-    assert requests(world, 5)["lookup"] >= 6
-    world.run(20)
-    assert requests(world, 100)["lookup"] == pytest.approx(50, abs=1)
+    sim = proxy_with_demand(used=[2])
+    sim.lookup = NOT_FOUND
+    assert count_requests(sim, 5)["lookup"] >= 6
+    sim.run(20)
+    assert count_requests(sim, 100)["lookup"] == pytest.approx(50, abs=1)
 
 
 def test_proxies_that_start_together_fall_out_of_step():
-    sent = [requests(world_with(jitter), 300) for jitter in (0.0, 0.5, 1.0)]
+    sent = [count_requests(proxy_with_demand(jitter), 300) for jitter in (0.0, 0.5, 1.0)]
     assert len({counts[1] for counts in sent}) == len({counts["lookup"] for counts in sent}) == 3
 
 
@@ -150,10 +156,10 @@ def test_proxies_that_start_together_fall_out_of_step():
 def test_lookups_ask_the_members_only_after_an_outage_that_is_longer_than_an_election(
     kind, results
 ):
-    world = World(kind)
-    seen = [world.members_serve]
-    world.set(Condition.NO_LEADER, 1, 2, 3)
+    sim = SimulatedProxy(kind)
+    seen = [sim.members_serve]
+    sim.set_condition(Condition.NO_LEADER, 1, 2, 3)
     for seconds in (4, 5):
-        world.run(seconds)
-        seen.append(world.members_serve)
+        sim.run(seconds)
+        seen.append(sim.members_serve)
     assert seen == results

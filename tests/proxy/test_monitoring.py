@@ -20,7 +20,7 @@ from etcdmesos.config.master import MasterAccess
 from etcdmesos.daemons.proxy import Proxy, ProxyConfig
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.flags import to_config
-from tests.adapters.etcd.test_watch import secured
+from tests.adapters.etcd.watched_etcd import run_tls_etcd
 from tests.adapters.locator.servers import TASKS, Server, master, task
 from tests.deployment.commands import CURRENT_USER_FLAG, check, checks_with, init
 from tests.locator.make import stats
@@ -36,8 +36,8 @@ TLS_FILES = ("ca.crt", "proxy.crt", "proxy.key")
 
 
 @pytest.fixture(scope="module")
-def shop(tmp_path_factory):
-    """Return the folder from `init` of a cluster that has one member."""
+def installation(tmp_path_factory):
+    """Yield the folder from `init` and the stub scheduler of a cluster that has one member."""
     folder = tmp_path_factory.mktemp("shop")
     with (
         closing(Server({})) as scheduler,
@@ -48,7 +48,7 @@ def shop(tmp_path_factory):
         names = f"-serves=127.0.0.1,{members_name('etcd-c')}"
         config = f"-config={folder}/scheduler.yaml"
         ctl.run(["client-cert", "m", names, config, f"-into={folder}"], {})
-        with secured("3.5.30", folder, folder) as etcd:
+        with run_tls_etcd("3.5.30", folder, folder) as etcd:
             status = Gateway(etcd.url, PATIENCE, tls_identity=etcd.tls_identity).status()
             members = [{"clientURL": etcd.url}]
             scheduler.bodies["/stats"] = stats(
@@ -58,13 +58,13 @@ def shop(tmp_path_factory):
             yield folder, scheduler
 
 
-class Machine:
+class ProxyMachine:
     """An application's machine.  The current folder has only the proxy's files."""
 
     def __init__(self, folder, scheduler):
         self.origin = folder
         self.scheduler = scheduler
-        self.copy("proxy.yaml", *TLS_FILES)
+        self.copy_files("proxy.yaml", *TLS_FILES)
         self.from_init = to_config(
             ProxyConfig,
             flags.parse_settings(
@@ -77,11 +77,11 @@ class Machine:
             listen_metrics_urls=f"http://127.0.0.1:{free_port()}",
         )
 
-    def copy(self, *names):
+    def copy_files(self, *names):
         for name in names:
             shutil.copy(self.origin / name, name)
 
-    def issue(self, seconds=90 * DAY, authority=None, **options):
+    def issue_certificate(self, seconds=90 * DAY, authority=None, **options):
         authority = authority or Authority.read(f"{self.origin}/ca.crt", f"{self.origin}/ca.key")
         issued = authority.issue(client_contents("proxy", time.time(), seconds, **options))
         Path("proxy.crt").write_bytes(issued.certificate)
@@ -110,12 +110,12 @@ class Machine:
 
 
 @pytest.fixture
-def machine(shop, tmp_path, monkeypatch):
+def machine(installation, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    return Machine(*shop)
+    return ProxyMachine(*installation)
 
 
-def other_ca(folder, seconds=100 * DAY):
+def install_other_ca(folder, seconds=100 * DAY):
     ca = Ca("other")
     return ca.install(Path(folder), ca.certificate(time.time() + seconds))
 
@@ -176,9 +176,11 @@ def test_the_grpc_proxy_child_process_survives_sighup(machine):
         os.kill(front, signal.SIGHUP)
         service.wait_until_ready()
         assert b"NOTIFY_SOCKET" not in Path(f"/proc/{front}/environ").read_bytes()
-        machine.issue()
+        machine.issue_certificate()
         assert "no restart is needed" in service.reload()
-        Path("ca.crt").write_bytes(Path("ca.crt").read_bytes() + other_ca("other").certificates)
+        Path("ca.crt").write_bytes(
+            Path("ca.crt").read_bytes() + install_other_ca("other").certificates
+        )
         assert service.reload().endswith(" settings=ca-cert-file")
 
 
@@ -188,11 +190,11 @@ def test_a_broken_mesos_ca_file_is_logged_once_and_its_last_valid_content_is_use
     Path("ca.crt").write_text("half copied")
     assert identity() == identity() == valid
     assert caplog.text.count("a TLS file is unusable") == 1
-    assert other_ca(".").certificates == identity().authorities
+    assert install_other_ca(".").certificates == identity().authorities
 
 
 def test_the_proxy_logs_a_warning_before_its_certificate_expires(machine, caplog):
-    machine.issue(600)  # less than a tenth of its lifetime, because it is backdated
+    machine.issue_certificate(600)  # less than a tenth of its lifetime, because it is backdated
     proxy = Proxy(machine.config)
     assert not caplog.text  # the program has not set up its log yet
     with proxy:
@@ -200,26 +202,26 @@ def test_the_proxy_logs_a_warning_before_its_certificate_expires(machine, caplog
 
 
 DAMAGE = {
-    # What happens to the files, the error, and the members that a running proxy can still use.
-    "expires": (lambda machine: machine.issue(3), "proxy.crt: expired at", 0),
+    # Each entry has the damage, the error, and how many members a running proxy can still use.
+    "expires": (lambda machine: machine.issue_certificate(3), "proxy.crt: expired at", 0),
     "missing": (lambda _: Path("proxy.key").unlink(), "proxy.key: No such file", 1),
     "mismatched": (
         lambda machine: shutil.copy(machine.origin / "m.key", "proxy.key"),
         "proxy.key: does not match",
         1,
     ),
-    "as_user": (lambda machine: machine.issue(as_user=True), "without -as-user", 1),
+    "as_user": (lambda machine: machine.issue_certificate(as_user=True), "without -as-user", 1),
     "foreign": (
-        lambda machine: machine.issue(authority=other_ca("other")),
+        lambda machine: machine.issue_certificate(authority=install_other_ca("other")),
         "proxy.crt: the members reject it; renew it",
         0,
     ),
     "all_foreign": (
-        lambda machine: machine.issue(authority=other_ca(".")),
+        lambda machine: machine.issue_certificate(authority=install_other_ca(".")),
         "ca.crt: is not the CA of this cluster; copy",
         0,
     ),
-    "ca_expired": (lambda _: other_ca(".", -DAY), "ca.crt: expired at", 0),
+    "ca_expired": (lambda _: install_other_ca(".", -DAY), "ca.crt: expired at", 0),
 }
 
 
@@ -249,7 +251,7 @@ def test_a_bad_tls_file_is_reported_by_name_and_repairing_it_needs_no_restart(
             assert status == 503
             assert message in reason
         until(check_names_the_file)  # on a busy machine, the member may time out instead
-        machine.copy(*TLS_FILES)
+        machine.copy_files(*TLS_FILES)
         machine.wait_for_metrics(usable_members=1, certificate_usable=1)
         until(machine.serves)
     assert "loaded the TLS files" in caplog.text
@@ -267,7 +269,7 @@ def test_the_check_command_tests_access_to_the_master_the_scheduler_and_the_memb
         assert checks_with("skipped", lines) == ["scheduler", "members"]
     with pytest.raises(BadUsage, match="-cluster-size is only for a scheduler"):
         machine.check("-cluster-size=3")
-    machine.issue(29 * DAY)
+    machine.issue_certificate(29 * DAY)
     assert "certificates" in checks_with("warning", machine.check())
 
     gone = [{"clientURL": f"https://127.0.0.1:{free_port()}"}]

@@ -35,21 +35,21 @@ def test_a_proxy_reports_its_expired_certificate_and_the_renewal_to_the_schedule
         admin_tls=True,
     )
 
-    def issue(lifetime):
+    def issue_certificate(lifetime):
         issued = authority.issue(client_contents("proxy", now, lifetime))
         (tmp_path / "proxy.crt").write_bytes(issued.certificate)
         (tmp_path / "proxy.key").write_bytes(issued.key)
 
-    def await_report(state, expiry):
-        def listed():
+    def assert_reported(state, expiry):
+        def matching_proxies():
             proxies = client.status().proxies
             return [proxy for proxy in proxies if proxy.certificate_expires_at == iso(expiry)]
 
-        [proxy] = until(listed, f"the proxy reports that its certificate is {state}")
+        [proxy] = until(matching_proxies, f"the proxy reports that its certificate is {state}")
         assert proxy.certificate == state
         assert (proxy.host, proxy.listen, proxy.version) == (socket.gethostname(), listen, VERSION)
 
-    issue(-60)
+    issue_certificate(-60)
     listen = f"127.0.0.1:{free_port()}"
     with Scheduler(scheduler_config) as scheduler:
         url = scheduler.admin_url
@@ -63,10 +63,10 @@ def test_a_proxy_reports_its_expired_certificate_and_the_renewal_to_the_schedule
             key_file=str(tmp_path / "proxy.key"),
         )
         with Proxy(proxy_config):
-            await_report("expired", now - 60)
-            issue(365 * DAY)
-            await_report("valid", now + 365 * DAY)
+            assert_reported("expired", now - 60)
+            issue_certificate(365 * DAY)
+            assert_reported("valid", now + 365 * DAY)
             # The proxy's copy of the CA can expire before its own certificate.
             (tmp_path / "old-ca.crt").write_bytes(ca.certificate(now + DAY))
             (tmp_path / "old-ca.crt").replace(tmp_path / "ca.crt")
-            await_report("expiring", now + DAY)
+            assert_reported("expiring", now + DAY)

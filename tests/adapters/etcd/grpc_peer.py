@@ -22,7 +22,7 @@ class Answer:
     data: Iterable[bytes]
     trailers: Mapping[str, str] | None = field(factory=lambda: dict(OK_TRAILERS))
     """The gRPC trailers.  With None, the stream is never completed."""
-    stays: bool = False
+    stays_open: bool = False
     """Whether the server keeps the connection open after sending."""
 
 
@@ -48,7 +48,7 @@ def serving(answer: Answer) -> Callable[[socket.socket], None]:
                 answer.trailers
             ) else http2.end_stream(1)
         connection.sendall(http2.data_to_send())
-        if answer.stays:
+        if answer.stays_open:
             connection.recv(1)
             connection.recv(1 << 20)
         else:

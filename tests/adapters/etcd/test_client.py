@@ -33,87 +33,87 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.real
 
 ROOT = "root:secret"
-FORGOTTEN_AFTER = 2
+TOKEN_TTL_SECONDS = 2
 """The seconds after which an unused token expires.  etcd's default is 300."""
 
 
 @pytest.fixture(scope="module")
 def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
     """Yield a cluster of three members whose tokens expire quickly."""
-    option = f"--auth-token-ttl={FORGOTTEN_AFTER}"
+    option = f"--auth-token-ttl={TOKEN_TTL_SECONDS}"
     with etcd_cluster(VERSIONS[-1], 3, tmp_path_factory.mktemp("etcd"), option) as cluster:
-        enable_users(cluster.version, urls(cluster), ROOT)
+        enable_users(cluster.version, endpoints(cluster), ROOT)
         yield cluster
 
 
-def urls(cluster: EtcdCluster) -> str:
+def endpoints(cluster: EtcdCluster) -> str:
     return ",".join(member.client_url for member in cluster.members)
 
 
-def client(cluster: EtcdCluster, user: str = ROOT) -> Any:
-    return cluster_client(urls(cluster).split(","), PATIENCE, *user.split(":"))
+def connect(cluster: EtcdCluster, user: str = ROOT) -> Any:
+    return cluster_client(endpoints(cluster).split(","), PATIENCE, *user.split(":"))
 
 
-def forgotten() -> None:
+def wait_for_token_expiry() -> None:
     """Wait until unused tokens have expired."""
-    time.sleep(2 * FORGOTTEN_AFTER + 1)  # etcd expires tokens silently, once a second
+    time.sleep(2 * TOKEN_TTL_SECONDS + 1)  # etcd expires tokens silently, once a second
 
 
 def test_a_client_keeps_working_after_its_auth_token_expires(etcd: EtcdCluster) -> None:
     """This covers requests, leases, and a new watch next to one that used the old token."""
-    with client(etcd) as ours:
-        lease = ours.lease(60)
-        forgotten()
+    with connect(etcd) as client:
+        lease = client.lease(60)
+        wait_for_token_expiry()
         assert lease.refresh()[0].TTL == 60
-        events, _ = ours.watch("first")
-        ours.put("first", "1")
+        events, _ = client.watch("first")
+        client.put("first", "1")
         assert next(events).value == b"1"
-        forgotten()
-        events, _ = ours.watch("second")
-        ours.put("second", "2")
+        wait_for_token_expiry()
+        events, _ = client.watch("second")
+        client.put("second", "2")
         assert next(events).value == b"2"
 
 
 def test_acquire_waits_until_the_lock_is_released_or_it_times_out(etcd: EtcdCluster) -> None:
-    with client(etcd) as ours, client(etcd) as theirs, ThreadPoolExecutor(1) as thread:
-        held, wanted = ours.lock("lock"), theirs.lock("lock")
-        assert held.acquire()
-        assert not wanted.acquire(timeout=0.5)
-        waits = thread.submit(wanted.acquire, timeout=None)
+    with connect(etcd) as client, connect(etcd) as other_client, ThreadPoolExecutor(1) as thread:
+        held_lock, other_lock = client.lock("lock"), other_client.lock("lock")
+        assert held_lock.acquire()
+        assert not other_lock.acquire(timeout=0.5)
+        acquisition = thread.submit(other_lock.acquire, timeout=None)
         time.sleep(0.5)
-        assert not waits.done()
-        assert held.release()
-        assert waits.result(PATIENCE)
-        assert (held.is_acquired(), wanted.is_acquired()) == (False, True)
-        assert wanted.refresh()[0].TTL == 60
+        assert not acquisition.done()
+        assert held_lock.release()
+        assert acquisition.result(PATIENCE)
+        assert (held_lock.is_acquired(), other_lock.is_acquired()) == (False, True)
+        assert other_lock.refresh()[0].TTL == 60
 
 
 def test_a_with_block_waits_for_the_lock_beyond_the_default_timeout(etcd: EtcdCluster) -> None:
     """`acquire` gives up after 10 s by default, but two clients must never both enter."""
 
-    def enter() -> bool:
-        with client(etcd) as theirs, theirs.lock("room") as wanted:
-            return bool(wanted.is_acquired())
+    def enter_lock() -> bool:
+        with connect(etcd) as other_client, other_client.lock("room") as lock:
+            return bool(lock.is_acquired())
 
-    with client(etcd) as ours, ThreadPoolExecutor(1) as thread:
-        with ours.lock("room"):
-            waits = thread.submit(enter)
+    with connect(etcd) as client, ThreadPoolExecutor(1) as thread:
+        with client.lock("room"):
+            acquisition = thread.submit(enter_lock)
             with pytest.raises(TimeoutError):
-                waits.result(12.0)
-        assert waits.result(PATIENCE)
+                acquisition.result(12.0)
+        assert acquisition.result(PATIENCE)
 
 
 def test_a_client_fails_over_to_a_member_where_its_token_has_expired(etcd: EtcdCluster) -> None:
     """Requests keep a token alive only on the member that receives them."""
-    with client(etcd) as ours:
-        until_then = time.monotonic() + 2 * FORGOTTEN_AFTER + 1
-        while time.monotonic() < until_then:
-            ours.put("key", "before")
+    with connect(etcd) as client:
+        deadline = time.monotonic() + 2 * TOKEN_TTL_SECONDS + 1
+        while time.monotonic() < deadline:
+            client.put("key", "before")
         first = etcd.members[0]
         first.kill()
-        until(lambda: written(ours), "another member takes it")
+        until(lambda: put_succeeds(client), "another member accepts the write")
         first.start(",".join(f"{m.name}={m.peer_url}" for m in etcd.members), options=etcd.options)
-        until(first.leader, "it is back")
+        until(first.leader, "the first member serves again")
 
 
 def test_a_client_fails_over_from_an_unresponsive_member(etcd: EtcdCluster) -> None:
@@ -121,12 +121,12 @@ def test_a_client_fails_over_from_an_unresponsive_member(etcd: EtcdCluster) -> N
 
     The failover takes about 20 s, where gRPC alone would wait for over a minute.
     """
-    with client(etcd) as ours:
-        ours.put("key", "before")
+    with connect(etcd) as client:
+        client.put("key", "before")
         first, stopped = etcd.members[0], time.monotonic()
         first.signal(signal.SIGSTOP)
         try:
-            until(lambda: written(ours), "another member takes it")
+            until(lambda: put_succeeds(client), "another member accepts the write")
             assert time.monotonic() - stopped < 45
         finally:
             first.signal(signal.SIGCONT)
@@ -134,61 +134,67 @@ def test_a_client_fails_over_from_an_unresponsive_member(etcd: EtcdCluster) -> N
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_client_fails_over_from_a_member_without_quorum(version: str, tmp_path: Path) -> None:
-    """Such a member answers pings, but serves no requests, lease renewals or watches.
+    """A member without quorum answers pings, but serves no requests, renewals or watches.
 
     The second URL belongs to another cluster here, which the client cannot tell.
     """
-    with etcd_cluster(version, 2, tmp_path / "a") as apart, etcd_cluster(version, 1, tmp_path) as b:
-        urls = [apart.members[0].client_url, b.members[0].client_url]
-        with cluster_client(urls, PATIENCE) as ours, cluster_client(urls, PATIENCE) as renewing:
-            events, _ = ours.watch("key")
-            ours.put("key", "before")
-            renewing.get("key")
-            apart.members[1].kill()
+    with (
+        etcd_cluster(version, 2, tmp_path / "a") as losing_quorum,
+        etcd_cluster(version, 1, tmp_path) as healthy,
+    ):
+        urls = [losing_quorum.members[0].client_url, healthy.members[0].client_url]
+        with (
+            cluster_client(urls, PATIENCE) as client,
+            cluster_client(urls, PATIENCE) as lease_client,
+        ):
+            events, _ = client.watch("key")
+            client.put("key", "before")
+            lease_client.get("key")
+            losing_quorum.members[1].kill()
             with pytest.raises(discovery.etcd3.exceptions.ConnectionFailedError):
                 list(events)
-            ours.put("key", "after")
-            events, _ = ours.watch("key", start_revision=1)
+            client.put("key", "after")
+            events, _ = client.watch("key", start_revision=1)
             assert next(events).value == b"after"
-            lease = ours.lease(60)
-            [renewed] = renewing.refresh_lease(lease.id)
+            lease = client.lease(60)
+            [renewed] = lease_client.refresh_lease(lease.id)
             assert renewed.TTL == 60
 
 
 def test_a_write_waits_for_a_leader(tmp_path: Path) -> None:
     """During an election no member has a leader, and etcd holds the write until there is one."""
     with etcd_cluster(VERSIONS[-1], 2, tmp_path) as cluster:
-        with cluster_client(urls(cluster).split(","), PATIENCE) as ours:
-            ours.put("key", "before")
+        with cluster_client(endpoints(cluster).split(","), PATIENCE) as client:
+            client.put("key", "before")
             first, second = cluster.members
             second.kill()
             until(lambda: not first.status().leader, "there is no leader")
             second.start(",".join(f"{m.name}={m.peer_url}" for m in cluster.members))
-            ours.put("key", "after")
+            client.put("key", "after")
 
 
 def test_a_watching_client_does_not_spin_while_all_members_are_down(tmp_path: Path) -> None:
-    """It could otherwise retry hundreds of times a second."""
+    """The client could otherwise retry hundreds of times a second."""
     with etcd_cluster(VERSIONS[-1], 1, tmp_path) as cluster:
-        with cluster_client([cluster.members[0].client_url], PATIENCE) as ours:
-            events, _ = ours.watch("key")
+        with cluster_client([cluster.members[0].client_url], PATIENCE) as client:
+            events, _ = client.watch("key")
             cluster.members[0].kill()
             with pytest.raises(discovery.etcd3.exceptions.ConnectionFailedError):
                 list(events)
             began = time.process_time()
             time.sleep(2)
             assert time.process_time() - began < 0.05
-        until(lambda: not _watching(), "its thread ends with it")
+        until(lambda: not _watch_thread_exists(), "the watch thread exits with the client")
 
 
-def _watching() -> bool:
-    return any(one.name.startswith("etcd3_watch") for one in threading.enumerate())
+def _watch_thread_exists() -> bool:
+    return any(thread.name.startswith("etcd3_watch") for thread in threading.enumerate())
 
 
-def written(ours: Any) -> bool:
+def put_succeeds(client: Any) -> bool:
     """Return whether a put succeeds.  It may fail if it went to a member that just died."""
     try:
-        ours.put("key", "after")
+        client.put("key", "after")
     except discovery.etcd3.Etcd3Exception:
         return False
     return True
@@ -203,14 +209,14 @@ def test_list_members_works_over_ipv6(tmp_path: Path) -> None:
         member.start(f"m={member.peer_url}")
         until(member.leader, "it serves")
         listed = GrpcGateway(member.client_url, PATIENCE).list_members()
-        assert [one.name for one in listed.members] == ["m"]
+        assert [entry.name for entry in listed.members] == ["m"]
 
 
 def test_a_watch_without_permission_raises(etcd: EtcdCluster) -> None:
     """Otherwise it would look like a watch on a key that never changes."""
-    etcdctl(etcd.version, urls(etcd), "user", "add", "app:pw", user=ROOT)
-    with client(etcd, "app:pw") as theirs, pytest.raises(Exception, match="permission denied"):
-        theirs.watch("key")
+    etcdctl(etcd.version, endpoints(etcd), "user", "add", "app:pw", user=ROOT)
+    with connect(etcd, "app:pw") as client, pytest.raises(Exception, match="permission denied"):
+        client.watch("key")
 
 
 def set_password(cluster: EtcdCluster, old: str, new: str) -> None:
@@ -220,21 +226,21 @@ def set_password(cluster: EtcdCluster, old: str, new: str) -> None:
     Gateway(url, PATIENCE, root).call("/v3/auth/user/changepw", change)
 
 
-def _logins(cluster: EtcdCluster) -> int:
+def _login_count(cluster: EtcdCluster) -> int:
     """Return the first member's count of logins, each of which costs a slow hash."""
-    said = send_request(
+    metrics = send_request(
         cluster.members[0].client_url, "/metrics", Deadline.from_now(PATIENCE)
     ).body.decode()
     return sum(
         int(line.split()[-1])
-        for line in said.splitlines()
+        for line in metrics.splitlines()
         if line.startswith("grpc_server_started_total") and '"Authenticate"' in line
     )
 
 
-def _takes(ours: Any, value: str) -> bool:
+def _put_is_authorized(client: Any, value: str) -> bool:
     try:
-        ours.put("key", value)
+        client.put("key", value)
     except grpc.RpcError:
         return False
     return True
@@ -245,17 +251,17 @@ def test_a_client_survives_changes_of_authentication_and_password(
     version: str, tmp_path: Path
 ) -> None:
     """An outdated password fails with etcd's error, but does not cost a slow hash each time."""
-    with etcd_cluster(version, 1, tmp_path / "etcd") as cluster, client(cluster) as ours:
-        ours.put("key", "without users")
-        enable_users(version, urls(cluster), ROOT)
-        ours.put("key", "with users")
+    with etcd_cluster(version, 1, tmp_path / "etcd") as cluster, connect(cluster) as client:
+        client.put("key", "without users")
+        enable_users(version, endpoints(cluster), ROOT)
+        client.put("key", "with users")
         set_password(cluster, "secret", "other")
-        asked = _logins(cluster)
+        logins_before = _login_count(cluster)
         for _ in range(10):
             with pytest.raises(Exception, match="authentication failed"):
-                ours.put("key", "old password")
-        assert _logins(cluster) - asked < 5
+                client.put("key", "old password")
+        assert _login_count(cluster) - logins_before < 5
         set_password(cluster, "other", "secret")
-        until(lambda: _takes(ours, "right again"), "it is taken")
-        etcdctl(version, urls(cluster), "auth", "disable", user=ROOT)
-        assert ours.get("key")[0] == b"right again"
+        until(lambda: _put_is_authorized(client, "right again"), "the password is accepted again")
+        etcdctl(version, endpoints(cluster), "auth", "disable", user=ROOT)
+        assert client.get("key")[0] == b"right again"

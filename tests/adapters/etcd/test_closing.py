@@ -20,10 +20,10 @@ KEY = {"key": "a2V5"}
 def restart(cluster: EtcdCluster, member: EtcdProcess) -> Gateway:
     """Restart `member`, and return its gateway once it has applied all committed entries."""
     member.kill()
-    initial = ",".join(f"{one.name}={one.peer_url}" for one in cluster.members)
+    initial = ",".join(f"{peer.name}={peer.peer_url}" for peer in cluster.members)
     member.start(initial, options=cluster.options)
     gateway = Gateway(member.client_url, PATIENCE)
-    until(lambda: gateway.call("/v3/kv/range", KEY), "it serves", ignoring=(GatewayError,))
+    until(lambda: gateway.call("/v3/kv/range", KEY), "the member serves", ignoring=(GatewayError,))
     return gateway
 
 
@@ -32,15 +32,15 @@ def test_a_member_that_was_down_when_the_cluster_became_read_only_rejects_all_wr
 ) -> None:
     with etcd_cluster(version, 3, tmp_path) as cluster:
         leader = cluster.leading()
-        away = next(one for one in cluster.members if one is not leader)
+        stopped = next(member for member in cluster.members if member is not leader)
         gateway = Gateway(leader.client_url, PATIENCE)
-        away.kill()
+        stopped.kill()
         lease = gateway.call("/v3/lease/grant", {"TTL": 600})["ID"]
-        written = gateway.call("/v3/kv/put", {**KEY, "lease": lease})["header"]["revision"]
+        last_revision = gateway.call("/v3/kv/put", {**KEY, "lease": lease})["header"]["revision"]
         alarm = closing_alarm(gateway.status().cluster_id)
-        assert stop_writes(gateway, alarm).revision == int(written)
+        assert stop_writes(gateway, alarm).revision == int(last_revision)
 
-        back = restart(cluster, away)
+        restarted = restart(cluster, stopped)
         for path, request in (
             ("/v3/kv/put", KEY),
             ("/v3/kv/deleterange", KEY),
@@ -48,9 +48,9 @@ def test_a_member_that_was_down_when_the_cluster_became_read_only_rejects_all_wr
             ("/v3/lease/revoke", {"ID": lease}),
         ):
             with pytest.raises(GatewayError, match="corrupt cluster"):
-                back.call(path, request)
-        health = stop_writes(back, alarm)
-        assert (health.revision, health.alarms) == (int(written), (alarm,))
+                restarted.call(path, request)
+        health = stop_writes(restarted, alarm)
+        assert (health.revision, health.alarms) == (int(last_revision), (alarm,))
 
 
 def test_writes_rejected_while_the_cluster_was_read_only_are_not_applied_on_restart(

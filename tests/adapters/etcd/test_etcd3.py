@@ -45,5 +45,5 @@ def test_another_clients_protobuf_messages_cause_no_name_conflict(tmp_path: Path
     """An application may use another etcd client, and may also use python-etcd3 directly."""
     with etcd_cluster("3.5.30", 1, tmp_path) as etcd:
         program = [sys.executable, "-W", "error", "-c", PROGRAM, etcd.members[0].client_url]
-        done = subprocess.run(program, capture_output=True, text=True)
-    assert (done.returncode, done.stderr) == (0, "")
+        process = subprocess.run(program, capture_output=True, text=True)
+    assert (process.returncode, process.stderr) == (0, "")

@@ -27,9 +27,9 @@ pytestmark = pytest.mark.real
 NO_GATEWAY = "--enable-grpc-gateway=false"
 
 
-def found(member: EtcdProcess, finder: Finder | None = None) -> FoundMember:
-    [one] = (finder or Finder(PATIENCE)).find([member.client_url]).members
-    return one
+def examine_member(member: EtcdProcess, finder: Finder | None = None) -> FoundMember:
+    [report] = (finder or Finder(PATIENCE)).find([member.client_url]).members
+    return report
 
 
 @pytest.mark.parametrize(
@@ -42,37 +42,37 @@ def test_an_external_etcd_can_be_probed_and_reconfigured_without_its_json_gatewa
 ) -> None:
     option = option.format(f"http://127.0.0.1:{free_port()}")
     with old_member(tmp_path, version, option) as member:
-        one = found(member)
-        assert (one.name, one.peer_urls) == ("m", (member.peer_url,))
-        assert one.health is not None
-        assert (one.health.version, one.health.leader) == (version, one.id)
-        assert bool(one.unmeasured) == (option != NO_GATEWAY)
-        assert one.options["max-txn-ops"] == "128"
+        report = examine_member(member)
+        assert (report.name, report.peer_urls) == ("m", (member.peer_url,))
+        assert report.health is not None
+        assert (report.health.version, report.health.leader) == (version, report.id)
+        assert bool(report.unmeasured) == (option != NO_GATEWAY)
+        assert report.options["max-txn-ops"] == "128"
 
         events: list[object] = []
         limits = {f"{kind}_timeout": PATIENCE for kind in ("probe", "progress", "change")}
         port = EtcdAdapter(events.append, **limits)
-        at = {"client_url": member.client_url, "outside": True}
+        target = {"client_url": member.client_url, "outside": True}
 
-        def outcome(command: c.Command) -> object:
+        def run_command(command: c.Command) -> object:
             events.clear()
             port.submit(command)
             return until(lambda: events, "the command has ended")[0]
 
         try:
-            assert isinstance(outcome(c.ProbeMember(member="m", **at)), e.MemberProbed)
+            assert isinstance(run_command(c.ProbeMember(member="m", **target)), e.MemberProbed)
             peer_url = f"http://127.0.0.1:{free_port()}"
-            add = c.AddLearner(member="new", peer_url=peer_url, **at)
-            assert isinstance(outcome(add), CommandDone)
-            listed = outcome(c.ListMembers(**at))
+            add = c.AddLearner(member="new", peer_url=peer_url, **target)
+            assert isinstance(run_command(add), CommandDone)
+            listed = run_command(c.ListMembers(**target))
             assert isinstance(listed, e.MembersListed)
             learner = listed.members.by_peer_url(peer_url)
             assert learner is not None
             assert learner.learner
-            refused = outcome(c.PromoteLearner(member="new", id=learner.id, **at))
+            refused = run_command(c.PromoteLearner(member="new", id=learner.id, **target))
             assert "etcdserver: can only promote a learner member which is in sync" in str(refused)
-            remove = c.RemoveMember(member="new", id=learner.id, **at)
-            assert isinstance(outcome(remove), CommandDone)
+            remove = c.RemoveMember(member="new", id=learner.id, **target)
+            assert isinstance(run_command(remove), CommandDone)
         finally:
             port.close()
 
@@ -88,14 +88,14 @@ def test_probing_detects_etcd_options_that_were_set_by_environment_variables(
     monkeypatch.setenv("ETCD_MAX_TXN_OPS", str(operations))
     monkeypatch.setenv("ETCD_MAX_REQUEST_BYTES", "5000000")
     with old_member(tmp_path, version) as member:
-        one = found(member)
-        assert (one.quota, one.v2, one.unmeasured) == (quota, V2Api.EMPTY, "")
-        assert one.options["max-request-bytes"] == "5000000"
-        assert one.options["max-txn-ops"] == str(min(operations, MAX_MEASURED_TXN_OPS))
+        report = examine_member(member)
+        assert (report.quota, report.v2, report.unmeasured) == (quota, V2Api.EMPTY, "")
+        assert report.options["max-request-bytes"] == "5000000"
+        assert report.options["max-txn-ops"] == str(min(operations, MAX_MEASURED_TXN_OPS))
         assert member.status().revision == 1
         put = urllib.request.Request(f"{member.client_url}/v2/keys/a?value=b", method="PUT")
         urllib.request.urlopen(put, timeout=PATIENCE).close()
-        assert found(member).v2 is V2Api.IN_USE
+        assert examine_member(member).v2 is V2Api.IN_USE
 
 
 def test_maintenance_calls_work_over_grpc(tmp_path: Path) -> None:
@@ -130,9 +130,9 @@ def test_inspecting_an_etcd_with_auth_enabled_requires_a_password(
     ) as member:
         finder, urls = Finder(PATIENCE, tls_identity=tls_identity), [member.client_url]
         assert finder.find(urls).refusal == ""
-        one = found(member, finder)
-        assert (one.quota, one.v2, one.unmeasured) == (2 << 30, V2Api.OFF, "")
-        assert one.options["max-request-bytes"] == "1572864"
+        report = examine_member(member, finder)
+        assert (report.quota, report.v2, report.unmeasured) == (2 << 30, V2Api.OFF, "")
+        assert report.options["max-request-bytes"] == "1572864"
         with pytest.raises(GatewayError, match="use an https:// URL"):
             finder.find([member.client_url.replace("https:", "http:")])
         files = {"cacert": "old.crt", "cert": "root.crt", "key": "root.key"}
@@ -147,7 +147,7 @@ def test_inspecting_an_etcd_with_auth_enabled_requires_a_password(
 
 
 @pytest.mark.parametrize(
-    ("old_trust_new", "new_trust_old", "option", "said"),
+    ("old_trust_new", "new_trust_old", "option", "refusal_prefix"),
     [
         (True, True, "", None),
         (False, True, "", ""),
@@ -157,9 +157,13 @@ def test_inspecting_an_etcd_with_auth_enabled_requires_a_password(
     ids=["accepted", "new CA unknown", "old CA unknown", "common name required"],
 )
 def test_a_tls_check_reports_whether_an_existing_cluster_would_accept_new_members(
-    tmp_path: Path, old_trust_new: bool, new_trust_old: bool, option: str, said: str | None
+    tmp_path: Path,
+    old_trust_new: bool,
+    new_trust_old: bool,
+    option: str,
+    refusal_prefix: str | None,
 ) -> None:
-    """How a refusal reads depends on whether the TLS alert arrives before the reset."""
+    """The refusal's text depends on whether the TLS alert arrives before the connection reset."""
     options, tls_identity = old_tls(tmp_path)
     authority = new_ca(tmp_path, "new")
     both = tmp_path / "both.crt"
@@ -171,7 +175,7 @@ def test_a_tls_check_reports_whether_an_existing_cluster_would_accept_new_member
     with old_member(
         tmp_path, VERSIONS[-1], *options, *option.split(), tls_identity=tls_identity
     ) as member:
-        one = found(
+        report = examine_member(
             member,
             Finder(
                 PATIENCE,
@@ -179,8 +183,8 @@ def test_a_tls_check_reports_whether_an_existing_cluster_would_accept_new_member
                 issue_trial_identity=trial_identity_issuer(authority, "etcd-new"),
             ),
         )
-        assert one.peer_failure == ""
-        if said is None:
-            assert one.peer_refusal == ""
+        assert report.peer_failure == ""
+        if refusal_prefix is None:
+            assert report.peer_refusal == ""
         else:
-            assert one.peer_refusal.startswith(f"{member.peer_url}: {said}")
+            assert report.peer_refusal.startswith(f"{member.peer_url}: {refusal_prefix}")

@@ -26,7 +26,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.real
 
 
-def refusal(call: Callable[[], object]) -> GatewayError:
+def expect_gateway_error(call: Callable[[], object]) -> GatewayError:
     with pytest.raises(GatewayError) as caught:
         call()
     assert "\n" not in str(caught.value)
@@ -39,27 +39,32 @@ def version(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture
-def one(version: str, tmp_path: Path) -> Iterator[EtcdCluster]:
+def single_member(version: str, tmp_path: Path) -> Iterator[EtcdCluster]:
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster:
         yield cluster
 
 
-def test_status_of_a_single_member_matches_etcdctl(one: EtcdCluster) -> None:
+def test_status_of_a_single_member_matches_etcdctl(single_member: EtcdCluster) -> None:
     """Ids, indexes, sizes and revision agree with etcdctl's own reading."""
-    [member] = one.members
+    [member] = single_member.members
     post(member.client_url, "/v3/kv/put", {"key": "YQ==", "value": "Yg=="})
     gateway = Gateway(member.client_url, PATIENCE)
-    etcdctl = [str(binary(one.version, "etcdctl")), "--endpoints", member.client_url, *PATIENT]
+    etcdctl = [
+        str(binary(single_member.version, "etcdctl")),
+        "--endpoints",
+        member.client_url,
+        *PATIENT,
+    ]
 
-    def both() -> tuple[MemberHealth, dict[str, Any]] | None:
+    def read_both_statuses() -> tuple[MemberHealth, dict[str, Any]] | None:
         """Return both readings, or None if a new etcd wrote its own entries between them."""
         before = gateway.status()
         command = [*etcdctl, "endpoint", "status", "-w", "json"]
-        said = subprocess.check_output(command, env={"ETCDCTL_API": "3"})
-        return (before, json.loads(said)[0]["Status"]) if gateway.status() == before else None
+        output = subprocess.check_output(command, env={"ETCDCTL_API": "3"})
+        return (before, json.loads(output)[0]["Status"]) if gateway.status() == before else None
 
-    health, status = until(both, "nothing changes")
-    assert health.version == one.version
+    health, status = until(read_both_statuses, "the status is stable")
+    assert health.version == single_member.version
     assert health.cluster_id == f"{status['header']['cluster_id']:016x}"
     assert health.member_id == f"{status['header']['member_id']:016x}" == health.leader
     assert health.revision == status["header"]["revision"] == 2
@@ -71,13 +76,13 @@ def test_status_of_a_single_member_matches_etcdctl(one: EtcdCluster) -> None:
     assert (health.alarms, health.errors) == ((), ())
 
 
-def test_reading_alarms_adds_no_raft_entry(one: EtcdCluster) -> None:
+def test_reading_alarms_adds_no_raft_entry(single_member: EtcdCluster) -> None:
     """NOSPACE and CORRUPT show in Status, and reading them leaves the commit index alone."""
-    gateway = Gateway(one.members[0].client_url, PATIENCE)
+    gateway = Gateway(single_member.members[0].client_url, PATIENCE)
     member_id = str(int(gateway.status().member_id, 16))
     for alarm in ("NOSPACE", "CORRUPT"):
         activate = {"action": "ACTIVATE", "memberID": member_id, "alarm": alarm}
-        post(one.members[0].client_url, "/v3/maintenance/alarm", activate)
+        post(single_member.members[0].client_url, "/v3/maintenance/alarm", activate)
     before = gateway.status()
     assert before.alarms == (
         Alarm(before.member_id, "CORRUPT"),
@@ -94,29 +99,30 @@ def test_learners_can_be_added_removed_and_promoted_once_in_sync(
         gateway = Gateway(cluster.members[0].client_url, PATIENCE)
 
         def finish_change() -> None:
-            """raft drops a membership change, without an answer, if it follows the last one too
-            closely.  A write in between prevents that."""
+            """Write a key, because raft silently drops a membership change that follows too
+            closely.
+            """
             put(cluster.members[0].client_url, "key", "value")
 
         unstarted = gateway.add_learner([f"http://127.0.0.1:{free_port()}"])
         assert unstarted.learner
         assert unstarted.name == ""
-        refused = refusal(lambda: gateway.promote(unstarted.id))
+        refused = expect_gateway_error(lambda: gateway.promote(unstarted.id))
         assert refused.outcome is Outcome.REFUSED
         assert "in sync" in str(refused)
         finish_change()
-        refused = refusal(lambda: gateway.add_learner(list(unstarted.peer_urls)))
+        refused = expect_gateway_error(lambda: gateway.add_learner(list(unstarted.peer_urls)))
         assert (refused.outcome, refused.code) == (Outcome.REFUSED, 9)
         finish_change()
         gateway.remove_member(unstarted.id)
 
-        def gone() -> bool:
+        def is_unknown_member() -> bool:
             """Return whether the member is unknown.  An election may make the call time out."""
-            refused = refusal(lambda: gateway.remove_member(unstarted.id))
+            refused = expect_gateway_error(lambda: gateway.remove_member(unstarted.id))
             return (refused.outcome, refused.code) == (Outcome.REFUSED, 5)
 
         finish_change()
-        until(gone, "it is not found any more")
+        until(is_unknown_member, "etcd no longer knows the member")
 
         finish_change()
         learner = cluster.add_learner()
@@ -124,7 +130,7 @@ def test_learners_can_be_added_removed_and_promoted_once_in_sync(
         assert health.learner
         assert health.leader
         assert not health.is_serving_voter
-        refused = refusal(Gateway(learner.client_url, PATIENCE).list_members)
+        refused = expect_gateway_error(Gateway(learner.client_url, PATIENCE).list_members)
         assert refused.certain
         assert "learner" in str(refused)
 
@@ -132,14 +138,14 @@ def test_learners_can_be_added_removed_and_promoted_once_in_sync(
         assert listed["m1"].learner
         assert listed["m1"].peer_urls == (learner.peer_url,)
         assert listed["m1"].id == health.member_id
-        until(lambda: promoted(gateway, health.member_id), "the learner is promoted")
-        until(lambda: learner.status().is_serving_voter, "it serves as a voter")
+        until(lambda: try_promote(gateway, health.member_id), "the learner is promoted")
+        until(lambda: learner.status().is_serving_voter, "the learner serves as a voter")
         listed = {m.name: m for m in gateway.list_members().members}
         assert not listed["m1"].learner
         assert listed["m1"].client_urls == (learner.client_url,)
 
 
-def promoted(gateway: Gateway, member_id: str) -> bool:
+def try_promote(gateway: Gateway, member_id: str) -> bool:
     try:
         gateway.promote(member_id)
     except GatewayError:
@@ -157,22 +163,25 @@ def test_without_quorum_status_works_but_the_linearizable_member_list_fails(
             if member is not survivor:
                 member.kill()
         until(lambda: not survivor.status().leader, "the survivor knows no leader")
-        gateway, hasty = Gateway(survivor.client_url, PATIENCE), Gateway(survivor.client_url, 2.0)
+        gateway, quick_gateway = (
+            Gateway(survivor.client_url, PATIENCE),
+            Gateway(survivor.client_url, 2.0),
+        )
         health = gateway.status()
         assert health.errors == ("etcdserver: no leader",)
         began = time.monotonic()
-        failed = refusal(hasty.list_members)
+        error = expect_gateway_error(quick_gateway.list_members)
         assert time.monotonic() - began < 6.0, "etcd itself gives up after 7 s"
-        assert failed.outcome is Outcome.UNKNOWN
-        failed = refusal(lambda: hasty.remove_member(health.member_id))
-        assert not failed.certain or "unhealthy" in str(failed)
+        assert error.outcome is Outcome.UNKNOWN
+        error = expect_gateway_error(lambda: quick_gateway.remove_member(health.member_id))
+        assert not error.certain or "unhealthy" in str(error)
 
 
 def test_a_call_whose_connection_is_refused_is_reported_as_definitely_not_applied() -> None:
-    """Nothing was sent."""
-    failed = refusal(Gateway(f"http://127.0.0.1:{free_port()}").status)
-    assert (failed.outcome, str(failed)) == (Outcome.UNREACHABLE, "connection refused")
-    assert failed.certain
+    """The request was never sent."""
+    error = expect_gateway_error(Gateway(f"http://127.0.0.1:{free_port()}").status)
+    assert (error.outcome, str(error)) == (Outcome.UNREACHABLE, "connection refused")
+    assert error.certain
 
 
 @pytest.mark.parametrize(
@@ -218,23 +227,23 @@ def test_a_bad_response_counts_as_a_definite_failure_only_if_etcd_refused_the_ca
 ) -> None:
     """Only a refusal by etcd itself is a certain failure."""
     with peer(answering(answer)) as url:
-        failed = refusal(Gateway(url, PATIENCE).status)
-    assert str(failed).startswith(reason)
-    assert failed.outcome is outcome
-    assert failed.certain is (outcome is Outcome.REFUSED)
+        error = expect_gateway_error(Gateway(url, PATIENCE).status)
+    assert str(error).startswith(reason)
+    assert error.outcome is outcome
+    assert error.certain is (outcome is Outcome.REFUSED)
 
 
 def test_a_rejected_common_name_is_an_authentication_error() -> None:
-    """This happens when authentication is enabled while external members are probed with etcdctl's
-    certificate.
+    """Members that reject the common name still serve, so they must not be replaced.
 
-    They still serve, so they must not be replaced.
+    This happens when authentication is enabled while external members are probed with etcdctl's
+    certificate.
     """
-    said = b"CommonName of client sending a request against gateway will be ignored and not used"
-    with peer(answering(b"HTTP/1.1 400 Bad Request\r\n\r\n" + said)) as url:
-        failed = str(refusal(Gateway(url, PATIENCE).status))
-    assert is_auth_or_tls_error(failed)
-    assert "creates one without it" in failed
+    body = b"CommonName of client sending a request against gateway will be ignored and not used"
+    with peer(answering(b"HTTP/1.1 400 Bad Request\r\n\r\n" + body)) as url:
+        message = str(expect_gateway_error(Gateway(url, PATIENCE).status))
+    assert is_auth_or_tls_error(message)
+    assert "creates one without it" in message
 
 
 def test_status_pads_ids_to_16_hex_digits_and_uses_defaults_for_omitted_fields() -> None:
@@ -249,11 +258,11 @@ def test_status_pads_ids_to_16_hex_digits_and_uses_defaults_for_omitted_fields()
     assert (health.alarms, health.errors) == ((Alarm("0" * 15 + "1", "NOSPACE"),), ("x",))
 
 
-@pytest.mark.parametrize("written", ["memberID:1 alarm:CORRUPT ", "memberID:1  alarm:CORRUPT"])
-def test_an_alarm_is_parsed_with_one_or_two_spaces_after_the_member_id(written: str) -> None:
+@pytest.mark.parametrize("alarm_text", ["memberID:1 alarm:CORRUPT ", "memberID:1  alarm:CORRUPT"])
+def test_an_alarm_is_parsed_with_one_or_two_spaces_after_the_member_id(alarm_text: str) -> None:
     """Since etcd 3.7 the number of spaces depends on the build."""
     body = b'{"header":{"cluster_id":"1","member_id":"2"},"version":"3.7.0","errors":["%b"]}'
-    body %= written.encode()
+    body %= alarm_text.encode()
     with peer(
         answering(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
     ) as url:
@@ -261,18 +270,18 @@ def test_an_alarm_is_parsed_with_one_or_two_spaces_after_the_member_id(written: 
 
 
 def test_overlong_text_from_a_member_is_truncated() -> None:
-    """That text is stored and displayed."""
-    header, long = b'{"cluster_id":"1","member_id":"2"}', b"9" * 1_000_000
-    told = b'{"header":%b,"version":"%b","errors":["%b"]}' % (header, long, long)
-    refused = b'{"code":2,"message":"%b"}' % long
-    with peer(answering(_answer(200, told))) as url:
+    """The scheduler stores and displays that text."""
+    header, long_text = b'{"cluster_id":"1","member_id":"2"}', b"9" * 1_000_000
+    status_body = b'{"header":%b,"version":"%b","errors":["%b"]}' % (header, long_text, long_text)
+    error_body = b'{"code":2,"message":"%b"}' % long_text
+    with peer(answering(_http_response(200, status_body))) as url:
         health = Gateway(url, PATIENCE).status()
     assert len(health.version) + len(health.errors[0]) < 4000
-    with peer(answering(_answer(500, refused))) as url:
-        assert len(str(refusal(Gateway(url, PATIENCE).status))) < 4000
+    with peer(answering(_http_response(500, error_body))) as url:
+        assert len(str(expect_gateway_error(Gateway(url, PATIENCE).status))) < 4000
 
 
-def _answer(status: int, body: bytes) -> bytes:
+def _http_response(status: int, body: bytes) -> bytes:
     return b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%b" % (status, len(body), body)
 
 
@@ -287,9 +296,9 @@ def test_the_timeout_ends_a_trickling_response() -> None:
 
     with peer(dribble) as url:
         began = time.monotonic()
-        failed = refusal(Gateway(url, 0.5).status)
+        error = expect_gateway_error(Gateway(url, 0.5).status)
         assert time.monotonic() - began < 20.0
-    assert (failed.outcome, str(failed)) == (Outcome.UNKNOWN, "no answer within 0.5 s")
+    assert (error.outcome, str(error)) == (Outcome.UNKNOWN, "no answer within 0.5 s")
 
 
 @pytest.mark.parametrize(

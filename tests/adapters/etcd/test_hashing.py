@@ -1,17 +1,14 @@
 """The members' hashes, from real etcd of both versions."""
 
-import queue
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 
 import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.etcd.port import EtcdHashing
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.cluster.state.commands import HashData, HashMembers
 from etcdmesos.etcd.hashes import compare
+from tests.adapters.etcd.member_hashes import hash_members
 from tests.end_to_end.json_api import call, put, to_base64
 from tests.support.damage import overwrite
 from tests.support.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster
@@ -22,35 +19,26 @@ pytestmark = pytest.mark.real
 
 @pytest.fixture(params=VERSIONS)
 def cluster(request, tmp_path):
-    with etcd_cluster(request.param, 3, tmp_path / "etcd") as made:
-        yield made
+    with etcd_cluster(request.param, 3, tmp_path / "etcd") as started:
+        yield started
 
 
-def hashed(cluster, user=None, cluster_id="", **more):
-    """Run HashMembers for all members of `cluster`, and return the resulting event."""
-    events = queue.SimpleQueue()
-    members = tuple(HashData(member=m.name, client_url=m.client_url) for m in cluster.members)
-    with closing(EtcdHashing(events.put, user=user)) as port:
-        port.submit(HashMembers(cluster_id=cluster_id, members=members, seconds=PATIENCE, **more))
-        return events.get(timeout=4 * PATIENCE)
-
-
-def compared(cluster, user=None):
+def compare_hashes(cluster, user=None):
     """Hash one member after the other, as the scheduler does, and compare them."""
     earlier = ()
     for member in cluster.members:
-        event = hashed(cluster, user, only=member.name, earlier=earlier)
+        event = hash_members(cluster, user, only=member.name, earlier=earlier)
         assert event.stalls.keys() <= {member.name}
         earlier = tuple(event.hashes.items())
     return compare(event.hashes, 2, event.positions)
 
 
-def all_compared(cluster, user=None):
-    def complete():
-        found = compared(cluster, user)
-        return found if len(found.hashes) == 3 else None
+def wait_for_full_comparison(cluster, user=None):
+    def full_comparison():
+        comparison = compare_hashes(cluster, user)
+        return comparison if len(comparison.hashes) == 3 else None
 
-    return until(complete, "all three hashes can be compared")
+    return until(full_comparison, "all three hashes can be compared")
 
 
 def test_comparing_hashes_finds_a_corrupt_member_after_compaction_with_auth_enabled(cluster):
@@ -60,10 +48,10 @@ def test_comparing_hashes_finds_a_corrupt_member_after_compaction_with_auth_enab
     Gateway(url, PATIENCE).compact(put(url, "later", "yes"))
     enable_users(cluster.version, url, "root:secret")
     root = EtcdUser(lambda: ("root", "secret"))
-    assert all_compared(cluster, root).differing == set()
+    assert wait_for_full_comparison(cluster, root).differing == set()
     overwrite(cluster.members[1].folder / "data/member/snap/db", b"balance=1000", b"balance=9000")
-    assert all_compared(cluster, root).differing == {"m1"}
-    refused = hashed(cluster)
+    assert wait_for_full_comparison(cluster, root).differing == {"m1"}
+    refused = hash_members(cluster)
     assert (refused.hashes, len(refused.failures)) == ({}, 3)
 
 
@@ -77,22 +65,28 @@ def test_comparing_hashes_finds_a_member_that_is_missing_writes(cluster):
     put(url, "account", "balance=1000")
     overwrite(database, b"balance=1000", b"balance=9000")
     unchanged = {"key": to_base64("account"), "target": "VALUE", "value": to_base64("balance=1000")}
-    order = {"compare": [unchanged], "success": [{"request_put": {"key": to_base64("order")}}]}
+    transaction = {
+        "compare": [unchanged],
+        "success": [{"request_put": {"key": to_base64("order")}}],
+    }
 
     def lacks_writes():
-        call(url, "/v3/kv/txn", order)
+        call(url, "/v3/kv/txn", transaction)
         answers = [call(m.client_url, "/v3/kv/range", {"key": "AA=="}) for m in cluster.members]
         return int(answers[0]["header"]["revision"]) + 2 <= int(answers[1]["header"]["revision"])
 
     until(lacks_writes, "m0 lacks two writes")
     overwrite(database, b"balance=9000", b"balance=1000")
-    until(lambda: compared(cluster).differing == {"m0"}, "the idle member differs")
+    until(lambda: compare_hashes(cluster).differing == {"m0"}, "the idle member differs")
     Gateway(url, PATIENCE).compact(cluster.members[1].status().revision)
-    until(lambda: compared(cluster).differing == {"m0"}, "it differs below the compaction")
+    until(
+        lambda: compare_hashes(cluster).differing == {"m0"},
+        "the member differs below the compaction",
+    )
     with ThreadPoolExecutor() as pool:
 
         def differs_while_busy():
-            comparison = pool.submit(compared, cluster)
+            comparison = pool.submit(compare_hashes, cluster)
             while not comparison.done():
                 put(url, "later", "yes")
             return comparison.result().differing == {"m0"}
@@ -105,47 +99,47 @@ def test_a_compaction_at_revision_zero_causes_no_hash_conflict(cluster):
     url = cluster.members[0].client_url
     call(url, "/v3/kv/compaction", {"revision": 0, "physical": True})
     put(url, "account", "balance=1000")
-    assert not all_compared(cluster).conflicts
+    assert not wait_for_full_comparison(cluster).conflicts
 
 
 def test_hashing_fails_for_a_member_that_is_dead_or_has_another_cluster_id(cluster):
-    assert "another cluster" in hashed(cluster, cluster_id="1" * 16).failures["m0"]
+    assert "another cluster" in hash_members(cluster, cluster_id="1" * 16).failures["m0"]
     cluster.members[0].kill()
-    found = hashed(cluster, cluster_id=cluster.members[1].status().cluster_id)
-    assert (set(found.hashes), set(found.failures)) == ({"m1", "m2"}, {"m0"})
+    result = hash_members(cluster, cluster_id=cluster.members[1].status().cluster_id)
+    assert (set(result.hashes), set(result.failures)) == ({"m1", "m2"}, {"m0"})
 
 
 def test_hashing_skips_members_whose_writes_it_would_block_too_long(cluster):
-    found = hashed(cluster, stall=0.0)
-    assert (found.hashes, "would block the member's writes" in found.failures["m2"]) == ({}, True)
+    result = hash_members(cluster, stall=0.0)
+    assert (result.hashes, "would block the member's writes" in result.failures["m2"]) == ({}, True)
 
 
 def test_concurrent_deletes_and_compactions_cause_no_false_hash_mismatch(cluster):
     """Some compactions leave no key, and then etcd also hashes what it has yet to delete."""
     url, done, compactions = cluster.members[0].client_url, threading.Event(), []
-    every = {"key": to_base64("k"), "range_end": to_base64("l")}
+    all_keys = {"key": to_base64("k"), "range_end": to_base64("l")}
 
     def churn():
         while not done.is_set():
             for batch in range(12):
                 puts = [{"request_put": {"key": to_base64(f"k{batch}-{n}")}} for n in range(120)]
                 call(url, "/v3/kv/txn", {"success": puts})
-            revision = call(url, "/v3/kv/deleterange", every)["header"]["revision"]
+            revision = call(url, "/v3/kv/deleterange", all_keys)["header"]["revision"]
             call(url, "/v3/kv/compaction", {"revision": revision})
             compactions.append(revision)
             done.wait(0.05)
 
     client = threading.Thread(target=churn)
     client.start()
-    agreed = 0
+    agreements = 0
     try:
-        while client.is_alive() and (agreed < 50 or len(compactions) < 15):
-            event = hashed(cluster)  # all at once, to fit between two compactions
-            found = compare(event.hashes, 2, event.positions)
-            assert not found.differing
-            assert not found.differs_without_majority
-            agreed += found.majority_hash is not None
+        while client.is_alive() and (agreements < 50 or len(compactions) < 15):
+            event = hash_members(cluster)  # all at once, to fit between two compactions
+            comparison = compare(event.hashes, 2, event.positions)
+            assert not comparison.differing
+            assert not comparison.differs_without_majority
+            agreements += comparison.majority_hash is not None
     finally:
         done.set()
         client.join()
-    assert agreed >= 50
+    assert agreements >= 50

@@ -36,7 +36,7 @@ def etcd(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
         yield member.client_url
 
 
-def outcome(command: Command) -> Event:
+def run_command(command: Command) -> Event:
     events: queue.SimpleQueue[Event] = queue.SimpleQueue()
     with closing(EtcdMaintenance(events.put)) as adapter:
         adapter.submit(command)
@@ -47,7 +47,7 @@ def test_defragmenting_shrinks_the_database_and_can_be_repeated(etcd: str) -> No
     gateway = Gateway(etcd, PATIENCE)
     command = Defragment(member="m0", client_url=etcd, revision=gateway.status().revision)
     for _ in range(2):
-        event = outcome(command)
+        event = run_command(command)
         assert isinstance(event, MemberDefragmented)
         assert event.sizes.after <= event.sizes.before
         assert (event.sizes.member, event.sizes.quota) == ("m0", 50_000_000)
@@ -66,7 +66,7 @@ def test_the_size_reported_before_defragmenting_includes_writes_made_during_comp
                 etcdctl(version, etcd, "put", "key", "x" * 100_000)
 
         with peer(relaying(etcd, write_during_compaction)) as url:
-            event = outcome(Defragment(member="m0", client_url=url, revision=1))
+            event = run_command(Defragment(member="m0", client_url=url, revision=1))
     assert isinstance(event, MemberDefragmented)
     assert event.sizes.before >= event.sizes.after > 100_000
 
@@ -78,14 +78,14 @@ def test_defragmenting_and_disarming_an_alarm_fail_if_the_connection_is_refused(
         Defragment(member="m0", client_url=url, revision=1),
         DisarmAlarm(member="m0", client_url=url, alarm=alarm),
     ):
-        assert outcome(command) == CommandFailed(command=command, reason="connection refused")
+        assert run_command(command) == CommandFailed(command=command, reason="connection refused")
 
 
 def test_disarming_an_alarm_reports_an_unknown_outcome_on_a_timeout() -> None:
     """etcd may still carry out the request."""
     events: queue.SimpleQueue[Event] = queue.SimpleQueue()
     alarm = Alarm("0" * 16, "NOSPACE")
-    with peer(_wait) as url, closing(EtcdMaintenance(events.put, timeout=0.1)) as adapter:
+    with peer(_stay_silent) as url, closing(EtcdMaintenance(events.put, timeout=0.1)) as adapter:
         adapter.submit(DisarmAlarm(member="m0", client_url=url, alarm=alarm))
         assert isinstance(events.get(timeout=LIMIT), CommandUnknown)
 
@@ -95,7 +95,7 @@ def test_a_defragmenting_member_is_distinguished_from_a_stuck_member(
     etcd: str, defragmenting: bool
 ) -> None:
     """Status blocks in both cases, but the metrics show a defragmentation."""
-    with peer(_busy(etcd, defragmenting)) as url:
+    with peer(_busy_member_handler(etcd, defragmenting)) as url:
         if defragmenting:
             health = Gateway(url, PATIENCE).status()
             assert health.defragmenting
@@ -105,12 +105,12 @@ def test_a_defragmenting_member_is_distinguished_from_a_stuck_member(
                 Gateway(url, 2.0).status()
 
 
-def _wait(connection: socket.socket) -> None:
+def _stay_silent(connection: socket.socket) -> None:
     while connection.recv(65536):
         pass
 
 
-def _busy(etcd: str, defragmenting: bool) -> Callable[[socket.socket], None]:
+def _busy_member_handler(etcd: str, defragmenting: bool) -> Callable[[socket.socket], None]:
     """Return a handler that hangs on API calls and /health, and relays the rest to `etcd`.
 
     The relayed metrics show a defragmentation if `defragmenting`.
@@ -120,11 +120,11 @@ def _busy(etcd: str, defragmenting: bool) -> Callable[[socket.socket], None]:
     def serve(connection: socket.socket) -> None:
         request = connection.recv(65536)
         if request.startswith((b"POST", b"GET /health")):
-            _wait(connection)
+            _stay_silent(connection)
             return
-        with socket.create_connection(host_and_port(etcd)) as behind:
-            behind.sendall(request.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n"))
-            answer = b"".join(iter(lambda: behind.recv(65536), b""))
+        with socket.create_connection(host_and_port(etcd)) as upstream:
+            upstream.sendall(request.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n"))
+            answer = b"".join(iter(lambda: upstream.recv(65536), b""))
         connection.sendall(answer.replace(gauge % 0, gauge % defragmenting))
 
     return serve

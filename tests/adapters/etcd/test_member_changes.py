@@ -64,7 +64,7 @@ def test_a_change_whose_response_is_lost_is_unknown_and_is_not_repeated(member):
 
 def test_an_error_that_does_not_come_from_etcd_is_no_refusal():
     trailers = {"grpc-status": "8", "grpc-message": "the response is too large"}
-    with peer(serving(Answer(data=[], trailers=trailers, stays=True))) as url:
+    with peer(serving(Answer(data=[], trailers=trailers, stays_open=True))) as url:
         assert add_learner(url) == (CommandUnknown, "the response is too large")
 
 

@@ -34,7 +34,7 @@ def member(request, tmp_path):
         yield cluster.members[0]
 
 
-def result_of(command, **options):
+def run_command(command, **options):
     events = queue.SimpleQueue()
     with closing(EtcdAdapter(events.put, **options)) as adapter:
         adapter.submit(command)
@@ -54,7 +54,7 @@ def test_a_member_whose_database_waits_for_the_disk_still_answers(member, with_u
     def blocked_probe():
         with suppress(GatewayError):
             Gateway(member.client_url, 0.2, user).call("/v3/kv/put", {"key": "aw=="})
-        event = result_of(probe, probe_timeout=1.0, user=user)
+        event = run_command(probe, probe_timeout=1.0, user=user)
         measured = isinstance(event, MemberProbed) and event.fsyncs and event.delay is not None
         return measured and event.health.database_blocked and event
 
@@ -86,7 +86,7 @@ def test_a_write_probe_with_an_extended_timeout_waits_for_a_briefly_frozen_membe
     write = ProbeProgress(member="m", client_url=member.client_url, patient=True)
     member.signal(signal.SIGSTOP)
     threading.Timer(1.5, member.signal, [signal.SIGCONT]).start()
-    assert isinstance(result_of(write, progress_timeout=1.0), ProgressMade)
+    assert isinstance(run_command(write, progress_timeout=1.0), ProgressMade)
 
 
 def test_the_measured_response_time_includes_the_time_that_etcd_was_frozen(member):
@@ -98,7 +98,7 @@ def test_the_measured_response_time_includes_the_time_that_etcd_was_frozen(membe
 
 def test_the_leader_reports_how_much_of_its_log_each_member_has(member):
     probe = ProbeMember(member="m", client_url=member.client_url, with_followers=True)
-    event = result_of(probe, probe_timeout=PATIENCE)
+    event = run_command(probe, probe_timeout=PATIENCE)
     assert event.followers[member.member_id()].match_index >= event.health.commit_index
 
 
@@ -109,7 +109,7 @@ def test_a_member_that_is_out_of_connections_answers_unless_it_is_frozen(
     monkeypatch.chdir(tmp_path)
     events = queue.SimpleQueue()
 
-    def succeeds(port, command):
+    def event_if_successful(port, command):
         port.submit(command)
         event = events.get(timeout=2 * PATIENCE)
         return not hasattr(event, "reason") and event
@@ -134,8 +134,11 @@ def test_a_member_that_is_out_of_connections_answers_unless_it_is_frozen(
         local_probe = executor_commands.ProbeMember(run=1, client_url=url)
 
         def open_files():
-            until(lambda: succeeds(executor, local_probe), "the executor gets a status")
-            return until(lambda: getattr(succeeds(scheduler, probe), "open_files", None), "a probe")
+            until(lambda: event_if_successful(executor, local_probe), "the executor gets a status")
+            return until(
+                lambda: getattr(event_if_successful(scheduler, probe), "open_files", None),
+                "a probe",
+            )
 
         assert not open_files().exhausted
         if secured:
@@ -146,13 +149,16 @@ def test_a_member_that_is_out_of_connections_answers_unless_it_is_frozen(
             assert open_files().exhausted
 
             member.signal(signal.SIGSTOP)
-            assert not succeeds(scheduler, probe)
+            assert not event_if_successful(scheduler, probe)
             member.signal(signal.SIGCONT)
 
             write = ProbeProgress(member="m", client_url=url)
-            until(lambda: succeeds(scheduler, write), "a test write is committed")
-            until(lambda: succeeds(scheduler, ListMembers(client_url=url)), "members are listed")
-            leader = until(lambda: succeeds(scheduler, probe), "a probe").health.leader
+            until(lambda: event_if_successful(scheduler, write), "a test write is committed")
+            until(
+                lambda: event_if_successful(scheduler, ListMembers(client_url=url)),
+                "members are listed",
+            )
+            leader = until(lambda: event_if_successful(scheduler, probe), "a probe").health.leader
             change = MoveLeader(member="m", id=leader, client_url=url)
-            until(lambda: succeeds(scheduler, change), "a change is made")
+            until(lambda: event_if_successful(scheduler, change), "a change is made")
         until(lambda: not open_files().exhausted, "the connections are closed")

@@ -30,33 +30,33 @@ def varint(number: int) -> bytes:
     return bytes([low | 0x80]) + varint(rest) if rest else bytes([low])
 
 
-def message(blob: bytes, remaining: int = 0) -> bytes:
+def snapshot_message(blob: bytes, remaining: int = 0) -> bytes:
     """Return a framed SnapshotResponse with a header, the remaining size and the blob."""
-    told = b"\x10" + varint(remaining) if remaining else b""
-    return framed(b"\x0a\x02\x08\x01" + told + b"\x1a" + varint(len(blob)) + blob)
+    remaining_field = b"\x10" + varint(remaining) if remaining else b""
+    return framed(b"\x0a\x02\x08\x01" + remaining_field + b"\x1a" + varint(len(blob)) + blob)
 
 
-def stream(blobs: Iterable[bytes], digest: bytes = DIGEST) -> list[bytes]:
+def snapshot_messages(blobs: Iterable[bytes], digest: bytes = DIGEST) -> list[bytes]:
     """Return the messages that etcd would send for a database in these pieces."""
     pieces = list(blobs)
     remaining = [sum(map(len, pieces[n + 1 :])) for n in range(len(pieces))]
-    return [*map(message, pieces, remaining), message(digest)]
+    return [*map(snapshot_message, pieces, remaining), snapshot_message(digest)]
 
 
-def in_pieces(size: int) -> list[bytes]:
-    return [DATABASE[at : at + size] for at in range(0, len(DATABASE), size)]
+def split_database(size: int) -> list[bytes]:
+    return [DATABASE[start : start + size] for start in range(0, len(DATABASE), size)]
 
 
-def read(url: str, *, idle_seconds: float = 60.0, seconds: float = 60.0) -> bytes:
+def read_snapshot(url: str, *, idle_seconds: float = 60.0, seconds: float = 60.0) -> bytes:
     with LiveSnapshot(url, idle_seconds=idle_seconds, seconds=seconds) as snapshot:
         data = b"".join(snapshot)
         assert len(data) == snapshot.size
     return data
 
 
-def failure(serve: Callable[[socket.socket], None], **limits: float) -> str:
+def snapshot_error(serve: Callable[[socket.socket], None], **limits: float) -> str:
     with peer(serve) as url, pytest.raises(SnapshotFailed) as caught:
-        read(url, **limits)
+        read_snapshot(url, **limits)
     assert "\n" not in str(caught.value)
     return str(caught.value)
 
@@ -77,15 +77,15 @@ def test_a_member_without_quorum_gives_a_complete_snapshot(version: str, tmp_pat
             other.kill()
         until(lambda: not survivor.status().leader, "the survivor knows no leader")
         file = tmp_path / "snapshot.db"
-        file.write_bytes(read(survivor.client_url))
+        file.write_bytes(read_snapshot(survivor.client_url))
         tool = binary(version, "etcdctl" if version.startswith("3.4") else "etcdutl")
-        said = subprocess.run(
+        process = subprocess.run(
             [str(tool), "snapshot", "status", str(file), "-w", "json"],
             capture_output=True,
             check=True,
             env={"ETCDCTL_API": "3"},
         )
-        assert json.loads(said.stdout)["revision"] == 6
+        assert json.loads(process.stdout)["revision"] == 6
 
 
 # Fake servers
@@ -93,20 +93,20 @@ def test_a_member_without_quorum_gives_a_complete_snapshot(version: str, tmp_pat
 
 @pytest.mark.parametrize("size", [1000, 32 * 1024, len(DATABASE)])
 def test_the_snapshot_does_not_depend_on_the_message_size(size: int) -> None:
-    with peer(serving(Answer(data=stream(in_pieces(size))))) as url:
-        assert read(url) == DATABASE + DIGEST
+    with peer(serving(Answer(data=snapshot_messages(split_database(size))))) as url:
+        assert read_snapshot(url) == DATABASE + DIGEST
 
 
 def test_streaming_a_large_snapshot_uses_bounded_memory() -> None:
     """Streaming 64 MiB takes less than 8 MiB."""
     piece = bytes(32 * 1024)
     count = 2048
-    whole = hashlib.sha256(piece * count).digest()
+    digest = hashlib.sha256(piece * count).digest()
 
     def pieces() -> Iterator[bytes]:
         for n in range(count):
-            yield message(piece, (count - n - 1) * len(piece))
-        yield message(whole)
+            yield snapshot_message(piece, (count - n - 1) * len(piece))
+        yield snapshot_message(digest)
 
     with peer(serving(Answer(data=pieces()))) as url:
         tracemalloc.start()
@@ -123,63 +123,65 @@ def test_streaming_a_large_snapshot_uses_bounded_memory() -> None:
 
 def test_a_wrong_hash_fails_before_the_last_bytes_are_yielded() -> None:
     """The consumer then never has a snapshot that looks complete."""
-    with peer(serving(Answer(data=stream(in_pieces(32 * 1024), bytes(32))))) as url:
-        given: list[bytes] = []
+    with peer(serving(Answer(data=snapshot_messages(split_database(32 * 1024), bytes(32))))) as url:
+        received: list[bytes] = []
         with LiveSnapshot(url, idle_seconds=60.0, seconds=60.0) as snapshot:
             with pytest.raises(SnapshotFailed, match="does not match its integrity hash"):
-                given.extend(snapshot)
-        assert sum(map(len, given)) < snapshot.size
+                received.extend(snapshot)
+        assert sum(map(len, received)) < snapshot.size
 
 
-@pytest.mark.parametrize("kept", [0, 10, 30_000, 200_000, -40])
-def test_a_truncated_stream_fails(kept: int) -> None:
-    """It fails whether the connection is lost or etcd reports success."""
-    whole = b"".join(stream(in_pieces(32 * 1024)))
-    assert "was lost" in failure(serving(Answer(data=[whole[:kept]], trailers=None)))
-    assert failure(serving(Answer(data=[whole[:kept]])))
+@pytest.mark.parametrize("kept_bytes", [0, 10, 30_000, 200_000, -40])
+def test_a_truncated_stream_fails(kept_bytes: int) -> None:
+    """The snapshot fails whether the connection is lost or etcd reports success."""
+    stream = b"".join(snapshot_messages(split_database(32 * 1024)))
+    assert "was lost" in snapshot_error(serving(Answer(data=[stream[:kept_bytes]], trailers=None)))
+    assert snapshot_error(serving(Answer(data=[stream[:kept_bytes]])))
 
 
 def test_a_missing_message_is_detected() -> None:
     """The first message announces the total size."""
-    pieces = in_pieces(32 * 1024)
-    sent = [message(pieces[0], len(DATABASE) - len(pieces[0])), message(DIGEST)]
-    assert "bytes of 262176" in failure(serving(Answer(data=sent)))
+    pieces = split_database(32 * 1024)
+    sent = [snapshot_message(pieces[0], len(DATABASE) - len(pieces[0])), snapshot_message(DIGEST)]
+    assert "bytes of 262176" in snapshot_error(serving(Answer(data=sent)))
 
 
 def test_etcds_error_message_is_passed_on() -> None:
     """The error may come before or in the middle of the stream."""
     trailers = {"grpc-status": "14", "grpc-message": "etcdserver: stopped%0Aor so"}
-    for data in ([message(b"x", 9)], []):
-        said = failure(serving(Answer(data=data, trailers=trailers)))
-        assert said == "no snapshot from etcd: refused: etcdserver: stopped or so"
+    for data in ([snapshot_message(b"x", 9)], []):
+        error = snapshot_error(serving(Answer(data=data, trailers=trailers)))
+        assert error == "no snapshot from etcd: refused: etcdserver: stopped or so"
     refused = Answer(headers={":status": "404"}, data=[b"Not Found"], trailers={})
-    assert "404" in failure(serving(refused))
+    assert "404" in snapshot_error(serving(refused))
 
 
 @pytest.mark.parametrize(
     "data", [b"<html>", framed(b"\x1a\x7fx"), framed(b"\x19"), framed(b"\xff\xff"), b"\1\0\0\0\0"]
 )
 def test_a_response_that_is_not_from_etcd_fails(data: bytes) -> None:
-    assert "not an etcd response" in failure(serving(Answer(data=[data])))
-    assert "lost in the middle of the stream" in failure(
+    assert "not an etcd response" in snapshot_error(serving(Answer(data=[data])))
+    assert "lost in the middle of the stream" in snapshot_error(
         answering(b"HTTP/1.1 400 Bad Request\r\n\r\n")
     )
 
 
 def test_an_endless_or_stalled_stream_times_out() -> None:
 
-    def for_ever(connection: socket.socket) -> None:
-        serving(Answer(data=iter(lambda: message(bytes(1024), 1 << 40), b"")))(connection)
+    def stream_forever(connection: socket.socket) -> None:
+        serving(Answer(data=iter(lambda: snapshot_message(bytes(1024), 1 << 40), b"")))(connection)
 
-    assert "not complete within 0.2 s" in failure(for_ever, seconds=0.2)
+    assert "not complete within 0.2 s" in snapshot_error(stream_forever, seconds=0.2)
 
-    def stand_still(connection: socket.socket) -> None:
-        serving(Answer(data=[message(b"x", 9)], trailers=None, stays=True))(connection)
+    def stall(connection: socket.socket) -> None:
+        serving(Answer(data=[snapshot_message(b"x", 9)], trailers=None, stays_open=True))(
+            connection
+        )
 
-    said = failure(stand_still, idle_seconds=0.2)
-    assert said == "no snapshot from etcd: nothing was received for 0.2 s"
+    error = snapshot_error(stall, idle_seconds=0.2)
+    assert error == "no snapshot from etcd: nothing was received for 0.2 s"
 
 
 def test_a_closed_port_fails_with_connection_refused() -> None:
     with pytest.raises(SnapshotFailed, match="connection refused"):
-        read(f"http://127.0.0.1:{free_port()}")
+        read_snapshot(f"http://127.0.0.1:{free_port()}")

@@ -1,7 +1,5 @@
 """TLS set-ups that etcd accepts and gRPC refuses are explained in plain words."""
 
-import subprocess
-
 import pytest
 
 from etcdmesos.adapters.certificates.identity import identity_from_files
@@ -10,25 +8,18 @@ from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.progress import prove_progress
 from etcdmesos.etcd.errors import is_certificate_error
+from tests.adapters.etcd.openssl_certificates import IP_CONSTRAINTS, P256, make_certificate
 from tests.adapters.sandbox.test_damaged_logs import FAST_ELECTION
 from tests.support.real_etcd import PATIENCE, VERSIONS, etcd_cluster
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 
-P256 = "ec -pkeyopt ec_paramgen_curve:P-256"
-IP_CONSTRAINTS = f"{P256} -addext nameConstraints=permitted;IP:127.0.0.0/255.0.0.0"
 ONLY_CHACHA20 = (
     "--tls-max-version=TLS1.2",
     # etcd demands the second suite, which does not fit the key.
     "--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
 )
-
-
-def make_certificate(name, key_and_flags):
-    """Write NAME.crt and NAME.key in the current folder."""
-    command = f"openssl req -x509 -nodes -subj /O={name} -keyout {name}.key -out {name}.crt -newkey"
-    subprocess.run(f"{command} {key_and_flags}".split(), check=True, capture_output=True)
 
 
 @pytest.mark.parametrize(

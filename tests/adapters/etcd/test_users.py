@@ -43,47 +43,49 @@ ROOT = "root:secret"
 
 
 @pytest.fixture(params=VERSIONS)
-def guarded(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[EtcdCluster]:
+def auth_cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[EtcdCluster]:
     """Yield a cluster of three members with authentication enabled."""
     with etcd_cluster(str(request.param), 3, tmp_path / "etcd") as cluster:
         enable_users(cluster.version, cluster.members[0].client_url, ROOT)
         yield cluster
 
 
-def user(name: str = "root") -> EtcdUser:
+def etcd_user(name: str = "root") -> EtcdUser:
     return EtcdUser(lambda: (name, "secret"))
 
 
-def progress(cluster: EtcdCluster, member: int = 0, asking: EtcdUser | None = None) -> object:
+def probe_write(cluster: EtcdCluster, member: int = 0, as_user: EtcdUser | None = None) -> object:
     events: list[object] = []
-    adapter = EtcdAdapter(events.append, progress_timeout=PATIENCE, user=asking)
+    adapter = EtcdAdapter(events.append, progress_timeout=PATIENCE, user=as_user)
     adapter.submit(ProbeProgress(member="m", client_url=cluster.members[member].client_url))
     until(lambda: events, "an event")
     adapter.close()
     return events[0]
 
 
-def test_status_without_credentials_matches_what_root_sees(guarded: EtcdCluster) -> None:
-    for member in guarded.members:
-        told = Gateway(member.client_url, PATIENCE).status()
-        words = ("endpoint", "status", "-w", "json")
-        [answer] = json.loads(etcdctl(guarded.version, member.client_url, *words, user=ROOT))
+def test_status_without_credentials_matches_what_root_sees(auth_cluster: EtcdCluster) -> None:
+    for member in auth_cluster.members:
+        health = Gateway(member.client_url, PATIENCE).status()
+        arguments = ("endpoint", "status", "-w", "json")
+        [answer] = json.loads(
+            etcdctl(auth_cluster.version, member.client_url, *arguments, user=ROOT)
+        )
         status = answer["Status"]
         header = status["header"]
-        assert told.cluster_id == f"{header['cluster_id']:016x}"
-        assert told.member_id == f"{header['member_id']:016x}"
-        assert told.leader == f"{status['leader']:016x}"
-        assert (told.version, told.term) == (guarded.version, status["raftTerm"])
-        assert 0 < told.applied_index <= told.commit_index <= status["raftIndex"]
-        assert told.revision == header["revision"]
-        assert told.db_size == status["dbSize"] >= told.db_size_in_use > 0
-        assert told.is_serving_voter
+        assert health.cluster_id == f"{header['cluster_id']:016x}"
+        assert health.member_id == f"{header['member_id']:016x}"
+        assert health.leader == f"{status['leader']:016x}"
+        assert (health.version, health.term) == (auth_cluster.version, status["raftTerm"])
+        assert 0 < health.applied_index <= health.commit_index <= status["raftIndex"]
+        assert health.revision == header["revision"]
+        assert health.db_size == status["dbSize"] >= health.db_size_in_use > 0
+        assert health.is_serving_voter
 
 
-def test_a_probe_reads_fsync_metrics_without_credentials(guarded: EtcdCluster) -> None:
-    """It reads them only on request.  The totals rise with a write."""
+def test_a_probe_reads_fsync_metrics_without_credentials(auth_cluster: EtcdCluster) -> None:
+    """The probe reads the metrics only on request.  The totals rise with a write."""
     events: queue.SimpleQueue[object] = queue.SimpleQueue()
-    url = guarded.members[0].client_url
+    url = auth_cluster.members[0].client_url
 
     def fsyncs(*, wanted: bool) -> Fsyncs | None:
         adapter.submit(ProbeMember(member="m", client_url=url, with_fsyncs=wanted))
@@ -95,42 +97,44 @@ def test_a_probe_reads_fsync_metrics_without_credentials(guarded: EtcdCluster) -
         assert fsyncs(wanted=False) is None
         before = fsyncs(wanted=True)
         assert before is not None
-        etcdctl(guarded.version, url, "put", "key", "value", user=ROOT)
+        etcdctl(auth_cluster.version, url, "put", "key", "value", user=ROOT)
         after = until(lambda: (new := fsyncs(wanted=True)) != before and new, "an fsync")
     assert after.count > before.count > 0
     assert after.seconds > before.seconds > 0
 
 
-def test_the_write_probe_and_the_member_list_work_without_credentials(guarded: EtcdCluster) -> None:
+def test_the_write_probe_and_the_member_list_work_without_credentials(
+    auth_cluster: EtcdCluster,
+) -> None:
     """The list also reports that access was denied."""
-    assert progress(guarded) == ProgressMade(member="m")
-    listing = Gateway(guarded.members[0].client_url, PATIENCE).list_members()
+    assert probe_write(auth_cluster) == ProgressMade(member="m")
+    listing = Gateway(auth_cluster.members[0].client_url, PATIENCE).list_members()
     assert {entry.name for entry in listing.members} == {"m0", "m1", "m2"}
     assert listing.refusal == "etcdserver: user name is empty"
-    by_peer = members_at_peer_url(guarded.members[0].peer_url, Deadline.from_now(PATIENCE))
+    by_peer = members_at_peer_url(auth_cluster.members[0].peer_url, Deadline.from_now(PATIENCE))
     assert by_peer.cluster_id == listing.cluster_id
     assert {entry.id for entry in by_peer.members} == {entry.id for entry in listing.members}
 
 
 def test_a_membership_change_without_credentials_is_denied(
-    guarded: EtcdCluster,
+    auth_cluster: EtcdCluster,
 ) -> None:
-    gateway = Gateway(guarded.members[0].client_url, PATIENCE)
+    gateway = Gateway(auth_cluster.members[0].client_url, PATIENCE)
     with pytest.raises(GatewayError) as caught:
-        gateway.remove_member(guarded.members[1].member_id())
+        gateway.remove_member(auth_cluster.members[1].member_id())
     assert (caught.value.outcome, caught.value.lacks_access) == (Outcome.REFUSED, True)
 
 
-def test_quorum_loss_is_detected_without_credentials(guarded: EtcdCluster) -> None:
+def test_quorum_loss_is_detected_without_credentials(auth_cluster: EtcdCluster) -> None:
     """The survivor still reports its status, but listing and progress fail."""
-    survivor = guarded.members[0]
-    for member in guarded.members[1:]:
+    survivor = auth_cluster.members[0]
+    for member in auth_cluster.members[1:]:
         member.kill()
     until(lambda: not survivor.status().leader, "the survivor knows no leader")
     with pytest.raises(GatewayError) as caught:
         Gateway(survivor.client_url, 2.0).list_members()
     assert not caught.value.lacks_access
-    assert isinstance(progress(guarded), CommandFailed)
+    assert isinstance(probe_write(auth_cluster), CommandFailed)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -145,34 +149,34 @@ def test_a_full_etcd_reports_nospace_and_passes_the_write_probe_without_credenti
         enable_users(version, member.client_url, ROOT)
         health = Gateway(member.client_url, PATIENCE).status()
         assert [alarm.kind for alarm in health.alarms] == ["NOSPACE"]
-        assert progress(full) == ProgressMade(member="m")
+        assert probe_write(full) == ProgressMade(member="m")
 
 
 def test_status_raises_an_access_error_if_etcd_denies_every_request() -> None:
-    said = b'{"message":"etcdserver: user name is empty","code":3}'
-    answer = b"HTTP/1.1 400 Bad Request\r\nContent-Length: %d\r\n\r\n%b" % (len(said), said)
+    body = b'{"message":"etcdserver: user name is empty","code":3}'
+    answer = b"HTTP/1.1 400 Bad Request\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body)
     with peer(answering(answer)) as url:
         with pytest.raises(GatewayError, match="user name is empty") as caught:
             Gateway(url, PATIENCE).status()
     assert (caught.value.outcome, caught.value.lacks_access) == (Outcome.REFUSED, True)
 
 
-def test_a_user_with_the_role_root_may_do_everything(guarded: EtcdCluster) -> None:
-    root = user()
-    gateway = Gateway(guarded.members[0].client_url, PATIENCE, root)
+def test_a_user_with_the_role_root_may_do_everything(auth_cluster: EtcdCluster) -> None:
+    root = etcd_user()
+    gateway = Gateway(auth_cluster.members[0].client_url, PATIENCE, root)
     assert gateway.list_members().refusal == ""
     with pytest.raises(GatewayError, match="member not found"):
         gateway.remove_member("0" * 15 + "1")
     assert gateway.status().is_serving_voter
-    made = progress(guarded, asking=root)
-    assert made == ProgressMade(member="m", user_token=root.token)
+    event = probe_write(auth_cluster, as_user=root)
+    assert event == ProgressMade(member="m", user_token=root.token)
     assert root.token
-    assert root.token not in repr(made)
+    assert root.token not in repr(event)
 
 
-def test_a_snapshot_requires_a_token(guarded: EtcdCluster) -> None:
+def test_a_snapshot_requires_a_token(auth_cluster: EtcdCluster) -> None:
     """Executors get a token, because they have no password."""
-    root, url = user(), guarded.members[0].client_url
+    root, url = etcd_user(), auth_cluster.members[0].client_url
     Gateway(url, PATIENCE, root).list_members()
     with LiveSnapshot(url, idle_seconds=60, seconds=60, user_token=root.token) as snapshot:
         assert sum(map(len, snapshot)) == snapshot.size
@@ -182,40 +186,40 @@ def test_a_snapshot_requires_a_token(guarded: EtcdCluster) -> None:
 
 
 def test_probing_a_restarted_member_yields_a_new_auth_token_that_it_accepts(
-    guarded: EtcdCluster,
+    auth_cluster: EtcdCluster,
 ) -> None:
     """A member keeps tokens only in memory.
 
-    After a status request to it, the next test write yields a token that it accepts, so that its
-    executor can back it up.
+    After a status request to the member, the next write probe yields a token that it accepts.  Its
+    executor needs that token for backups.
     """
-    root, (first, _, restarted) = user(), guarded.members
+    root, (first, _, restarted) = etcd_user(), auth_cluster.members
     Gateway(first.client_url, PATIENCE, root).list_members()
     # A clean shutdown saves the applied index, so the login is not replayed.
     restarted.signal(signal.SIGTERM)
     assert restarted.process is not None
     restarted.process.wait(PATIENCE)
     restarted.start("")
-    until(restarted.leader, "it serves")
+    until(restarted.leader, "the member serves")
 
-    def taken() -> bool:
+    def snapshot_succeeds() -> bool:
         Gateway(restarted.client_url, PATIENCE, root).status()
-        made = progress(guarded, asking=root)
-        assert isinstance(made, ProgressMade)
-        token, url = made.user_token, restarted.client_url
+        event = probe_write(auth_cluster, as_user=root)
+        assert isinstance(event, ProgressMade)
+        token, url = event.user_token, restarted.client_url
         with suppress(SnapshotFailed):
             with LiveSnapshot(url, idle_seconds=60, seconds=60, user_token=token) as snapshot:
                 return snapshot.size > 0
         return False
 
-    until(taken, "it is backed up")
+    until(snapshot_succeeds, "the member accepts the token for a snapshot")
 
 
-def test_an_auth_token_is_still_accepted_after_quorum_is_lost(guarded: EtcdCluster) -> None:
+def test_an_auth_token_is_still_accepted_after_quorum_is_lost(auth_cluster: EtcdCluster) -> None:
     """A survivor still accepts the last token, although no new token can be issued."""
-    root, survivor = user(), guarded.members[0]
+    root, survivor = etcd_user(), auth_cluster.members[0]
     Gateway(survivor.client_url, PATIENCE, root).list_members()
-    for member in guarded.members[1:]:
+    for member in auth_cluster.members[1:]:
         member.kill()
     until(lambda: not survivor.status().leader, "the survivor knows no leader")
     health = Gateway(survivor.client_url, PATIENCE, root).status()
@@ -227,45 +231,45 @@ def test_an_auth_token_is_still_accepted_after_quorum_is_lost(guarded: EtcdClust
 
 
 def test_calls_keep_working_when_authentication_is_switched_off_and_on(
-    guarded: EtcdCluster,
+    auth_cluster: EtcdCluster,
 ) -> None:
     """etcd 3.4 rejects an old token even after authentication is disabled."""
-    root, url = user(), guarded.members[0].client_url
+    root, url = etcd_user(), auth_cluster.members[0].client_url
     gateway = Gateway(url, PATIENCE, root)
     for switch in ("disable", "enable", "disable"):
         assert gateway.list_members().refusal == ""
-        assert isinstance(progress(guarded, asking=root), ProgressMade)
-        asks_as = "" if switch == "enable" else ROOT
-        etcdctl(guarded.version, url, "auth", switch, user=asks_as)
+        assert isinstance(probe_write(auth_cluster, as_user=root), ProgressMade)
+        credentials = "" if switch == "enable" else ROOT
+        etcdctl(auth_cluster.version, url, "auth", switch, user=credentials)
     assert gateway.list_members().refusal == ""
 
 
-def test_a_changed_password_is_read_again(guarded: EtcdCluster) -> None:
+def test_a_changed_password_is_read_again(auth_cluster: EtcdCluster) -> None:
     """Until the file has the new password, logins fail, but that does not look like quorum loss."""
-    url, held = guarded.members[0].client_url, ["secret"]
-    root = EtcdUser(lambda: ("root", held[0]))
+    url, passwords = auth_cluster.members[0].client_url, ["secret"]
+    root = EtcdUser(lambda: ("root", passwords[0]))
     gateway = Gateway(url, PATIENCE, root)
     assert gateway.list_members().refusal == ""
     change = {"name": "root", "password": "changed"}
     Gateway(url, PATIENCE, root).call("/v3/auth/user/changepw", change)
     assert "authentication failed" in gateway.list_members().refusal
-    assert isinstance(progress(guarded, asking=root), ProgressMade)
-    held[0] = "changed"
-    until(lambda: gateway.list_members().refusal == "", "the new password is taken")
+    assert isinstance(probe_write(auth_cluster, as_user=root), ProgressMade)
+    passwords[0] = "changed"
+    until(lambda: gateway.list_members().refusal == "", "the new password is used")
 
 
 def test_calls_made_during_a_slow_login_wait_for_it_and_report_no_denial() -> None:
-    """The login outlasts their timeouts.  A second login would slow a busy etcd further."""
+    """The login outlasts the calls' timeouts.  A second login would slow a busy etcd further."""
     logins, ready = [], threading.Event()
 
     def serve(connection: socket.socket) -> None:
-        asked = connection.recv(65536)
+        request = connection.recv(65536)
         body = b'{"message":"etcdserver: user name is empty","code":3}'
-        if b"/auth/authenticate" in asked:
-            logins.append(asked)
+        if b"/auth/authenticate" in request:
+            logins.append(request)
             ready.wait(PATIENCE)
             body = b'{"header":{"cluster_id":"1"},"token":"a-token"}'
-        elif b"a-token" in asked:
+        elif b"a-token" in request:
             body = b"{}"
         status = b"400 Bad Request" if b"empty" in body else b"200 OK"
         head = b"HTTP/1.1 %b\r\nContent-Length: %d\r\n\r\n" % (status, len(body))
@@ -278,11 +282,11 @@ def test_calls_made_during_a_slow_login_wait_for_it_and_report_no_denial() -> No
         return str(error.value) == "no answer to the login yet" and error.value.certain
 
     with peer(serve) as url:
-        gateway = Gateway(url, 0.5, user())
+        gateway = Gateway(url, 0.5, etcd_user())
         for _ in range(3):
             until(waits_for_login, "the call fails while the login is in progress")
         ready.set()
-        until(lambda: gateway.user.token, "it is over")
+        until(lambda: gateway.user.token, "the login has finished")
         Gateway(url, PATIENCE, gateway.user).promote("1" * 16)
         assert len(logins) == 1
 
@@ -298,7 +302,7 @@ def test_a_probe_logs_in_if_the_endpoints_that_need_no_login_fail(tmp_path: Path
         member_url = cluster.members[0].client_url
         enable_users(cluster.version, member_url, ROOT)
         with peer(relaying(member_url, drop_debug_vars)) as url:
-            assert Gateway(url, PATIENCE, user()).probe().is_serving_voter
+            assert Gateway(url, PATIENCE, etcd_user()).probe().is_serving_voter
             with pytest.raises(GatewayError, match="authentication failed"):
                 Gateway(url, PATIENCE, EtcdUser(lambda: ("root", "wrong"))).probe()
 
@@ -321,7 +325,7 @@ def test_the_write_probe_succeeds_during_a_slow_login(tmp_path: Path) -> None:
         enable_users(cluster.version, member_url, ROOT)
         with (
             peer(relaying(member_url, delay_login)) as url,
-            closing(EtcdAdapter(events.put, progress_timeout=1.0, user=user())) as adapter,
+            closing(EtcdAdapter(events.put, progress_timeout=1.0, user=etcd_user())) as adapter,
         ):
             try:
                 until(succeeds, "a write probe succeeds without a token")
@@ -329,34 +333,39 @@ def test_the_write_probe_succeeds_during_a_slow_login(tmp_path: Path) -> None:
                 finished.set()
 
 
-def test_a_user_without_permissions_can_list_the_members(guarded: EtcdCluster) -> None:
-    url = guarded.members[0].client_url
-    etcdctl(guarded.version, url, "user", "add", "app:secret", user=ROOT)
-    listing = Gateway(url, PATIENCE, user("app")).list_members()
+def test_a_user_without_permissions_can_list_the_members(auth_cluster: EtcdCluster) -> None:
+    url = auth_cluster.members[0].client_url
+    etcdctl(auth_cluster.version, url, "user", "add", "app:secret", user=ROOT)
+    listing = Gateway(url, PATIENCE, etcd_user("app")).list_members()
     assert len(listing.members) == 3
     assert "permission denied" in listing.refusal
 
 
 def test_an_authentication_error_says_why_the_credentials_file_could_not_be_read(
-    guarded: EtcdCluster,
+    auth_cluster: EtcdCluster,
 ) -> None:
 
     def credentials() -> tuple[str, str]:
         raise BadUsage("-etcd-credentials-file=x: is empty")
 
-    listing = Gateway(guarded.members[0].client_url, PATIENCE, EtcdUser(credentials)).list_members()
+    listing = Gateway(
+        auth_cluster.members[0].client_url, PATIENCE, EtcdUser(credentials)
+    ).list_members()
     assert listing.refusal == ("etcdserver: user name is empty; -etcd-credentials-file=x: is empty")
 
 
 def test_the_last_known_credentials_are_used_if_the_file_is_unreadable(
-    guarded: EtcdCluster,
+    auth_cluster: EtcdCluster,
 ) -> None:
-    """It may have been a pipe, or is being replaced.  That is reported only if the login fails."""
+    """The file may have been a pipe, or is being replaced.
+
+    The read error is reported only if the login fails.
+    """
 
     def credentials() -> tuple[str, str]:
         raise BadUsage("-etcd-credentials-file=x: is empty")
 
-    url = guarded.members[0].client_url
+    url = auth_cluster.members[0].client_url
     root = Gateway(url, PATIENCE, EtcdUser(credentials, known=("root", "secret")))
     assert len(root.list_members().members) == 3
     assert root.user.token
@@ -373,7 +382,7 @@ def test_an_auth_token_from_before_a_reseed_does_not_block_calls(
 
     The status is still read, and then a new token is requested.
     """
-    root = user()
+    root = etcd_user()
     with etcd_cluster(version, 1, tmp_path / "before") as before:
         url = before.members[0].client_url
         for n in range(40):

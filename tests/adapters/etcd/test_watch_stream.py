@@ -21,49 +21,51 @@ rpc: Any = etcdrpc
 CLUSTER = 7
 
 
-def answer(*revisions: int, cluster: int = CLUSTER, **fields: object) -> bytes:
-    events = [rpc.Event(kv=rpc.KeyValue(key=b"k", mod_revision=one)) for one in revisions]
+def watch_response(*revisions: int, cluster: int = CLUSTER, **fields: object) -> bytes:
+    events = [rpc.Event(kv=rpc.KeyValue(key=b"k", mod_revision=revision)) for revision in revisions]
     header = rpc.ResponseHeader(cluster_id=cluster)
     return framed(rpc.WatchResponse(header=header, events=events, **fields).SerializeToString())
 
 
-def outcome(serve: Callable[[socket.socket], None]) -> tuple[list[int], EtcdMesosError]:
+def watch_until_error(serve: Callable[[socket.socket], None]) -> tuple[list[int], EtcdMesosError]:
     """Return the revisions that a watch after revision 4 delivers, and its error."""
-    taken: list[Revision] = []
-    with peer(serve) as url, closing(Watch(url, f"{CLUSTER:016x}", 4, taken.extend)) as following:
-        assert following._ended.wait(LIMIT)
+    delivered: list[Revision] = []
+    with peer(serve) as url, closing(Watch(url, f"{CLUSTER:016x}", 4, delivered.extend)) as watcher:
+        assert watcher._ended.wait(LIMIT)
         with pytest.raises(EtcdMesosError) as caught:
-            following.poll()
-    return [one.number for one in taken], caught.value
+            watcher.poll()
+    return [revision.number for revision in delivered], caught.value
 
 
 @pytest.fixture(autouse=True)
-def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
+def _long_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch, "_START_SECONDS", LIMIT)
 
 
 @pytest.mark.parametrize(
-    ("rest", "trailers", "missed", "said"),
+    ("fault", "trailers", "misses_revisions", "message"),
     [
-        (answer(8), None, True, "sent revision 8 instead of 7"),
-        (answer(6), None, True, "sent revision 6 instead of 7"),
-        (answer(7, cluster=8), None, False, "another cluster answers"),
-        (answer(canceled=True, cancel_reason="bored"), None, False, "bored"),
+        (watch_response(8), None, True, "sent revision 8 instead of 7"),
+        (watch_response(6), None, True, "sent revision 6 instead of 7"),
+        (watch_response(7, cluster=8), None, False, "another cluster answers"),
+        (watch_response(canceled=True, cancel_reason="bored"), None, False, "bored"),
         (framed(b"\xff"), None, False, "not an etcd response"),
-        (answer(7)[:-1], None, False, "the connection was lost"),
+        (watch_response(7)[:-1], None, False, "the connection was lost"),
         (b"", {}, False, "the member ended the stream"),
         (b"", {"grpc-status": "14", "grpc-message": "stopping"}, False, "stopping"),
     ],
     ids=["gap", "repeat", "cluster", "cancel", "garbage", "cut", "end", "status"],
 )
 def test_watch_delivers_all_revisions_before_a_fault(
-    rest: bytes, trailers: dict[str, str] | None, missed: bool, said: str
+    fault: bytes, trailers: dict[str, str] | None, misses_revisions: bool, message: str
 ) -> None:
-    good = answer(created=True) + answer(4, 4, 5) + answer(6, 6)
-    taken, error = outcome(serving(Answer(data=[good[:20], good[20:] + rest], trailers=trailers)))
-    assert taken == [5, 6]
-    assert said in str(error)
-    assert isinstance(error, RevisionCompacted) == missed
+    good = watch_response(created=True) + watch_response(4, 4, 5) + watch_response(6, 6)
+    delivered, error = watch_until_error(
+        serving(Answer(data=[good[:20], good[20:] + fault], trailers=trailers))
+    )
+    assert delivered == [5, 6]
+    assert message in str(error)
+    assert isinstance(error, RevisionCompacted) == misses_revisions
 
 
 def test_watch_reports_a_server_that_is_not_grpc() -> None:
@@ -72,5 +74,5 @@ def test_watch_reports_a_server_that_is_not_grpc() -> None:
         while connection.recv(65536):
             pass
 
-    taken, error = outcome(serve)
-    assert (taken, str(error)) == ([], "the response is not gRPC")
+    delivered, error = watch_until_error(serve)
+    assert (delivered, str(error)) == ([], "the response is not gRPC")

@@ -15,7 +15,7 @@ from etcdmesos.adapters.etcd.watched_member import WatchedMember
 from tests.support.waiting import LIMIT
 
 
-class Member:
+class FakeMember:
     url = ""
     commit_index = applied_index = 10
     auth_enabled = False
@@ -37,7 +37,7 @@ class Member:
 
 @pytest.fixture
 def member():
-    member, unary = Member(), grpc.unary_unary_rpc_method_handler
+    member, unary = FakeMember(), grpc.unary_unary_rpc_method_handler
     service = grpc.method_handlers_generic_handler(
         "etcdserverpb.Maintenance", {"Status": unary(member.status), "HashKV": unary(member.hash)}
     )

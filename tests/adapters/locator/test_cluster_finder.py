@@ -54,7 +54,7 @@ def etcd(
 
 
 @pytest.fixture(scope="module")
-def another(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
+def other_etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
     token = "--initial-cluster-token=another"
     with etcd_cluster(VERSIONS[-1], 1, tmp_path_factory.mktemp("another"), token) as cluster:
         yield cluster
@@ -68,34 +68,36 @@ class Clock:
         return self.now
 
 
-def finder(at: Server, *schedulers: Server, clock: Clock | None = None) -> ClusterFinder:
-    urls = tuple(f"http://{one.address}" for one in schedulers)
-    wanted = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=urls)
+def make_finder(
+    mesos_master: Server, *schedulers: Server, clock: Clock | None = None
+) -> ClusterFinder:
+    urls = tuple(f"http://{server.address}" for server in schedulers)
+    target = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=urls)
     return ClusterFinder(
-        wanted, FixedMaster(at.address), clock=clock or Clock(), random=lambda: 0.5
+        target, FixedMaster(mesos_master.address), clock=clock or Clock(), random=lambda: 0.5
     )
 
 
 def test_the_masters_summary_and_task_list_suffice_to_find_the_cluster(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    there = master(servers, etcd)
-    found = finder(there).find()
-    assert found.client_urls == (url_of(etcd),)
-    assert found.cluster_id == id_of(etcd)
-    assert there.asked == [SUMMARY, TASKS]
+    mesos_master = master(servers, etcd)
+    cluster = make_finder(mesos_master).find()
+    assert cluster.client_urls == (url_of(etcd),)
+    assert cluster.cluster_id == id_of(etcd)
+    assert mesos_master.asked == [SUMMARY, TASKS]
 
 
 def test_the_master_is_read_only_once_while_the_scheduler_responds(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """That one read is for the framework's ID."""
-    there, word = master(servers, etcd), scheduler(servers, etcd)
-    looking = finder(there, word)
+    """The single read gets the framework's ID."""
+    mesos_master, admin_server = master(servers, etcd), scheduler(servers, etcd)
+    finder = make_finder(mesos_master, admin_server)
     for _ in range(3):
-        assert looking.find().client_urls == (url_of(etcd),)
-    assert there.asked == [SUMMARY, TASKS]
-    assert word.asked == 3 * ["/stats"]
+        assert finder.find().client_urls == (url_of(etcd),)
+    assert mesos_master.asked == [SUMMARY, TASKS]
+    assert admin_server.asked == 3 * ["/stats"]
 
 
 def test_all_lookups_share_one_connection_to_the_scheduler(servers, etcd) -> None:
@@ -108,10 +110,10 @@ def test_all_lookups_share_one_connection_to_the_scheduler(servers, etcd) -> Non
     app = Starlette(routes=[Route("/stats", get_stats)])
     with closing(HttpServer(app, "127.0.0.1", 0)) as admin:
         admin.start()
-        there = master(servers, webui=f"http://127.0.0.1:{admin.port}")
-        with closing(finder(there)) as search:
+        mesos_master = master(servers, webui=f"http://127.0.0.1:{admin.port}")
+        with closing(make_finder(mesos_master)) as finder:
             for _ in range(5):
-                search.find()
+                finder.find()
     assert client_ports == 5 * client_ports[:1]
 
 
@@ -123,61 +125,63 @@ def test_a_members_loopback_url_is_replaced_by_the_url_that_the_scheduler_report
     At that address the proxy would connect to itself.
     """
     url = url_of(etcd).replace("127.0.0.1", "0.0.0.0")
-    told = {"id": etcd.members[0].member_id(), "clientURL": url}
-    word = scheduler(servers, etcd, members=[told])
-    looking = finder(master(servers, etcd), word)
-    assert looking.find().client_urls == (url,)
-    word.bodies.clear()
-    assert looking.find().client_urls == (url,)
+    reported_member = {"id": etcd.members[0].member_id(), "clientURL": url}
+    admin_server = scheduler(servers, etcd, members=[reported_member])
+    finder = make_finder(master(servers, etcd), admin_server)
+    assert finder.find().client_urls == (url,)
+    admin_server.bodies.clear()
+    assert finder.find().client_urls == (url,)
 
 
 def test_the_schedulers_address_is_looked_up_once_at_the_mesos_master(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """The master is read only once.  The link is that of the original's Marathon file."""
-    word = scheduler(servers, etcd)
-    there = master(servers, webui=f"http://{word.address}/stats")
-    looking = finder(there)
-    found = looking.find()
-    assert looking.find() == found
-    assert there.asked == [SUMMARY, TASKS]
+    """The framework's web UI link has the form that the original project's Marathon file uses."""
+    admin_server = scheduler(servers, etcd)
+    mesos_master = master(servers, webui=f"http://{admin_server.address}/stats")
+    finder = make_finder(mesos_master)
+    cluster = finder.find()
+    assert finder.find() == cluster
+    assert mesos_master.asked == [SUMMARY, TASKS]
 
 
 def test_the_finder_asks_the_next_scheduler_if_the_first_is_a_standby(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    standby, word = scheduler(servers, etcd, role="standby"), scheduler(servers, etcd)
-    there = master(servers)
-    assert finder(there, standby, word).find().client_urls == (url_of(etcd),)
-    assert there.asked == [SUMMARY, TASKS]
+    standby, admin_server = scheduler(servers, etcd, role="standby"), scheduler(servers, etcd)
+    mesos_master = master(servers)
+    assert make_finder(mesos_master, standby, admin_server).find().client_urls == (url_of(etcd),)
+    assert mesos_master.asked == [SUMMARY, TASKS]
 
 
 def test_finding_a_tls_cluster_without_certificates_fails_and_asks_for_them(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
     """An "untrusted certificate" error would not say that a client certificate is required."""
-    word = scheduler(servers, etcd, members=[{"clientURL": "https://127.0.0.1:1"}])
+    admin_server = scheduler(servers, etcd, members=[{"clientURL": "https://127.0.0.1:1"}])
     with pytest.raises(NotFound, match=r"https://127\.0\.0\.1:1: uses TLS: provide the CA"):
-        finder(master(servers), word).find()
+        make_finder(master(servers), admin_server).find()
 
 
 def test_the_finder_follows_a_standbys_pointer_to_the_active_scheduler(
-    servers: list[Server], etcd: EtcdCluster, another: EtcdCluster
+    servers: list[Server], etcd: EtcdCluster, other_etcd: EtcdCluster
 ) -> None:
     """A new cluster is found at once, without waiting for the next read of the master."""
-    word, clock = scheduler(servers, etcd), Clock()
-    there = master(servers, etcd)
-    looking = finder(there, word, clock=clock)
-    assert looking.find().cluster_id == id_of(etcd)
-    word.bodies.clear()
+    admin_server, clock = scheduler(servers, etcd), Clock()
+    mesos_master = master(servers, etcd)
+    finder = make_finder(mesos_master, admin_server, clock=clock)
+    assert finder.find().cluster_id == id_of(etcd)
+    admin_server.bodies.clear()
     for clock.now in range(20):
-        looking.find()
-    asked = len(there.asked)
+        finder.find()
+    requests_before = len(mesos_master.asked)
     clock.now += 2
-    leader = scheduler(servers, another)
-    word.bodies["/stats"] = stats(role="standby", holder=f"h, process 1, admin {leader.address}")
-    assert looking.find().cluster_id == id_of(another)
-    assert len(there.asked) == asked
+    leader = scheduler(servers, other_etcd)
+    admin_server.bodies["/stats"] = stats(
+        role="standby", holder=f"h, process 1, admin {leader.address}"
+    )
+    assert finder.find().cluster_id == id_of(other_etcd)
+    assert len(mesos_master.asked) == requests_before
 
 
 @pytest.mark.parametrize("path", [STATE, OLD_STATE])
@@ -187,108 +191,111 @@ def test_the_finder_reads_the_full_state_of_a_mesos_master_without_state_summary
     """Old masters have no /state-summary."""
     framework = {"id": "fw-1", "name": "etcd-c", "active": True, "tasks": [task(1, url_of(etcd))]}
     state = {"slaves": [], "frameworks": [framework]}
-    there = master(servers, others={SUMMARY: None, path: state})
-    assert finder(there).find().client_urls == (url_of(etcd),)
-    assert there.asked[-1] == path
+    mesos_master = master(servers, others={SUMMARY: None, path: state})
+    assert make_finder(mesos_master).find().client_urls == (url_of(etcd),)
+    assert mesos_master.asked[-1] == path
 
 
 def test_a_master_that_cannot_filter_tasks_is_asked_for_its_state(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """Its task list may be incomplete."""
+    """The task list of such a master may be incomplete."""
     framework = {"id": "fw-1", "name": "etcd-c", "active": True, "tasks": [task(1, url_of(etcd))]}
     others = [task(9, "http://127.0.0.1:1", framework_id="fw-2")]
     bodies = {TASKS: {"tasks": others}, STATE: {"slaves": [], "frameworks": [framework]}}
-    there = master(servers, others=bodies)
-    assert finder(there).find().client_urls == (url_of(etcd),)
-    assert there.asked == [SUMMARY, TASKS, STATE]
+    mesos_master = master(servers, others=bodies)
+    assert make_finder(mesos_master).find().client_urls == (url_of(etcd),)
+    assert mesos_master.asked == [SUMMARY, TASKS, STATE]
 
 
 def test_if_two_clusters_respond_the_finder_uses_the_one_that_the_scheduler_reports(
-    servers: list[Server], etcd: EtcdCluster, another: EtcdCluster
+    servers: list[Server], etcd: EtcdCluster, other_etcd: EtcdCluster
 ) -> None:
     """Old members may survive a reseed.
 
     The announced cluster is kept after the scheduler stops responding.
     """
-    there = master(servers, etcd, another)
+    mesos_master = master(servers, etcd, other_etcd)
     with pytest.raises(NotFound, match="members of 2 clusters answer"):
-        finder(there).find()
-    for announced in (etcd, another):
-        word = scheduler(servers, announced)
-        looking = finder(there, word)
-        found = looking.find()
-        assert found.client_urls == (url_of(announced),)
-        word.bodies.clear()
-        assert looking.find() == found
+        make_finder(mesos_master).find()
+    for announced in (etcd, other_etcd):
+        admin_server = scheduler(servers, announced)
+        finder = make_finder(mesos_master, admin_server)
+        cluster = finder.find()
+        assert cluster.client_urls == (url_of(announced),)
+        admin_server.bodies.clear()
+        assert finder.find() == cluster
 
 
 def test_the_finder_never_returns_to_an_old_cluster_once_the_scheduler_reports_a_new_one(
-    servers: list[Server], etcd: EtcdCluster, another: EtcdCluster
+    servers: list[Server], etcd: EtcdCluster, other_etcd: EtcdCluster
 ) -> None:
     """The finder never returns to the old cluster, even if only the old one responds."""
-    word = scheduler(servers, etcd)
-    looking = finder(master(servers, etcd), word)
-    assert looking.find().cluster_id == id_of(etcd)
-    nowhere = {"clientURL": "http://127.0.0.1:1"}
-    word.bodies["/stats"] |= {"cluster_id": id_of(another), "members": [nowhere]}
+    admin_server = scheduler(servers, etcd)
+    finder = make_finder(master(servers, etcd), admin_server)
+    assert finder.find().cluster_id == id_of(etcd)
+    unreachable_member = {"clientURL": "http://127.0.0.1:1"}
+    admin_server.bodies["/stats"] |= {
+        "cluster_id": id_of(other_etcd),
+        "members": [unreachable_member],
+    }
     with pytest.raises(NotFound, match="connection refused") as caught:
-        looking.find()
+        finder.find()
     assert caught.value.outdated
-    said = dict(word.bodies)
-    word.bodies.clear()
+    saved_bodies = dict(admin_server.bodies)
+    admin_server.bodies.clear()
     with pytest.raises(NotFound, match="has not announced"):
-        looking.find()
-    word.bodies.update(said)
-    word.bodies["/stats"] |= {"members": [{"clientURL": url_of(another)}]}
-    found = looking.find()
-    assert (found.cluster_id, found.client_urls) == (id_of(another), (url_of(another),))
+        finder.find()
+    admin_server.bodies.update(saved_bodies)
+    admin_server.bodies["/stats"] |= {"members": [{"clientURL": url_of(other_etcd)}]}
+    cluster = finder.find()
+    assert (cluster.cluster_id, cluster.client_urls) == (id_of(other_etcd), (url_of(other_etcd),))
 
 
 def test_a_responding_cluster_is_not_used_if_the_scheduler_reports_another_cluster_id(
-    servers: list[Server], etcd: EtcdCluster, another: EtcdCluster
+    servers: list[Server], etcd: EtcdCluster, other_etcd: EtcdCluster
 ) -> None:
-    """It may be a seed that the scheduler has not verified yet."""
-    word = scheduler(servers, etcd, cluster_id=id_of(another), why="verifies the seed")
-    looking = finder(master(servers, etcd), word)
+    """The responding cluster may be a seed that the scheduler has not verified yet."""
+    admin_server = scheduler(servers, etcd, cluster_id=id_of(other_etcd), why="verifies the seed")
+    finder = make_finder(master(servers, etcd), admin_server)
     with pytest.raises(NotFound, match="has not announced"):
-        looking.find()
-    word.bodies.clear()
+        finder.find()
+    admin_server.bodies.clear()
     for _ in range(2):
         with pytest.raises(NotFound, match="has not announced"):
-            looking.find()
+            finder.find()
 
 
 def test_the_cluster_is_not_used_during_a_reseed(servers: list[Server], etcd: EtcdCluster) -> None:
     """A member that responds meanwhile may be a seed that is abandoned later."""
-    word = scheduler(servers, etcd)
-    looking = finder(master(servers), word)
-    found = looking.find()
-    word.bodies["/stats"] |= {"phase": "reseeding", "why": "holds"}
+    admin_server = scheduler(servers, etcd)
+    finder = make_finder(master(servers), admin_server)
+    cluster = finder.find()
+    admin_server.bodies["/stats"] |= {"phase": "reseeding", "why": "holds"}
     with pytest.raises(NotFound, match="is replacing the cluster with a new one: holds") as caught:
-        looking.find()
+        finder.find()
     assert caught.value.outdated
-    word.bodies["/stats"] |= {"phase": "healthy"}
-    assert looking.find() == found
+    admin_server.bodies["/stats"] |= {"phase": "healthy"}
+    assert finder.find() == cluster
 
 
 def test_a_scheduler_that_is_still_starting_does_not_invalidate_the_last_found_cluster(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
     """The scheduler may still be loading its record."""
-    word = scheduler(servers, etcd)
-    looking = finder(master(servers), word)
-    looking.find()
-    word.bodies["/stats"] |= {"cluster_id": "", "members": [], "why": "loads the record"}
+    admin_server = scheduler(servers, etcd)
+    finder = make_finder(master(servers), admin_server)
+    finder.find()
+    admin_server.bodies["/stats"] |= {"cluster_id": "", "members": [], "why": "loads the record"}
     with pytest.raises(
         NotFound, match="has no cluster to announce yet: loads the record"
     ) as caught:
-        looking.find()
+        finder.find()
     assert not caught.value.outdated
 
 
 @pytest.mark.parametrize(
-    ("bodies", "why"),
+    ("bodies", "message"),
     [
         ({SUMMARY: {"slaves": [], "frameworks": []}}, "has no framework etcd-c"),
         (
@@ -300,39 +307,39 @@ def test_a_scheduler_that_is_still_starting_does_not_invalidate_the_last_found_c
     ],
 )
 def test_failing_to_find_the_cluster_gives_a_one_line_reason(
-    servers: list[Server], bodies: dict[str, Any], why: str
+    servers: list[Server], bodies: dict[str, Any], message: str
 ) -> None:
-    there = master(servers, others=bodies)
-    with pytest.raises(NotFound, match=why) as caught:
-        finder(there).find()
+    mesos_master = master(servers, others=bodies)
+    with pytest.raises(NotFound, match=message) as caught:
+        make_finder(mesos_master).find()
     assert "\n" not in str(caught.value)
 
 
 def test_reads_of_the_master_back_off_while_there_is_no_cluster(servers: list[Server]) -> None:
     """The delays are 1, 2, 4, 8 and then 10 s."""
-    there, clock, asked_at = master(servers), Clock(), []
-    looking = finder(there, clock=clock)
+    mesos_master, clock, read_times = master(servers), Clock(), []
+    finder = make_finder(mesos_master, clock=clock)
     for second in range(40):
         clock.now = float(second)
-        before = len(there.asked)
+        before = len(mesos_master.asked)
         with pytest.raises(NotFound):
-            looking.find()
-        if len(there.asked) > before:
-            asked_at.append(second)
-    assert asked_at == [0, 1, 3, 7, 15, 25, 35]
+            finder.find()
+        if len(mesos_master.asked) > before:
+            read_times.append(second)
+    assert read_times == [0, 1, 3, 7, 15, 25, 35]
 
 
 def test_the_error_names_an_unreachable_scheduler_as_well_as_the_master() -> None:
     """The scheduler's address may be wrong."""
-    wanted = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=("127.0.0.1:2",))
+    target = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=("127.0.0.1:2",))
     with pytest.raises(NotFound, match=r"127\.0\.0\.1:1.*; its scheduler: .* 127\.0\.0\.1:2: .+"):
-        ClusterFinder(wanted, FixedMaster("127.0.0.1:1")).find()
+        ClusterFinder(target, FixedMaster("127.0.0.1:1")).find()
 
 
 def test_the_error_names_an_unreachable_master() -> None:
-    wanted = LookupTarget(cluster_name="c", framework_name="etcd-c")
+    target = LookupTarget(cluster_name="c", framework_name="etcd-c")
     with pytest.raises(NotFound, match=r"could not connect to 127\.0\.0\.1:1"):
-        ClusterFinder(wanted, FixedMaster("127.0.0.1:1")).find()
+        ClusterFinder(target, FixedMaster("127.0.0.1:1")).find()
 
 
 @pytest.mark.parametrize(
@@ -341,9 +348,9 @@ def test_the_error_names_an_unreachable_master() -> None:
 def test_a_malformed_admin_url_is_rejected(url: str) -> None:
     with pytest.raises(BadUsage):
         admin_address(url)
-    wanted = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=(url,))
+    target = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=(url,))
     with pytest.raises(NotFound, match="its scheduler: "):
-        ClusterFinder(wanted, FixedMaster(f"127.0.0.1:{free_port()}")).find()
+        ClusterFinder(target, FixedMaster(f"127.0.0.1:{free_port()}")).find()
 
 
 def test_the_admin_port_has_a_default() -> None:
@@ -358,10 +365,10 @@ def test_the_finder_ignores_stats_that_are_malformed_or_not_from_the_active_sche
     servers: list[Server], body: Any
 ) -> None:
     servers.append(Server({"/stats": body}))
-    search = finder(master(servers), servers[0])
+    finder = make_finder(master(servers), servers[0])
     with pytest.raises(NotFound):
-        search.find()
-    assert str(servers[0].address) in search.scheduler_failure
+        finder.find()
+    assert str(servers[0].address) in finder.scheduler_failure
 
 
 def test_a_tls_certificate_that_does_not_match_its_key_yet_is_a_retryable_error() -> None:
@@ -370,64 +377,64 @@ def test_a_tls_certificate_that_does_not_match_its_key_yet_is_a_retryable_error(
     def tls_identity() -> Identity:
         raise BadUsage("key.pem: does not match cert.pem")
 
-    wanted = LookupTarget(
+    target = LookupTarget(
         cluster_name="c", framework_name="etcd-c", admin_urls=(f"https://127.0.0.1:{free_port()}",)
     )
-    looks = ClusterFinder(
-        wanted, FixedMaster(f"127.0.0.1:{free_port()}"), tls_identity=tls_identity
+    finder = ClusterFinder(
+        target, FixedMaster(f"127.0.0.1:{free_port()}"), tls_identity=tls_identity
     )
     with pytest.raises(NotFound):
-        looks.find()
+        finder.find()
 
 
 def test_without_a_client_certificate_the_finder_gets_the_voters_from_the_scheduler(
-    servers, another
+    servers, other_etcd
 ) -> None:
     url = f"https://127.0.0.1:{free_port()}"
     voter = {"name": "m", "role": "voter", "clientURL": url, "peerURL": url, "serving": True}
     leaving = {"leaving": "drain", "draining": True}
     changes = [{}, {"serving": False}, leaving, {"role": "learner"}, {"corrupt": True}]
     members = [{**voter, "id": str(number), **change} for number, change in enumerate(changes)]
-    active = scheduler(servers, another, members=members)
-    wanted = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=(active.address,))
-    search = ClusterFinder(wanted, FixedMaster(master(servers).address), tls_passthrough=True)
-    assert [voter.id for voter in search.find().voters] == ["0", "1", "2"]
-    assert search.advice == Advice(
+    active = scheduler(servers, other_etcd, members=members)
+    target = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=(active.address,))
+    finder = ClusterFinder(target, FixedMaster(master(servers).address), tls_passthrough=True)
+    assert [voter.id for voter in finder.find().voters] == ["0", "1", "2"]
+    assert finder.advice == Advice(
         not_serving=frozenset("1"), leaving=frozenset("2"), draining=frozenset("2")
     )
     active.bodies.clear()
     with pytest.raises(NotFound, match="needs a running scheduler") as failure:
-        search.find()
+        finder.find()
     assert not failure.value.outdated
 
 
 @pytest.mark.parametrize("scheduler_returns", [False, True])
 def test_a_proxys_lookups_go_on_while_the_master_is_slow_and_use_its_answer_only_if_fresh(
-    servers, another, tmp_path, scheduler_returns
+    servers, other_etcd, tmp_path, scheduler_returns
 ) -> None:
-    former, successor = scheduler(servers, another), scheduler(servers, another)
-    there, clock = master(servers, another, webui=f"http://{former.address}"), Clock()
-    wanted = LookupTarget(cluster_name="c", framework_name="etcd-c")
-    file = MemoryFile(tmp_path, there.address, wanted)
-    search = ProxyFinder(wanted, FixedMaster(there.address), file, clock=clock)
-    found = search.find()
+    former, successor = scheduler(servers, other_etcd), scheduler(servers, other_etcd)
+    mesos_master, clock = master(servers, other_etcd, webui=f"http://{former.address}"), Clock()
+    target = LookupTarget(cluster_name="c", framework_name="etcd-c")
+    file = MemoryFile(tmp_path, mesos_master.address, target)
+    finder = ProxyFinder(target, FixedMaster(mesos_master.address), file, clock=clock)
+    cluster = finder.find()
 
-    answer, released = there.on_get, threading.Event()
-    there.on_get = lambda peer: released.wait(LIMIT) and answer(peer)
-    [framework] = there.bodies[FRAMEWORK]["frameworks"]
+    answer, released = mesos_master.on_get, threading.Event()
+    mesos_master.on_get = lambda peer: released.wait(LIMIT) and answer(peer)
+    [framework] = mesos_master.bodies[FRAMEWORK]["frameworks"]
     framework["webui_url"] = f"http://{successor.address}"
     announcement = former.bodies.pop("/stats")
     for clock.now in (100, 200):
-        assert search.find() == found
+        assert finder.find() == cluster
     released.set()
     until(lambda: "master" not in {thread.name for thread in threading.enumerate()})
-    assert there.asked == [SUMMARY, TASKS, FRAMEWORK]
+    assert mesos_master.asked == [SUMMARY, TASKS, FRAMEWORK]
 
     if scheduler_returns:
         former.bodies["/stats"] = announcement
         clock.now += 10
-        search.find()
+        finder.find()
         former.bodies.clear()
         clock.now += 10
-    until(lambda: search.find() and successor.asked, "the new scheduler is asked")
-    assert there.asked.count(FRAMEWORK) == (2 if scheduler_returns else 1)
+    until(lambda: finder.find() and successor.asked, "the new scheduler is asked")
+    assert mesos_master.asked.count(FRAMEWORK) == (2 if scheduler_returns else 1)

@@ -48,7 +48,7 @@ def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
         yield cluster
 
 
-class Masters:
+class MasterElection:
     """The election znodes of Mesos masters in a real ZooKeeper."""
 
     def __init__(self) -> None:
@@ -57,19 +57,19 @@ class Masters:
         self.url = servers.url(self.path)
         self._session = ZooKeeperSession(ZooKeeperUrl.parse(self.url))
 
-    def enter(self, address: str) -> str:
+    def add_candidate(self, address: str) -> str:
         """Register a master as a candidate, and return its znode."""
         host, port = address.split(":")
         info = json.dumps({"address": {"ip": host, "port": int(port)}}).encode()
         self._session.send_request(lambda client: client.exists_async("/"), wait_seconds=60.0)
         self._session.make_path(self.path)
         znode = f"{self.path}/json.info_"
-        made = self._session.send_request(
+        created = self._session.send_request(
             lambda client: client.create_async(znode, info, ephemeral=True, sequence=True)
         )
-        return str(made)
+        return str(created)
 
-    def leave(self, znode: str) -> None:
+    def remove_candidate(self, znode: str) -> None:
         self._session.send_request(lambda client: client.delete_async(znode))
 
     def close(self) -> None:
@@ -77,37 +77,37 @@ class Masters:
 
 
 @pytest.fixture
-def masters() -> Iterator[Masters]:
-    made = Masters()
-    yield made
-    made.close()
+def masters() -> Iterator[MasterElection]:
+    election = MasterElection()
+    yield election
+    election.close()
 
 
 def test_discover_finds_all_voters_and_the_client_survives_losing_one(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
     """The master lists only one member."""
-    found = discovery.discover(master(servers, etcd).address, "c")
-    assert sorted(found.client_urls) == sorted(m.client_url for m in etcd.members)
-    assert sorted(voter.name for voter in found.voters) == ["m0", "m1", "m2"]
-    with discovery.connect(found) as client:
+    cluster = discovery.discover(master(servers, etcd).address, "c")
+    assert sorted(cluster.client_urls) == sorted(m.client_url for m in etcd.members)
+    assert sorted(voter.name for voter in cluster.voters) == ["m0", "m1", "m2"]
+    with discovery.connect(cluster) as client:
         client.put("key", "value")
-        first = next(m for m in etcd.members if m.client_url == found.client_urls[0])
+        first = next(m for m in etcd.members if m.client_url == cluster.client_urls[0])
         first.kill()
-        until(lambda: _reads(client), "another member answers")
+        until(lambda: _can_read(client), "another member answers")
         first.start(",".join(f"{m.name}={m.peer_url}" for m in etcd.members), options=etcd.options)
-        until(first.leader, "it is back")
+        until(first.leader, "the first member serves again")
 
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_discovery_needs_no_login_and_the_client_works_with_a_password(
     version: str, servers: list[Server], tmp_path: Path
 ) -> None:
-    with etcd_cluster(version, 1, tmp_path / "etcd") as guarded:
-        enable_users(version, guarded.members[0].client_url, "root:secret")
-        found = discovery.discover(master(servers, guarded).address, "c")
-        assert found.has_users
-        with discovery.connect(found, user="root", password="secret") as client:
+    with etcd_cluster(version, 1, tmp_path / "etcd") as auth_cluster:
+        enable_users(version, auth_cluster.members[0].client_url, "root:secret")
+        cluster = discovery.discover(master(servers, auth_cluster).address, "c")
+        assert cluster.has_users
+        with discovery.connect(cluster, user="root", password="secret") as client:
             events, cancel = client.watch("key")
             client.put("key", "value")
             assert next(events).value == b"value"
@@ -125,7 +125,7 @@ def test_the_client_accepts_responses_above_the_default_grpc_limit(
         assert sum(len(value) for value, _ in client.get_prefix("many/")) == 5 * MEBIBYTE
 
 
-def _reads(client: object) -> bool:
+def _can_read(client: object) -> bool:
     try:
         value, _ = client.get("key")  # type: ignore[attr-defined]
     except Exception:
@@ -135,21 +135,21 @@ def _reads(client: object) -> bool:
 
 
 def test_discovery_through_zookeeper_follows_a_master_failover(
-    servers: list[Server], masters: Masters, etcd: EtcdCluster
+    servers: list[Server], masters: MasterElection, etcd: EtcdCluster
 ) -> None:
     first, second = master(servers, etcd), master(servers, etcd)
-    leading = masters.enter(first.address)
-    masters.enter(second.address)
-    with discovery.Discovery(masters.url, "c") as found:
-        assert found.cluster().cluster_id == id_of(etcd)
+    leading = masters.add_candidate(first.address)
+    masters.add_candidate(second.address)
+    with discovery.Discovery(masters.url, "c") as finder:
+        assert finder.cluster().cluster_id == id_of(etcd)
         assert first.asked
         assert not second.asked
-        masters.leave(leading)
-        until(lambda: _asked_again(found, second), "the other master is asked")
+        masters.remove_candidate(leading)
+        until(lambda: _lookup_reaches(finder, second), "the other master is asked")
 
 
 def test_mesos_and_zookeeper_are_each_reached_with_their_own_tls_files(
-    servers: list[Server], masters: Masters, etcd: EtcdCluster, tmp_path: Path
+    servers: list[Server], masters: MasterElection, etcd: EtcdCluster, tmp_path: Path
 ) -> None:
     plain = real_zookeeper.shared(1).servers[0].address
     (tmp_path / "zk").mkdir()
@@ -157,12 +157,12 @@ def test_mesos_and_zookeeper_are_each_reached_with_their_own_tls_files(
         tls_front(master(servers, etcd).address, tmp_path) as mesos,
         tls_front(plain, tmp_path / "zk") as zookeeper,
     ):
-        masters.enter(mesos.address)
-        by_mesos, by_zookeeper = _files("mesos", mesos), _files("zk", zookeeper)
-        secure = masters.url.replace(plain, zookeeper.address)
-        found = discovery.discover(secure, "c", **by_mesos, **by_zookeeper)
-        assert found == discovery.discover(mesos.address, "c", **by_mesos)
-        assert found.cluster_id == id_of(etcd)
+        masters.add_candidate(mesos.address)
+        mesos_tls, zookeeper_tls = _tls_arguments("mesos", mesos), _tls_arguments("zk", zookeeper)
+        tls_url = masters.url.replace(plain, zookeeper.address)
+        cluster = discovery.discover(tls_url, "c", **mesos_tls, **zookeeper_tls)
+        assert cluster == discovery.discover(mesos.address, "c", **mesos_tls)
+        assert cluster.cluster_id == id_of(etcd)
         with pytest.raises(discovery.NotFound, match=r"certificate.*set mesos_ca_file"):
             discovery.discover(f"https://{mesos.address}", "c", wait_seconds=0)
     with pytest.raises(BadUsage, match="the CA certificate is also required"):
@@ -178,26 +178,26 @@ def test_a_user_certificate_works_without_a_password(
     ctl.run(["ca", "init"], {})
     ctl.run(["client-cert", "m", f"-serves=127.0.0.1,{members_name('etcd-c')}"], {})
     ctl.run(["client-cert", "root", "-as-user"], {})
-    secure = ("--cert-file=m.crt", "--key-file=m.key", "--trusted-ca-file=ca.crt")
+    tls_options = ("--cert-file=m.crt", "--key-file=m.key", "--trusted-ca-file=ca.crt")
     files = {"ca_file": "ca.crt", "cert_file": "root.crt", "key_file": "root.key"}
     with etcd_cluster(version, 0, tmp_path / "etcd") as cluster:
         member = EtcdProcess(version, "m", tmp_path)
         cluster.members.append(member)
         member.client_url = member.client_url.replace("http:", "https:")
-        member.start(f"m={member.peer_url}", options=(*secure, "--client-cert-auth=true"))
+        member.start(f"m={member.peer_url}", options=(*tls_options, "--client-cert-auth=true"))
         address = master(servers, cluster).address
         before = discovery.discover(address, "c", **files)
         tls = ("--cacert=ca.crt", "--cert=root.crt", "--key=root.key")
         enable_users(version, member.client_url, "root:secret", *tls)
-        found = discovery.discover(address, "c", **files)
-        assert (found.voters, found.has_users) == (before.voters, True)
-        with discovery.connect(found, **files) as client:
+        after = discovery.discover(address, "c", **files)
+        assert (after.voters, after.has_users) == (before.voters, True)
+        with discovery.connect(after, **files) as client:
             client.put("key", "value")
-        _check_discovery_from_afar(servers, cluster, files)
-        _check_what_a_proxy_makes_a_member_log(address, member)
+        _assert_discovery_works_with_high_latency(servers, cluster, files)
+        _assert_proxy_checks_log_no_errors(address, member)
 
 
-def _check_discovery_from_afar(
+def _assert_discovery_works_with_high_latency(
     servers: list[Server], cluster: EtcdCluster, files: dict[str, str]
 ) -> None:
     """The member is found although each connection takes 0.4 s, or two round trips of 200 ms."""
@@ -215,7 +215,7 @@ def _check_discovery_from_afar(
         assert discovery.discover(address, "c", **files).has_users
 
 
-def _check_what_a_proxy_makes_a_member_log(master_address: str, member: EtcdProcess) -> None:
+def _assert_proxy_checks_log_no_errors(master_address: str, member: EtcdProcess) -> None:
     """Lookups and checks without a user log no errors, and still notice the loss of the quorum."""
     files = {"ca_file": "ca.crt", "cert_file": "m.crt", "key_file": "m.key"}
     identity = identity_from_files(*files.values())
@@ -241,7 +241,7 @@ def _check_what_a_proxy_makes_a_member_log(master_address: str, member: EtcdProc
             discovery.discover(master_address, "c", wait_seconds=0, **files)
 
 
-def _files(system: str, front: TlsFront) -> dict[str, str]:
+def _tls_arguments(system: str, front: TlsFront) -> dict[str, str]:
     return {
         f"{system}_ca_file": front.ca_file,
         f"{system}_cert_file": front.cert_file,
@@ -254,19 +254,19 @@ def test_discover_accepts_a_single_string_as_admin_urls(
 ) -> None:
     """The characters of a string must not be treated as a list of hosts."""
     url = f"http://{scheduler(servers, etcd).address}"
-    found = discovery.discover(master(servers).address, "c", admin_urls=url)
-    assert found.cluster_id == id_of(etcd)
+    cluster = discovery.discover(master(servers).address, "c", admin_urls=url)
+    assert cluster.cluster_id == id_of(etcd)
 
 
 def test_an_empty_admin_urls_string_means_no_urls(servers: list[Server]) -> None:
-    """It may come from an unset environment variable."""
+    """The empty string may come from an unset environment variable."""
     with pytest.raises(discovery.NotFound) as missing:
         discovery.discover(master(servers).address, "c", wait_seconds=0.1, admin_urls="")
     assert "URL" not in str(missing.value)
 
 
-def _asked_again(found: discovery.Discovery, master: Server) -> bool:
-    found.cluster()
+def _lookup_reaches(finder: discovery.Discovery, master: Server) -> bool:
+    finder.cluster()
     return bool(master.asked)
 
 
@@ -275,24 +275,27 @@ def test_a_watch_yields_once_per_change_and_stops_when_closed(
 ) -> None:
     token = "--initial-cluster-token=another"
     seen: list[discovery.Cluster] = []
-    with etcd_cluster(VERSIONS[-1], 1, tmp_path / "another", token) as another:
-        word = scheduler(servers, etcd)
-        at = master(servers)
-        urls = [f"http://{word.address}"]
-        with discovery.Discovery(at.address, "c", admin_urls=urls) as found:
-            watching = threading.Thread(target=lambda: seen.extend(found.changes(0.05)))
+    with etcd_cluster(VERSIONS[-1], 1, tmp_path / "another", token) as other_etcd:
+        admin_server = scheduler(servers, etcd)
+        mesos_master = master(servers)
+        urls = [f"http://{admin_server.address}"]
+        with discovery.Discovery(mesos_master.address, "c", admin_urls=urls) as finder:
+            watching = threading.Thread(target=lambda: seen.extend(finder.changes(0.05)))
             watching.start()
             try:
-                asked = len(word.asked) + 5
-                until(lambda: len(seen) == 1 and len(word.asked) > asked, "looked often")
-                word.bodies["/stats"] = scheduler(servers, another).bodies["/stats"]
-                until(lambda: len(seen) == 2, "the change is told")
+                min_requests = len(admin_server.asked) + 5
+                until(
+                    lambda: len(seen) == 1 and len(admin_server.asked) > min_requests,
+                    "several lookups have yielded one cluster",
+                )
+                admin_server.bodies["/stats"] = scheduler(servers, other_etcd).bodies["/stats"]
+                until(lambda: len(seen) == 2, "the watch yields the new cluster")
             finally:
-                found.close()
+                finder.close()
                 watching.join(60.0)
             assert not watching.is_alive()
-        assert [one.cluster_id for one in seen] == [id_of(etcd), id_of(another)]
-        assert seen[1].client_urls == (url_of(another),)
+        assert [cluster.cluster_id for cluster in seen] == [id_of(etcd), id_of(other_etcd)]
+        assert seen[1].client_urls == (url_of(other_etcd),)
 
 
 def test_a_watch_first_yields_the_current_cluster(servers: list[Server], etcd: EtcdCluster) -> None:
@@ -313,7 +316,7 @@ def test_a_malformed_master_url_is_rejected_at_once() -> None:
 
 
 def test_connect_fails_if_no_host_name_resolves() -> None:
-    nowhere = discovery.Cluster(
+    unresolvable = discovery.Cluster(
         cluster_id="1",
         voters=(
             discovery.Voter(
@@ -322,7 +325,7 @@ def test_connect_fails_if_no_host_name_resolves() -> None:
         ),
     )
     with pytest.raises(EtcdMesosError, match=r"no-such-host\.invalid"):
-        discovery.connect(nowhere)
+        discovery.connect(unresolvable)
 
 
 def test_a_rejected_argument_leaks_no_zookeeper_session(tmp_path: Path) -> None:

@@ -25,22 +25,22 @@ def file_in(folder, master="m:5050", cluster="c", framework="etcd-c"):
 
 @pytest.mark.parametrize("other", [{"master": "n:1"}, {"cluster": "d"}, {"framework": "f" * 200}])
 def test_each_master_and_name_has_its_own_file(tmp_path, caplog, other):
-    ours, theirs = file_in(tmp_path), file_in(tmp_path, **other)
-    ours.save(MEMORY)
-    [our_path] = tmp_path.iterdir()
-    assert theirs.load() is None
-    theirs.save(evolve(MEMORY, cluster_id=OTHER_ID))
+    own_file, other_file = file_in(tmp_path), file_in(tmp_path, **other)
+    own_file.save(MEMORY)
+    [own_path] = tmp_path.iterdir()
+    assert other_file.load() is None
+    other_file.save(evolve(MEMORY, cluster_id=OTHER_ID))
     assert file_in(tmp_path).load() == MEMORY
-    ours.save(None)
-    [their_path] = tmp_path.iterdir()
+    own_file.save(None)
+    [other_path] = tmp_path.iterdir()
     assert not caplog.records
-    their_path.rename(our_path)
-    assert ours.load() is None
+    other_path.rename(own_path)
+    assert own_file.load() is None
     assert "another master or name" in caplog.text
 
 
 @pytest.mark.parametrize(
-    ("change", "why"),
+    ("change", "message"),
     [
         (lambda data: data[:50], "is damaged"),
         (lambda data: b"\xff" + data, "is damaged"),
@@ -49,7 +49,7 @@ def test_each_master_and_name_has_its_own_file(tmp_path, caplog, other):
         (lambda data: data.replace(b'"version": 1', b'"version": 2'), "newer release"),
     ],
 )
-def test_an_unusable_file_causes_one_warning_and_is_replaced(tmp_path, caplog, change, why):
+def test_an_unusable_file_causes_one_warning_and_is_replaced(tmp_path, caplog, change, message):
     file_in(tmp_path).save(MEMORY)
     [path] = tmp_path.iterdir()
     path.write_bytes(change(path.read_bytes()))
@@ -58,7 +58,7 @@ def test_an_unusable_file_causes_one_warning_and_is_replaced(tmp_path, caplog, c
     file.save(MEMORY)
     assert file_in(tmp_path).load() == MEMORY
     [warning] = caplog.messages
-    assert why in warning
+    assert message in warning
 
 
 def test_an_unwritable_folder_causes_one_warning_and_is_tried_again(tmp_path, caplog):

@@ -47,13 +47,13 @@ class Posted:
         assert isinstance(event, kind), event
         return event
 
-    def nothing_more(self, seconds: float = 0.2) -> None:
+    def assert_no_more_events(self, seconds: float = 0.2) -> None:
         """Fail if another event arrives within `seconds`."""
         with pytest.raises(queue.Empty):
             raise AssertionError(f"unexpected {self._queue.get(timeout=seconds)}")
 
 
-class Schedulers:
+class SchedulerFactory:
     """A factory of scheduler adapters that closes them at the end of the test."""
 
     def __init__(self, posted: Posted) -> None:
@@ -96,17 +96,19 @@ def master() -> Iterator[ScriptedMaster]:
 
 
 @pytest.fixture
-def schedulers(posted: Posted, master: ScriptedMaster) -> Iterator[Schedulers]:
+def new_scheduler(posted: Posted, master: ScriptedMaster) -> Iterator[SchedulerFactory]:
     # Depends on the master so that schedulers close first, as their connections hold it up.
-    factory = Schedulers(posted)
+    factory = SchedulerFactory(posted)
     yield factory
     factory.close()
 
 
 @pytest.fixture
-def subscribed(master: ScriptedMaster, schedulers: Schedulers, posted: Posted) -> MesosScheduler:
+def subscribed(
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
+) -> MesosScheduler:
     """Return a scheduler that is subscribed to a master that accepts every call."""
-    scheduler = schedulers(master.address, limits=Limits(call_seconds=30.0))
+    scheduler = new_scheduler(master.address, limits=Limits(call_seconds=30.0))
     scheduler.submit(Subscribe(framework_id=""))
     posted.next(Subscribed)
     return scheduler

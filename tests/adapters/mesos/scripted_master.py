@@ -105,7 +105,7 @@ def subscribed_event(heartbeat_seconds: float = 60.0) -> dict[str, Any]:
     }
 
 
-def offer(number: int, **more: object) -> dict[str, Any]:
+def offer(number: int, **fields: object) -> dict[str, Any]:
     return {
         "id": {"value": f"o-{number}"},
         "framework_id": {"value": FRAMEWORK_ID},
@@ -120,7 +120,7 @@ def offer(number: int, **more: object) -> dict[str, Any]:
                 "role": "*",
             },
         ],
-        **more,
+        **fields,
     }
 
 

@@ -24,8 +24,8 @@ from etcdmesos.cluster.state.events import (
 )
 from etcdmesos.mesos.resources import Claim, as_reserved, as_volume, take_scalar
 from etcdmesos.mesos.tasks import TaskState
-from tests.adapters.mesos.conftest import FRAMEWORK, Posted, Schedulers
-from tests.adapters.mesos.test_calls import TASK
+from tests.adapters.mesos.conftest import FRAMEWORK, Posted, SchedulerFactory
+from tests.adapters.mesos.samples import TASK
 from tests.local_mesos.embedded.scheduler import post_json
 from tests.support.real_mesos import mesos, needed
 
@@ -34,11 +34,11 @@ E = TypeVar("E", bound=Event)
 pytestmark = [pytest.mark.real, needed]
 
 ROLE = "etcd"
-ANYBODY, NOTHING = {"type": "ANY"}, {"type": "NONE"}
-HIDES = {"view_frameworks": [{"principals": ANYBODY, "users": NOTHING}]}
-RESERVES_NOTHING = {"reserve_resources": [{"principals": ANYBODY, "roles": NOTHING}]}
-CREATES_NOTHING = {"create_volumes": [{"principals": ANYBODY, "roles": NOTHING}]}
-DOWN = {
+ANY, NONE = {"type": "ANY"}, {"type": "NONE"}
+HIDE_FRAMEWORKS = {"view_frameworks": [{"principals": ANY, "users": NONE}]}
+DENY_RESERVE = {"reserve_resources": [{"principals": ANY, "roles": NONE}]}
+DENY_CREATE = {"create_volumes": [{"principals": ANY, "roles": NONE}]}
+MAINTENANCE_WINDOW = {
     "machine_ids": [{"hostname": "node7", "ip": "10.0.0.7"}],
     "unavailability": {"start": {"nanoseconds": 10**18}, "duration": {"nanoseconds": 10**12}},
 }
@@ -47,60 +47,70 @@ DOWN = {
 @pytest.fixture
 def master(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[str]:
     """Start a master with the given ACLs and one agent, and yield its address."""
-    with mesos(tmp_path, agents=1, master={"acls": json.dumps(request.param)}) as real:
-        yield real.master.address
+    with mesos(tmp_path, agents=1, master={"acls": json.dumps(request.param)}) as cluster:
+        yield cluster.master.address
 
 
 @pytest.mark.parametrize(
-    ("master", "refused", "permission"),
+    ("master", "operation", "permission"),
     [
-        (RESERVES_NOTHING, "reserve", "RESERVE_RESOURCES"),
-        (CREATES_NOTHING, "create", "CREATE_VOLUME"),
+        (DENY_RESERVE, "reserve", "RESERVE_RESOURCES"),
+        (DENY_CREATE, "create", "CREATE_VOLUME"),
     ],
     indirect=["master"],
     ids=["reserve", "create"],
 )
 def test_a_denied_reserve_or_create_fails_the_task_with_the_masters_reason(
-    master: str, schedulers: Schedulers, posted: Posted, refused: str, permission: str
+    master: str, new_scheduler: SchedulerFactory, posted: Posted, operation: str, permission: str
 ) -> None:
     """The message must not suggest that the agent is too small."""
-    scheduler = schedulers(master, framework=evolve(FRAMEWORK, roles=(ROLE,)))
+    scheduler = new_scheduler(master, framework=evolve(FRAMEWORK, roles=(ROLE,)))
     scheduler.submit(Subscribe(framework_id=""))
-    claim = Claim(framework_id=heard(posted, Subscribed).framework_id, cluster="c", member="etcd-1")
-    (offer,) = heard(posted, OffersReceived).offers
+    claim = Claim(
+        framework_id=next_event_of_type(posted, Subscribed).framework_id,
+        cluster="c",
+        member="etcd-1",
+    )
+    (offer,) = next_event_of_type(posted, OffersReceived).offers
     cpus, disk = (take_scalar(offer.resources, name, 0.1) for name in ("cpus", "disk"))
-    own = as_reserved((*cpus, *disk), claim, ROLE, "")
-    volume = as_volume(own[-1], claim, "")
+    reserved = as_reserved((*cpus, *disk), claim, ROLE, "")
+    volume = as_volume(reserved[-1], claim, "")
     task = evolve(
-        TASK, agent_id=offer.agent_id, resources=(own[0], volume), reserve=own, create=(volume,)
+        TASK,
+        agent_id=offer.agent_id,
+        resources=(reserved[0], volume),
+        reserve=reserved,
+        create=(volume,),
     )
     scheduler.submit(Launch(offer_ids=(offer.id,), tasks=(task,)))
-    status = heard(posted, TaskUpdated).status
+    status = next_event_of_type(posted, TaskUpdated).status
     assert status.state is TaskState.ERROR
-    assert status.message.startswith(f"Mesos refused to {refused} for it: ")
+    assert status.message.startswith(f"Mesos refused to {operation} for it: ")
     assert permission in status.message
 
 
-@pytest.mark.parametrize("master", [HIDES], indirect=True, ids=["hides"])
+@pytest.mark.parametrize("master", [HIDE_FRAMEWORKS], indirect=True, ids=["hides"])
 def test_an_acl_that_hides_frameworks_leaves_maintenance_readable(
-    master: str, schedulers: Schedulers, posted: Posted
+    master: str, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """Even the scheduler's own framework is hidden."""
-    schedulers(master).submit(Subscribe(framework_id=""))
-    heard(posted, Subscribed)
+    new_scheduler(master).submit(Subscribe(framework_id=""))
+    next_event_of_type(posted, Subscribed)
     reader = MasterStateReader(
         detector=FixedMaster(master), framework_name=FRAMEWORK.name, post=posted
     )
     with closing(reader):
         reader.submit(ReadMasterState(subscription=1))
-        assert heard(posted, MasterStateRead).state.frameworks == ()
-        assert post_json(master, "/maintenance/schedule", {"windows": [DOWN]})[0] == 200
+        assert next_event_of_type(posted, MasterStateRead).state.frameworks == ()
+        assert (
+            post_json(master, "/maintenance/schedule", {"windows": [MAINTENANCE_WINDOW]})[0] == 200
+        )
         reader.submit(ReadMaintenance())
-        (machine,) = heard(posted, MaintenanceRead).machines
+        (machine,) = next_event_of_type(posted, MaintenanceRead).machines
     assert (machine.hostname, machine.ip, machine.window.end) == ("node7", "10.0.0.7", 10**9 + 1000)
 
 
-def heard(posted: Posted, kind: type[E]) -> E:
+def next_event_of_type(posted: Posted, kind: type[E]) -> E:
     """Return the next event of type `kind`, and skip all others."""
     while not isinstance(event := posted.next(Event), kind):
         pass

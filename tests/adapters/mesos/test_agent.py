@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import base64
 import json
-import queue
 import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 
 import pytest
 
@@ -18,10 +16,9 @@ from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import SendMessage, SendUpdate, Subscribe
 from etcdmesos.executor.model import Update
 from etcdmesos.statemachine.step import Event
+from tests.adapters.mesos.executor_events import Posted
 from tests.executor.scripted_agent import ScriptedAgent
 from tests.support.waiting import until
-
-E = TypeVar("E", bound=Event)
 
 UPDATE = Update(
     task_id="etcd-1-1",
@@ -32,28 +29,7 @@ UPDATE = Update(
     healthy=False,
     data='{"pid": "1"}',
 )
-NOTHING = Subscribe(tasks=(), updates=())
-
-
-class Posted:
-    """Collects posted events in place of the runtime."""
-
-    def __init__(self) -> None:
-        self.queue: queue.Queue[Event] = queue.Queue()
-
-    def __call__(self, event: Event, /) -> None:
-        self.queue.put(event)
-
-    def next(self, kind: type[E], seconds: float = 60.0) -> E:
-        event = self.queue.get(timeout=seconds)
-        assert isinstance(event, kind), event
-        return event
-
-    def exit_after_signal(self) -> ev.EtcdExited:
-        """Return the exit event, which may arrive before or after the signal's result."""
-        events = {type(event): event for event in (self.next(Event), self.next(Event))}
-        assert events.keys() == {ev.CommandDone, ev.EtcdExited}
-        return events[ev.EtcdExited]
+SUBSCRIBE = Subscribe(tasks=(), updates=())
 
 
 @pytest.fixture
@@ -82,7 +58,7 @@ def port(agent: ScriptedAgent, posted: Posted) -> Iterator[MesosExecutor]:
 def test_events_from_the_agent_are_passed_to_the_executor_in_order(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor
 ) -> None:
-    port.submit(NOTHING)
+    port.submit(SUBSCRIBE)
     posted.next(ev.Subscribed)
     agent.launch("etcd-1-1", b"data")
     launched = posted.next(ev.TaskLaunched)
@@ -120,12 +96,12 @@ def test_a_status_update_counts_as_permanently_rejected_only_on_http_400(
 ) -> None:
     """The other statuses concern the executor or the agent's state, not the update."""
     agent.refuses_updates = (status, text)
-    port.submit(NOTHING)
+    port.submit(SUBSCRIBE)
     posted.next(ev.Subscribed)
     port.submit(SendUpdate(update=UPDATE))
-    ended = posted.next(outcome)
-    assert type(ended) is outcome
-    assert ended.reason == f"the agent answered {status}: {text}".removesuffix(": ")
+    event = posted.next(outcome)
+    assert type(event) is outcome
+    assert event.reason == f"the agent answered {status}: {text}".removesuffix(": ")
 
 
 def test_every_call_carries_the_authentication_token(
@@ -133,10 +109,10 @@ def test_every_call_carries_the_authentication_token(
 ) -> None:
     """An agent that requires authentication gives its executors a token."""
     agent.token = "eyJhbGciOiJIUzI1NiJ9.e30.c2lnbmF0dXJl"
-    port.submit(NOTHING)
+    port.submit(SUBSCRIBE)
     assert "answered 401" in posted.next(ev.Disconnected).reason
     monkeypatch.setenv("MESOS_EXECUTOR_AUTHENTICATION_TOKEN", agent.token)
-    port.submit(NOTHING)
+    port.submit(SUBSCRIBE)
     posted.next(ev.Subscribed)
     port.submit(SendMessage(data=b"{}"))
     posted.next(ev.CommandDone)
@@ -147,7 +123,7 @@ def test_every_call_carries_the_authentication_token(
 def test_an_update_reaches_the_agent_intact_and_is_acknowledged(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor
 ) -> None:
-    port.submit(NOTHING)
+    port.submit(SUBSCRIBE)
     posted.next(ev.Subscribed)
     port.submit(SendUpdate(update=UPDATE))
     first = agent.next_update()
@@ -165,7 +141,7 @@ def test_resubscribing_resends_unacknowledged_updates_unchanged(
 ) -> None:
     """Even the timestamp is the same, because the agent may have stored the first copy."""
     agent.acknowledges = False
-    port.submit(NOTHING)
+    port.submit(SUBSCRIBE)
     posted.next(ev.Subscribed)
     port.submit(SendUpdate(update=UPDATE))
     posted.next(ev.CommandDone)
@@ -176,13 +152,13 @@ def test_resubscribing_resends_unacknowledged_updates_unchanged(
     task = '{"task_id": {"value": "etcd-1-1"}}'
     port.submit(Subscribe(tasks=(task,), updates=(UPDATE,)))
     posted.next(ev.Subscribed)
-    named = agent.next_subscription()
-    assert named["unacknowledged_updates"] == [{"status": first}]
-    assert named["unacknowledged_tasks"] == [json.loads(task)]
+    subscription = agent.next_subscription()
+    assert subscription["unacknowledged_updates"] == [{"status": first}]
+    assert subscription["unacknowledged_tasks"] == [json.loads(task)]
 
 
 @pytest.mark.parametrize(
-    "break_it",
+    "disconnect",
     [
         pytest.param(lambda agent: agent.cut(), id="the stream ends"),
         pytest.param(lambda agent: agent.stop(), id="the agent dies"),
@@ -195,13 +171,13 @@ def test_a_lost_subscription_is_reported_once_and_not_renewed(
     agent: ScriptedAgent,
     posted: Posted,
     port: MesosExecutor,
-    break_it: Callable[[ScriptedAgent], None],
+    disconnect: Callable[[ScriptedAgent], None],
 ) -> None:
     """The core decides whether to subscribe again."""
-    port.submit(NOTHING)
+    port.submit(SUBSCRIBE)
     posted.next(ev.Subscribed)
     agent.next_subscription()
-    break_it(agent)
+    disconnect(agent)
     posted.next(ev.Disconnected)
     port.submit(SendUpdate(update=UPDATE))
     assert posted.next(ev.CommandFailed).reason == "not subscribed"
@@ -217,7 +193,7 @@ def test_a_refused_subscription_is_reported_as_a_disconnect_with_the_reason(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor, status: int, text: str
 ) -> None:
     agent.refuses = (status, text)
-    port.submit(NOTHING)
+    port.submit(SUBSCRIBE)
     disconnected = posted.next(ev.Disconnected)
     assert f"answered {status}" in disconnected.reason
     assert text in disconnected.reason
@@ -239,7 +215,7 @@ def test_a_refused_subscription_is_reported_as_a_disconnect_with_the_reason(
 def test_a_malformed_event_is_skipped(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor, record: bytes
 ) -> None:
-    port.submit(NOTHING)
+    port.submit(SUBSCRIBE)
     posted.next(ev.Subscribed)
     agent.send_bytes(record)
     agent.kill("etcd-1-1")
@@ -249,8 +225,8 @@ def test_a_malformed_event_is_skipped(
 def test_task_data_that_is_not_base64_is_passed_on_unchanged(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor
 ) -> None:
-    """The core fails such a task, which it could not if the event were dropped."""
-    port.submit(NOTHING)
+    """The core fails such a task.  It could not do so if the adapter dropped the event."""
+    port.submit(SUBSCRIBE)
     posted.next(ev.Subscribed)
     task = {"task_id": {"value": "t"}, "data": "%%%"}
     agent.send({"type": "LAUNCH", "launch": {"task": task}})
@@ -261,12 +237,12 @@ def test_closing_the_agent_adapter_leaves_no_thread_running(
     agent: ScriptedAgent, posted: Posted
 ) -> None:
     port = MesosExecutor(posted)
-    port.submit(NOTHING)
+    port.submit(SUBSCRIBE)
     posted.next(ev.Subscribed)
     port.close()
     posted.next(ev.Disconnected)
-    ours = ("agent-events", "agent-calls")
-    until(lambda: not [t for t in threading.enumerate() if t.name in ours])
+    thread_names = ("agent-events", "agent-calls")
+    until(lambda: not [t for t in threading.enumerate() if t.name in thread_names])
 
 
 def test_importing_the_agent_adapter_does_not_change_the_sigint_handler() -> None:

@@ -28,26 +28,11 @@ from etcdmesos.cluster.state.commands import (
     Teardown,
 )
 from etcdmesos.cluster.state.events import CommandDone, CommandFailed, CommandUnknown, Subscribed
-from etcdmesos.mesos.resources import Resource
-from etcdmesos.mesos.tasks import Task, TaskState, TaskStatus, task_info
-from tests.adapters.mesos.conftest import Posted, Schedulers
+from etcdmesos.mesos.tasks import TaskState, TaskStatus, task_info
+from tests.adapters.mesos.conftest import Posted, SchedulerFactory
+from tests.adapters.mesos.samples import TASK
 from tests.adapters.mesos.scripted_master import FRAMEWORK_ID, Peer, ScriptedMaster
 
-TASK = Task(
-    id="etcd-1.1",
-    name="etcd-server",
-    agent_id="agent-1",
-    executor_id="etcd-1",
-    command="./etcd-mesos-executor",
-    uris=(),
-    resources=(Resource(name="cpus", amount=1.0, tags={"role": "*"}),),
-    executor_resources=(),
-    labels=(),
-    discovery_name="etcd-server",
-    ports=(),
-    data=b"spec",
-    grace_seconds=15.0,
-)
 STATUS = TaskStatus(
     task_id="etcd-1.1", state=TaskState.RUNNING, agent_id="agent-1", uuid="8z2sT0y1QyqPp1m6V1c3Zg=="
 )
@@ -58,9 +43,9 @@ TASK_ID, AGENT_ID, EXECUTOR_ID = (
 )
 OFFER_IDS = [{"value": "o-1"}, {"value": "o-2"}]
 CPU = TASK.resources[0].to_json()
-QUICK = Limits(call_seconds=0.3)
+SHORT_CALL_TIMEOUT = Limits(call_seconds=0.3)
 
-WITHIN_15_S = {"grace_period": {"nanoseconds": 15 * 10**9}}
+KILL_POLICY_15_S = {"grace_period": {"nanoseconds": 15 * 10**9}}
 CALLS: list[tuple[Command, str, dict[str, Any]]] = [
     (
         Launch(offer_ids=("o-1", "o-2"), tasks=(TASK,)),
@@ -124,12 +109,12 @@ CALLS: list[tuple[Command, str, dict[str, Any]]] = [
     (
         Kill(task_id="etcd-1.1", agent_id="agent-1"),
         "KILL",
-        {"kill": {"task_id": TASK_ID, "agent_id": AGENT_ID, "kill_policy": WITHIN_15_S}},
+        {"kill": {"task_id": TASK_ID, "agent_id": AGENT_ID, "kill_policy": KILL_POLICY_15_S}},
     ),
     (
         Kill(task_id="etcd-1.1", agent_id="", grace_seconds=15.0),
         "KILL",
-        {"kill": {"task_id": TASK_ID, "kill_policy": WITHIN_15_S}},
+        {"kill": {"task_id": TASK_ID, "kill_policy": KILL_POLICY_15_S}},
     ),
     (
         Shutdown(executor_id="etcd-1", agent_id="agent-1"),
@@ -164,7 +149,7 @@ def test_each_command_is_sent_as_its_mesos_v1_api_call(
     assert posted.next(CommandDone).command == command
     expected = {"type": kind, "framework_id": {"value": FRAMEWORK_ID}, **body}
     assert master.wait_for(kind).message == expected
-    posted.nothing_more(0.05)
+    posted.assert_no_more_events(0.05)
 
 
 def test_every_mesos_command_except_subscribe_has_a_test_case() -> None:
@@ -174,7 +159,7 @@ def test_every_mesos_command_except_subscribe_has_a_test_case() -> None:
 def test_an_update_without_uuid_needs_no_acknowledgement(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
-    """Done without a call: the master would answer 400."""
+    """The command succeeds without a call, which the master would reject with 400."""
     status = TaskStatus(task_id="t", state=TaskState.UNKNOWN)
     subscribed.submit(Acknowledge(status=status))
     posted.next(CommandDone)
@@ -199,7 +184,7 @@ def test_a_command_meant_for_another_adapter_fails_as_unsupported(
 
 
 @pytest.mark.parametrize(
-    ("status", "body", "outcome", "said"),
+    ("status", "body", "outcome", "message"),
     [
         ("400 Bad Request", b"Framework cannot be found", CommandFailed, "cannot be found"),
         ("403 Forbidden", b"Framework is not subscribed", CommandFailed, "403: Framework is not"),
@@ -217,12 +202,12 @@ def test_http_errors_are_classified_as_failed_or_outcome_unknown(
     status: str,
     body: bytes,
     outcome: type[CommandFailed | CommandUnknown],
-    said: str,
+    message: str,
 ) -> None:
     """A refusal is a failure.  An error that may follow the call's effect is unknown."""
     master.on_call = lambda peer: peer.answer(status, body)
     subscribed.submit(Revive())
-    assert said in posted.next(outcome).reason
+    assert message in posted.next(outcome).reason
     master.on_call = lambda peer: peer.answer("202 Accepted")
     subscribed.submit(Revive())
     posted.next(CommandDone)
@@ -253,7 +238,7 @@ def test_the_http_status_decides_a_calls_outcome_even_if_the_body_is_truncated(
 
 
 def test_a_call_that_times_out_has_an_unknown_outcome(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """The timeout applies even while bytes keep trickling in."""
 
@@ -262,7 +247,7 @@ def test_a_call_that_times_out_has_an_unknown_outcome(
         while not peer._stopping.wait(0.05) and not isinstance(posted.all[-1], CommandUnknown):
             peer.send(b"X: y\r\n")
 
-    scheduler = schedulers(master.address, limits=QUICK)
+    scheduler = new_scheduler(master.address, limits=SHORT_CALL_TIMEOUT)
     scheduler.submit(Subscribe(framework_id=""))
     posted.next(Subscribed)
     for script in (Peer.hold, trickle):
@@ -273,11 +258,11 @@ def test_a_call_that_times_out_has_an_unknown_outcome(
 
 
 def test_calls_queued_behind_a_hanging_call_time_out_without_being_sent(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """Each command finishes within twice the call timeout, however long the queue is."""
     master.on_call = Peer.hold
-    scheduler = schedulers(master.address, limits=QUICK)
+    scheduler = new_scheduler(master.address, limits=SHORT_CALL_TIMEOUT)
     scheduler.submit(Subscribe(framework_id=""))
     posted.next(Subscribed)
     for _ in range(20):
@@ -299,9 +284,9 @@ def test_a_call_whose_connection_is_refused_is_reported_as_a_definite_failure(
     assert reason == f"could not connect to {address}: connection refused"
 
 
-def test_calls_without_a_subscription_fail(schedulers: Schedulers, posted: Posted) -> None:
+def test_calls_without_a_subscription_fail(new_scheduler: SchedulerFactory, posted: Posted) -> None:
     """Nothing is sent before Subscribed."""
-    scheduler = schedulers("127.0.0.1:1")
+    scheduler = new_scheduler("127.0.0.1:1")
     for command, _, _ in CALLS:
         scheduler.submit(command)
         assert posted.next(CommandFailed).reason == "not subscribed"
@@ -320,16 +305,16 @@ def test_calls_go_out_in_the_order_of_submission(
 def test_submitting_a_call_returns_before_the_master_responds(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
-    """`submit` returns before the master has responded."""
-    answer = threading.Event()
+    """`submit` does not block."""
+    may_respond = threading.Event()
 
     def script(peer: Peer) -> None:
-        answer.wait(60)
+        may_respond.wait(60)
         peer.answer("202 Accepted")
 
     master.on_call = script
     subscribed.submit(Revive())
     master.wait_for("REVIVE")
     assert [type(event) for event in posted.all] == [Subscribed]
-    answer.set()
+    may_respond.set()
     posted.next(CommandDone)

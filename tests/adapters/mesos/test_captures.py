@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
@@ -19,34 +18,33 @@ from etcdmesos.cluster.state.events import (
     TaskUpdated,
 )
 from etcdmesos.mesos.tasks import TaskState
-from tests.adapters.mesos.conftest import Posted, Schedulers
+from tests.adapters.mesos.conftest import Posted, SchedulerFactory
+from tests.adapters.mesos.samples import CAPTURES
 from tests.adapters.mesos.scripted_master import ScriptedMaster
 
-CAPTURES = Path(__file__).parents[2] / "data" / "mesos-captures"
 
-
-def events_of(
-    name: str, master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+def replay_capture(
+    name: str, master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> list[Event]:
     """Replay the captured stream `name` to a scheduler, and return the posted events."""
     raw = (CAPTURES / name).read_bytes()
     master.on_subscribe = lambda peer: peer.send(raw)
-    schedulers(master.address).submit(Subscribe(framework_id=""))
+    new_scheduler(master.address).submit(Subscribe(framework_id=""))
     first = last = posted.next(Event)
     while isinstance(first, Subscribed) and not isinstance(last, Disconnected):
         last = posted.next(Event)
-    posted.nothing_more(0.05)
+    posted.assert_no_more_events(0.05)
     return posted.all
 
 
 def test_a_whole_framework_lifetime_is_decoded_without_skipping_an_event(
     master: ScriptedMaster,
-    schedulers: Schedulers,
+    new_scheduler: SchedulerFactory,
     posted: Posted,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """See life.console.txt: offers, launches and kills, until another scheduler takes over."""
-    events = events_of("stream_life.raw", master, schedulers, posted)
+    events = replay_capture("stream_life.raw", master, new_scheduler, posted)
     raw = (CAPTURES / "stream_life.raw").read_bytes()
     counts = Counter(type(event) for event in events)
     assert events[0] == Subscribed(
@@ -62,10 +60,10 @@ def test_a_whole_framework_lifetime_is_decoded_without_skipping_an_event(
 
 
 def test_a_returning_agents_task_goes_from_unreachable_to_running(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """RESCIND when the connection breaks, UNREACHABLE and FAILURE later, RUNNING at its return."""
-    events = events_of("stream_ha_partition_aware.raw", master, schedulers, posted)
+    """Mesos sends RESCIND on the disconnect, then UNREACHABLE and FAILURE, and finally RUNNING."""
+    events = replay_capture("stream_ha_partition_aware.raw", master, new_scheduler, posted)
     kinds = [type(event) for event in events]
     states = [event.status.state for event in events if isinstance(event, TaskUpdated)]
     assert OfferRescinded in kinds or AgentLost in kinds
@@ -83,8 +81,8 @@ def test_a_returning_agents_task_goes_from_unreachable_to_running(
     ],
 )
 def test_a_real_masters_rejection_of_the_framework_is_reported_exactly_once(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted, name: str, message: str
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted, name: str, message: str
 ) -> None:
-    [event] = events_of(name, master, schedulers, posted)
+    [event] = replay_capture(name, master, new_scheduler, posted)
     assert isinstance(event, FrameworkRefused)
     assert message in event.message

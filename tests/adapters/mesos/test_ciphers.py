@@ -17,7 +17,7 @@ from etcdmesos.adapters.certificates.authority import private_pem
 from etcdmesos.adapters.certificates.identity import identity_from_files, system_tls_context
 from etcdmesos.adapters.mesos.executor import agent_from_environment
 
-BY_DEFAULT = (
+MESOS_DEFAULT_CIPHERS = (
     "AES128-SHA:AES256-SHA:RC4-SHA:DHE-RSA-AES128-SHA:DHE-DSS-AES128-SHA:DHE-RSA-AES256-SHA:"
     "DHE-DSS-AES256-SHA"
 )
@@ -29,7 +29,7 @@ def certificate(tmp_path) -> str:
     """Return the path of a file with a master's certificate and key."""
     key = rsa.generate_private_key(65537, 2048)
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "master")])
-    made = (
+    signed = (
         x509.CertificateBuilder()
         .subject_name(name)
         .issuer_name(name)
@@ -41,7 +41,7 @@ def certificate(tmp_path) -> str:
         .sign(key, hashes.SHA256())
     )
     file = tmp_path / "master.pem"
-    file.write_bytes(private_pem(key) + made.public_bytes(serialization.Encoding.PEM))
+    file.write_bytes(private_pem(key) + signed.public_bytes(serialization.Encoding.PEM))
     return str(file)
 
 
@@ -57,23 +57,23 @@ def test_every_tls_client_shares_a_cipher_with_mesos(certificate, monkeypatch) -
         "LIBPROCESS_SSL_VERIFY_SERVER_CERT": "true",
         "LIBPROCESS_SSL_CA_FILE": certificate,
     }
-    executor = agent_from_environment(environment).tls_identity
-    assert executor is not None
+    executor_identity = agent_from_environment(environment).tls_identity
+    assert executor_identity is not None
     for context in (
         identity_from_files(certificate, "", "")().context,
         system_tls_context(),
-        executor().context,
+        executor_identity().context,
     ):
         master = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         master.maximum_version = ssl.TLSVersion.TLSv1_2
-        master.set_ciphers(BY_DEFAULT)
+        master.set_ciphers(MESOS_DEFAULT_CIPHERS)
         master.load_cert_chain(certificate)
-        to_master, to_us = ssl.MemoryBIO(), ssl.MemoryBIO()
-        asks = context.wrap_bio(to_us, to_master, server_hostname="master")
-        answers = master.wrap_bio(to_master, to_us, server_side=True)
-        for side in (asks, answers, asks, answers):
+        to_master, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+        client = context.wrap_bio(to_client, to_master, server_hostname="master")
+        server = master.wrap_bio(to_master, to_client, server_side=True)
+        for side in (client, server, client, server):
             with contextlib.suppress(ssl.SSLWantReadError):
                 side.do_handshake()
-        chosen = asks.cipher()
-        assert chosen is not None
-        assert chosen[0] in BY_DEFAULT.split(":")
+        cipher = client.cipher()
+        assert cipher is not None
+        assert cipher[0] in MESOS_DEFAULT_CIPHERS.split(":")

@@ -30,7 +30,7 @@ from etcdmesos.cluster.state.events import (
 from etcdmesos.mesos import json_text
 from etcdmesos.mesos.offers import Unavailability
 from etcdmesos.mesos.tasks import TaskState
-from tests.adapters.mesos.conftest import Posted, Schedulers
+from tests.adapters.mesos.conftest import Posted, SchedulerFactory
 from tests.adapters.mesos.scripted_master import (
     FRAMEWORK_ID,
     Peer,
@@ -40,7 +40,7 @@ from tests.adapters.mesos.scripted_master import (
     subscribed_event,
 )
 
-NEW = Subscribe(framework_id="")
+SUBSCRIBE_NEW = Subscribe(framework_id="")
 
 STATUS = {
     "task_id": {"value": "t-1"},
@@ -48,11 +48,11 @@ STATUS = {
     "agent_id": {"value": "agent-1"},
     "uuid": "8z2sT0y1QyqPp1m6V1c3Zg==",
 }
-LAST = {"type": "OFFERS", "offers": {"offers": [offer(99)]}}
+FINAL_OFFER = {"type": "OFFERS", "offers": {"offers": [offer(99)]}}
 
 
 def subscribe_to(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted, *events: object
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted, *events: object
 ) -> None:
     """Subscribe at a master that sends `events` after SUBSCRIBED."""
 
@@ -63,12 +63,12 @@ def subscribe_to(
         peer.hold()
 
     master.on_subscribe = script
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
 
 
 def test_each_mesos_event_except_heartbeats_is_passed_to_the_scheduler_once(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     agent, executor = {"value": "agent-1"}, {"value": "etcd-1"}
     message = {
@@ -78,7 +78,7 @@ def test_each_mesos_event_except_heartbeats_is_passed_to_the_scheduler_once(
     }
     subscribe_to(
         master,
-        schedulers,
+        new_scheduler,
         posted,
         {"type": "HEARTBEAT"},
         {"type": "OFFERS", "offers": {"offers": [offer(1), offer(2)]}},
@@ -97,29 +97,36 @@ def test_each_mesos_event_except_heartbeats_is_passed_to_the_scheduler_once(
         TaskState.RUNNING,
         STATUS["uuid"],
     )
-    said = posted.next(ExecutorSaid)
-    assert (said.agent_id, said.executor_id, said.data) == ("agent-1", "etcd-1", b"\x00hi")
+    executor_message = posted.next(ExecutorSaid)
+    assert (executor_message.agent_id, executor_message.executor_id, executor_message.data) == (
+        "agent-1",
+        "etcd-1",
+        b"\x00hi",
+    )
     assert posted.next(AgentLost).agent_id == "agent-1"
-    lost = ExecutorLost(agent_id="agent-1", executor_id="etcd-1", wait_status=9)
-    assert posted.next(ExecutorLost) == lost
+    executor_lost = ExecutorLost(agent_id="agent-1", executor_id="etcd-1", wait_status=9)
+    assert posted.next(ExecutorLost) == executor_lost
     assert posted.next(ExecutorLost).wait_status == -1
-    posted.nothing_more()
+    posted.assert_no_more_events()
 
 
 def test_oversized_messages_are_truncated_and_oversized_data_is_dropped(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """Truncated data could not be decoded."""
-    long = base64.b64encode(bytes(1_000_000)).decode()
+    long_text = base64.b64encode(bytes(1_000_000)).decode()
     agent, executor = {"value": "agent-1"}, {"value": "etcd-1"}
-    message = {"agent_id": agent, "executor_id": executor, "data": long}
+    message = {"agent_id": agent, "executor_id": executor, "data": long_text}
     subscribe_to(
         master,
-        schedulers,
+        new_scheduler,
         posted,
         {"type": "MESSAGE", "message": message},
-        {"type": "UPDATE", "update": {"status": {**STATUS, "message": long, "data": long}}},
-        {"type": "ERROR", "error": {"message": long}},
+        {
+            "type": "UPDATE",
+            "update": {"status": {**STATUS, "message": long_text, "data": long_text}},
+        },
+        {"type": "ERROR", "error": {"message": long_text}},
     )
     status = posted.next(TaskUpdated).status
     assert (len(status.message), status.data) == (2000, "")
@@ -127,15 +134,15 @@ def test_oversized_messages_are_truncated_and_oversized_data_is_dropped(
 
 
 def test_an_operation_status_update_is_acknowledged(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """Otherwise Mesos would resend it forever, and never report the agent as drained."""
-    about = {"operation_id": {"value": "reserve-t-1"}, "agent_id": {"value": "agent-1"}}
-    status = {**about, "state": "OPERATION_FINISHED", "uuid": {"value": STATUS["uuid"]}}
+    ids = {"operation_id": {"value": "reserve-t-1"}, "agent_id": {"value": "agent-1"}}
+    status = {**ids, "state": "OPERATION_FINISHED", "uuid": {"value": STATUS["uuid"]}}
     event = {"type": "UPDATE_OPERATION_STATUS", "update_operation_status": {"status": status}}
-    subscribe_to(master, schedulers, posted, event)
+    subscribe_to(master, new_scheduler, posted, event)
     call = master.wait_for("ACKNOWLEDGE_OPERATION_STATUS").message
-    assert call["acknowledge_operation_status"] == {**about, "uuid": STATUS["uuid"]}
+    assert call["acknowledge_operation_status"] == {**ids, "uuid": STATUS["uuid"]}
 
 
 @pytest.mark.parametrize(
@@ -173,37 +180,37 @@ def test_an_operation_status_update_is_acknowledged(
 )
 def test_a_malformed_event_is_logged_and_skipped(
     master: ScriptedMaster,
-    schedulers: Schedulers,
+    new_scheduler: SchedulerFactory,
     posted: Posted,
     caplog: pytest.LogCaptureFixture,
     event: object,
 ) -> None:
-    subscribe_to(master, schedulers, posted, event, LAST)
+    subscribe_to(master, new_scheduler, posted, event, FINAL_OFFER)
     assert posted.next(OffersReceived).offers[0].id == "o-99"
     skipped = [record for record in caplog.records if record.message.startswith("skipped")]
     assert skipped, caplog.records
 
 
 def test_a_recordio_frame_that_is_not_json_is_skipped(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """Its framing is valid, so the stream continues."""
+    """The frame's length is valid, so the stream continues."""
 
     def script(peer: Peer) -> None:
         peer.subscribed()
         for record in (b"{", b"", b"\xff\xff", b"[" * 200_000):
             peer.chunk(json_text.encode_record(record))
-        peer.event(LAST)
+        peer.event(FINAL_OFFER)
         peer.hold()
 
     master.on_subscribe = script
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
     posted.next(OffersReceived)
 
 
 def test_offers_and_updates_with_invalid_utf8_still_reach_the_scheduler(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """An offer counts as empty if its resources could not be sent back unchanged."""
     city = {"name": "city", "type": "TEXT", "text": {"value": "M\xfcnchen"}}
@@ -225,7 +232,7 @@ def test_offers_and_updates_with_invalid_utf8_still_reach_the_scheduler(
         peer.hold()
 
     master.on_subscribe = script
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
     first, second = posted.next(OffersReceived).offers
     assert first.attributes == {"city": "M\ufffdnchen"}
@@ -235,26 +242,26 @@ def test_offers_and_updates_with_invalid_utf8_still_reach_the_scheduler(
 
 
 def test_one_bad_offer_does_not_spoil_the_others(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """The bad offer is skipped.  An OFFERS event with only bad offers is not posted."""
     bad: list[Any] = [{}, 7, offer(5, resources=[{}]), offer(6, attributes=[{"type": "SCALAR"}])]
     subscribe_to(
         master,
-        schedulers,
+        new_scheduler,
         posted,
         {"type": "OFFERS", "offers": {"offers": [bad[0], offer(1), *bad[1:], offer(2)]}},
         {"type": "OFFERS", "offers": {"offers": bad}},
-        LAST,
+        FINAL_OFFER,
     )
     assert [o.id for o in posted.next(OffersReceived).offers] == ["o-1", "o-2"]
     assert [o.id for o in posted.next(OffersReceived).offers] == ["o-99"]
 
 
-def test_the_adapter_does_not_acknowledge_a_status_update_until_it_is_told_to(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+def test_the_adapter_acknowledges_a_status_update_only_on_an_acknowledge_command(
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """pymesos would acknowledge at once; here the controller does, when it has saved."""
+    """pymesos would acknowledge at once, but the controller must save the update first."""
 
     def script(peer: Peer) -> None:
         peer.subscribed()
@@ -262,11 +269,11 @@ def test_the_adapter_does_not_acknowledge_a_status_update_until_it_is_told_to(
         peer.hold()
 
     master.on_subscribe = script
-    scheduler = schedulers(master.address)
-    scheduler.submit(NEW)
+    scheduler = new_scheduler(master.address)
+    scheduler.submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
     status = posted.next(TaskUpdated).status
-    scheduler.submit(Revive())  # calls are in order: an acknowledgement would be before it
+    scheduler.submit(Revive())  # calls are sent in order, so an acknowledgement would be first
     posted.next(CommandDone)
     assert master.types() == ["SUBSCRIBE", "REVIVE"]
     scheduler.submit(Acknowledge(status=status))
@@ -277,57 +284,65 @@ def test_the_adapter_does_not_acknowledge_a_status_update_until_it_is_told_to(
 
 
 def test_inverse_offers_and_their_rescinding_are_passed_to_the_scheduler(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     window = {"start": {"nanoseconds": 5 * 10**9}, "duration": {"nanoseconds": 10**9}}
     offer = {"id": {"value": "io-1"}, "agent_id": {"value": "S1"}, "unavailability": window}
     subscribe_to(
         master,
-        schedulers,
+        new_scheduler,
         posted,
         {"type": "INVERSE_OFFERS", "inverse_offers": {"inverse_offers": [offer]}},
         {
             "type": "RESCIND_INVERSE_OFFER",
             "rescind_inverse_offer": {"inverse_offer_id": {"value": "io-1"}},
         },
-        LAST,
+        FINAL_OFFER,
     )
-    (told,) = posted.next(InverseOffersReceived).offers
-    assert (told.id, told.agent_id, told.window) == ("io-1", "S1", Unavailability(start=5, end=6))
+    (inverse_offer,) = posted.next(InverseOffersReceived).offers
+    assert (inverse_offer.id, inverse_offer.agent_id, inverse_offer.window) == (
+        "io-1",
+        "S1",
+        Unavailability(start=5, end=6),
+    )
     assert posted.next(InverseOfferRescinded).offer_id == "io-1"
 
 
 def test_unreadable_inverse_offers_are_declined_at_once(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """An unanswered inverse offer would stay open."""
     inverse = {"inverse_offers": [{"id": {"value": "io-1"}}, {"id": {"value": "io-2"}}]}
     subscribe_to(
-        master, schedulers, posted, {"type": "INVERSE_OFFERS", "inverse_offers": inverse}, LAST
+        master,
+        new_scheduler,
+        posted,
+        {"type": "INVERSE_OFFERS", "inverse_offers": inverse},
+        FINAL_OFFER,
     )
     posted.next(OffersReceived)
     declined = master.wait_for("DECLINE_INVERSE_OFFERS").message["decline_inverse_offers"]
     assert declined["inverse_offer_ids"] == [{"value": "io-1"}, {"value": "io-2"}]
-    posted.nothing_more()
+    posted.assert_no_more_events()
 
 
 def test_a_mesos_error_event_is_reported_and_ends_the_subscription(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     subscribe_to(
         master,
-        schedulers,
+        new_scheduler,
         posted,
         {"type": "ERROR", "error": {"message": "Framework failed over"}},
-        LAST,
+        FINAL_OFFER,
     )
     assert posted.next(FrameworkRefused).message == "Framework failed over"
     assert posted.next(Disconnected).reason == "the master sent ERROR: Framework failed over"
-    posted.nothing_more()
+    posted.assert_no_more_events()
 
 
 @pytest.mark.parametrize(
-    ("last", "said"),
+    ("last_bytes", "message"),
     [
         (b"", "closed the connection"),
         (b"5\r\n100\n{\r\n", "closed the connection"),
@@ -337,28 +352,32 @@ def test_a_mesos_error_event_is_reported_and_ends_the_subscription(
     ],
 )
 def test_a_closed_event_stream_is_reported_as_one_disconnect_and_later_calls_fail(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted, last: bytes, said: str
+    master: ScriptedMaster,
+    new_scheduler: SchedulerFactory,
+    posted: Posted,
+    last_bytes: bytes,
+    message: str,
 ) -> None:
 
     def script(peer: Peer) -> None:
         peer.subscribed()
-        peer.event(LAST)
-        peer.send(last)
+        peer.event(FINAL_OFFER)
+        peer.send(last_bytes)
 
     master.on_subscribe = script
-    scheduler = schedulers(master.address)
-    scheduler.submit(NEW)
+    scheduler = new_scheduler(master.address)
+    scheduler.submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
     posted.next(OffersReceived)
-    assert said in posted.next(Disconnected).reason
+    assert message in posted.next(Disconnected).reason
     scheduler.submit(Revive())
     posted.next(CommandFailed)
-    posted.nothing_more()
+    posted.assert_no_more_events()
     assert master.types() == ["SUBSCRIBE"]
 
 
 def test_a_connection_reset_by_the_master_is_reported_as_a_disconnect(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
 
     def script(peer: Peer) -> None:
@@ -369,22 +388,22 @@ def test_a_connection_reset_by_the_master_is_reported_as_a_disconnect(
         peer._connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger_zero)
 
     master.on_subscribe = script
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
     assert "reset by peer" in posted.next(Disconnected).reason
 
 
 def test_the_scheduler_can_subscribe_again_after_a_malformed_response_from_the_master(
     master: ScriptedMaster,
-    schedulers: Schedulers,
+    new_scheduler: SchedulerFactory,
     posted: Posted,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """The master's garbage is not logged as an error of the scheduler."""
     caplog.set_level(logging.DEBUG)
-    scheduler = schedulers(master.address)
+    scheduler = new_scheduler(master.address)
     master.on_subscribe = lambda peer: peer.send(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: x\r\n\r\n")
-    scheduler.submit(NEW)
+    scheduler.submit(SUBSCRIBE_NEW)
     posted.next(Disconnected)
     master.on_subscribe = subscribe_and_hold
     scheduler.submit(Subscribe(framework_id=FRAMEWORK_ID))

@@ -35,9 +35,9 @@ from etcdmesos.errors import BadUsage
 )
 def test_a_malformed_address_is_refused_in_one_line(text: str) -> None:
     """On BadUsage a daemon prints the message and exits with status 2."""
-    with pytest.raises(BadUsage) as refused:
+    with pytest.raises(BadUsage) as caught:
         FixedMaster(text)
-    assert "\n" not in str(refused.value)
+    assert "\n" not in str(caught.value)
 
 
 def test_the_masters_port_defaults_to_5050() -> None:
@@ -52,7 +52,7 @@ def test_the_masters_port_defaults_to_5050() -> None:
     "location", ["//other:5050", "//other:5050/api", "https://other:5050", "http://other:5050"]
 )
 def test_a_redirect_never_downgrades_https_to_http(location: str) -> None:
-    """That would send the secret in clear text."""
+    """A downgrade would send the secret in clear text."""
     assert str(MasterAddress.parse("https://a").redirect_target(location)) == "https://other:5050"
 
 
@@ -65,8 +65,8 @@ def test_a_negative_or_non_finite_failover_timeout_is_rejected(seconds: float) -
 @pytest.mark.parametrize("aware", [False, True])
 def test_the_region_aware_capability_is_sent_only_if_configured(aware: bool) -> None:
     """Without REGION_AWARE the master offers no agent of another region than its own."""
-    described = FrameworkDescription(
+    framework = FrameworkDescription(
         name="f", user="root", failover_timeout_seconds=1.0, region_aware=aware
     )
-    said = {one["type"] for one in described.to_json("")["capabilities"]}
-    assert ("REGION_AWARE" in said) is aware
+    capabilities = {capability["type"] for capability in framework.to_json("")["capabilities"]}
+    assert ("REGION_AWARE" in capabilities) is aware

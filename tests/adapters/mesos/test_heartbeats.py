@@ -11,41 +11,41 @@ from etcdmesos.cluster.state.events import (
     OffersReceived,
     Subscribed,
 )
-from tests.adapters.mesos.conftest import Posted, Schedulers
+from tests.adapters.mesos.conftest import Posted, SchedulerFactory
 from tests.adapters.mesos.scripted_master import (
     Peer,
     ScriptedMaster,
     offer,
 )
 
-NEW = Subscribe(framework_id="")
+SUBSCRIBE_NEW = Subscribe(framework_id="")
 
 
 def test_missed_heartbeats_end_a_half_open_connection(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """Three intervals without an event, and the subscription is over."""
+    """The subscription ends after three intervals without an event."""
 
     def script(peer: Peer) -> None:
         peer.subscribed(heartbeat_seconds=0.1)
         peer.hold()
 
     master.on_subscribe = script
-    scheduler = schedulers(master.address)
-    scheduler.submit(NEW)
+    scheduler = new_scheduler(master.address)
+    scheduler.submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
     reason = posted.next(Disconnected).reason
     assert reason == f"no heartbeat from {master.address} for 0.3 s"
     scheduler.submit(Revive())
     assert posted.next(CommandFailed).reason == "not subscribed"
-    posted.nothing_more()
+    posted.assert_no_more_events()
     assert master.types() == ["SUBSCRIBE"]
 
 
 def test_an_incomplete_event_does_not_count_as_a_heartbeat(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """A broken length would swallow heartbeats for ever: only events count."""
+    """A wrong frame length would swallow heartbeats forever, so only complete events count."""
 
     def script(peer: Peer) -> None:
         peer.subscribed(heartbeat_seconds=0.2)
@@ -57,13 +57,13 @@ def test_an_incomplete_event_does_not_count_as_a_heartbeat(
             peer._stopping.wait(0.1)
 
     master.on_subscribe = script
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
     assert "no heartbeat" in posted.next(Disconnected).reason
 
 
 def test_heartbeats_keep_the_subscription(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
 
     def script(peer: Peer) -> None:
@@ -75,14 +75,14 @@ def test_heartbeats_keep_the_subscription(
         peer.hold()
 
     master.on_subscribe = script
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
     posted.next(OffersReceived)
 
 
 @pytest.mark.parametrize("interval", [0, -1, "soon", None, float("inf")])
 def test_an_invalid_heartbeat_interval_is_ignored(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted, interval: object
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted, interval: object
 ) -> None:
     """The default of 15 s is used instead."""
 
@@ -91,6 +91,6 @@ def test_an_invalid_heartbeat_interval_is_ignored(
         peer.hold()
 
     master.on_subscribe = script
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
-    posted.nothing_more(0.1)
+    posted.assert_no_more_events(0.1)

@@ -20,15 +20,15 @@ CAPTURES = Path(__file__).parents[2] / "data" / "mesos-captures"
 EMPTY = json.dumps({"slaves": [], "frameworks": []}).encode()
 READ = ReadMasterState(subscription=1)
 
-Reader = Callable[..., MasterStateReader]
+ReaderFactory = Callable[..., MasterStateReader]
 
 
 @pytest.fixture
-def reader(master: ScriptedMaster, posted: Posted) -> Iterator[Reader]:
-    made: list[MasterStateReader] = []
+def new_reader(master: ScriptedMaster, posted: Posted) -> Iterator[ReaderFactory]:
+    readers: list[MasterStateReader] = []
 
     def make(limits: StateLimits | None = None, address: str = "") -> MasterStateReader:
-        made.append(
+        readers.append(
             MasterStateReader(
                 detector=FixedMaster(address or master.address),
                 framework_name="life",
@@ -36,18 +36,18 @@ def reader(master: ScriptedMaster, posted: Posted) -> Iterator[Reader]:
                 limits=limits,
             )
         )
-        return made[-1]
+        return readers[-1]
 
     yield make
-    for one in made:
-        one.close()
+    for reader in readers:
+        reader.close()
 
 
-def paths(master: ScriptedMaster) -> list[str]:
+def requested_paths(master: ScriptedMaster) -> list[str]:
     return [request.path for request in master.requests]
 
 
-def on_path(path: str, body: bytes) -> Script:
+def serve_only_at(path: str, body: bytes) -> Script:
     def script(peer: Peer) -> None:
         if peer.request.path == path:
             peer.answer("200 OK", body, "Content-Type: application/json")
@@ -59,21 +59,21 @@ def on_path(path: str, body: bytes) -> Script:
 
 @pytest.mark.parametrize("path", ["/state", "/master/state", "/state.json"])
 def test_the_reader_falls_back_to_older_state_paths_on_404(
-    master: ScriptedMaster, posted: Posted, reader: Reader, path: str
+    master: ScriptedMaster, posted: Posted, new_reader: ReaderFactory, path: str
 ) -> None:
-    master.on_get = on_path(path, EMPTY)
-    reader().submit(READ)
+    master.on_get = serve_only_at(path, EMPTY)
+    new_reader().submit(READ)
     assert posted.next(MasterStateRead).state.frameworks == ()
-    assert paths(master)[-1] == path
+    assert requested_paths(master)[-1] == path
 
 
 def test_a_state_captured_from_a_real_master_is_parsed(
-    master: ScriptedMaster, posted: Posted, reader: Reader
+    master: ScriptedMaster, posted: Posted, new_reader: ReaderFactory
 ) -> None:
     raw = (CAPTURES / "get_state_running.txt").read_bytes().split(b"<<< RESPONSE\n", 1)[1]
     head, _, body = raw.replace(b"\r\n", b"\n").partition(b"\n\n")
     master.on_get = lambda peer: peer.send(head.replace(b"\n", b"\r\n") + b"\r\n\r\n" + body)
-    reader().submit(READ)
+    new_reader().submit(READ)
     state = posted.next(MasterStateRead).state
     assert len(state.registered_agents) == 5
     [framework] = [f for f in state.frameworks if f.active]
@@ -82,31 +82,31 @@ def test_a_state_captured_from_a_real_master_is_parsed(
 
 
 def test_a_followers_redirect_to_the_leader_is_followed(
-    master: ScriptedMaster, posted: Posted, reader: Reader
+    master: ScriptedMaster, posted: Posted, new_reader: ReaderFactory
 ) -> None:
     follower = ScriptedMaster()
     location = f"Location: //{master.address}/master/state"
     follower.on_get = lambda peer: peer.answer("307 Temporary Redirect", b"", location)
-    master.on_get = on_path("/state", EMPTY)
+    master.on_get = serve_only_at("/state", EMPTY)
     try:
-        reader(address=follower.address).submit(READ)
+        new_reader(address=follower.address).submit(READ)
         posted.next(MasterStateRead)
     finally:
         follower.close()
 
 
 def test_a_redirect_loop_fails_after_three_redirects(
-    master: ScriptedMaster, posted: Posted, reader: Reader
+    master: ScriptedMaster, posted: Posted, new_reader: ReaderFactory
 ) -> None:
     location = f"Location: //{master.address}/master/state"
     master.on_get = lambda peer: peer.answer("307 Temporary Redirect", b"", location)
-    reader().submit(READ)
+    new_reader().submit(READ)
     assert "redirected more than 3 times" in posted.next(CommandFailed).reason
-    assert len(paths(master)) == 4
+    assert len(requested_paths(master)) == 4
 
 
 @pytest.mark.parametrize(
-    ("script", "said"),
+    ("script", "message"),
     [
         (lambda peer: peer.answer("404 Not Found", b"no"), "answered 404: no"),
         (lambda peer: peer.answer("401 Unauthorized"), "answered 401"),
@@ -127,18 +127,18 @@ def test_a_redirect_loop_fails_after_three_redirects(
     ],
 )
 def test_a_failed_read_of_the_masters_state_is_reported_with_its_reason(
-    master: ScriptedMaster, posted: Posted, reader: Reader, script: Script, said: str
+    master: ScriptedMaster, posted: Posted, new_reader: ReaderFactory, script: Script, message: str
 ) -> None:
     """A read changes nothing, so its outcome is never unknown."""
     master.on_get = script
-    limit = 1000 if "larger" in said else 1_000_000
-    reader(StateLimits(body_bytes=limit)).submit(READ)
-    assert said in posted.next(CommandFailed).reason
-    posted.nothing_more(0.05)
+    limit = 1000 if "larger" in message else 1_000_000
+    new_reader(StateLimits(body_bytes=limit)).submit(READ)
+    assert message in posted.next(CommandFailed).reason
+    posted.assert_no_more_events(0.05)
 
 
 def test_a_silent_or_trickling_master_times_out(
-    master: ScriptedMaster, posted: Posted, reader: Reader
+    master: ScriptedMaster, posted: Posted, new_reader: ReaderFactory
 ) -> None:
 
     def trickle(peer: Peer) -> None:
@@ -149,28 +149,28 @@ def test_a_silent_or_trickling_master_times_out(
     for script in (Peer.hold, trickle):
         posted.all.clear()
         master.on_get = script
-        reader(StateLimits(seconds=0.3)).submit(READ)
+        new_reader(StateLimits(seconds=0.3)).submit(READ)
         posted.next(CommandFailed)
 
 
-def test_a_refused_connection_fails_the_read(posted: Posted, reader: Reader) -> None:
-    reader(address="127.0.0.1:1").submit(READ)
+def test_a_refused_connection_fails_the_read(posted: Posted, new_reader: ReaderFactory) -> None:
+    new_reader(address="127.0.0.1:1").submit(READ)
     assert "connection refused" in posted.next(CommandFailed).reason
 
 
 def test_closing_fails_running_queued_and_later_reads(
-    master: ScriptedMaster, posted: Posted, reader: Reader
+    master: ScriptedMaster, posted: Posted, new_reader: ReaderFactory
 ) -> None:
     master.on_get = Peer.hold
-    state = reader()
-    state.submit(READ)
-    state.submit(READ)
+    reader = new_reader()
+    reader.submit(READ)
+    reader.submit(READ)
     master.wait_for("GET")
-    state.close()
-    state.submit(READ)
+    reader.close()
+    reader.submit(READ)
     for _ in range(3):
         posted.next(CommandFailed)
-    posted.nothing_more()
+    posted.assert_no_more_events()
 
 
 @pytest.mark.parametrize(
@@ -183,13 +183,13 @@ def test_closing_fails_running_queued_and_later_reads(
     ],
 )
 def test_a_recovered_agent_is_expected_only_until_the_masters_timeout(
-    master, posted, reader, flags, minute, outstanding
+    master, posted, new_reader, flags, minute, outstanding
 ):
-    """Mesos never drops an agent from this list once it is marked gone."""
+    """Mesos never drops an agent from `recovered_slaves` once the agent is marked gone."""
     state = json.loads(EMPTY) | {"elected_time": 0.5, "flags": flags, "recovered_slaves": [{}]}
     date = f"Date: Thu, 01 Jan 1970 00:{minute:02}:00 GMT"
     master.on_get = lambda peer: peer.answer("200 OK", json.dumps(state).encode(), date)
-    reader().submit(READ)
+    new_reader().submit(READ)
     assert posted.next(MasterStateRead).state.outstanding_agents == outstanding
 
 
@@ -198,12 +198,16 @@ def test_a_recovered_agent_is_expected_only_until_the_masters_timeout(
     [("/slaves", ["/slaves"]), ("/state", ["/slaves", "/master/slaves", "/state"])],
 )
 def test_the_agents_are_read_without_the_tasks_if_the_master_has_a_path_for_that(
-    master: ScriptedMaster, reader: Reader, posted: Posted, path: str, requests: list[str]
+    master: ScriptedMaster,
+    new_reader: ReaderFactory,
+    posted: Posted,
+    path: str,
+    requests: list[str],
 ) -> None:
     agents = {"slaves": [{"id": "S0", "resources": {"gpus": 1}}]}
     body = agents if path == "/slaves" else {**agents, "frameworks": []}
-    master.on_get = on_path(path, json.dumps(body).encode())
-    reader().submit(ReadMasterState(subscription=1, agents_only=True))
+    master.on_get = serve_only_at(path, json.dumps(body).encode())
+    new_reader().submit(ReadMasterState(subscription=1, agents_only=True))
     event = posted.next(MasterStateRead)
     assert (event.agents_only, event.state.withheld) == (True, {"S0": "GPUs"})
-    assert paths(master) == requests
+    assert requested_paths(master) == requests

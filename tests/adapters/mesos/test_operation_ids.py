@@ -11,9 +11,8 @@ from etcdmesos.adapters.mesos.scheduler import MesosScheduler
 from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.events import CommandDone
 from tests.adapters.mesos.conftest import Posted
+from tests.adapters.mesos.samples import CAPTURES, TASK
 from tests.adapters.mesos.scripted_master import ScriptedMaster
-from tests.adapters.mesos.test_calls import TASK
-from tests.adapters.mesos.test_captures import CAPTURES
 
 WITH_IDS = ["reserve-etcd-1.1", "create-etcd-1.1", None]
 WITHOUT_IDS = [None, None, None]
@@ -38,12 +37,12 @@ def test_operations_get_ids_only_if_the_agent_supports_feedback(
 ) -> None:
     """The master and its other agents have the capability in each case."""
     captured = (CAPTURES / "get_slaves.txt").read_text(encoding="utf-8")
-    listed, _ = json.JSONDecoder().raw_decode(captured, captured.index('{"slaves"'))
-    agent = listed["slaves"][1]
+    listing, _ = json.JSONDecoder().raw_decode(captured, captured.index('{"slaves"'))
+    agent = listing["slaves"][1]
     agent["capabilities"][agent["capabilities"].index("AGENT_OPERATION_FEEDBACK")] = capability
-    master.on_get = lambda peer: peer.answer(status, json.dumps(listed).encode())
+    master.on_get = lambda peer: peer.answer(status, json.dumps(listing).encode())
     task = evolve(TASK, agent_id=agent["id"], reserve=TASK.resources, create=TASK.resources)
     subscribed.submit(Launch(offer_ids=("o-1",), tasks=(task,)))
     posted.next(CommandDone)
     operations = master.wait_for("ACCEPT").message["accept"]["operations"]
-    assert [one.get("id", {}).get("value") for one in operations] == ids
+    assert [operation.get("id", {}).get("value") for operation in operations] == ids

@@ -19,7 +19,7 @@ from etcdmesos.cluster.state.events import (
     OffersReceived,
 )
 from etcdmesos.mesos import json_text
-from tests.adapters.mesos.conftest import Posted, Schedulers
+from tests.adapters.mesos.conftest import Posted, SchedulerFactory
 from tests.adapters.mesos.scripted_master import (
     STREAM_ID,
     Peer,
@@ -29,7 +29,7 @@ from tests.adapters.mesos.scripted_master import (
 )
 from tests.support.waiting import LIMIT
 
-NEW = Subscribe(framework_id="")
+SUBSCRIBE_NEW = Subscribe(framework_id="")
 
 
 class _Collector:
@@ -70,33 +70,36 @@ def _read_in_pieces(*pieces: bytes) -> list[object]:
     return collector.events
 
 
-def _answer(*events: object) -> bytes:
+def _stream_response(*events: object) -> bytes:
     head = f"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nMesos-Stream-Id: {STREAM_ID}\r\n\r\n"
     records = b"".join(json_text.encode_record(json.dumps(event).encode()) for event in events)
-    middle = len(records) // 2  # a chunk's border inside a record
+    middle = len(records) // 2  # puts a chunk boundary inside a record
     chunks = [b"%x\r\n%b\r\n" % (len(p), p) for p in (records[:middle], records[middle:])]
     return head.encode() + b"".join(chunks)
 
 
 def test_the_same_events_are_decoded_wherever_the_byte_stream_is_split() -> None:
-    """At every byte boundary, and into single bytes, the same events come out."""
+    """The stream is split in two at every byte, and also into single bytes."""
     events = [subscribed_event(), {"type": "HEARTBEAT"}, {"type": "HEARTBEAT"}]
-    answer = _answer(*events)
-    for at in range(len(answer)):
-        assert _read_in_pieces(answer[:at], answer[at:]) == events, at
-    assert _read_in_pieces(*(answer[at : at + 1] for at in range(len(answer)))) == events
+    response = _stream_response(*events)
+    for offset in range(len(response)):
+        assert _read_in_pieces(response[:offset], response[offset:]) == events, offset
+    assert (
+        _read_in_pieces(*(response[offset : offset + 1] for offset in range(len(response))))
+        == events
+    )
 
 
-def _offers_of(megabytes: int) -> dict[str, Any]:
-    many = [offer(n, attributes=[]) for n in range(megabytes * 1024 * 1024 // 330)]
-    return {"type": "OFFERS", "offers": {"offers": many}}
+def _offers_event(megabytes: int) -> dict[str, Any]:
+    offers = [offer(n, attributes=[]) for n in range(megabytes * 1024 * 1024 // 330)]
+    return {"type": "OFFERS", "offers": {"offers": offers}}
 
 
 def test_an_offers_event_of_several_megabytes_is_delivered(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """A large cluster sends all its offers in one event."""
-    event = _offers_of(8)
+    event = _offers_event(8)
     record = json_text.encode_record(json.dumps(event).encode())
     assert len(record) > 7 * 1024 * 1024
 
@@ -106,11 +109,11 @@ def test_an_offers_event_of_several_megabytes_is_delivered(
         peer.hold()
 
     master.on_subscribe = script
-    schedulers(master.address).submit(NEW)
-    _skip_to_offers(posted, len(event["offers"]["offers"]))
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
+    _assert_offers_arrive(posted, len(event["offers"]["offers"]))
 
 
-def _skip_to_offers(posted: Posted, count: int) -> None:
+def _assert_offers_arrive(posted: Posted, count: int) -> None:
     event: Event = posted.next(Event, 60)
     while not isinstance(event, OffersReceived):
         event = posted.next(Event, 60)
@@ -121,10 +124,10 @@ def test_reading_a_large_event_in_small_pieces_takes_linear_time() -> None:
     """The number of bytes copied while reading grows with the bytes, not with their square."""
     begin = time.process_time()
     event = {"type": "HEARTBEAT", "padding": "x" * 8 * 1024 * 1024}
-    answer = _answer(event)
+    response = _stream_response(event)
     size = 4096  # what pymesos reads at once
-    assert _read_in_pieces(*(answer[at : at + size] for at in range(0, len(answer), size))) == [
-        event
-    ]
+    assert _read_in_pieces(
+        *(response[offset : offset + size] for offset in range(0, len(response), size))
+    ) == [event]
     # Quadratic slicing copies 8 GB here, which no machine does in this CPU time.
     assert time.process_time() - begin < 60

@@ -29,10 +29,10 @@ from etcdmesos.cluster.state.events import (
     Subscribed,
 )
 from etcdmesos.errors import BadUsage
-from tests.adapters.mesos.conftest import FRAMEWORK, Posted, Schedulers
+from tests.adapters.mesos.conftest import FRAMEWORK, Posted, SchedulerFactory
 from tests.adapters.mesos.scripted_master import Peer, ScriptedMaster, subscribe_and_hold
 
-NEW = Subscribe(framework_id="")
+SUBSCRIBE_NEW = Subscribe(framework_id="")
 SECRET = "pässwört-5up3r"
 
 
@@ -78,7 +78,7 @@ def test_the_adapters_threads_are_named_daemon_threads_that_exit_when_it_is_clos
     assert adapter_threads() == []
     assert posted.next(Disconnected).reason == "the Mesos adapter was closed"
     subscribed.close()
-    posted.nothing_more()
+    posted.assert_no_more_events()
     assert master.types() == ["SUBSCRIBE"]
 
 
@@ -94,20 +94,20 @@ def test_closing_the_adapter_reports_an_outcome_for_every_pending_command(
     subscribed.close()
     assert time.monotonic() - begin < 15
     subscribed.submit(Revive())
-    subscribed.submit(NEW)
+    subscribed.submit(SUBSCRIBE_NEW)
     kinds = sorted(type(posted.next(Event)).__name__ for _ in range(6))
     assert kinds == sorted([*["CommandFailed"] * 3, "CommandUnknown", *["Disconnected"] * 2])
     assert master.types() == ["SUBSCRIBE", "REVIVE"]
-    posted.nothing_more()
+    posted.assert_no_more_events()
 
 
 @pytest.mark.parametrize("script", [Peer.hold, lambda peer: peer.subscribed()])
 def test_closing_while_subscribing_disconnects_once_and_leaves_no_thread(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted, script: object
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted, script: object
 ) -> None:
     master.on_subscribe = script  # type: ignore[assignment]
-    scheduler = schedulers(master.address)
-    scheduler.submit(NEW)
+    scheduler = new_scheduler(master.address)
+    scheduler.submit(SUBSCRIBE_NEW)
     master.wait_for("SUBSCRIBE")
     scheduler.close()
     assert adapter_threads() == []
@@ -115,20 +115,20 @@ def test_closing_while_subscribing_disconnects_once_and_leaves_no_thread(
 
 
 def test_closing_the_adapter_reports_a_queued_subscribe_as_disconnected(
-    schedulers: Schedulers, master: ScriptedMaster, posted: Posted
+    new_scheduler: SchedulerFactory, master: ScriptedMaster, posted: Posted
 ) -> None:
-    scheduler = schedulers(master.address)
-    scheduler.submit(NEW)
+    scheduler = new_scheduler(master.address)
+    scheduler.submit(SUBSCRIBE_NEW)
     scheduler.close()
     assert isinstance(posted.all[-1], Disconnected)
     assert adapter_threads() == []
 
 
 def test_stopping_a_subscription_never_tears_down_the_framework(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
 
-    class Broken(SubscriptionEvents):
+    class FailingEvents(SubscriptionEvents):
         def processHeartBeat(self, driver: object) -> None:  # noqa: N802
             raise SystemError("as bad as it gets")
 
@@ -143,7 +143,7 @@ def test_stopping_a_subscription_never_tears_down_the_framework(
         framework=FRAMEWORK,
         framework_id="",
         credentials=None,
-        events=Broken(posted, lambda _ids: None),
+        events=FailingEvents(posted, lambda _ids: None),
         limits=Limits(),
     )
     subscription.start()
@@ -156,9 +156,12 @@ def test_stopping_a_subscription_never_tears_down_the_framework(
 
 
 def test_an_internal_error_does_not_interrupt_the_main_thread(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """pymesos raises SIGINT in the main thread on any exception; here it is a Disconnected."""
+    """pymesos raises SIGINT in the main thread on any exception.
+
+    The adapter posts Disconnected.
+    """
     interrupted: list[int] = []
 
     class Detector:
@@ -171,7 +174,7 @@ def test_an_internal_error_does_not_interrupt_the_main_thread(
     before = signal.signal(signal.SIGINT, lambda number, _: interrupted.append(number))
     try:
         scheduler = MesosScheduler(detector=Detector(), framework=FRAMEWORK, post=posted)
-        scheduler.submit(NEW)
+        scheduler.submit(SUBSCRIBE_NEW)
         posted.next(Disconnected)
         scheduler.close()
         time.sleep(0)  # a pending signal would be handled here
@@ -181,12 +184,12 @@ def test_an_internal_error_does_not_interrupt_the_main_thread(
 
 
 def test_principal_and_secret_go_as_basic_authorization(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """SUBSCRIBE, calls and state reads all carry the header, encoded as UTF-8."""
     credentials = Credentials(principal="etcd", secret=SECRET)
-    scheduler = schedulers(master.address, credentials=credentials)
-    scheduler.submit(NEW)
+    scheduler = new_scheduler(master.address, credentials=credentials)
+    scheduler.submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
     scheduler.submit(Revive())
     posted.next(CommandDone)
@@ -206,45 +209,47 @@ def test_principal_and_secret_go_as_basic_authorization(
 
 def test_the_secret_appears_in_no_log_event_or_repr(
     master: ScriptedMaster,
-    schedulers: Schedulers,
+    new_scheduler: SchedulerFactory,
     posted: Posted,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.DEBUG)
     credentials = Credentials(principal="etcd", secret=SECRET)
-    scheduler = schedulers(master.address, credentials=credentials, limits=Limits(call_seconds=0.2))
+    scheduler = new_scheduler(
+        master.address, credentials=credentials, limits=Limits(call_seconds=0.2)
+    )
     for script in (
         lambda peer: peer.answer("401 Unauthorized"),
         lambda peer: peer.send(b"garbage"),
         subscribe_and_hold,
     ):
         master.on_subscribe = script
-        scheduler.submit(NEW)
+        scheduler.submit(SUBSCRIBE_NEW)
         posted.next(Event)
     for call in (lambda peer: peer.answer("403 Forbidden"), Peer.hold, lambda _peer: None):
         master.on_call = call
         scheduler.submit(Revive())
         assert isinstance(posted.next(Event), CommandFailed | CommandUnknown)
-    with pytest.raises(BadUsage) as refused:
+    with pytest.raises(BadUsage) as caught:
         Credentials(principal="et:cd", secret=SECRET)
     encoded = credentials.authorization().removeprefix("Basic ")
     logged = [f"{record.getMessage()} {record.__dict__}" for record in caplog.records]
-    shown = [repr(credentials), repr(scheduler), str(refused.value), repr(posted.all), *logged]
-    for text in shown:
+    texts = [repr(credentials), repr(scheduler), str(caught.value), repr(posted.all), *logged]
+    for text in texts:
         assert SECRET not in text
         assert encoded not in text
 
 
 def test_variable_details_are_logged_as_fields_and_not_in_the_message_text(
     master: ScriptedMaster,
-    schedulers: Schedulers,
+    new_scheduler: SchedulerFactory,
     posted: Posted,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """Variable parts go into the log record's fields."""
     caplog.set_level(logging.DEBUG)
-    scheduler = schedulers(master.address)
-    scheduler.submit(NEW)
+    scheduler = new_scheduler(master.address)
+    scheduler.submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
     scheduler.close()
     ended = [record for record in caplog.records if record.msg == "Mesos subscription ended"]
@@ -252,23 +257,23 @@ def test_variable_details_are_logged_as_fields_and_not_in_the_message_text(
 
 
 def test_many_refused_subscriptions_leak_no_threads_descriptors_or_memory(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """Threads, descriptors and memory stay where they are over hundreds of refused attempts."""
     master.on_subscribe = lambda peer: peer.answer("503 Service Unavailable")
-    scheduler = schedulers(master.address)
+    scheduler = new_scheduler(master.address)
 
-    def attempts(count: int) -> int:
+    def subscribe_and_count_descriptors(count: int) -> int:
         for _ in range(count):
-            scheduler.submit(NEW)
+            scheduler.submit(SUBSCRIBE_NEW)
             posted.next(Disconnected)
         return len(_open_descriptors())
 
-    before = attempts(50)
+    before = subscribe_and_count_descriptors(50)
     tracemalloc.start()
     try:
         size = tracemalloc.get_traced_memory()[0]
-        assert attempts(200) <= before + 2
+        assert subscribe_and_count_descriptors(200) <= before + 2
         grown = tracemalloc.get_traced_memory()[0] - size
     finally:
         tracemalloc.stop()

@@ -23,7 +23,7 @@ from etcdmesos.cluster.state.events import (
     Subscribed,
 )
 from etcdmesos.mesos.master_state import StateParser
-from tests.adapters.mesos.conftest import FRAMEWORK, Posted, Schedulers
+from tests.adapters.mesos.conftest import FRAMEWORK, Posted, SchedulerFactory
 from tests.adapters.mesos.scripted_master import (
     FRAMEWORK_ID,
     STREAM_ID,
@@ -37,15 +37,15 @@ from tests.cli.scheduler_setups import setup_of
 from tests.support.name_servers import name_servers
 from tests.support.tls_front import tls_front
 
-NEW = Subscribe(framework_id="")
-QUICK = Limits(subscribe_seconds=0.4)
+SUBSCRIBE_NEW = Subscribe(framework_id="")
+SHORT_SUBSCRIBE_TIMEOUT = Limits(subscribe_seconds=0.4)
 
 
 def test_a_new_framework_subscribes(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """The FrameworkInfo goes out as described: no GPU_RESOURCES, no 100 s, checkpointed."""
-    schedulers(master.address).submit(NEW)
+    """The FrameworkInfo is checkpointed, without pymesos' GPU_RESOURCES or its 100 s timeout."""
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     assert posted.next(Subscribed) == Subscribed(framework_id=FRAMEWORK_ID, master=master.address)
     request = master.wait_for("SUBSCRIBE")
     assert request.path == "/api/v1/scheduler"
@@ -67,9 +67,9 @@ def test_a_new_framework_subscribes(
 
 
 def test_a_known_framework_subscribes_under_its_id_and_roles(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """The id is in the call and in the info, as the master demands; roles need MULTI_ROLE."""
+    """The master requires the ID in both the call and the info.  Roles need MULTI_ROLE."""
     framework = FrameworkDescription(
         name="etcd-demo",
         user="etcd",
@@ -78,7 +78,7 @@ def test_a_known_framework_subscribes_under_its_id_and_roles(
         principal="etcd",
         hostname="h",
     )
-    schedulers(master.address, framework=framework).submit(Subscribe(framework_id=FRAMEWORK_ID))
+    new_scheduler(master.address, framework=framework).submit(Subscribe(framework_id=FRAMEWORK_ID))
     posted.next(Subscribed)
     message = master.wait_for("SUBSCRIBE").message
     info = message["subscribe"]["framework_info"]
@@ -88,47 +88,47 @@ def test_a_known_framework_subscribes_under_its_id_and_roles(
 
 
 def test_a_refused_connection_is_reported_with_the_address(
-    schedulers: Schedulers, posted: Posted
+    new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
-    schedulers(address).submit(NEW)
+    new_scheduler(address).submit(SUBSCRIBE_NEW)
     reason = posted.next(Disconnected).reason
     assert reason == f"could not connect to {address}: connection refused"
-    posted.nothing_more()
+    posted.assert_no_more_events()
 
 
 def test_subscribing_fails_if_the_masters_host_name_does_not_resolve(
-    schedulers: Schedulers, posted: Posted
+    new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    schedulers("no-such-host.invalid").submit(NEW)
+    new_scheduler("no-such-host.invalid").submit(SUBSCRIBE_NEW)
     assert "could not connect to no-such-host.invalid:5050" in posted.next(Disconnected, 60).reason
 
 
 def test_the_next_address_of_a_host_name_is_tried_if_the_first_is_down(
     master: ScriptedMaster,
-    schedulers: Schedulers,
+    new_scheduler: SchedulerFactory,
     posted: Posted,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """One name may resolve to all masters."""
     port = master.address.partition(":")[2]
     with name_servers(monkeypatch, masters=["127.0.0.9", "127.0.0.1"]):
-        schedulers(f"masters:{port}").submit(NEW)
+        new_scheduler(f"masters:{port}").submit(SUBSCRIBE_NEW)
         assert posted.next(Subscribed).master == f"masters:{port}"
 
 
 def test_calls_to_the_master_succeed_during_a_dns_outage(
     master: ScriptedMaster,
-    schedulers: Schedulers,
+    new_scheduler: SchedulerFactory,
     posted: Posted,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Otherwise no dead member is replaced meanwhile, though the master is there."""
+    """Otherwise no dead member would be replaced during the outage, although the master is up."""
     port = master.address.partition(":")[2]
     with name_servers(monkeypatch, master=["127.0.0.1"]) as servers:
-        scheduler = schedulers(f"master:{port}")
-        scheduler.submit(NEW)
+        scheduler = new_scheduler(f"master:{port}")
+        scheduler.submit(SUBSCRIBE_NEW)
         posted.next(Subscribed)
         servers.fall_silent()
         scheduler.submit(Revive())
@@ -136,7 +136,7 @@ def test_calls_to_the_master_succeed_during_a_dns_outage(
 
 
 @pytest.mark.parametrize(
-    ("status", "body", "said"),
+    ("status", "body", "message"),
     [
         ("503 Service Unavailable", b"Master has not finished recovery", "recovery"),
         ("400 Bad Request", b"Failed to validate\nscheduler::Call", "validate scheduler::Call"),
@@ -148,31 +148,31 @@ def test_calls_to_the_master_succeed_during_a_dns_outage(
 )
 def test_an_error_response_is_reported_in_one_line_and_not_retried(
     master: ScriptedMaster,
-    schedulers: Schedulers,
+    new_scheduler: SchedulerFactory,
     posted: Posted,
     status: str,
     body: bytes,
-    said: str,
+    message: str,
 ) -> None:
     master.on_subscribe = lambda peer: peer.answer(status, body)
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     disconnected = posted.next(Disconnected)
     reason = disconnected.reason
     assert disconnected.not_ready == status.startswith("503")
     assert status[:3] in reason
-    assert said in reason
+    assert message in reason
     assert "\n" not in reason
     assert len(reason) < 400
-    posted.nothing_more()
+    posted.assert_no_more_events()
     assert master.types() == ["SUBSCRIBE"]
 
 
 def test_plain_http_to_an_https_master_fails_and_suggests_the_https_url(
-    tmp_path: Path, master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    tmp_path: Path, master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """Such a master closes plain HTTP connections.  The reason names the flag to change."""
+    """An HTTPS master closes plain HTTP connections.  The reason names the flag to change."""
     with tls_front(master.address, tmp_path) as front:
-        schedulers(front.address).submit(NEW)
+        new_scheduler(front.address).submit(SUBSCRIBE_NEW)
         assert f"-master=https://{front.address}" in posted.next(Disconnected).reason
         reader = MasterReader(FixedMaster(front.address))
         with pytest.raises(Unreadable, match=f"-master=https://{front.address}"):
@@ -180,15 +180,15 @@ def test_plain_http_to_an_https_master_fails_and_suggests_the_https_url(
 
 
 def test_the_error_for_an_untrusted_master_certificate_suggests_mesos_ca_file(
-    tmp_path: Path, master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    tmp_path: Path, master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     with tls_front(master.address, tmp_path) as front:
-        schedulers(f"https://{front.address}").submit(NEW)
+        new_scheduler(f"https://{front.address}").submit(SUBSCRIBE_NEW)
         assert "set -mesos-ca-file" in posted.next(Disconnected).reason
 
 
 def test_a_refusal_with_an_unfinished_body_is_reported_at_the_timeout(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
 
     def script(peer: Peer) -> None:
@@ -196,21 +196,21 @@ def test_a_refusal_with_an_unfinished_body_is_reported_at_the_timeout(
         peer.hold()
 
     master.on_subscribe = script
-    schedulers(master.address, limits=QUICK).submit(NEW)
+    new_scheduler(master.address, limits=SHORT_SUBSCRIBE_TIMEOUT).submit(SUBSCRIBE_NEW)
     assert "answered 503: recovering" in posted.next(Disconnected).reason
 
 
 def test_a_plain_web_page_is_not_mistaken_for_an_event_stream(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     master.on_subscribe = lambda peer: peer.answer("200 OK", b"<h1>It works</h1>")
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     reason = posted.next(Disconnected).reason
     assert "answered 200, but not as an event stream: <h1>It works</h1>" in reason
 
 
 def test_subscribing_fails_if_the_response_has_no_stream_id(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """Without a Mesos-Stream-Id, calls could not be fenced."""
 
@@ -219,12 +219,12 @@ def test_subscribing_fails_if_the_response_has_no_stream_id(
         peer.hold()
 
     master.on_subscribe = script
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     assert "no Mesos-Stream-Id" in posted.next(Disconnected).reason
 
 
 @pytest.mark.parametrize(
-    ("garbage", "said"),
+    ("garbage", "message"),
     [
         (b"SSH-2.0-OpenSSH_9.2\r\n\r\n", "not an HTTP response"),
         (b"\x00" * 70_000, "not an HTTP response"),
@@ -233,19 +233,23 @@ def test_subscribing_fails_if_the_response_has_no_stream_id(
     ],
 )
 def test_a_non_http_response_to_subscribe_is_reported_as_one_disconnect(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted, garbage: bytes, said: str
+    master: ScriptedMaster,
+    new_scheduler: SchedulerFactory,
+    posted: Posted,
+    garbage: bytes,
+    message: str,
 ) -> None:
     master.on_subscribe = lambda peer: peer.send(garbage)
-    schedulers(master.address).submit(NEW)
-    assert said in posted.next(Disconnected).reason
-    posted.nothing_more()
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
+    assert message in posted.next(Disconnected).reason
+    posted.assert_no_more_events()
 
 
 @pytest.mark.parametrize(
     "garbage", [b"hello\n{}", b"-5\n{}", b"9" * 40, b"\n\n", b"4398046511104\n{"]
 )
 def test_a_malformed_or_huge_recordio_frame_ends_the_stream(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted, garbage: bytes
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted, garbage: bytes
 ) -> None:
     """The next frame cannot be found after a malformed one.  A huge one would exhaust memory."""
 
@@ -255,22 +259,22 @@ def test_a_malformed_or_huge_recordio_frame_ends_the_stream(
         peer.hold()
 
     master.on_subscribe = script
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     assert "sent no event stream" in posted.next(Disconnected).reason
 
 
 def test_a_silent_master_times_out(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """The subscribe time-out covers everything up to SUBSCRIBED."""
     master.on_subscribe = Peer.hold
-    schedulers(master.address, limits=QUICK).submit(NEW)
+    new_scheduler(master.address, limits=SHORT_SUBSCRIBE_TIMEOUT).submit(SUBSCRIBE_NEW)
     reason = posted.next(Disconnected).reason
     assert reason == f"{master.address} accepted the connection but did not respond within 0.4 s"
 
 
 def test_subscribing_times_out_and_drops_all_events_if_no_subscribed_event_arrives(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
 
     def script(peer: Peer) -> None:
@@ -281,13 +285,13 @@ def test_subscribing_times_out_and_drops_all_events_if_no_subscribed_event_arriv
         peer.hold()
 
     master.on_subscribe = script
-    schedulers(master.address, limits=QUICK).submit(NEW)
+    new_scheduler(master.address, limits=SHORT_SUBSCRIBE_TIMEOUT).submit(SUBSCRIBE_NEW)
     assert "sent no SUBSCRIBED within 0.4 s" in posted.next(Disconnected).reason
     assert len(posted.all) == 1
 
 
 def test_subscribing_fails_if_the_subscribed_event_has_no_framework_id(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
 
     def script(peer: Peer) -> None:
@@ -296,18 +300,18 @@ def test_subscribing_fails_if_the_subscribed_event_has_no_framework_id(
         peer.hold()
 
     master.on_subscribe = script
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     assert "sent an invalid SUBSCRIBED" in posted.next(Disconnected).reason
 
 
-def refuse_principals(known: str, *, demands: bool = False) -> Script:
-    """Return a script that accepts only the principal `known`, and may demand credentials."""
+def accept_only_principal(principal: str, *, requires_credentials: bool = False) -> Script:
+    """Return a script that accepts only `principal`, and may require credentials."""
 
     def script(peer: Peer) -> None:
         info = peer.request.message["subscribe"]["framework_info"]
-        if demands and "authorization" not in peer.request.headers:
+        if requires_credentials and "authorization" not in peer.request.headers:
             peer.answer("401 Unauthorized", b"401 Unauthorized.")
-        elif info.get("principal", "") != known:
+        elif info.get("principal", "") != principal:
             peer.begin_stream()
             message = "Changing framework's principal is not allowed."
             peer.event({"type": "ERROR", "error": {"message": message}})
@@ -318,22 +322,26 @@ def refuse_principals(known: str, *, demands: bool = False) -> Script:
     return script
 
 
-NAMED = FrameworkDescription(name="f", user="root", failover_timeout_seconds=60.0, principal="etcd")
-SECRET = Credentials(principal="etcd", secret="hush")
+FRAMEWORK_WITH_PRINCIPAL = FrameworkDescription(
+    name="f", user="root", failover_timeout_seconds=60.0, principal="etcd"
+)
+CREDENTIALS = Credentials(principal="etcd", secret="hush")
 
 
 def test_a_changed_secret_file_is_used_for_the_next_subscription(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted, tmp_path: Path
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted, tmp_path: Path
 ) -> None:
     """While the file is unusable, the last valid secret is sent."""
     file = tmp_path / "secret"
     file.write_text("old")
-    given = ["-mesos-authentication-principal=etcd", f"-mesos-authentication-secret-file={file}"]
-    credentials = setup_of(["-master=m:1", *given]).master.credentials
-    scheduler = schedulers(master.address, framework=NAMED, credentials=credentials)
+    flags = ["-mesos-authentication-principal=etcd", f"-mesos-authentication-secret-file={file}"]
+    credentials = setup_of(["-master=m:1", *flags]).master.credentials
+    scheduler = new_scheduler(
+        master.address, framework=FRAMEWORK_WITH_PRINCIPAL, credentials=credentials
+    )
     for content, secret in (("old", "old"), ("new", "new"), ("", "new")):
         file.write_text(content)
-        scheduler.submit(NEW)
+        scheduler.submit(SUBSCRIBE_NEW)
         if content != "old":
             posted.next(Disconnected)
         posted.next(Subscribed)
@@ -342,12 +350,14 @@ def test_a_changed_secret_file_is_used_for_the_next_subscription(
 
 
 def test_the_scheduler_subscribes_anonymously_if_its_principal_is_refused(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """Later calls omit the credentials too.  Otherwise the cluster would have no scheduler."""
-    master.on_subscribe = refuse_principals("")
-    scheduler = schedulers(master.address, framework=NAMED, credentials=SECRET)
-    scheduler.submit(NEW)
+    master.on_subscribe = accept_only_principal("")
+    scheduler = new_scheduler(
+        master.address, framework=FRAMEWORK_WITH_PRINCIPAL, credentials=CREDENTIALS
+    )
+    scheduler.submit(SUBSCRIBE_NEW)
     assert posted.next(Subscribed).principal_refused
     scheduler.submit(Revive())
     posted.next(CommandDone)
@@ -359,7 +369,7 @@ def test_the_scheduler_subscribes_anonymously_if_its_principal_is_refused(
 
 
 @pytest.mark.parametrize(
-    ("known", "demands", "said"),
+    ("principal", "requires_credentials", "message"),
     [
         ("other", False, "restart the masters while the agents are stopped"),
         ("", True, "without a principal also failed: {} answered 401"),
@@ -367,21 +377,25 @@ def test_the_scheduler_subscribes_anonymously_if_its_principal_is_refused(
 )
 def test_a_refused_principal_change_disconnects_with_an_explanation(
     master: ScriptedMaster,
-    schedulers: Schedulers,
+    new_scheduler: SchedulerFactory,
     posted: Posted,
-    known: str,
-    demands: bool,
-    said: str,
+    principal: str,
+    requires_credentials: bool,
+    message: str,
 ) -> None:
     """FrameworkRefused would make the scheduler exit."""
-    master.on_subscribe = refuse_principals(known, demands=demands)
-    schedulers(master.address, framework=NAMED, credentials=SECRET).submit(NEW)
-    assert said.format(master.address) in posted.next(Disconnected).reason
-    posted.nothing_more()
+    master.on_subscribe = accept_only_principal(
+        principal, requires_credentials=requires_credentials
+    )
+    new_scheduler(
+        master.address, framework=FRAMEWORK_WITH_PRINCIPAL, credentials=CREDENTIALS
+    ).submit(SUBSCRIBE_NEW)
+    assert message.format(master.address) in posted.next(Disconnected).reason
+    posted.assert_no_more_events()
 
 
 def test_an_error_event_in_reply_to_subscribe_is_reported_once_as_a_rejection(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
 
     def script(peer: Peer) -> None:
@@ -390,21 +404,21 @@ def test_an_error_event_in_reply_to_subscribe_is_reported_once_as_a_rejection(
         peer.chunk(b"")
 
     master.on_subscribe = script
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     assert posted.next(FrameworkRefused).message == "Framework has been removed"
-    posted.nothing_more()
+    posted.assert_no_more_events()
 
 
 def test_one_redirect_is_followed(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """A follower's 307 leads to the leader, whose address is what Subscribed names."""
+    """A follower's 307 points to the leader, and Subscribed reports the leader's address."""
     follower = ScriptedMaster()
     location = f"Location: //{master.address}/master/api/v1/scheduler"
     follower.on_subscribe = lambda peer: peer.answer("307 Temporary Redirect", b"", location)
     try:
-        scheduler = schedulers(follower.address)
-        scheduler.submit(NEW)
+        scheduler = new_scheduler(follower.address)
+        scheduler.submit(SUBSCRIBE_NEW)
         assert posted.next(Subscribed).master == master.address
         scheduler.submit(Revive())
         posted.next(CommandDone)
@@ -415,11 +429,11 @@ def test_one_redirect_is_followed(
 
 
 def test_a_redirect_loop_fails_after_three_redirects(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     location = f"Location: //{master.address}/master/api/v1/scheduler"
     master.on_subscribe = lambda peer: peer.answer("307 Temporary Redirect", b"", location)
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     assert "redirected more than 3 times" in posted.next(Disconnected).reason
     assert master.types() == ["SUBSCRIBE"] * 4
 
@@ -428,25 +442,28 @@ def test_a_redirect_loop_fails_after_three_redirects(
     "headers", [(), ("Location: /elsewhere",), ("Location: https://a:1/",), ("Location: //[::/",)]
 )
 def test_subscribing_fails_on_a_redirect_without_a_usable_location(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted, headers: tuple[str, ...]
+    master: ScriptedMaster,
+    new_scheduler: SchedulerFactory,
+    posted: Posted,
+    headers: tuple[str, ...],
 ) -> None:
     master.on_subscribe = lambda peer: peer.answer("307 Temporary Redirect", b"", *headers)
-    schedulers(master.address).submit(NEW)
+    new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     assert "redirected to" in posted.next(Disconnected).reason
 
 
 def test_subscribing_fails_if_no_leading_master_is_known(posted: Posted) -> None:
 
-    class Nobody:
+    class NoLeaderDetector:
         def leader_address(self) -> str | None:
             return None
 
         def no_leader_reason(self) -> str:
-            return "nobody leads"
+            return "no master leads"
 
-    scheduler = MesosScheduler(detector=Nobody(), framework=FRAMEWORK, post=posted)
-    scheduler.submit(NEW)
-    assert posted.next(Disconnected).reason == "nobody leads"
+    scheduler = MesosScheduler(detector=NoLeaderDetector(), framework=FRAMEWORK, post=posted)
+    scheduler.submit(SUBSCRIBE_NEW)
+    assert posted.next(Disconnected).reason == "no master leads"
     scheduler.close()
 
 
@@ -454,22 +471,22 @@ def test_an_exception_in_master_detection_fails_the_subscribe_but_not_the_adapte
     posted: Posted,
 ) -> None:
 
-    class Broken:
+    class FailingDetector:
         def leader_address(self) -> str | None:
             raise RuntimeError("broken")
 
         def no_leader_reason(self) -> str:
             return ""
 
-    scheduler = MesosScheduler(detector=Broken(), framework=FRAMEWORK, post=posted)
+    scheduler = MesosScheduler(detector=FailingDetector(), framework=FRAMEWORK, post=posted)
     for _ in range(2):
-        scheduler.submit(NEW)
+        scheduler.submit(SUBSCRIBE_NEW)
         assert "an internal error" in posted.next(Disconnected).reason
     scheduler.close()
 
 
 def test_subscribing_again_closes_the_old_subscription_first(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """The old subscription's Disconnected comes before the new Subscribed; each exactly once."""
     ended: list[str] = []
@@ -479,26 +496,26 @@ def test_subscribing_again_closes_the_old_subscription_first(
         ended.append("old" if len(master.requests) == 1 else "not closed before the next came")
 
     master.on_subscribe = script
-    scheduler = schedulers(master.address)
-    scheduler.submit(NEW)
+    scheduler = new_scheduler(master.address)
+    scheduler.submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
     scheduler.submit(Subscribe(framework_id=FRAMEWORK_ID))
     assert "in favour of a new subscription" in posted.next(Disconnected).reason
     posted.next(Subscribed)
-    posted.nothing_more()
+    posted.assert_no_more_events()
     assert len(ended) == 1
 
 
 def test_a_queued_call_fails_if_its_subscription_is_replaced(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
 
     def slow(peer: Peer) -> None:
         peer.hold()
 
     master.on_call = slow
-    scheduler = schedulers(master.address)
-    scheduler.submit(NEW)
+    scheduler = new_scheduler(master.address)
+    scheduler.submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
     first, second = Revive(), Revive()
     scheduler.submit(first)
@@ -512,16 +529,16 @@ def test_a_queued_call_fails_if_its_subscription_is_replaced(
 
 
 def test_the_second_of_two_simultaneous_subscribes_wins(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    scheduler = schedulers(master.address)
-    scheduler.submit(NEW)
-    scheduler.submit(NEW)
+    scheduler = new_scheduler(master.address)
+    scheduler.submit(SUBSCRIBE_NEW)
+    scheduler.submit(SUBSCRIBE_NEW)
     kinds = [type(posted.next(Event)).__name__ for _ in range(2)]
-    if kinds == ["Subscribed", "Disconnected"]:  # the first was that quick
+    if kinds == ["Subscribed", "Disconnected"]:  # the first attempt had already succeeded
         kinds = [*kinds[1:], type(posted.next(Subscribed)).__name__]
     assert kinds == ["Disconnected", "Subscribed"]
-    posted.nothing_more()
+    posted.assert_no_more_events()
 
 
 def test_the_stream_id_goes_with_every_call(
@@ -537,16 +554,16 @@ def test_the_stream_id_goes_with_every_call(
 
 
 def test_the_subscription_ends_when_another_master_becomes_the_leader(
-    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+    master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
     """The old master may still run, cut off from the others."""
     master.on_subscribe = subscribe_and_hold
-    scheduler = schedulers(master.address)
+    scheduler = new_scheduler(master.address)
     scheduler.master_changed("127.0.0.1:1")
-    scheduler.submit(NEW)
+    scheduler.submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
     scheduler.master_changed(master.address)
-    posted.nothing_more()
+    posted.assert_no_more_events()
     scheduler.master_changed("127.0.0.1:1")
     reason = posted.next(Disconnected).reason
     assert reason == "the leading Mesos master is 127.0.0.1:1 now"

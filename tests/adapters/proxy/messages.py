@@ -11,7 +11,7 @@ SETTINGS = frame.SettingsFrame(settings={5: 16384}).serialize()
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + SETTINGS
 PUT_METHOD = "/etcdserverpb.KV/Put"
 LEADER_FAILURE = "etcdserver: request timed out, possibly due to previous leader failure"
-OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
+HTTP_OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
 
 
 def json_request(path, body=b"{}"):
@@ -26,7 +26,7 @@ def grpc_message(body=b""):
     return len(body).to_bytes(5) + body
 
 
-def call(stream_id, method=PUT_METHOD, *, ends=True, headers=b""):
+def grpc_request(stream_id, method=PUT_METHOD, *, ends=True, headers=b""):
     """Return the frames of a gRPC request."""
     headers = headers or hpack.Encoder().encode([(":path", method)])
     return (
@@ -35,11 +35,11 @@ def call(stream_id, method=PUT_METHOD, *, ends=True, headers=b""):
     )
 
 
-def response(stream_id):
+def grpc_response(stream_id):
     return frame.HeadersFrame(stream_id, flags=["END_HEADERS", "END_STREAM"]).serialize()
 
 
-def timed_out(*stream_ids):
+def timeout_responses(*stream_ids):
     """Return the responses that etcd sends when writes time out after a leader's death."""
     headers = [
         (":status", "200"),
@@ -47,16 +47,20 @@ def timed_out(*stream_ids):
         ("grpc-status", "14"),
         ("grpc-message", LEADER_FAILURE),
     ]
-    block = hpack.Encoder().encode([hpack.NeverIndexedHeaderTuple(*each) for each in headers])
+    block = hpack.Encoder().encode([hpack.NeverIndexedHeaderTuple(*header) for header in headers])
     flags = ["END_HEADERS", "END_STREAM"]
-    return b"".join(frame.HeadersFrame(key, block, flags=flags).serialize() for key in stream_ids)
+    return b"".join(
+        frame.HeadersFrame(stream_id, block, flags=flags).serialize() for stream_id in stream_ids
+    )
 
 
-def reset(error, *stream_ids):
-    return b"".join(frame.RstStreamFrame(key, ErrorCodes[error]).serialize() for key in stream_ids)
+def reset_frames(error, *stream_ids):
+    return b"".join(
+        frame.RstStreamFrame(stream_id, ErrorCodes[error]).serialize() for stream_id in stream_ids
+    )
 
 
-def split(data, stream):
+def draw_split(data, stream):
     """Draw random cuts of `stream`, and return the pieces."""
     cuts = data.draw(st.lists(st.integers(0, len(stream))))
     return [stream[start:end] for start, end in pairwise([0, *sorted(cuts), len(stream)])]

@@ -19,16 +19,16 @@ from etcdmesos.adapters.proxy.conversations import (
 from etcdmesos.adapters.proxy.framing import GOAWAY
 from etcdmesos.proxy.routing import Period
 from tests.adapters.proxy.messages import (
-    OK,
+    HTTP_OK,
     PREFACE,
     PUT_METHOD,
     SETTINGS,
-    call,
+    draw_split,
     grpc_message,
+    grpc_request,
     json_request,
-    reset,
-    split,
-    timed_out,
+    reset_frames,
+    timeout_responses,
 )
 
 rpc = etcd3.etcdrpc
@@ -48,7 +48,7 @@ WRITES = [
     transaction(compare=[COMPARE], success=[WRITE], failure=[READ]),
     transaction(success=[READ], failure=[DELETE]),
 ]
-OTHERS = [
+NON_WRITES = [
     ("/etcdserverpb.KV/Range", grpc_message()),
     ("/etcdserverpb.KV/Compact", grpc_message()),
     ("/etcdserverpb.Maintenance/Snapshot", grpc_message()),
@@ -66,92 +66,108 @@ METADATA = st.one_of(
 )
 
 
-def connected():
+def open_conversation():
     conversation = Http2Conversation()
     conversation.from_client(PREFACE, 0)
     conversation.from_member(SETTINGS)
     return conversation
 
 
-def failures(conversation, since=0, before=math.inf):
+def fail_writes(conversation, since=0, before=math.inf):
     """Fail the writes, and return what the client and the member are sent."""
     conversation.fail_writes(Period(start=since, end=before))
     return conversation.from_member(b""), conversation.from_client(b"", 0)
 
 
-def encoded(data, encoder, stream_id, path, body):
+def draw_request_frames(data, encoder, stream_id, path, body):
     """Draw one of the ways in which a client may send a request."""
     encoder.header_table_size = data.draw(st.sampled_from([4096, 4096, 4096, 200, 0]))
     headers = [(":method", "POST"), (":path", path, data.draw(st.booleans())), *data.draw(METADATA)]
     block = encoder.encode(headers, huffman=data.draw(st.booleans()))
-    first, *rest = split(data, block)
+    first, *rest = draw_split(data, block)
     flags = data.draw(st.sets(st.sampled_from(["PADDED", "PRIORITY"])))
     padding = 3 * ("PADDED" in flags)
     frames = [frame.HeadersFrame(stream_id, first, flags=flags, pad_length=padding)]
     frames += [frame.ContinuationFrame(stream_id, part) for part in rest]
     frames[-1].flags.add("END_HEADERS")
     frames.append(frame.PingFrame(flags=["ACK"]))
-    for part in split(data, body):
+    for part in draw_split(data, body):
         frames.append(
             frame.DataFrame(stream_id, part, flags=flags & {"PADDED"}, pad_length=padding)
         )
     frames[-1].flags.add("END_STREAM")
-    return b"".join(each.serialize() for each in frames)
+    return b"".join(request_frame.serialize() for request_frame in frames)
 
 
-@given(st.lists(st.sampled_from(WRITES + OTHERS), max_size=8), st.data())
-def test_grpc_writes_are_told_from_other_requests(requests, data):
+@given(st.lists(st.sampled_from(WRITES + NON_WRITES), max_size=8), st.data())
+def test_grpc_writes_are_distinguished_from_other_requests(requests, data):
     encoder, conversation = hpack.Encoder(), Http2Conversation()
     streams = {2 * number + 1: request for number, request in enumerate(requests)}
-    sent = b"".join(encoded(data, encoder, key, *request) for key, request in streams.items())
-    for part in split(data, PREFACE + sent):
+    sent = b"".join(
+        draw_request_frames(data, encoder, stream_id, *request)
+        for stream_id, request in streams.items()
+    )
+    for part in draw_split(data, PREFACE + sent):
         assert conversation.from_client(part, 0) == part
     conversation.from_member(SETTINGS)
-    writes = [key for key, request in streams.items() if request in WRITES]
-    assert failures(conversation) == (timed_out(*writes), reset("CANCEL", *writes))
-    assert failures(conversation) == (b"", b"")
+    writes = [stream_id for stream_id, request in streams.items() if request in WRITES]
+    assert fail_writes(conversation) == (
+        timeout_responses(*writes),
+        reset_frames("CANCEL", *writes),
+    )
+    assert fail_writes(conversation) == (b"", b"")
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_methods_are_recognized_by_their_index_while_other_headers_come_and_go(seed):
-    draw, encoder, conversation = random.Random(seed), hpack.Encoder(), connected()
-    for key in range(1, 600, 2):
-        path = draw.choice([PUT_METHOD, "/v3lockpb.Lock/Lock", "/etcdserverpb.KV/Range"])
-        others = [("n", str(draw.randrange(300))) for _ in range(draw.randrange(5))]
-        conversation.from_client(call(key, headers=encoder.encode([(":path", path), *others])), 0)
-        assert failures(conversation)[0] == timed_out(key) * (path == PUT_METHOD)
+    rng, encoder, conversation = random.Random(seed), hpack.Encoder(), open_conversation()
+    for stream_id in range(1, 600, 2):
+        path = rng.choice([PUT_METHOD, "/v3lockpb.Lock/Lock", "/etcdserverpb.KV/Range"])
+        others = [("n", str(rng.randrange(300))) for _ in range(rng.randrange(5))]
+        conversation.from_client(
+            grpc_request(stream_id, headers=encoder.encode([(":path", path), *others])), 0
+        )
+        assert fail_writes(conversation)[0] == timeout_responses(stream_id) * (path == PUT_METHOD)
 
 
 def test_a_grpc_write_is_spared_if_it_is_answered_cancelled_incomplete_older_or_newer():
-    conversation = connected()
-    conversation.from_client(call(1) + call(3) + reset("CANCEL", 3) + call(5, ends=False), 1)
-    conversation.from_client(call(7), 1)
-    conversation.from_client(call(9), 3)
-    conversation.from_client(call(11), 0)
+    conversation = open_conversation()
+    conversation.from_client(
+        grpc_request(1) + grpc_request(3) + reset_frames("CANCEL", 3) + grpc_request(5, ends=False),
+        1,
+    )
+    conversation.from_client(grpc_request(7), 1)
+    conversation.from_client(grpc_request(9), 3)
+    conversation.from_client(grpc_request(11), 0)
     conversation.from_member(frame.HeadersFrame(1, flags=["END_HEADERS"]).serialize())
     conversation.from_member(frame.WindowUpdateFrame(7, 100).serialize())
-    assert failures(conversation, since=1, before=2)[0] == timed_out(7)
+    assert fail_writes(conversation, since=1, before=2)[0] == timeout_responses(7)
 
 
 def test_headers_that_are_too_long_to_read_do_not_turn_a_later_lock_into_a_write():
-    encoder, conversation = hpack.Encoder(), connected()
+    encoder, conversation = hpack.Encoder(), open_conversation()
     lock = (":path", "/v3lockpb.Lock/Lock")
     requests = {
         1: [(":path", PUT_METHOD)],
         3: [lock, ("a", "x" * INSPECTED_BYTES, True)],
         5: [lock],
     }
-    for key, headers in requests.items():
-        conversation.from_client(call(key, headers=encoder.encode(headers, huffman=False)), 0)
-    assert failures(conversation)[0] == timed_out(1)
+    for stream_id, headers in requests.items():
+        conversation.from_client(
+            grpc_request(stream_id, headers=encoder.encode(headers, huffman=False)), 0
+        )
+    assert fail_writes(conversation)[0] == timeout_responses(1)
 
 
-@pytest.mark.parametrize("received", [4, 12, 17])
-def test_no_goaway_follows_the_members_own(received):
-    conversation, own = connected(), frame.GoAwayFrame(last_stream_id=3).serialize()
-    conversation.from_member(own[:received])
+@pytest.mark.parametrize("received_bytes", [4, 12, 17])
+def test_no_goaway_follows_the_members_own(received_bytes):
+    conversation, member_goaway = (
+        open_conversation(),
+        frame.GoAwayFrame(last_stream_id=3).serialize(),
+    )
+    conversation.from_member(member_goaway[:received_bytes])
     conversation.drain()
-    assert GOAWAY not in conversation.from_member(own[received:] + SETTINGS)
+    assert GOAWAY not in conversation.from_member(member_goaway[received_bytes:] + SETTINGS)
 
 
 JSON_WRITES = [
@@ -160,7 +176,7 @@ JSON_WRITES = [
     json_request("kv/txn", b'{"success": [{"request_put": {}}]}'),
     json_request("kv/txn", b'{"failure":[{"requestDeleteRange":{}}]}'),
 ]
-JSON_OTHERS = [
+JSON_NON_WRITES = [
     *map(json_request, ["kv/range", "watch", "lock/lock", "election/campaign", "lease/keepalive"]),
     json_request("kv/txn", b'{"success": [{"request_range": {}, "request_put": null}]}'),
     json_request("kv/put") + json_request("lock/lock"),
@@ -168,15 +184,15 @@ JSON_OTHERS = [
 ]
 
 
-@given(st.sampled_from(JSON_WRITES + JSON_OTHERS), st.data())
-def test_json_writes_are_told_from_other_requests(message, data):
+@given(st.sampled_from(JSON_WRITES + JSON_NON_WRITES), st.data())
+def test_json_writes_are_distinguished_from_other_requests(message, data):
     conversation = Http1Conversation()
     conversation.from_client(json_request("kv/put"), 0)
-    conversation.from_member(OK)
-    for part in split(data, message):
+    conversation.from_member(HTTP_OK)
+    for part in draw_split(data, message):
         conversation.from_client(part, 2)
-    assert failures(conversation, before=1) == failures(conversation, since=3) == (b"", b"")
-    assert failures(conversation) == (TIMEOUT_RESPONSE * (message in JSON_WRITES), b"")
+    assert fail_writes(conversation, before=1) == fail_writes(conversation, since=3) == (b"", b"")
+    assert fail_writes(conversation) == (TIMEOUT_RESPONSE * (message in JSON_WRITES), b"")
 
 
 @pytest.mark.parametrize(
@@ -207,10 +223,12 @@ FRAMED_GARBAGE = st.builds(
 )
 
 
-@pytest.mark.parametrize("create", [Http1Conversation, connected])
-@given(st.lists(FRAMED_GARBAGE), st.lists(st.binary() | st.sampled_from([OK, b"\r\n"])), st.data())
+@pytest.mark.parametrize("create", [Http1Conversation, open_conversation])
+@given(
+    st.lists(FRAMED_GARBAGE), st.lists(st.binary() | st.sampled_from([HTTP_OK, b"\r\n"])), st.data()
+)
 def test_garbage_passes_unchanged(create, frames, rest, data):
     conversation = create()
-    for part in split(data, b"".join(frames + rest)):
+    for part in draw_split(data, b"".join(frames + rest)):
         assert conversation.from_client(part, 0) == conversation.from_member(part) == part
-    assert failures(conversation) == (b"", b"")
+    assert fail_writes(conversation) == (b"", b"")

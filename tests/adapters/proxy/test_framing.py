@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.adapters.proxy.framing import GOAWAY, Http1Messages, Http2Frames
-from tests.adapters.proxy.messages import SETTINGS, split
+from tests.adapters.proxy.messages import SETTINGS, draw_split
 
 GET = b"GET /version HTTP/1.1\r\nConnection: Keep-Alive\r\n\r\n"
 MESSAGES = [
@@ -33,7 +33,7 @@ INDIVISIBLE = [
 def test_http1_messages_are_counted(messages, data):
     stream, ends = b"".join(messages), [0, *accumulate(map(len, messages))]
     counter = Http1Messages()
-    pieces = split(data, stream)
+    pieces = draw_split(data, stream)
     for piece, end in zip(pieces, accumulate(map(len, pieces)), strict=True):
         counter.feed(piece)
         assert counter.between_messages == (end in ends)
@@ -70,11 +70,13 @@ def test_a_connection_with_unparsable_http_is_never_moved_to_another_member(head
 @given(st.lists(st.sampled_from(INDIVISIBLE)), st.data())
 def test_one_goaway_is_inserted_at_the_first_legal_position(units, data):
     stream = SETTINGS + b"".join(units)
-    asked_at = data.draw(st.integers(0, len(stream)))
+    requested_offset = data.draw(st.integers(0, len(stream)))
     frames = Http2Frames(lambda *_: None)
-    sent = b"".join(map(frames.forward, split(data, stream[:asked_at])))
+    sent = b"".join(map(frames.forward, draw_split(data, stream[:requested_offset])))
     frames.to_insert.append(GOAWAY)
-    sent += b"".join(map(frames.forward, split(data, stream[asked_at:])))
-    at = next(end for end in accumulate(map(len, [SETTINGS, *units])) if end >= asked_at)
+    sent += b"".join(map(frames.forward, draw_split(data, stream[requested_offset:])))
+    insert_offset = next(
+        end for end in accumulate(map(len, [SETTINGS, *units])) if end >= requested_offset
+    )
     goaway = frame.GoAwayFrame(last_stream_id=2**31 - 1).serialize()
-    assert sent == stream[:at] + goaway + stream[at:]
+    assert sent == stream[:insert_offset] + goaway + stream[insert_offset:]

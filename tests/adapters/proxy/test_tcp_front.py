@@ -33,14 +33,14 @@ from etcdmesos.proxy.model import (
 from etcdmesos.proxy.routing import Condition, Endpoint, Period, Routes
 from tests.adapters.etcd.peers import peer
 from tests.adapters.proxy.messages import (
-    OK,
+    HTTP_OK,
     PREFACE,
     SETTINGS,
-    call,
+    grpc_request,
+    grpc_response,
     json_request,
-    reset,
-    response,
-    timed_out,
+    reset_frames,
+    timeout_responses,
 )
 from tests.support.free_ports import free_port
 from tests.support.waiting import LIMIT, until
@@ -92,37 +92,40 @@ class Network(ExitStack):
         else:
             self._events.put(event)
 
-    def await_demand(self, *used, waiting=(), needs_member=False):
+    def wait_for_demand(self, *used, waiting=(), needs_member=False):
         demand = Demand(used=frozenset(used), waiting=frozenset(waiting), needs_member=needs_member)
         until(lambda: self.demand == demand, str(demand))
 
-    def member(self, *, tls=False, name="member"):
+    def start_member(self, *, tls=False, name="member"):
         context = self.identity(name).server_context()
         context.verify_mode = ssl.CERT_REQUIRED
         context.load_verify_locations(self.folder / "ca.crt")
         context.set_alpn_protocols(["h2", "http/1.1"])
 
         def accept(connection):
-            own = context.wrap_socket(connection, server_side=True) if tls else connection.dup()
-            own.settimeout(LIMIT)
-            self._accepted.put(self.enter_context(own))
+            accepted = (
+                context.wrap_socket(connection, server_side=True) if tls else connection.dup()
+            )
+            accepted.settimeout(LIMIT)
+            self._accepted.put(self.enter_context(accepted))
 
         url = self.enter_context(peer(accept))
         return Endpoint(member_id=url, url=url.replace("http", "https") if tls else url)
 
-    def route(self, *accept, keep=(), drain=(), **others):
+    def set_routes(self, *accept, keep=(), drain=(), **others):
         routes = Routes(
             accept=accept, keep=frozenset((*accept, *keep)), drain=frozenset(drain), **others
         )
         self.front.submit(SetRoutes(routes=routes))
         assert self._events.get(timeout=LIMIT) == RoutesSet(routes=routes)
 
-    def client(self, request=HTTP1):
+    def open_client(self, request=HTTP1):
         connection = self.enter_context(socket.create_connection(self.address, LIMIT))
         connection.sendall(request)
         return connection
 
-    def server(self, request=HTTP1):
+    def accept_at_member(self, request=HTTP1):
+        """Return a member's side of the next connection, after reading `request` from it."""
         connection = self._accepted.get(timeout=LIMIT)
         assert receive(connection, len(request)) == request
         return connection
@@ -131,7 +134,8 @@ class Network(ExitStack):
         return not self._accepted.empty()
 
     def connect(self, request=HTTP1):
-        return self.client(request), self.server(request)
+        """Send `request` through the front, and return the client's and the member's socket."""
+        return self.open_client(request), self.accept_at_member(request)
 
 
 @pytest.fixture
@@ -146,7 +150,7 @@ def receive(connection, count):
         return stream.read(count)
 
 
-def gets(connection, data):
+def receives(connection, data):
     return receive(connection, len(data)) == data
 
 
@@ -156,17 +160,17 @@ def is_closed(connection):
     return True
 
 
-def works(receiver, sender, data=b"event"):
+def is_delivered(receiver, sender, data=b"event"):
     """Send `data` from `sender`, and return whether `receiver` gets it."""
     sender.sendall(data)
-    return gets(receiver, data)
+    return receives(receiver, data)
 
 
-def until_now():
+def period_until_now():
     return Period(start=0, end=time.monotonic())
 
 
-def owner(server):
+def client_certificate_name(server):
     """Return the name in the client certificate that `server` was shown."""
     return server.getpeercert()["subjectAltName"][0][1]
 
@@ -175,7 +179,7 @@ def owner(server):
 @pytest.mark.parametrize("slow", ["client", "member"])
 def test_the_proxy_applies_backpressure_for_a_slow_reader_without_losing_data(network, tls, slow):
     network.start(tls=tls)
-    network.route(network.member(tls=tls))
+    network.set_routes(network.start_member(tls=tls))
     reader, sender = network.connect()[:: 1 if slow == "client" else -1]
     sender.settimeout(0.5)
     sent = 0
@@ -184,7 +188,7 @@ def test_the_proxy_applies_backpressure_for_a_slow_reader_without_losing_data(ne
             sender.sendall(MEBIBYTE)
             sent += 1
     assert sent < 100, "the front buffers far more than the kernel does"
-    assert works(*network.connect())
+    assert is_delivered(*network.connect())
     sender.close()
     assert receive(reader, -1).startswith(MEBIBYTE * sent)
 
@@ -192,99 +196,101 @@ def test_the_proxy_applies_backpressure_for_a_slow_reader_without_losing_data(ne
 @pytest.mark.parametrize("tls", [False, True])
 def test_the_end_of_a_response_arrives_although_the_member_has_closed(network, tls):
     network.start(tls=tls)
-    network.route(network.member(tls=tls))
+    network.set_routes(network.start_member(tls=tls))
 
-    def respond(server, response):
+    def respond(server, body):
         with server:
-            server.sendall(response)
+            server.sendall(body)
 
     for size in range(3_000_000, 9_000_000, 200_003):
-        (client, server), response = network.connect(), (MEBIBYTE * 9)[:size]
+        (client, server), body = network.connect(), (MEBIBYTE * 9)[:size]
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
         with ThreadPoolExecutor() as pool:
-            pool.submit(respond, server, response)
+            pool.submit(respond, server, body)
             received = bytearray()
             while block := client.recv(32768):
                 received += block
                 time.sleep(0.0002)  # a slow reader
         assert len(received) == size
-        assert received.startswith(response)
+        assert received.startswith(body)
 
 
 def test_dropping_a_member_from_the_proxy_disconnects_only_that_members_clients(network):
     network.start()
-    members = [network.member() for _ in range(3)]
-    network.route(*members)
+    members = [network.start_member() for _ in range(3)]
+    network.set_routes(*members)
     pairs = [network.connect() for _ in members]
     by_url = {f"http://127.0.0.1:{pair[1].getsockname()[1]}": pair for pair in pairs}
-    network.route(members[0], keep=[members[1]])
+    network.set_routes(members[0], keep=[members[1]])
     assert all(map(is_closed, by_url[members[2].url]))
-    assert works(*by_url[members[0].url])
-    assert works(*by_url[members[1].url])
+    assert is_delivered(*by_url[members[0].url])
+    assert is_delivered(*by_url[members[1].url])
 
 
 def test_a_member_that_refuses_or_has_the_wrong_certificate_is_skipped(network):
     network.start(tls=True)
-    good = network.member(tls=True)
+    good = network.start_member(tls=True)
     down = Endpoint(member_id="1", url=f"https://127.0.0.1:{free_port()}")
-    network.route(down, network.member(tls=True, name="other"), good)
+    network.set_routes(down, network.start_member(tls=True, name="other"), good)
     for _ in range(3):
         assert good.url.endswith(f":{network.connect()[1].getsockname()[1]}")
 
 
 def test_a_request_waiting_for_a_member_is_forwarded_only_if_its_client_is_still_there(network):
-    member = network.member()
+    member = network.start_member()
     for _ in range(20):
-        network.client().close()  # as on systemd's socket, while the proxy restarts
+        network.open_client().close()  # as on systemd's socket, while the proxy restarts
     network.start()
-    network.route(member)
+    network.set_routes(member)
     for _ in range(20):
-        assert is_closed(network.server(b""))
-    network.route()
-    patient = network.client()
-    network.route(member)
-    assert works(patient, network.server())
+        assert is_closed(network.accept_at_member(b""))
+    network.set_routes()
+    waiting_client = network.open_client()
+    network.set_routes(member)
+    assert is_delivered(waiting_client, network.accept_at_member())
 
 
 def test_a_client_that_waits_too_long_for_a_member_is_disconnected(network, caplog):
     network.start(wait_seconds=0.5)
-    assert is_closed(network.client())
+    assert is_closed(network.open_client())
     assert "waited 0.5 s for a member" in caplog.text
 
 
 def test_connections_beyond_the_limit_are_refused_until_one_closes(network, caplog):
     network.start(max_connections=2)
-    network.route(network.member())
+    network.set_routes(network.start_member())
     first, second = network.connect(), network.connect()
-    assert is_closed(network.client(b""))
-    assert is_closed(network.client(b""))
+    assert is_closed(network.open_client(b""))
+    assert is_closed(network.open_client(b""))
     assert caplog.text.count("-max-connections") == 1
-    assert works(*first)
+    assert is_delivered(*first)
     second[0].close()
     assert is_closed(second[1])
     second[1].close()
-    network.route(Endpoint(member_id="1", url=network.enter_context(peer(lambda c: c.send(b"x")))))
-    until(lambda: not is_closed(network.client(b"")), "a connection is accepted")
+    network.set_routes(
+        Endpoint(member_id="1", url=network.enter_context(peer(lambda c: c.send(b"x"))))
+    )
+    until(lambda: not is_closed(network.open_client(b"")), "a connection is accepted")
 
 
 def test_the_proxy_negotiates_http1_or_http2_with_the_member_to_match_each_client(network):
     network.start(tls=True)
-    network.route(network.member(tls=True))
-    hesitant = network.client(HTTP2[:1])
+    network.set_routes(network.start_member(tls=True))
+    slow_client = network.open_client(HTTP2[:1])
     assert network.connect(HTTP1)[1].selected_alpn_protocol() != "h2"
-    hesitant.sendall(HTTP2[1:])
-    assert network.server(HTTP2).selected_alpn_protocol() == "h2"
+    slow_client.sendall(HTTP2[1:])
+    assert network.accept_at_member(HTTP2).selected_alpn_protocol() == "h2"
 
 
 def test_a_renewed_certificate_is_used_once_both_files_are_replaced(network):
     network.start(tls=True)
-    network.route(network.member(tls=True))
+    network.set_routes(network.start_member(tls=True))
     earlier, renewed = network.connect(), network.identity("renewed")
     (network.folder / "own.crt").write_bytes(renewed.certificate)
-    assert owner(network.connect()[1]) == "proxy"
+    assert client_certificate_name(network.connect()[1]) == "proxy"
     (network.folder / "own.key").write_bytes(renewed.key)
-    assert owner(network.connect()[1]) == "renewed"
-    assert works(*earlier)
+    assert client_certificate_name(network.connect()[1]) == "renewed"
+    assert is_delivered(*earlier)
 
 
 @pytest.mark.parametrize("proxy_has_certificate", [False, True])
@@ -292,51 +298,51 @@ def test_the_proxy_passes_tls_through_so_that_the_member_sees_the_clients_certif
     network, proxy_has_certificate
 ):
     network.start(tls=proxy_has_certificate)
-    network.route(network.member(tls=True))
+    network.set_routes(network.start_member(tls=True))
     context = network.identity("application").context
-    with context.wrap_socket(network.client(b""), server_hostname="member") as client:
+    with context.wrap_socket(network.open_client(b""), server_hostname="member") as client:
         client.sendall(HTTP1)
-        assert owner(network.server()) == "application"
+        assert client_certificate_name(network.accept_at_member()) == "application"
 
 
 @pytest.mark.parametrize("tls", [False, True])
 def test_draining_a_member_moves_its_http1_clients_without_disconnecting_them(network, tls):
     network.start(tls=tls)
-    old, new = network.member(tls=tls), network.member(tls=tls)
-    network.route(old)
+    old, new = network.start_member(tls=tls), network.start_member(tls=tls)
+    network.set_routes(old)
     idle, pipelining = network.connect(PUT), network.connect(PUT * 2)
-    assert works(*idle, OK)
-    network.route(new, keep=[old], drain=[old])
-    for part in (OK, OK[:-1], OK[-1:]):
-        assert works(*pipelining, part)
+    assert is_delivered(*idle, HTTP_OK)
+    network.set_routes(new, keep=[old], drain=[old])
+    for part in (HTTP_OK, HTTP_OK[:-1], HTTP_OK[-1:]):
+        assert is_delivered(*pipelining, part)
     assert is_closed(idle[1])
     assert is_closed(pipelining[1])
-    network.route(new)
+    network.set_routes(new)
     for client, _ in (idle, pipelining):
         client.sendall(PUT)
-        assert works(client, network.server(PUT), OK)
+        assert is_delivered(client, network.accept_at_member(PUT), HTTP_OK)
 
 
 @pytest.mark.parametrize("tls", [False, True])
 def test_draining_a_member_sends_http2_goaway_and_keeps_open_streams_working(network, tls):
     network.start(tls=tls)
-    old, new = network.member(tls=tls), network.member(tls=tls)
-    network.route(old)
+    old, new = network.start_member(tls=tls), network.start_member(tls=tls)
+    network.set_routes(old)
     client, server = network.connect(HTTP2)
-    assert works(client, server, SETTINGS)
-    network.route(new, keep=[old], drain=[old])
+    assert is_delivered(client, server, SETTINGS)
+    network.set_routes(new, keep=[old], drain=[old])
     assert receive(client, len(GOAWAY)) == GOAWAY
-    assert works(client, server)
-    assert works(server, client)
-    network.route(new, drain=[old])
+    assert is_delivered(client, server)
+    assert is_delivered(server, client)
+    network.set_routes(new, drain=[old])
     assert is_closed(client)
 
 
 def test_draining_a_member_loses_no_data_that_a_slow_client_has_yet_to_read(network):
     network.start()
-    old = network.member()
-    network.route(old)
-    client, server = network.connect(PREFACE + call(3))
+    old = network.start_member()
+    network.set_routes(old)
+    client, server = network.connect(PREFACE + grpc_request(3))
     frame = DataFrame(1, MEBIBYTE[: 2**12 - 9]).serialize()
     server.settimeout(0.5)
     sent = 0
@@ -344,7 +350,9 @@ def test_draining_a_member_loses_no_data_that_a_slow_client_has_yet_to_read(netw
         while True:
             server.sendall(frame)
             sent += 1
-    network.route(network.member(), keep=[old], drain=[old], lost={old: until_now()})
+    network.set_routes(
+        network.start_member(), keep=[old], drain=[old], lost={old: period_until_now()}
+    )
     server.close()
     before, after = receive(client, -1).split(GOAWAY)
     assert len(before) % len(frame) == 0
@@ -353,71 +361,73 @@ def test_draining_a_member_loses_no_data_that_a_slow_client_has_yet_to_read(netw
 
 def test_a_tls_passthrough_client_stays_connected_to_a_member_that_is_being_drained(network):
     network.start()
-    old = network.member(tls=True)
-    network.route(old)
+    old = network.start_member(tls=True)
+    network.set_routes(old)
     context = network.identity("application").context
-    with context.wrap_socket(network.client(b""), server_hostname="member") as client:
+    with context.wrap_socket(network.open_client(b""), server_hostname="member") as client:
         client.sendall(PUT)
-        server = network.server(PUT)
-        network.route(network.member(tls=True), keep=[old], drain=[old])
-        assert works(client, server, OK)
+        server = network.accept_at_member(PUT)
+        network.set_routes(network.start_member(tls=True), keep=[old], drain=[old])
+        assert is_delivered(client, server, HTTP_OK)
 
 
 def test_a_drain_ends_only_the_streams_on_which_a_lease_renewal_is_not_answered(network):
     network.start()
-    network.route(old := network.member())
-    renewals = call(5, RENEW, ends=False) + call(7, RENEW, ends=False)
-    client, server = network.connect(PREFACE + call(1, WATCH, ends=False) + call(3) + renewals)
-    assert works(client, server, SETTINGS + DataFrame(5, b"renewed").serialize())
-    network.route(network.member(), keep=[old], drain=[old])
-    assert gets(client, GOAWAY + reset("REFUSED_STREAM", 7))
-    assert works(client, server, DataFrame(1, b"event").serialize())
+    network.set_routes(old := network.start_member())
+    renewals = grpc_request(5, RENEW, ends=False) + grpc_request(7, RENEW, ends=False)
+    client, server = network.connect(
+        PREFACE + grpc_request(1, WATCH, ends=False) + grpc_request(3) + renewals
+    )
+    assert is_delivered(client, server, SETTINGS + DataFrame(5, b"renewed").serialize())
+    network.set_routes(network.start_member(), keep=[old], drain=[old])
+    assert receives(client, GOAWAY + reset_frames("REFUSED_STREAM", 7))
+    assert is_delivered(client, server, DataFrame(1, b"event").serialize())
 
 
 @pytest.mark.parametrize("tls", [False, True])
 def test_a_lost_write_is_failed_and_cancelled_and_its_client_stays_connected(network, tls):
     network.start(tls=tls)
-    network.route(member := network.member(tls=tls))
-    client, server = network.connect(PREFACE + call(1))
+    network.set_routes(member := network.start_member(tls=tls))
+    client, server = network.connect(PREFACE + grpc_request(1))
     json_client, json_server = network.connect(PUT)
-    assert works(client, server, SETTINGS)
-    network.route(member, lost={member: until_now()})
-    assert gets(client, timed_out(1))
-    assert gets(server, reset("CANCEL", 1))
-    assert works(server, client, call(3))
-    assert gets(json_client, TIMEOUT_RESPONSE)
+    assert is_delivered(client, server, SETTINGS)
+    network.set_routes(member, lost={member: period_until_now()})
+    assert receives(client, timeout_responses(1))
+    assert receives(server, reset_frames("CANCEL", 1))
+    assert is_delivered(server, client, grpc_request(3))
+    assert receives(json_client, TIMEOUT_RESPONSE)
     assert is_closed(json_server)
     json_client.sendall(read := json_request("kv/range"))
-    assert works(json_client, network.server(read), OK)
+    assert is_delivered(json_client, network.accept_at_member(read), HTTP_OK)
 
 
 def test_a_failed_members_connections_close_only_after_their_writes_are_answered(network):
     network.start()
-    network.route(failed := network.member())
-    watch = PREFACE + call(1, WATCH, ends=False)
-    reader = network.connect(watch + call(3, "/etcdserverpb.KV/Range"))
-    writers = [network.connect(watch + call(3, method)) for method in WRITES]
+    network.set_routes(failed := network.start_member())
+    watch = PREFACE + grpc_request(1, WATCH, ends=False)
+    reader = network.connect(watch + grpc_request(3, "/etcdserverpb.KV/Range"))
+    writers = [network.connect(watch + grpc_request(3, method)) for method in WRITES]
     json_writer = network.connect(PUT)
     for pair in (reader, *writers):
-        assert works(*pair, SETTINGS)
-    network.route(network.member(), closing={failed: 0})
+        assert is_delivered(*pair, SETTINGS)
+    network.set_routes(network.start_member(), closing={failed: 0})
     assert receive(reader[0], -1) == GOAWAY
     assert not select.select([json_writer[0]], [], [], 0.5)[0]  # the member is slow
-    assert works(*json_writer, OK)
+    assert is_delivered(*json_writer, HTTP_OK)
     for client, server in writers:
-        assert gets(client, GOAWAY + reset("REFUSED_STREAM", 1))
-        server.sendall(response(3))
-        assert receive(client, -1) == response(3)
+        assert receives(client, GOAWAY + reset_frames("REFUSED_STREAM", 1))
+        server.sendall(grpc_response(3))
+        assert receive(client, -1) == grpc_response(3)
 
 
 def test_a_client_with_its_own_tls_stays_on_a_failed_member_until_the_given_time(network):
     network.start()
-    network.route(member := network.member())
+    network.set_routes(member := network.start_member())
     client, server = network.connect(b"\x16\3\1\0")
-    network.route(closing={member: time.monotonic() + LIMIT})
+    network.set_routes(closing={member: time.monotonic() + LIMIT})
     assert not select.select([client], [], [], 0.5)[0]
-    assert works(client, server)
-    network.route(closing={member: time.monotonic()})
+    assert is_delivered(client, server)
+    network.set_routes(closing={member: time.monotonic()})
     assert is_closed(client)
     with pytest.raises(ConnectionResetError):
         server.recv(1)
@@ -425,85 +435,93 @@ def test_a_client_with_its_own_tls_stays_on_a_failed_member_until_the_given_time
 
 def test_a_member_that_recovers_keeps_the_connections_that_were_waiting_to_close(network):
     network.start()
-    network.route(member := network.member())
-    client, server = network.connect(PREFACE + call(3))
-    assert works(client, server, SETTINGS)
-    network.route(closing={member: 0})
-    assert gets(client, GOAWAY)
-    network.route(member)
-    assert works(client, server, response(3))
+    network.set_routes(member := network.start_member())
+    client, server = network.connect(PREFACE + grpc_request(3))
+    assert is_delivered(client, server, SETTINGS)
+    network.set_routes(closing={member: 0})
+    assert receives(client, GOAWAY)
+    network.set_routes(member)
+    assert is_delivered(client, server, grpc_response(3))
     assert not select.select([client], [], [], 0.5)[0]
 
 
 def test_a_hold_delays_new_requests_but_no_renewal_and_does_not_make_them_count_as_lost(network):
     network.start()
-    network.route(member := network.member())
-    renewing = network.connect(PREFACE + call(1, RENEW, ends=False))
-    writers = {call(1): network.connect(PREFACE), b"\x17": network.connect(b"\x16\3\1\0")}
-    assert works(*writers[call(1)], SETTINGS)
-    network.route(member, hold_until=time.monotonic() + 10 * LIMIT)
+    network.set_routes(member := network.start_member())
+    renewing = network.connect(PREFACE + grpc_request(1, RENEW, ends=False))
+    writers = {grpc_request(1): network.connect(PREFACE), b"\x17": network.connect(b"\x16\3\1\0")}
+    assert is_delivered(*writers[grpc_request(1)], SETTINGS)
+    network.set_routes(member, hold_until=time.monotonic() + 10 * LIMIT)
     writers[PUT] = network.connect(b"")
     for request, (client, _) in writers.items():
         client.sendall(request)
     for _ in range(20):
-        assert works(*reversed(renewing), DataFrame(1, b"renewal").serialize())
+        assert is_delivered(*reversed(renewing), DataFrame(1, b"renewal").serialize())
     assert not select.select([server for _, server in writers.values()], [], [], 0)[0]
-    network.route(member, lost={member: until_now()})
+    network.set_routes(member, lost={member: period_until_now()})
     for request, (client, server) in writers.items():
-        assert gets(server, request)
-        assert works(client, server)
+        assert receives(server, request)
+        assert is_delivered(client, server)
 
 
 def test_a_stop_lets_requests_finish_and_then_closes_the_watches(network):
     network.start()
-    network.route(network.member())
-    client, server = network.connect(PREFACE + call(1, WATCH, ends=False) + call(3))
+    network.set_routes(network.start_member())
+    client, server = network.connect(PREFACE + grpc_request(1, WATCH, ends=False) + grpc_request(3))
     json_client, json_server = network.connect(PUT)
-    assert works(client, server, SETTINGS)
+    assert is_delivered(client, server, SETTINGS)
     with ThreadPoolExecutor() as pool:
         pool.submit(network.front.close)
-        assert gets(client, GOAWAY)
-        assert works(server, client, call(5))  # it had not seen the GOAWAY yet
+        assert receives(client, GOAWAY)
+        assert is_delivered(
+            server, client, grpc_request(5)
+        )  # the client has not seen the GOAWAY yet
         assert not select.select([client], [], [], 0.7)[0]  # the member is slow
-        json_server.sendall(OK)
-        assert works(client, server, response(3) + response(5))
-        assert gets(json_client, OK.replace(b"OK\r\n", b"OK\r\nConnection: close\r\n"))
+        json_server.sendall(HTTP_OK)
+        assert is_delivered(client, server, grpc_response(3) + grpc_response(5))
+        assert receives(json_client, HTTP_OK.replace(b"OK\r\n", b"OK\r\nConnection: close\r\n"))
         assert is_closed(client)
 
 
 @pytest.mark.parametrize("tls", [False, True])
 def test_a_client_that_closes_its_sending_side_gets_even_a_late_response(network, tls):
     network.start(tls=tls)
-    network.route(network.member(tls=tls))
+    network.set_routes(network.start_member(tls=tls))
     client, server = network.connect(PUT)
     client.shutdown(socket.SHUT_WR)
     # Reading the end through OpenSSL would forbid a response.
     assert socket.socket.recv(server, 1) == b""
-    assert works(client, server, OK)
+    assert is_delivered(client, server, HTTP_OK)
     server.close()
     assert is_closed(client)
 
 
 @pytest.mark.parametrize(
     ("request_", "response_"),
-    [(PUT, OK), (PREFACE + call(1, WATCH, ends=False) + call(3), SETTINGS + response(3))],
+    [
+        (PUT, HTTP_OK),
+        (
+            PREFACE + grpc_request(1, WATCH, ends=False) + grpc_request(3),
+            SETTINGS + grpc_response(3),
+        ),
+    ],
     ids=["JSON", "gRPC with a watch"],
 )
 def test_the_front_reports_what_its_clients_use_and_wait_for(network, request_, response_):
     network.start()
-    network.await_demand()
-    client = network.client(request_)
-    network.await_demand(needs_member=True)
-    network.route(member := network.member())
-    server = network.server(request_)
-    network.await_demand(member, waiting=[member])
+    network.wait_for_demand()
+    client = network.open_client(request_)
+    network.wait_for_demand(needs_member=True)
+    network.set_routes(member := network.start_member())
+    server = network.accept_at_member(request_)
+    network.wait_for_demand(member, waiting=[member])
     server.sendall(response_)
-    network.await_demand(member)
-    network.route(member, hold_until=time.monotonic() + 10 * LIMIT)
-    client.sendall(PUT if request_ == PUT else call(5))
-    network.await_demand(member, waiting=[member])
+    network.wait_for_demand(member)
+    network.set_routes(member, hold_until=time.monotonic() + 10 * LIMIT)
+    client.sendall(PUT if request_ == PUT else grpc_request(5))
+    network.wait_for_demand(member, waiting=[member])
     server.close()
-    network.await_demand()
+    network.wait_for_demand()
 
 
 def test_the_checks_notice_an_exit_without_sending_a_request(network):
@@ -513,11 +531,13 @@ def test_the_checks_notice_an_exit_without_sending_a_request(network):
     results = queue.Queue()
     with closing(MemberChecks(results.put, None)) as checks:
         checks.submit(CheckMember(endpoint=member))
-        with listener, listener.accept()[0] as reads:
+        with listener, listener.accept()[0] as read_connection:
             request = b""
             while not request.endswith(b"}"):
-                request += reads.recv(4096)
-            reads.sendall(b"HTTP/1.1 503 No\r\nContent-Length: 21\r\n\r\netcdserver: no leader")
+                request += read_connection.recv(4096)
+            read_connection.sendall(
+                b"HTTP/1.1 503 No\r\nContent-Length: 21\r\n\r\netcdserver: no leader"
+            )
             while results.get(timeout=LIMIT).condition is not Condition.NO_LEADER:
                 checks.submit(CheckMember(endpoint=member))  # the response was late
         assert results.get(timeout=LIMIT) == MemberDisconnected(endpoint=member)
@@ -527,7 +547,7 @@ def test_the_checks_notice_an_exit_without_sending_a_request(network):
 
 def test_a_member_that_answers_only_on_old_connections_is_busy(network):
     network.start()
-    network.route(member := network.member())
+    network.set_routes(member := network.start_member())
     connection, results = network.connect(), queue.Queue()
     with closing(MemberChecks(results.put, None, network.front.last_response_at)) as checks:
 
@@ -536,25 +556,27 @@ def test_a_member_that_answers_only_on_old_connections_is_busy(network):
             return results.get(timeout=LIMIT).condition
 
         assert check() is Condition.UNRESPONSIVE
-        until(lambda: works(*connection) and check() is Condition.BUSY)
+        until(lambda: is_delivered(*connection) and check() is Condition.BUSY)
 
 
 @pytest.mark.parametrize("tls", [False, True])
 def test_closing_the_checks_ends_a_late_read_which_does_not_connect_again(network, tls):
-    member = network.member(tls=tls, name="127.0.0.1")
+    member = network.start_member(tls=tls, name="127.0.0.1")
     identity = network.identity("proxy")
     check = CheckMember(endpoint=Endpoint(member_id="1", url=member.url))
     results, threads = queue.Queue(), set(threading.enumerate())
     with closing(MemberChecks(results.put, lambda: identity)) as checks:
         checks.submit(check)
-        reads = network.server(b"POST")
-        reads.sendall(b"HTTP/1.1 503 No\r\nContent-Length: 21\r\n\r\netcdserver: no leader")
+        read_connection = network.accept_at_member(b"POST")
+        read_connection.sendall(
+            b"HTTP/1.1 503 No\r\nContent-Length: 21\r\n\r\netcdserver: no leader"
+        )
         while results.get(timeout=LIMIT).condition is Condition.UNRESPONSIVE:
             checks.submit(check)  # the response was late
         checks.submit(check)
-        raft = network.server(b"GET")
+        raft_connection = network.accept_at_member(b"GET")
         assert results.get(timeout=LIMIT).condition is Condition.UNRESPONSIVE
-    reads.close()
-    raft.close()
+    read_connection.close()
+    raft_connection.close()
     until(lambda: set(threading.enumerate()) <= threads, "the checks have ended")
     assert not network.has_new_connection()

@@ -29,10 +29,10 @@ from tests.support.waiting import LIMIT, TimedOut, until
 pytestmark = pytest.mark.real
 
 TIMEOUT = 3.0
-LONG = 10.0
+LONG_TIMEOUT = 10.0
 """The session timeout for tests in which the session must not expire."""
 
-HOLDER = """
+LEADER_PROGRAM = """
 import sys, threading
 from etcdmesos.adapters.zookeeper.election import Contender, Election
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
@@ -48,8 +48,8 @@ threading.Event().wait(120)
 """
 
 
-class Scheduler:
-    """A contender on its own breakable connection.  `told` collects all contenders' events."""
+class Candidate:
+    """A contender with its own breakable connection.  `all_events` is shared by all contenders."""
 
     def __init__(
         self,
@@ -57,7 +57,7 @@ class Scheduler:
         path: str,
         name: str,
         timeout: float,
-        told: list[tuple[str, Event]],
+        all_events: list[tuple[str, Event]],
     ) -> None:
         self.closed = False
         self.line = real_zookeeper.Line(servers.addresses)
@@ -66,7 +66,7 @@ class Scheduler:
         self.events: queue.SimpleQueue[Event] = queue.SimpleQueue()
 
         def post(event: Event) -> None:
-            told.append((name, event))
+            all_events.append((name, event))
             self.events.put(event)
 
         self.election = Election(
@@ -77,7 +77,7 @@ class Scheduler:
         )
         self.election.start()
 
-    def next(self) -> Event:
+    def next_event(self) -> Event:
         try:
             return self.events.get(timeout=LIMIT)
         except queue.Empty:
@@ -94,109 +94,113 @@ class Scheduler:
         self.line.close()
 
 
-class Stand:
+class ElectionGroup:
     """Contenders for the leadership of one framework."""
 
     def __init__(self, servers: real_zookeeper.ZooKeeperServers) -> None:
         self.servers = servers
         self.path = f"/elections/{uuid.uuid4().hex}/etcd-test"
-        self.told: list[tuple[str, Event]] = []
-        self._schedulers: list[Scheduler] = []
+        self.all_events: list[tuple[str, Event]] = []
+        self._candidates: list[Candidate] = []
 
-    def scheduler(self, name: str, timeout: float = TIMEOUT) -> Scheduler:
-        made = Scheduler(self.servers, self.path, name, timeout, self.told)
-        self._schedulers.append(made)
-        return made
+    def add_candidate(self, name: str, timeout: float = TIMEOUT) -> Candidate:
+        candidate = Candidate(self.servers, self.path, name, timeout, self.all_events)
+        self._candidates.append(candidate)
+        return candidate
 
-    def last_two(self) -> list[tuple[str, type[Event]]]:
+    def last_two_events(self) -> list[tuple[str, type[Event]]]:
         """Return the recipient and type of the last two events."""
-        return [(name, type(event)) for name, event in self.told[-2:]]
+        return [(name, type(event)) for name, event in self.all_events[-2:]]
 
     def close(self) -> None:
-        for scheduler in self._schedulers:
-            scheduler.close()
+        for candidate in self._candidates:
+            candidate.close()
 
 
 @pytest.fixture
-def stand() -> Iterator[Stand]:
-    stand = Stand(real_zookeeper.shared(1))
-    yield stand
-    stand.close()
+def group() -> Iterator[ElectionGroup]:
+    group = ElectionGroup(real_zookeeper.shared(1))
+    yield group
+    group.close()
 
 
 @pytest.fixture
-def ensemble(tmp_path: Path) -> Iterator[Stand]:
+def ensemble(tmp_path: Path) -> Iterator[ElectionGroup]:
     with real_zookeeper.zookeeper(3, tmp_path / "zk") as servers:
-        stand = Stand(servers)
-        yield stand
-        stand.close()
+        group = ElectionGroup(servers)
+        yield group
+        group.close()
 
 
-def seen(name: str) -> LeaderSeen:
+def leader_seen(name: str) -> LeaderSeen:
     return LeaderSeen(holder=f"{name}, process 17, admin {name}:23400")
 
 
-def test_the_first_contender_leads_and_standbys_take_over_in_order(stand: Stand) -> None:
-    one = stand.scheduler("one")
-    assert one.next() == LeadershipGained()
-    two = stand.scheduler("two")
-    assert two.next() == seen("one")
-    three = stand.scheduler("three")
-    assert three.next() == seen("one")
-    one.close()
-    assert two.next() == LeadershipGained()
-    assert three.next() == seen("two")
-    assert one.events.empty()
+def test_the_first_contender_leads_and_standbys_take_over_in_order(group: ElectionGroup) -> None:
+    first = group.add_candidate("one")
+    assert first.next_event() == LeadershipGained()
+    second = group.add_candidate("two")
+    assert second.next_event() == leader_seen("one")
+    third = group.add_candidate("three")
+    assert third.next_event() == leader_seen("one")
+    first.close()
+    assert second.next_event() == LeadershipGained()
+    assert third.next_event() == leader_seen("two")
+    assert first.events.empty()
 
 
-def test_a_leader_that_shuts_down_cleanly_is_replaced_at_once(stand: Stand) -> None:
+def test_a_leader_that_shuts_down_cleanly_is_replaced_at_once(group: ElectionGroup) -> None:
     """Closing the session deletes the election znode, so the standby waits for no timeout."""
-    one = stand.scheduler("one", LONG)
-    one.next()
-    two = stand.scheduler("two", LONG)
-    two.next()
+    first = group.add_candidate("one", LONG_TIMEOUT)
+    first.next_event()
+    second = group.add_candidate("two", LONG_TIMEOUT)
+    second.next_event()
     began = time.monotonic()
-    one.close()
-    assert two.next() == LeadershipGained()
-    assert time.monotonic() - began < LONG
+    first.close()
+    assert second.next_event() == LeadershipGained()
+    assert time.monotonic() - began < LONG_TIMEOUT
 
 
-@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
-def test_a_killed_or_paused_leader_is_replaced(stand: Stand, number: signal.Signals) -> None:
+@pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGSTOP])
+def test_a_killed_or_paused_leader_is_replaced(
+    group: ElectionGroup, signal_number: signal.Signals
+) -> None:
     """A paused leader learns as soon as it resumes that it may no longer act."""
-    command = [sys.executable, "-c", HOLDER, stand.servers.url(stand.path), str(TIMEOUT)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as holder:
+    command = [sys.executable, "-c", LEADER_PROGRAM, group.servers.url(group.path), str(TIMEOUT)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as leader:
         try:
-            assert holder.stdout is not None
-            assert holder.stdout.readline() == "LeadershipGained\n"
-            two = stand.scheduler("two")
-            assert two.next() == LeaderSeen(holder="there, process 1, admin there:23400")
-            holder.send_signal(number)
-            assert two.next() == LeadershipGained()
-            if number == signal.SIGSTOP:
-                holder.send_signal(signal.SIGCONT)
-                assert holder.stdout.readline() in (
+            assert leader.stdout is not None
+            assert leader.stdout.readline() == "LeadershipGained\n"
+            second = group.add_candidate("two")
+            assert second.next_event() == LeaderSeen(holder="there, process 1, admin there:23400")
+            leader.send_signal(signal_number)
+            assert second.next_event() == LeadershipGained()
+            if signal_number == signal.SIGSTOP:
+                leader.send_signal(signal.SIGCONT)
+                assert leader.stdout.readline() in (
                     "LeadershipLost\n",
                     "LeadershipSuspended\n",
                 )
         finally:
-            holder.kill()
+            leader.kill()
 
 
-def test_a_leader_with_a_frozen_connection_steps_down_before_another_leads(stand: Stand) -> None:
-    one = stand.scheduler("one")
-    one.next()
-    two = stand.scheduler("two")
-    two.next()
-    one.line.freeze()
-    assert isinstance(one.next(), LeadershipSuspended)
-    assert isinstance(one.next(), LeadershipLost)
-    assert two.next() == LeadershipGained()
-    assert stand.last_two() == [("one", LeadershipLost), ("two", LeadershipGained)]
-    one.line.cut()
-    one.line.thaw()
-    one.line.mend()
-    assert one.next() == seen("two")
+def test_a_leader_with_a_frozen_connection_steps_down_before_another_leads(
+    group: ElectionGroup,
+) -> None:
+    first = group.add_candidate("one")
+    first.next_event()
+    second = group.add_candidate("two")
+    second.next_event()
+    first.line.freeze()
+    assert isinstance(first.next_event(), LeadershipSuspended)
+    assert isinstance(first.next_event(), LeadershipLost)
+    assert second.next_event() == LeadershipGained()
+    assert group.last_two_events() == [("one", LeadershipLost), ("two", LeadershipGained)]
+    first.line.cut()
+    first.line.thaw()
+    first.line.mend()
+    assert first.next_event() == leader_seen("two")
 
 
 def test_a_scheduler_steps_down_in_time_if_zookeeper_shortens_its_session_timeout(
@@ -204,140 +208,149 @@ def test_a_scheduler_steps_down_in_time_if_zookeeper_shortens_its_session_timeou
 ) -> None:
     """The leader must step down before its successor is elected."""
     with real_zookeeper.zookeeper(1, tmp_path / "zk", tick_ms=150) as servers:
-        stand = Stand(servers)
+        group = ElectionGroup(servers)
         try:
-            one = stand.scheduler("one", timeout=30.0)
-            assert one.next() == LeadershipGained()
-            assert one.session.timeout_seconds == 3.0
-            two = stand.scheduler("two", timeout=30.0)
-            assert two.next() == seen("one")
-            one.line.freeze()
-            assert isinstance(one.next(), LeadershipSuspended)
-            assert isinstance(one.next(), LeadershipLost)
-            assert two.next() == LeadershipGained()
-            assert stand.last_two() == [("one", LeadershipLost), ("two", LeadershipGained)]
+            first = group.add_candidate("one", timeout=30.0)
+            assert first.next_event() == LeadershipGained()
+            assert first.session.timeout_seconds == 3.0
+            second = group.add_candidate("two", timeout=30.0)
+            assert second.next_event() == leader_seen("one")
+            first.line.freeze()
+            assert isinstance(first.next_event(), LeadershipSuspended)
+            assert isinstance(first.next_event(), LeadershipLost)
+            assert second.next_event() == LeadershipGained()
+            assert group.last_two_events() == [("one", LeadershipLost), ("two", LeadershipGained)]
         finally:
-            stand.close()
+            group.close()
 
 
 def test_a_scheduler_keeps_its_own_session_timeout_if_zookeeper_grants_a_longer_one(
     tmp_path: Path,
 ) -> None:
-    """That is safe: the standbys only wait a little longer."""
+    """The shorter timeout is safe, because the standbys only wait a little longer."""
     with real_zookeeper.zookeeper(1, tmp_path / "zk", tick_ms=1500) as servers:
-        stand = Stand(servers)
+        group = ElectionGroup(servers)
         try:
-            one = stand.scheduler("one", timeout=1.0)
-            assert one.next() == LeadershipGained()
-            assert one.session.timeout_seconds == 1.0
-            one.line.cut()
-            assert isinstance(one.next(), LeadershipSuspended)
-            lost = one.next()
+            first = group.add_candidate("one", timeout=1.0)
+            assert first.next_event() == LeadershipGained()
+            assert first.session.timeout_seconds == 1.0
+            first.line.cut()
+            assert isinstance(first.next_event(), LeadershipSuspended)
+            lost = first.next_event()
             assert isinstance(lost, LeadershipLost)
             assert "no answer from ZooKeeper for 1 s" in lost.reason
         finally:
-            stand.close()
+            group.close()
 
 
 def test_the_leading_scheduler_resumes_after_a_brief_disconnect_from_zookeeper(
-    stand: Stand,
+    group: ElectionGroup,
 ) -> None:
-    one = stand.scheduler("one", LONG)
-    one.next()
-    two = stand.scheduler("two", LONG)
-    two.next()
-    session = one.session.session_id
-    one.line.cut()
-    assert isinstance(one.next(), LeadershipSuspended)
-    one.line.mend()
-    assert one.next() == LeadershipGained()
-    assert one.session.session_id == session
-    assert two.events.empty()
+    first = group.add_candidate("one", LONG_TIMEOUT)
+    first.next_event()
+    second = group.add_candidate("two", LONG_TIMEOUT)
+    second.next_event()
+    session = first.session.session_id
+    first.line.cut()
+    assert isinstance(first.next_event(), LeadershipSuspended)
+    first.line.mend()
+    assert first.next_event() == LeadershipGained()
+    assert first.session.session_id == session
+    assert second.events.empty()
 
 
-def test_a_leader_whose_session_expired_returns_as_a_standby(stand: Stand) -> None:
+def test_a_leader_whose_session_expired_returns_as_a_standby(group: ElectionGroup) -> None:
     """The leader steps down by its own clock, and rejoins at the end of the queue."""
-    one = stand.scheduler("one")
-    one.next()
-    one.line.cut()
-    assert isinstance(one.next(), LeadershipSuspended)
-    lost = one.next()
+    first = group.add_candidate("one")
+    first.next_event()
+    first.line.cut()
+    assert isinstance(first.next_event(), LeadershipSuspended)
+    lost = first.next_event()
     assert isinstance(lost, LeadershipLost)
     assert "no answer from ZooKeeper for 3 s" in lost.reason
-    two = stand.scheduler("two")
-    told = two.next()
-    assert (two.next() if told == seen("one") else told) == LeadershipGained()
-    one.line.mend()
-    assert one.next() == seen("two")
+    second = group.add_candidate("two")
+    event = second.next_event()
+    assert (second.next_event() if event == leader_seen("one") else event) == LeadershipGained()
+    first.line.mend()
+    assert first.next_event() == leader_seen("two")
 
 
-def test_a_leader_whose_znode_is_deleted_steps_down_and_contends_again(stand: Stand) -> None:
-    one = stand.scheduler("one")
-    one.next()
-    path = f"{stand.path}/election"
-    (place,) = one.session.send_request(lambda client: client.get_children_async(path))
-    one.session.send_request(lambda client: client.delete_async(f"{path}/{place}"))
-    lost = one.next()
+def test_a_leader_whose_znode_is_deleted_steps_down_and_contends_again(
+    group: ElectionGroup,
+) -> None:
+    first = group.add_candidate("one")
+    first.next_event()
+    path = f"{group.path}/election"
+    (znode,) = first.session.send_request(lambda client: client.get_children_async(path))
+    first.session.send_request(lambda client: client.delete_async(f"{path}/{znode}"))
+    lost = first.next_event()
     assert isinstance(lost, LeadershipLost)
-    assert one.next() == LeadershipGained()
+    assert first.next_event() == LeadershipGained()
 
 
 def test_leadership_is_regained_after_a_long_zookeeper_outage(tmp_path: Path) -> None:
     with real_zookeeper.zookeeper(1, tmp_path / "zk") as servers:
-        stand = Stand(servers)
+        group = ElectionGroup(servers)
         try:
-            one = stand.scheduler("one")
-            one.next()
+            first = group.add_candidate("one")
+            first.next_event()
             servers.servers[0].kill()
-            assert isinstance(one.next(), LeadershipSuspended)
-            assert isinstance(one.next(), LeadershipLost)
+            assert isinstance(first.next_event(), LeadershipSuspended)
+            assert isinstance(first.next_event(), LeadershipLost)
             servers.servers[0].start()
-            assert one.next() == LeadershipGained()
+            assert first.next_event() == LeadershipGained()
         finally:
-            stand.close()
+            group.close()
 
 
-def test_the_leader_stays_the_same_when_zookeepers_own_leader_is_killed(ensemble: Stand) -> None:
-    one, two = ensemble.scheduler("one", LONG), ensemble.scheduler("two", LONG)
-    until(lambda: not one.events.empty() and not two.events.empty())
-    first = {one.next(): one, two.next(): two}
-    holder = first[LeadershipGained()]
-    other = two if holder is one else one
+def test_the_leader_stays_the_same_when_zookeepers_own_leader_is_killed(
+    ensemble: ElectionGroup,
+) -> None:
+    first, second = (
+        ensemble.add_candidate("one", LONG_TIMEOUT),
+        ensemble.add_candidate("two", LONG_TIMEOUT),
+    )
+    until(lambda: not first.events.empty() and not second.events.empty())
+    by_first_event = {first.next_event(): first, second.next_event(): second}
+    leader = by_first_event[LeadershipGained()]
+    standby = second if leader is first else first
     ensemble.servers.leader().kill()
     ensemble.servers.wait()
-    until(lambda: one.session.connected and two.session.connected)
+    until(lambda: first.session.connected and second.session.connected)
     # A client of a ZooKeeper follower may not notice the failover at all.
     time.sleep(TIMEOUT / 2)
-    name = "one" if holder is one else "two"
-    until(lambda: last_told(ensemble, name) == LeadershipGained(), "it acts again")
-    assert LeadershipGained() not in drained(other)
-    holder.close()
-    assert other.next() == LeadershipGained()
+    name = "one" if leader is first else "two"
+    until(lambda: last_event_of(ensemble, name) == LeadershipGained(), "the leader acts again")
+    assert LeadershipGained() not in drain_events(standby)
+    leader.close()
+    assert standby.next_event() == LeadershipGained()
 
 
-def last_told(stand: Stand, name: str) -> Event:
-    return [event for whom, event in list(stand.told) if whom == name][-1]
+def last_event_of(group: ElectionGroup, name: str) -> Event:
+    return [event for recipient, event in list(group.all_events) if recipient == name][-1]
 
 
-def drained(scheduler: Scheduler) -> list[Event]:
-    told = []
-    while not scheduler.events.empty():
-        told.append(scheduler.events.get())
-    return told
+def drain_events(candidate: Candidate) -> list[Event]:
+    events = []
+    while not candidate.events.empty():
+        events.append(candidate.events.get())
+    return events
 
 
-def test_a_contender_denied_by_an_acl_reports_it_once_and_keeps_trying(stand: Stand) -> None:
+def test_a_contender_denied_by_an_acl_reports_it_once_and_keeps_trying(
+    group: ElectionGroup,
+) -> None:
     """Otherwise operators would rely on a standby that can never take over."""
-    url = ZooKeeperUrl.parse(stand.servers.url(stand.path))
+    url = ZooKeeperUrl.parse(group.servers.url(group.path))
     owner = ZooKeeperSession(url.with_credentials("etcd", "secret"))
     until(lambda: owner.connected)
-    owner.make_path(f"{stand.path}/election")
-    other = stand.scheduler("other")
-    refused = other.next()
+    owner.make_path(f"{group.path}/election")
+    other = group.add_candidate("other")
+    refused = other.next_event()
     assert isinstance(refused, LeadershipLost)
     assert "access control denied the request" in refused.reason
     owner.send_request(
-        lambda client: client.set_acls_async(f"{stand.path}/election", acls=OPEN_ACL_UNSAFE)
+        lambda client: client.set_acls_async(f"{group.path}/election", acls=OPEN_ACL_UNSAFE)
     )
-    assert other.next() == LeadershipGained()
+    assert other.next_event() == LeadershipGained()
     owner.close()

@@ -31,10 +31,10 @@ pytestmark = pytest.mark.real
 def post(address: str, path: str, body: object) -> http.client.HTTPResponse:
     connection = http.client.HTTPConnection(address, timeout=30)
     connection.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
-    answer = connection.getresponse()
-    answer.read()
+    response = connection.getresponse()
+    response.read()
     connection.close()
-    return answer
+    return response
 
 
 def test_a_framework_follows_the_leading_master(tmp_path: Path) -> None:
@@ -54,21 +54,24 @@ def test_a_framework_follows_the_leading_master(tmp_path: Path) -> None:
             framework_id, addresses = "", []
             for _ in range(3):
                 leader = mesos.master
-                until(lambda leader=leader: detector.leader_address() == leader, "it is found")  # type: ignore[misc]
+                until(
+                    lambda leader=leader: detector.leader_address() == leader,
+                    "the detector finds the leader",
+                )  # type: ignore[misc]
                 subscribed = subscribe(scheduler, events, framework_id)
                 assert framework_id in ("", subscribed.framework_id)
                 framework_id = subscribed.framework_id
                 addresses.append(leader)
-                wait_for(events, OffersReceived)
+                wait_for_event(events, OffersReceived)
                 post(
                     mesos.control.removeprefix("http://"),
                     "/control/master/failover",
                     {"recovery": 0},
                 )
-                wait_for(events, Disconnected)
-                answer = post(leader, "/api/v1/scheduler", {})
-                assert answer.status == 307
-                assert answer.headers["location"] == f"//{mesos.master}/api/v1/scheduler"
+                wait_for_event(events, Disconnected)
+                response = post(leader, "/api/v1/scheduler", {})
+                assert response.status == 307
+                assert response.headers["location"] == f"//{mesos.master}/api/v1/scheduler"
             assert len(set(addresses)) == 2
             assert addresses[0] == addresses[2]
     finally:
@@ -92,10 +95,10 @@ def test_masters_whose_sessions_expired_are_registered_again(tmp_path: Path) -> 
             line.cut()
             until(lambda: detector.leader_address() is None, "the sessions expire")
             line.mend()
-            until(lambda: detector.leader_address() is not None, "somebody leads again")
-            found = detector.leader_address() or ""
-            if found != mesos.master:
-                location = post(found, "/api/v1/scheduler", {}).headers["location"]
+            until(lambda: detector.leader_address() is not None, "a master leads again")
+            leader = detector.leader_address() or ""
+            if leader != mesos.master:
+                location = post(leader, "/api/v1/scheduler", {}).headers["location"]
                 assert location == f"//{mesos.master}/api/v1/scheduler"
     finally:
         detector.close()
@@ -121,7 +124,7 @@ def subscribe(
     return answers[-1]
 
 
-def wait_for(events: queue.SimpleQueue[Event], kind: type[Event]) -> None:
+def wait_for_event(events: queue.SimpleQueue[Event], kind: type[Event]) -> None:
     seen: list[Event] = []
     while not seen or not isinstance(seen[-1], kind):
         try:
@@ -151,10 +154,10 @@ def test_a_killed_master_stays_in_zookeeper_until_its_session_expires(tmp_path: 
             )
             began = time.monotonic()
             failing_over.start()
-            until(lambda: refuses(first), "it is dead")
-            taken = detector.leader_address()
-            assert taken == first or time.monotonic() - began >= 2.0
-            until(lambda: detector.leader_address() not in (None, first), "another one leads")
+            until(lambda: refuses_connections(first), "the first master is down")
+            detected = detector.leader_address()
+            assert detected == first or time.monotonic() - began >= 2.0
+            until(lambda: detector.leader_address() not in (None, first), "the other master leads")
             assert time.monotonic() - began >= 2.0
             failing_over.join(30)
             until(lambda: len(get_json(mesos.master, "/state")["slaves"]) == 1, "the agent is back")
@@ -163,7 +166,7 @@ def test_a_killed_master_stays_in_zookeeper_until_its_session_expires(tmp_path: 
         session.close()
 
 
-def refuses(address: str) -> bool:
+def refuses_connections(address: str) -> bool:
     host, port = address.split(":")
     return not is_listening(host, int(port))
 
@@ -172,32 +175,34 @@ def test_embedded_masters_refuse_a_zookeeper_path_that_other_masters_use(tmp_pat
     """The two groups could not share a leader.  A killed process's znodes are waited out."""
     servers = real_zookeeper.shared(1)
     url = servers.url(f"/mesos-{uuid.uuid4().hex}")
-    there = {"agents": 1, "master_port": 0, "agent_port": 0, "zk": url}
-    with running(tmp_path / "one", **there) as mesos:
+    options = {"agents": 1, "master_port": 0, "agent_port": 0, "zk": url}
+    with running(tmp_path / "one", **options) as mesos:
         with (
             pytest.raises(OSError, match="use a different path"),
-            running(tmp_path / "two", **there),
+            running(tmp_path / "two", **options),
         ):
             pass
-        assert not refuses(mesos.master)
-    left = KazooClient(hosts=url.removeprefix("zk://").partition("/")[0])
-    left.start()
+        assert not refuses_connections(mesos.master)
+    stale_client = KazooClient(hosts=url.removeprefix("zk://").partition("/")[0])
+    stale_client.start()
     try:
         info = {"address": {"ip": "127.0.0.1", "port": int(mesos.master.rpartition(":")[2])}}
         path = url.rpartition("/")[2]
-        left.create(f"/{path}/json.info_", json.dumps(info).encode(), ephemeral=True, sequence=True)
-        ending = threading.Timer(1.0, left.stop)
-        ending.start()
-        with running(tmp_path / "three", **there) as again:
-            assert not ending.is_alive()
-            assert not refuses(again.master)
+        stale_client.create(
+            f"/{path}/json.info_", json.dumps(info).encode(), ephemeral=True, sequence=True
+        )
+        session_end = threading.Timer(1.0, stale_client.stop)
+        session_end.start()
+        with running(tmp_path / "three", **options) as restarted:
+            assert not session_end.is_alive()
+            assert not refuses_connections(restarted.master)
     finally:
-        left.stop()
-        left.close()
+        stale_client.stop()
+        stale_client.close()
 
 
 @pytest.mark.parametrize(
-    ("options", "said"),
+    ("options", "message"),
     [
         ({"masters": 2}, "2 masters need zk="),
         ({"masters": 0}, "masters must be between 1 and 5"),
@@ -207,8 +212,8 @@ def test_embedded_masters_refuse_a_zookeeper_path_that_other_masters_use(tmp_pat
     ],
 )
 def test_bad_options_are_rejected_without_showing_a_password(
-    tmp_path: Path, options: dict[str, object], said: str
+    tmp_path: Path, options: dict[str, object], message: str
 ) -> None:
-    with pytest.raises(ValueError, match=said) as caught, running(tmp_path, **options):
+    with pytest.raises(ValueError, match=message) as caught, running(tmp_path, **options):
         pass
     assert "secret" not in str(caught.value)

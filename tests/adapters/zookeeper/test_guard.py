@@ -23,11 +23,11 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.real
 
 RECORD = Record(cluster_name="test", framework_name="etcd-test", target_size=3)
-WITHIN = 60.0
+TIMEOUT = 60.0
 
 
 @pytest.fixture
-def place():
+def saved_record():
     """Save a record anonymously, and yield the URL, its parent znode, the session and the store."""
     path = f"/guarded/{uuid.uuid4().hex}"
     address = real_zookeeper.shared(1).servers[0].address
@@ -42,62 +42,62 @@ def place():
 
 
 @pytest.fixture
-def user(place):
-    session = ZooKeeperSession(place[0].with_credentials("etcd", "secret"))
+def user_session(saved_record):
+    session = ZooKeeperSession(saved_record[0].with_credentials("etcd", "secret"))
     yield session
     session.close()
 
 
 def test_an_elected_scheduler_with_credentials_makes_its_znodes_read_only_for_others(
-    place, user
+    saved_record, user_session
 ) -> None:
-    url, folder, anybody, store = place
-    said: queue.Queue = queue.Queue()
-    guard = RecordGuard(user, folder, said.put)
+    url, folder, anonymous, store = saved_record
+    events: queue.Queue = queue.Queue()
+    guard = RecordGuard(user_session, folder, events.put)
     store.save(RECORD)  # a standby changes no ACLs
-    ZooKeeperHistory(anybody, url.path, "etcd-test").write("1", b"{}")
+    ZooKeeperHistory(anonymous, url.path, "etcd-test").write("1", b"{}")
     guard.forward_election_event(LeadershipGained())
-    assert isinstance(said.get(timeout=WITHIN), LeadershipGained)
-    own = ZooKeeperStore(user, url.path, "etcd-test")
+    assert isinstance(events.get(timeout=TIMEOUT), LeadershipGained)
+    user_store = ZooKeeperStore(user_session, url.path, "etcd-test")
     acls = partial(KazooClient.get_acls_async, path=f"{folder}/record")  # restricted last
-    until(lambda: len(anybody.send_request(acls)[0]) > 1, "the record is closed")
+    until(lambda: len(anonymous.send_request(acls)[0]) > 1, "the record's ACL is restricted")
     for name in ("record", "framework_id", "history/1", "new"):
-        assert refused(anybody, f"{folder}/{name}")
-    assert own.load() == store.load() == RECORD
-    own.save(RECORD)
+        assert is_write_denied(anonymous, f"{folder}/{name}")
+    assert user_store.load() == store.load() == RECORD
+    user_store.save(RECORD)
     with pytest.raises(StoreForbidden, match="zk-authentication-file"):
         store.save(RECORD)
     guard.close()
-    assert said.empty()
+    assert events.empty()
 
 
-def refused(session, znode) -> bool:
+def is_write_denied(session, znode) -> bool:
     """Return whether `session` is denied writing or creating `znode`."""
-    set_it = partial(KazooClient.set_async, path=znode, value=b"x")
-    make_it = partial(KazooClient.create_async, path=znode, value=b"x")
+    write = partial(KazooClient.set_async, path=znode, value=b"x")
+    create = partial(KazooClient.create_async, path=znode, value=b"x")
     try:
-        session.send_request(make_it if znode.endswith("/new") else set_it, wait_seconds=WITHIN)
+        session.send_request(create if znode.endswith("/new") else write, wait_seconds=TIMEOUT)
     except NoAuthError:
         return True
     return False
 
 
 def test_a_world_writable_znode_whose_acl_cannot_be_changed_is_reported_until_deleted(
-    place, user
+    saved_record, user_session
 ) -> None:
-    _, folder, anybody, _ = place
+    _, folder, anonymous, _ = saved_record
     without_admin = [ACL(Permissions.ALL & ~Permissions.ADMIN, ANYONE_ID_UNSAFE)]
     record = f"{folder}/record"
-    anybody.send_request(partial(KazooClient.set_acls_async, path=record, acls=without_admin))
-    said: queue.Queue = queue.Queue()
-    guard = RecordGuard(user, folder, said.put)
+    anonymous.send_request(partial(KazooClient.set_acls_async, path=record, acls=without_admin))
+    events: queue.Queue = queue.Queue()
+    guard = RecordGuard(user_session, folder, events.put)
     guard.forward_election_event(LeadershipGained())
-    said.get(timeout=WITHIN)
-    told = said.get(timeout=WITHIN)
-    assert isinstance(told, RecordExposed)
-    assert told.reason == f"{record} is world-writable, and this user cannot change its ACL"
-    user.send_request(partial(KazooClient.delete_async, path=record))
+    events.get(timeout=TIMEOUT)
+    exposed = events.get(timeout=TIMEOUT)
+    assert isinstance(exposed, RecordExposed)
+    assert exposed.reason == f"{record} is world-writable, and this user cannot change its ACL"
+    user_session.send_request(partial(KazooClient.delete_async, path=record))
     guard.forward_election_event(LeadershipGained())
-    said.get(timeout=WITHIN)
-    assert said.get(timeout=WITHIN) == RecordExposed(reason="")
+    events.get(timeout=TIMEOUT)
+    assert events.get(timeout=TIMEOUT) == RecordExposed(reason="")
     guard.close()

@@ -15,10 +15,10 @@ DROPPED = "Connection dropped: %s"
 @pytest.fixture
 def logger() -> Iterator[logging.Logger]:
     logger = logging.getLogger("tests.unrepeated")
-    told = RepeatFilter(reset_on="established")
-    logger.addFilter(told)
+    repeat_filter = RepeatFilter(reset_on="established")
+    logger.addFilter(repeat_filter)
     yield logger
-    logger.removeFilter(told)
+    logger.removeFilter(repeat_filter)
 
 
 def test_a_repeated_message_is_logged_once_per_outage(

@@ -31,13 +31,13 @@ pytestmark = pytest.mark.real
 LIMITS = Limits(total=60.0)
 
 
-class Nonsense:
+class OutOfOrderServer:
     """A server that accepts every session, and sends an out-of-order reply to its first request."""
 
     def __init__(self) -> None:
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.port = self._listener.getsockname()[1]
-        self.taken = 0
+        self.session_count = 0
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
 
@@ -52,7 +52,7 @@ class Nonsense:
                 # ConnectResponse: protocol 0, time-out 4000 ms, session 17, its password.
                 answer = struct.pack(">iiqi16s", 0, 4000, 17, 16, b"x" * 16)
                 client.sendall(struct.pack(">i", len(answer)) + answer)
-                self.taken += 1
+                self.session_count += 1
                 client.recv(1024)
                 # A reply to a request that was never sent (ReplyHeader: xid, zxid, error).
                 header = struct.pack(">iqi", 4711, 1, 0)
@@ -65,27 +65,30 @@ class Nonsense:
 
 
 @pytest.fixture
-def nonsense() -> Iterator[Nonsense]:
-    server = Nonsense()
+def bad_server() -> Iterator[OutOfOrderServer]:
+    server = OutOfOrderServer()
     yield server
     server.close()
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
-def test_the_next_request_restarts_a_crashed_kazoo_thread(nonsense: Nonsense) -> None:
+def test_the_next_request_restarts_a_crashed_kazoo_thread(bad_server: OutOfOrderServer) -> None:
     """An out-of-order reply crashes kazoo's thread, and counts as a lost answer."""
-    url = ZooKeeperUrl.parse(f"zk://127.0.0.1:{nonsense.port}/path")
+    url = ZooKeeperUrl.parse(f"zk://127.0.0.1:{bad_server.port}/path")
     session = ZooKeeperSession(url, timeout_seconds=4.0)
     try:
         until(lambda: session.connected)
         with pytest.raises(AnswerLost, match="cannot be read"):
             session.send_request(lambda client: client.exists_async("/"))
-        until(lambda: asked_in_vain(session) and nonsense.taken > 1, "connected anew")
+        until(
+            lambda: request_fails(session) and bad_server.session_count > 1,
+            "the client has connected again",
+        )
     finally:
         session.close()
 
 
-def asked_in_vain(session: ZooKeeperSession, seconds: float = 0.2) -> bool:
+def request_fails(session: ZooKeeperSession, seconds: float = 0.2) -> bool:
     try:
         session.send_request(lambda client: client.exists_async("/"), seconds=seconds)
     except (AnswerLost, NotConnected):
@@ -96,11 +99,11 @@ def asked_in_vain(session: ZooKeeperSession, seconds: float = 0.2) -> bool:
 def test_a_silent_server_is_abandoned_before_the_session_times_out() -> None:
     """A server that was just started may take a connection and forget about it."""
     timeout = 6.0
-    with socket.create_server(("127.0.0.1", 0)) as mute:
-        url = ZooKeeperUrl.parse(f"zk://127.0.0.1:{mute.getsockname()[1]}/path")
+    with socket.create_server(("127.0.0.1", 0)) as silent_server:
+        url = ZooKeeperUrl.parse(f"zk://127.0.0.1:{silent_server.getsockname()[1]}/path")
         session = ZooKeeperSession(url, timeout_seconds=timeout)
         try:
-            client, _ = mute.accept()
+            client, _ = silent_server.accept()
             began = time.monotonic()
             with client:
                 while client.recv(1024):
@@ -137,16 +140,19 @@ def test_the_client_reconnects_to_a_zookeeper_server_whose_data_was_wiped(tmp_pa
         [server] = servers.servers
         session = ZooKeeperSession(ZooKeeperUrl.parse(servers.url("/path")), timeout_seconds=4.0)
         try:
-            until(lambda: not asked_in_vain(session, 60.0))
+            until(lambda: not request_fails(session, 60.0))
             before = session.session_id
-            # Holds the client until the server serves: one that is starting refuses it, too.
+            # Block the client until the server serves.  A starting server would refuse it too.
             restarted = threading.Event()
             session.listen(lambda _state: restarted.wait(LIMIT))
             server.kill()
             shutil.rmtree(server.folder / "data" / "version-2")
             servers.start()
             restarted.set()
-            until(lambda: session.connected and session.session_id != before, "connected anew")
+            until(
+                lambda: session.connected and session.session_id != before,
+                "the client has a new session",
+            )
             assert "has seen zxid" in server.log()
         finally:
             session.close()
@@ -156,33 +162,35 @@ def test_a_tls_session_connects_only_with_a_client_certificate(tmp_path) -> None
     server = real_zookeeper.shared(1).servers[0]
     with tls_front(server.address, tmp_path) as front:
         url = ZooKeeperUrl.parse(f"zk://{front.address}/path")
-        ours = ZooKeeperTls(
+        tls = ZooKeeperTls(
             ca_file=front.ca_file, cert_file=front.cert_file, key_file=front.key_file
         )
-        session = ZooKeeperSession(url, timeout_seconds=10.0, tls=ours)
-        nobody = ZooKeeperSession(url, timeout_seconds=10.0, tls=evolve(ours, cert_file=""))
+        session = ZooKeeperSession(url, timeout_seconds=10.0, tls=tls)
+        without_certificate = ZooKeeperSession(
+            url, timeout_seconds=10.0, tls=evolve(tls, cert_file="")
+        )
         try:
             until(lambda: session.connected)
-            asked = [session._client.exists_async("/") for _ in range(500)]
-            assert all(one.get(timeout=session.request_timeout) for one in asked)
-            assert not nobody.connected
+            results = [session._client.exists_async("/") for _ in range(500)]
+            assert all(result.get(timeout=session.request_timeout) for result in results)
+            assert not without_certificate.connected
         finally:
             session.close()
-            nobody.close()
+            without_certificate.close()
 
 
 def test_select_sees_data_that_the_tls_layer_has_buffered(tmp_path) -> None:
-    """On the socket itself there is nothing more to read."""
+    """The socket itself has nothing more to read."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
         with tls_front(address, tmp_path) as front:
             files = (front.ca_file, front.cert_file, front.key_file)
             with open_connection(
                 f"https://{front.address}", limits=LIMITS, tls_identity=identity_from_files(*files)
-            ) as ours:
+            ) as connection:
                 server, _ = listener.accept()
                 with server:
                     server.sendall(b"two")
-                    assert ours.recv(1) == b"t"
+                    assert connection.recv(1) == b"t"
                     handler = ZooKeeperTls(ca_file=front.ca_file).options()["handler"]
-                    assert handler.select([ours], [], [], 1.0)[0] == [ours]
+                    assert handler.select([connection], [], [], 1.0)[0] == [connection]

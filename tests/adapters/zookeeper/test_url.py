@@ -13,7 +13,7 @@ from etcdmesos.errors import BadUsage
 
 
 def test_a_url_is_parsed_and_normalized() -> None:
-    """Several servers, the default port, IPv6, a path without its last slash."""
+    """The URL has several servers, a default port, an IPv6 address and a trailing slash."""
     url = ZooKeeperUrl.parse("zk://h1:2181, h2,[::1]:3/etcd/mesos/")
     assert url.hosts == ("h1:2181", "h2:2181", "[::1]:3")
     assert (url.path, url.user, url.password) == ("/etcd/mesos", "", "")
@@ -21,7 +21,7 @@ def test_a_url_is_parsed_and_normalized() -> None:
 
 
 def test_credentials_are_masked() -> None:
-    """As text and as repr the password is not there; a password may hold a colon and an @."""
+    """Neither str nor repr shows the password, which may contain a colon and an @."""
     url = ZooKeeperUrl.parse("zk://me:se:c@ret@h1/etcd")
     assert (url.user, url.password) == ("me", "se:c@ret")
     assert str(url) == "zk://me:***@h1:2181/etcd"
@@ -68,10 +68,10 @@ def test_the_error_for_a_malformed_zookeeper_url_omits_the_password(text: str) -
 
 
 def test_urls_with_the_same_servers_and_user_share_a_session() -> None:
-    one = ZooKeeperUrl.parse("zk://h1,h2/etcd")
-    assert one.can_share_session(ZooKeeperUrl.parse("zk://h2:2181,h1/mesos"))
-    assert not one.can_share_session(ZooKeeperUrl.parse("zk://h1/mesos"))
-    assert not one.can_share_session(one.with_credentials("me", "secret"))
+    url = ZooKeeperUrl.parse("zk://h1,h2/etcd")
+    assert url.can_share_session(ZooKeeperUrl.parse("zk://h2:2181,h1/mesos"))
+    assert not url.can_share_session(ZooKeeperUrl.parse("zk://h1/mesos"))
+    assert not url.can_share_session(url.with_credentials("me", "secret"))
 
 
 def test_the_library_imports_with_an_older_kazoo() -> None:

@@ -1,9 +1,11 @@
 """The simulated counterpart of embedded/tiny_executor.py: it runs the script in each task.
 
-A task's data is JSON, {"steps": [...]}: task states, "message:TEXT", "exit:N", "signal:N".
-TINY_MODE `silent` never subscribes, `stubborn` ignores KILL and SHUTDOWN, `once` does not subscribe
-again, `forgets` does not name its tasks then, `uuid8` makes UUIDs of version 8.  Framework
-messages are sent back.
+A task's data is JSON: {"steps": [...]}.  A step is a task state, "message:TEXT", "exit:N" or
+"signal:N".  Framework messages are echoed.
+
+TINY_MODE selects a fault.  `silent` never subscribes, and `stubborn` ignores KILL and SHUTDOWN.
+`once` does not resubscribe, and `forgets` resubscribes without listing its tasks.  `uuid8` uses
+UUIDs of version 8.
 """
 
 from __future__ import annotations

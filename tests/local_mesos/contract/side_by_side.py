@@ -51,21 +51,21 @@ class Side:
         return _ID.sub("<id>", value)
 
 
-def leaves(value: Any, place: str = "") -> Iterator[tuple[str, Any]]:
+def leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
     """Yield the path and the value of every leaf in nested dicts and lists."""
     if value and isinstance(value, dict | list):
         items = value.items() if isinstance(value, dict) else enumerate(value)
         for name, item in items:
-            yield from leaves(item, f"{place}/{name}" if place else str(name))
+            yield from leaves(item, f"{path}/{name}" if path else str(name))
     else:
-        yield place, value
+        yield path, value
 
 
-Compare = Callable[[Callable[[Side], dict[str, Any]]], None]
+AssertSame = Callable[[Callable[[Side], dict[str, Any]]], None]
 
 
 @contextmanager
-def side_by_side(folder: Path, registration_seconds: int = 60) -> Iterator[Compare]:
+def side_by_side(folder: Path, registration_seconds: int = 60) -> Iterator[AssertSame]:
     """Yield a function that runs a scenario on both clusters and asserts equal results."""
     master = {"allocation_interval": "50ms", "cluster": "embedded"}
     agent = {
@@ -86,7 +86,7 @@ def side_by_side(folder: Path, registration_seconds: int = 60) -> Iterator[Compa
     with (
         mesos(folder / "real", agents=1, master=master, agent=agent) as real,
         running(folder / "embedded", **options) as embedded,
-        ThreadPoolExecutor(2) as both,
+        ThreadPoolExecutor(2) as pool,
     ):
         sides = (
             Side(
@@ -98,8 +98,8 @@ def side_by_side(folder: Path, registration_seconds: int = 60) -> Iterator[Compa
         )
         until(lambda: get_json(real.master.address, "/slaves")["slaves"], "the agent registered")
 
-        def compare(scenario: Callable[[Side], dict[str, Any]]) -> None:
-            outcomes = both.map(lambda side: dict(leaves(side.without_ids(scenario(side)))), sides)
+        def assert_same_on_both(scenario: Callable[[Side], dict[str, Any]]) -> None:
+            outcomes = pool.map(lambda side: dict(leaves(side.without_ids(scenario(side)))), sides)
             expected, actual = outcomes
             differences = [
                 f"{path}: Mesos {expected.get(path, 'nothing')!r:.300}, "
@@ -109,4 +109,4 @@ def side_by_side(folder: Path, registration_seconds: int = 60) -> Iterator[Compa
             ]
             assert not differences, "\n".join(differences)
 
-        yield compare
+        yield assert_same_on_both

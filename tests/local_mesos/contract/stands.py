@@ -55,7 +55,7 @@ E = TypeVar("E", bound=Event)
 FRAMEWORK = "contract"
 FAILOVER_TIMEOUT = 60.0
 # Short timeouts keep the tests that wait for them fast.
-QUICK: dict[str, Any] = {
+SHORT_TIMEOUTS: dict[str, Any] = {
     "allocation_interval": 0.05,
     "reregistration_timeout": 2.0,
     "shutdown_grace": 0.5,
@@ -80,9 +80,9 @@ EMBEDDED_OPTION_NAMES = {
 }
 
 
-def timeout_options(impatient: bool) -> dict[str, Any]:
-    """Return the timeouts for an embedded or simulated Mesos.  `impatient` shortens the pings."""
-    return QUICK | (SHORT_PING_OPTIONS if impatient else {})
+def timeout_options(short_pings: bool) -> dict[str, Any]:
+    """Return the timeouts for an embedded or simulated Mesos."""
+    return SHORT_TIMEOUTS | (SHORT_PING_OPTIONS if short_pings else {})
 
 
 class Port(ABC):
@@ -122,7 +122,7 @@ class Stand(ABC):
         """Kill an agent's process, and start it again."""
 
     @abstractmethod
-    def runs(self, agent: int) -> bool:
+    def is_running(self, agent: int) -> bool:
         """Return whether an agent's process is running."""
 
     @abstractmethod
@@ -140,7 +140,7 @@ class Stand(ABC):
     @abstractmethod
     def close(self) -> None: ...
 
-    def scheduler(
+    def new_session(
         self, framework_id: str = "", failover: float = FAILOVER_TIMEOUT, role: str = ""
     ) -> Session:
         """Return a new scheduler that is not subscribed yet."""
@@ -163,61 +163,68 @@ class Session:
     def submit(self, command: Command) -> None:
         self._port.submit(command)
 
-    def wait(
-        self, kind: type[E], wanted: Callable[[E], object] = lambda _: True, seconds: float = 60.0
+    def wait_for_event(
+        self,
+        kind: type[E],
+        predicate: Callable[[E], object] = lambda _: True,
+        seconds: float = 60.0,
     ) -> E:
         """Wait for the first matching event, remove it from the buffer, and return it."""
         matches: list[E] = []
 
-        def look() -> bool:
+        def take_match() -> bool:
             for event in self._seen:
-                if isinstance(event, kind) and wanted(event):
+                if isinstance(event, kind) and predicate(event):
                     matches.append(event)
                     self._seen.remove(event)
                     return True
             return False
 
-        if not self._stand.pass_time(look, seconds):
+        if not self._stand.pass_time(take_match, seconds):
             raise TimedOut(f"no {kind.__name__} in {self._seen}")
         return matches[0]
 
-    def has(self, kind: type[Event]) -> bool:
+    def has_event(self, kind: type[Event]) -> bool:
         """Return whether an event of type `kind` is in the buffer."""
         return any(isinstance(event, kind) for event in self._seen)
 
-    def none_of(self, kind: type[E], wanted: Callable[[E], bool], seconds: float) -> None:
+    def assert_no_event(
+        self, kind: type[E], predicate: Callable[[E], bool], seconds: float
+    ) -> None:
         """Assert that no matching event is in the buffer or arrives within `seconds`."""
 
-        def look() -> bool:
-            return any(isinstance(event, kind) and wanted(event) for event in self._seen)
+        def has_match() -> bool:
+            return any(isinstance(event, kind) and predicate(event) for event in self._seen)
 
-        assert not self._stand.pass_time(look, seconds), self._seen
+        assert not self._stand.pass_time(has_match, seconds), self._seen
 
-    def do(self, command: Command) -> None:
+    def submit_and_wait(self, command: Command) -> None:
         """Submit `command`, and wait until it succeeds."""
         self.submit(command)
-        self.wait(CommandDone, lambda event: event.command is command)
+        self.wait_for_event(CommandDone, lambda event: event.command is command)
 
-    def refused(self, command: Command) -> str:
+    def submit_and_get_failure(self, command: Command) -> str:
         """Submit `command`, wait until it fails, and return the reason."""
         self.submit(command)
-        return self.wait(CommandFailed, lambda event: event.command is command).reason
+        return self.wait_for_event(CommandFailed, lambda event: event.command is command).reason
 
     def subscribe(self) -> Subscribed:
         """Subscribe, with the existing framework ID if there is one."""
         self.submit(Subscribe(framework_id=self.framework_id))
-        event = self.wait(Subscribed)
+        event = self.wait_for_event(Subscribed)
         self.framework_id = event.framework_id
         return event
 
-    def offer(self, agent_id: str = "") -> Offer:
+    def wait_for_offer(self, agent_id: str = "") -> Offer:
         """Wait for the next offer, which must be from `agent_id` if that is set."""
-        event = self.wait(
+        event = self.wait_for_event(
             OffersReceived, lambda e: any(agent_id in ("", o.agent_id) for o in e.offers)
         )
         return next(o for o in event.offers if agent_id in ("", o.agent_id))
 
-    def task(self, offer: Offer, task_id: str, *steps: str, mode: str = "", **more: Any) -> Task:
+    def build_task(
+        self, offer: Offer, task_id: str, *steps: str, mode: str = "", **overrides: Any
+    ) -> Task:
         """Build a task that runs the script `steps` on the offer's agent."""
         fields: dict[str, Any] = {
             "id": task_id,
@@ -235,47 +242,49 @@ class Session:
             "data": json.dumps({"steps": steps}).encode(),
             "grace_seconds": 0.5,
         }
-        return Task(**{**fields, **more})
+        return Task(**{**fields, **overrides})
 
     def launch(self, task_id: str, *steps: str, mode: str = "", agent_id: str = "") -> Offer:
         """Launch a task on the next offer, which it uses up."""
-        offer = self.offer(agent_id)
-        task = self.task(offer, task_id, *steps, mode=mode)
-        self.do(Launch(offer_ids=(offer.id,), tasks=(task,)))
+        offer = self.wait_for_offer(agent_id)
+        task = self.build_task(offer, task_id, *steps, mode=mode)
+        self.submit_and_wait(Launch(offer_ids=(offer.id,), tasks=(task,)))
         return offer
 
-    def status(self, task_id: str, state: TaskState, reason: str = "") -> TaskStatus:
+    def wait_for_status(self, task_id: str, state: TaskState, reason: str = "") -> TaskStatus:
         """Wait for the task's next status with this state, and with `reason` if that is set."""
 
-        def wanted(event: TaskUpdated) -> bool:
+        def predicate(event: TaskUpdated) -> bool:
             status = event.status
             same = (status.task_id, status.state) == (task_id, state)
             return same and reason in ("", status.reason)
 
-        return self.wait(TaskUpdated, wanted).status
+        return self.wait_for_event(TaskUpdated, predicate).status
 
-    def acknowledge(self, task_id: str, state: TaskState) -> TaskStatus:
+    def acknowledge_until(self, task_id: str, state: TaskState) -> TaskStatus:
         """Acknowledge the task's updates until one has `state`, and return that status.
 
         An update may arrive twice, because an acknowledgement can be lost on its way to the agent.
         """
         while True:
-            event = self.wait(TaskUpdated, lambda e: e.status.task_id == task_id and e.status.uuid)
-            self.do(Acknowledge(status=event.status))
+            event = self.wait_for_event(
+                TaskUpdated, lambda e: e.status.task_id == task_id and e.status.uuid
+            )
+            self.submit_and_wait(Acknowledge(status=event.status))
             if event.status.state is state:
                 return event.status
 
-    def run(self, task_id: str, mode: str = "") -> Offer:
+    def run_task(self, task_id: str, mode: str = "") -> Offer:
         """Launch a task, acknowledge its TASK_RUNNING, and return the offer that it used."""
         offer = self.launch(task_id, "TASK_RUNNING", mode=mode)
-        self.acknowledge(task_id, TaskState.RUNNING)
+        self.acknowledge_until(task_id, TaskState.RUNNING)
         return offer
 
 
 class SimulatedStand(Stand):
     """The simulated Mesos, which runs on a virtual clock."""
 
-    def __init__(self, agents: int, impatient: bool) -> None:
+    def __init__(self, agents: int, short_pings: bool) -> None:
         random = Random(1)
         self.clock = Clock()
         self.network = Network(self.clock, random)
@@ -285,7 +294,7 @@ class SimulatedStand(Stand):
         self.network.add_endpoint("scheduler")
         specs = (AgentSpec(cpus=4.0, memory=4096.0, disk=8192.0),) * agents
         options = MesosOptions(
-            agents=specs, fetch_seconds=(0.01, 0.05), **timeout_options(impatient)
+            agents=specs, fetch_seconds=(0.01, 0.05), **timeout_options(short_pings)
         )
         self.mesos = SimulatedMesos(
             self.clock, self.network, hosts.all(), random, ScriptedExecutor, options
@@ -322,7 +331,7 @@ class SimulatedStand(Stand):
     def restart(self, agent: int) -> None:
         self.mesos.restart_agent(self._name(agent))
 
-    def runs(self, agent: int) -> bool:
+    def is_running(self, agent: int) -> bool:
         return self.mesos.disks[self._name(agent)].daemon is not None
 
     def fail_over(self) -> None:
@@ -402,9 +411,9 @@ class ProcessStand(Stand):
 class RealStand(ProcessStand):
     """Apache Mesos itself."""
 
-    def __init__(self, agents: int, impatient: bool, work_dir: Path) -> None:
+    def __init__(self, agents: int, short_pings: bool, work_dir: Path) -> None:
         super().__init__()
-        flags = MASTER_FLAGS | (SHORT_PING_FLAGS if impatient else {})
+        flags = MASTER_FLAGS | (SHORT_PING_FLAGS if short_pings else {})
         self.mesos = self._stack.enter_context(
             mesos(work_dir, agents=agents, master=flags, agent=AGENT_FLAGS)
         )
@@ -428,7 +437,7 @@ class RealStand(ProcessStand):
         self.kill(agent)
         self.mesos.agents[agent - 1].launch()
 
-    def runs(self, agent: int) -> bool:
+    def is_running(self, agent: int) -> bool:
         return self.mesos.agents[agent - 1].running
 
     def fail_over(self) -> None:
@@ -442,9 +451,9 @@ class RealStand(ProcessStand):
 class EmbeddedStand(ProcessStand):
     """The embedded Mesos, whose faults are injected through its control API."""
 
-    def __init__(self, agents: int, impatient: bool, work_dir: Path) -> None:
+    def __init__(self, agents: int, short_pings: bool, work_dir: Path) -> None:
         super().__init__()
-        options = timeout_options(impatient).items()
+        options = timeout_options(short_pings).items()
         embedded_options = {EMBEDDED_OPTION_NAMES.get(name, name): value for name, value in options}
         self.mesos = self._stack.enter_context(
             running(work_dir, master_port=0, agent_port=0, agents=agents, **embedded_options)
@@ -463,7 +472,7 @@ class EmbeddedStand(ProcessStand):
     def restart(self, agent: int) -> None:
         control(self.mesos, "agent/restart", agent=f"agent{agent}")
 
-    def runs(self, agent: int) -> bool:
+    def is_running(self, agent: int) -> bool:
         return self.mesos.machines[f"agent{agent}"].agent is not None
 
     def fail_over(self) -> None:

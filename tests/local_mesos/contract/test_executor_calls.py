@@ -13,9 +13,9 @@ from typing import Any
 
 from etcdmesos.mesos import json_text
 from tests.local_mesos.contract.changes import LEFT_OUT, Change, apply_change, describe_change
-from tests.local_mesos.contract.side_by_side import Compare, Side
+from tests.local_mesos.contract.side_by_side import AssertSame, Side
 from tests.local_mesos.embedded.scheduler import (
-    Scheduler,
+    RawScheduler,
     custom_task,
     executor_info,
     get_json,
@@ -68,10 +68,10 @@ UPDATES: list[Change] = [
 ]
 
 
-class Impostor:
+class ExecutorStandIn:
     """Makes API calls on behalf of a silent executor process that has one task, `t`."""
 
-    def __init__(self, side: Side, scheduler: Scheduler) -> None:
+    def __init__(self, side: Side, scheduler: RawScheduler) -> None:
         self.ids: Json = {
             "executor_id": {"value": "e"},
             "framework_id": {"value": scheduler.framework_id},
@@ -82,21 +82,21 @@ class Impostor:
         self._updates = itertools.count(10_000)
         self.events: list[Json] = []
 
-    def __enter__(self) -> Impostor:
-        offer = self._scheduler.offer()
+    def __enter__(self) -> ExecutorStandIn:
+        offer = self._scheduler.wait_for_unused_offer()
         self._scheduler.accept(offer, custom_task("t", offer, executor_info("e", "silent")))
         until(self._process_runs, "the executor's process")
         assert self.subscribe({})[0] == 200
         # An agent crashes on an update for a task that it has not delivered yet.
-        self.hears("LAUNCH")
+        self.wait_for_event("LAUNCH")
         return self
 
     def _process_runs(self) -> bool:
         for framework in get_json(self._agent, "/state")["frameworks"]:
             if framework["id"] == self._scheduler.framework_id and framework["executors"]:
                 sandbox = framework["executors"][0]["directory"]
-                found = get_json(self._agent, f"/files/browse?path={sandbox}")
-                return any(one["path"].endswith("/events.log") for one in found)
+                entries = get_json(self._agent, f"/files/browse?path={sandbox}")
+                return any(entry["path"].endswith("/events.log") for entry in entries)
         return False
 
     def subscribe(self, body: Json) -> tuple[int, str]:
@@ -106,32 +106,31 @@ class Impostor:
         call = json.dumps({**self.ids, "type": "SUBSCRIBE", "subscribe": body})
         connection.request("POST", "/api/v1/executor", call, JSON)
         stream = connection.sock
-        answer = self._streams.enter_context(connection.getresponse())
-        if answer.status != 200:
-            return answer.status, answer.read().decode()
-        reader = threading.Thread(target=self._read, args=(answer,))
+        response = self._streams.enter_context(connection.getresponse())
+        if response.status != 200:
+            return response.status, response.read().decode()
+        reader = threading.Thread(target=self._read, args=(response,))
         reader.start()
         self._streams.callback(reader.join)
         self._streams.callback(stream.shutdown, socket.SHUT_RDWR)
-        self.hears("SUBSCRIBED")
-        return answer.status, ""
+        self.wait_for_event("SUBSCRIBED")
+        return response.status, ""
 
-    def _read(self, answer: http.client.HTTPResponse) -> None:
+    def _read(self, response: http.client.HTTPResponse) -> None:
         decoder = json_text.RecordIoDecoder()
         with suppress(OSError, http.client.HTTPException):
-            while data := answer.read1(65536):
+            while data := response.read1(65536):
                 self.events += map(json.loads, decoder.feed(data))
 
-    def hears(self, kind: str) -> None:
+    def wait_for_event(self, kind: str) -> None:
         """Wait for an event of type `kind`."""
-        until(lambda: kind in [one["type"] for one in self.events], kind)
+        until(lambda: kind in [event["type"] for event in self.events], kind)
 
-    def settle(self) -> None:
-        """Wait for all outstanding events, by sending an update and awaiting its
-        acknowledgement."""
+    def flush_events(self) -> None:
+        """Wait for all outstanding events, by sending an update and awaiting its ACKNOWLEDGED."""
         last = next(self._updates)
-        assert self.post(self.update(last))[0] == 202
-        until(lambda: uuid(last) in json.dumps(self.events[-1:]), "the last one is stored")
+        assert self.post(self.update_call(last))[0] == 202
+        until(lambda: uuid(last) in json.dumps(self.events[-1:]), "the last update is acknowledged")
         del self.events[-1]
 
     def __exit__(self, *_: object) -> None:
@@ -140,12 +139,12 @@ class Impostor:
 
     def post(self, call: Any) -> tuple[int, bytes]:
         body = json.dumps(call).encode()
-        status, _, answer = request(
+        status, _, response = request(
             self._agent, "POST", "/api/v1/executor", body, Content_Type="application/json"
         )
-        return status, answer
+        return status, response
 
-    def update(self, number: int, state: str = "TASK_RUNNING") -> Json:
+    def update_call(self, number: int, state: str = "TASK_RUNNING") -> Json:
         """Return a valid UPDATE call."""
         status = {
             "task_id": {"value": "t"},
@@ -158,57 +157,59 @@ class Impostor:
         return {**self.ids, "type": "UPDATE", "update": {"status": status}}
 
 
-def test_unusual_updates_are_handled_as_on_mesos(compare: Compare) -> None:
+def test_unusual_updates_are_handled_as_on_mesos(assert_same_on_both: AssertSame) -> None:
     """The response, the forwarded status and the acknowledgement are compared."""
 
-    def talk(side: Side) -> Json:
-        with Scheduler(side.master) as scheduler, Impostor(side, scheduler) as executor:
+    def scenario(side: Side) -> Json:
+        with RawScheduler(side.master) as scheduler, ExecutorStandIn(side, scheduler) as executor:
             sent = []
             for number, change in enumerate([("unknown", 1), *UPDATES]):
-                call = apply_change(executor.update(number), change)
+                call = apply_change(executor.update_call(number), change)
                 sent.append((describe_change(change), call, executor.post(call)))
-            executor.settle()
-            assert executor.post(executor.update(999, "TASK_FINISHED"))[0] == 202
-            scheduler.update("t", "TASK_FINISHED")
-            told = {
-                one["update"]["status"].get("uuid"): one["update"]["status"]
-                for one in scheduler.events
-                if one["type"] == "UPDATE"
+            executor.flush_events()
+            assert executor.post(executor.update_call(999, "TASK_FINISHED"))[0] == 202
+            scheduler.wait_for_task_status("t", "TASK_FINISHED")
+            forwarded = {
+                event["update"]["status"].get("uuid"): event["update"]["status"]
+                for event in scheduler.events
+                if event["type"] == "UPDATE"
             }
             stored = [
-                one["acknowledged"]["uuid"] for one in executor.events if "acknowledged" in one
+                event["acknowledged"]["uuid"]
+                for event in executor.events
+                if "acknowledged" in event
             ]
             result: Json = {"events": executor.events[:2]}
-            for name, call, answer in sent:
-                with_uuid = call.get("update") and call["update"].get("status", {}).get("uuid")
-                mark = with_uuid if isinstance(with_uuid, str) else None
-                status = told.get(mark, {})
+            for name, call, response in sent:
+                raw_uuid = call.get("update") and call["update"].get("status", {}).get("uuid")
+                update_uuid = raw_uuid if isinstance(raw_uuid, str) else None
+                status = forwarded.get(update_uuid, {})
                 status.get("container_status", {}).pop("executor_pid", None)
                 if "timestamp" in name:
                     status.pop("timestamp", None)
-                result[name] = [answer, status, mark in stored]
+                result[name] = [response, status, update_uuid in stored]
             return result
 
-    compare(talk)
+    assert_same_on_both(scenario)
 
 
 def test_the_executor_receives_kill_message_and_shutdown_events_as_on_mesos(
-    compare: Compare,
+    assert_same_on_both: AssertSame,
 ) -> None:
 
-    def talk(side: Side) -> Json:
-        with Scheduler(side.master) as scheduler, Impostor(side, scheduler) as executor:
+    def scenario(side: Side) -> Json:
+        with RawScheduler(side.master) as scheduler, ExecutorStandIn(side, scheduler) as executor:
             agent_id = executor.events[0]["subscribed"]["agent_info"]["id"]
-            whom = {"executor_id": {"value": "e"}, "agent_id": agent_id}
+            recipient = {"executor_id": {"value": "e"}, "agent_id": agent_id}
             scheduler.call("KILL", task_id={"value": "t"})
             policy = {"grace_period": {"nanoseconds": 1500000000}}
             scheduler.call("KILL", task_id={"value": "t"}, kill_policy=policy)
-            scheduler.call("MESSAGE", **whom, data="AP8=")
-            scheduler.call("SHUTDOWN", **whom)
-            executor.hears("SHUTDOWN")
+            scheduler.call("MESSAGE", **recipient, data="AP8=")
+            scheduler.call("SHUTDOWN", **recipient)
+            executor.wait_for_event("SHUTDOWN")
             return {"events": executor.events[2:]}
 
-    compare(talk)
+    assert_same_on_both(scenario)
 
 
 SUBSCRIPTIONS: dict[str, Json] = {
@@ -219,13 +220,13 @@ SUBSCRIPTIONS: dict[str, Json] = {
 }
 
 
-def test_an_executor_resubscribes_as_on_mesos(compare: Compare) -> None:
+def test_an_executor_resubscribes_as_on_mesos(assert_same_on_both: AssertSame) -> None:
     """The first stream ends.  The agent stores the listed updates that are new to it."""
 
-    def talk(side: Side) -> Json:
-        with Scheduler(side.master) as scheduler, Impostor(side, scheduler) as executor:
-            executor.settle()  # An agent drops tasks that have no update and are not listed.
-            update = executor.update(1)["update"]
+    def scenario(side: Side) -> Json:
+        with RawScheduler(side.master) as scheduler, ExecutorStandIn(side, scheduler) as executor:
+            executor.flush_events()  # An agent drops tasks that have no update and are not listed.
+            update = executor.update_call(1)["update"]
             bodies = SUBSCRIPTIONS | {
                 "an update": {"unacknowledged_updates": update},
                 "the same twice": {"unacknowledged_updates": [update, update]},
@@ -233,12 +234,12 @@ def test_an_executor_resubscribes_as_on_mesos(compare: Compare) -> None:
                     "unacknowledged_updates": [apply_change(update, ("status.uuid", LEFT_OUT))]
                 },
             }
-            answers = {}
+            responses = {}
             for name, body in bodies.items():
                 executor.events.clear()
-                answer = executor.subscribe(body)
-                executor.settle()
-                answers[name] = [answer, [one["type"] for one in executor.events]]
-            return answers
+                response = executor.subscribe(body)
+                executor.flush_events()
+                responses[name] = [response, [event["type"] for event in executor.events]]
+            return responses
 
-    compare(talk)
+    assert_same_on_both(scenario)

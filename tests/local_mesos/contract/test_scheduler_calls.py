@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from tests.local_mesos.contract.changes import LEFT_OUT, Change, apply_change, describe_change
-from tests.local_mesos.contract.side_by_side import Compare, Side
+from tests.local_mesos.contract.side_by_side import AssertSame, Side
 from tests.local_mesos.embedded.scheduler import (
-    Scheduler,
+    RawScheduler,
     custom_task,
     executor_info,
     get_json,
@@ -21,8 +21,8 @@ from tests.local_mesos.embedded.scheduler import (
 Json = dict[str, Any]
 
 UUID = "AAAAAAAAQACAAAAAAAAAAQ=="
-NOBODY: Json = {"value": "nobody"}
-OFFER: Json = {"agent_id": NOBODY}
+UNKNOWN_ID: Json = {"value": "no-such-id"}
+OFFER: Json = {"agent_id": UNKNOWN_ID}
 
 TASK = custom_task(
     "t",
@@ -43,19 +43,19 @@ TASK = custom_task(
 PORTS = {"name": "ports", "type": "RANGES", "ranges": {"range": [{"begin": 1000, "end": 1001}]}}
 TASK["resources"] = [*TASK["resources"], PORTS]
 
-RIGHT: dict[str, Json] = {
+VALID_CALLS: dict[str, Json] = {
     # The offer does not exist, so a well-formed task is dropped and uses no resources.
     "ACCEPT": {
-        "offer_ids": [NOBODY],
+        "offer_ids": [UNKNOWN_ID],
         "operations": [{"type": "LAUNCH", "launch": {"task_infos": [TASK]}}],
         "filters": {"refuse_seconds": 1},
     },
-    "DECLINE": {"offer_ids": [NOBODY], "filters": {"refuse_seconds": 1}},
-    "KILL": {"task_id": NOBODY, "agent_id": NOBODY},
-    "SHUTDOWN": {"executor_id": NOBODY, "agent_id": NOBODY},
-    "ACKNOWLEDGE": {"task_id": NOBODY, "agent_id": NOBODY, "uuid": UUID},
-    "RECONCILE": {"tasks": [{"task_id": NOBODY, "agent_id": NOBODY}]},
-    "MESSAGE": {"executor_id": NOBODY, "agent_id": NOBODY, "data": "AAAA"},
+    "DECLINE": {"offer_ids": [UNKNOWN_ID], "filters": {"refuse_seconds": 1}},
+    "KILL": {"task_id": UNKNOWN_ID, "agent_id": UNKNOWN_ID},
+    "SHUTDOWN": {"executor_id": UNKNOWN_ID, "agent_id": UNKNOWN_ID},
+    "ACKNOWLEDGE": {"task_id": UNKNOWN_ID, "agent_id": UNKNOWN_ID, "uuid": UUID},
+    "RECONCILE": {"tasks": [{"task_id": UNKNOWN_ID, "agent_id": UNKNOWN_ID}]},
+    "MESSAGE": {"executor_id": UNKNOWN_ID, "agent_id": UNKNOWN_ID, "data": "AAAA"},
     "REVIVE": {"roles": ["*"]},
     "SUPPRESS": {"roles": ["*"]},
     "REQUEST": {"requests": []},
@@ -71,7 +71,7 @@ FLAGS = [None, "true", "no", 1]
 CHANGES: dict[str, list[Change]] = {
     "ACCEPT": [
         *[("accept.filters.refuse_seconds", value) for value in NUMBERS],
-        *[("accept.offer_ids", value) for value in (LEFT_OUT, [], ["x"], NOBODY, None, 1)],
+        *[("accept.offer_ids", value) for value in (LEFT_OUT, [], ["x"], UNKNOWN_ID, None, 1)],
         *[("accept.operations.0.type", value) for value in (LEFT_OUT, "ZORK", "launch", 1)],
         ("accept.operations.0.launch", LEFT_OUT),
         ("accept.operations.0.launch.task_infos", TASK),
@@ -156,7 +156,7 @@ ANY_CALL: list[Change] = [
     ("framework_id", LEFT_OUT),
     ("framework_id", {}),
     ("framework_id", "x"),
-    ("framework_id", NOBODY),
+    ("framework_id", UNKNOWN_ID),
     ("", []),
     ("", "x"),
 ]
@@ -167,25 +167,33 @@ def post(side: Side, stream_id: str, call: Any, **headers: str) -> tuple[int, by
     if stream_id:
         sent["Mesos_Stream_Id"] = stream_id
     body = call if isinstance(call, bytes) else json.dumps(call).encode()
-    status, _, answer = request(side.master, "POST", "/api/v1/scheduler", body, **sent)
-    return status, answer
+    status, _, response = request(side.master, "POST", "/api/v1/scheduler", body, **sent)
+    return status, response
 
 
-@pytest.mark.parametrize("kind", RIGHT)
-def test_calls_with_one_changed_field_are_answered_as_on_mesos(compare: Compare, kind: str) -> None:
-    def talk(side: Side) -> Json:
-        with Scheduler(side.master) as scheduler:
-            right = {
+@pytest.mark.parametrize("kind", VALID_CALLS)
+def test_calls_with_one_changed_field_are_answered_as_on_mesos(
+    assert_same_on_both: AssertSame, kind: str
+) -> None:
+    def scenario(side: Side) -> Json:
+        with RawScheduler(side.master) as scheduler:
+            valid_call = {
                 "type": kind,
                 "framework_id": {"value": scheduler.framework_id},
-                kind.lower(): RIGHT[kind],
+                kind.lower(): VALID_CALLS[kind],
             }
             return {
-                describe_change(one): post(side, scheduler.stream_id, apply_change(right, one))
-                for one in [("unknown", 1), *CHANGES[kind], *(ANY_CALL if kind == "KILL" else ())]
+                describe_change(change): post(
+                    side, scheduler.stream_id, apply_change(valid_call, change)
+                )
+                for change in [
+                    ("unknown", 1),
+                    *CHANGES[kind],
+                    *(ANY_CALL if kind == "KILL" else ()),
+                ]
             }
 
-    compare(talk)
+    assert_same_on_both(scenario)
 
 
 BODIES: dict[str, bytes] = {
@@ -207,8 +215,8 @@ BODIES: dict[str, bytes] = {
 }
 
 
-def test_unusual_json_bodies_are_answered_as_on_mesos(compare: Compare) -> None:
-    compare(lambda side: {name: post(side, "", body) for name, body in BODIES.items()})
+def test_unusual_json_bodies_are_answered_as_on_mesos(assert_same_on_both: AssertSame) -> None:
+    assert_same_on_both(lambda side: {name: post(side, "", body) for name, body in BODIES.items()})
 
 
 HEADERS: dict[str, dict[str, str]] = {
@@ -221,38 +229,42 @@ HEADERS: dict[str, dict[str, str]] = {
 }
 
 
-def test_unusual_headers_and_methods_are_answered_as_on_mesos(compare: Compare) -> None:
-    def talk(side: Side) -> Json:
+def test_unusual_headers_and_methods_are_answered_as_on_mesos(
+    assert_same_on_both: AssertSame,
+) -> None:
+    def scenario(side: Side) -> Json:
         path = "/api/v1/scheduler"
-        answers = {
+        responses = {
             name: request(side.master, "POST", path, b"{}", **headers)
             for name, headers in HEADERS.items()
         }
-        answers["GET"] = request(side.master, "GET", path)
-        answers["PUT"] = request(side.master, "PUT", path, b"{}", Content_Type="application/json")
-        return {name: (status, body) for name, (status, _, body) in answers.items()}
+        responses["GET"] = request(side.master, "GET", path)
+        responses["PUT"] = request(side.master, "PUT", path, b"{}", Content_Type="application/json")
+        return {name: (status, body) for name, (status, _, body) in responses.items()}
 
-    compare(talk)
+    assert_same_on_both(scenario)
 
 
-def test_calls_without_a_valid_subscription_are_refused_as_on_mesos(compare: Compare) -> None:
+def test_calls_without_a_valid_subscription_are_refused_as_on_mesos(
+    assert_same_on_both: AssertSame,
+) -> None:
 
-    def talk(side: Side) -> Json:
-        with Scheduler(side.master) as scheduler:
+    def scenario(side: Side) -> Json:
+        with RawScheduler(side.master) as scheduler:
             revive = {"type": "REVIVE", "framework_id": {"value": scheduler.framework_id}}
-            answers = {
+            responses = {
                 "no stream": post(side, "", revive),
                 "another stream": post(side, "nope", revive),
                 "another framework": post(
-                    side, scheduler.stream_id, {**revive, "framework_id": NOBODY}
+                    side, scheduler.stream_id, {**revive, "framework_id": UNKNOWN_ID}
                 ),
                 "teardown": post(side, scheduler.stream_id, {**revive, "type": "TEARDOWN"}),
             }
             scheduler.wait_end()
-            answers["torn down"] = post(side, scheduler.stream_id, revive)
-            return answers
+            responses["torn down"] = post(side, scheduler.stream_id, revive)
+            return responses
 
-    compare(talk)
+    assert_same_on_both(scenario)
 
 
 FRAMEWORK: Json = {
@@ -285,55 +297,57 @@ SUBSCRIPTIONS: list[Change] = [
 ]
 
 
-def subscribed(side: Side, call: Json) -> Any:
+def send_subscribe(side: Side, call: Json) -> Any:
     """Send SUBSCRIBE, and return the status with the first event or the error text."""
     connection = http.client.HTTPConnection(side.master, timeout=60)
     headers = {"Content-Type": "application/json", "Accept": "application/json"}
     connection.request("POST", "/api/v1/scheduler", json.dumps(call), headers)
-    answer = connection.getresponse()
-    if answer.status == 200:
-        event = json.loads(answer.read(int(answer.readline())))
+    response = connection.getresponse()
+    if response.status == 200:
+        event = json.loads(response.read(int(response.readline())))
         # The master's address and its version-dependent capabilities may differ.
         event.get("subscribed", {}).pop("master_info", None)
         result: Any = event
     else:
-        result = answer.read()
-    answer.close()
+        result = response.read()
+    response.close()
     connection.close()
-    return answer.status, result
+    return response.status, result
 
 
-def test_unusual_subscriptions_are_answered_as_on_mesos(compare: Compare) -> None:
-    def talk(side: Side) -> Json:
-        answers = {}
-        for one in SUBSCRIPTIONS:
-            info = apply_change(FRAMEWORK, one)
+def test_unusual_subscriptions_are_answered_as_on_mesos(assert_same_on_both: AssertSame) -> None:
+    def scenario(side: Side) -> Json:
+        responses = {}
+        for change in SUBSCRIPTIONS:
+            info = apply_change(FRAMEWORK, change)
             call = {"type": "SUBSCRIBE", "subscribe": {"framework_info": info}}
             if isinstance(info.get("id"), dict) and "value" in info["id"]:
                 call["framework_id"] = info["id"]
-            answers[describe_change(one)] = subscribed(side, call)
+            responses[describe_change(change)] = send_subscribe(side, call)
         call = {"type": "SUBSCRIBE", "subscribe": {"framework_info": FRAMEWORK}}
         call["subscribe"]["suppressed_roles"] = ["b"]
-        answers["suppressed"] = subscribed(side, call)
-        answers["another id"] = subscribed(side, {**call, "framework_id": NOBODY})
-        return answers
+        responses["suppressed"] = send_subscribe(side, call)
+        responses["another id"] = send_subscribe(side, {**call, "framework_id": UNKNOWN_ID})
+        return responses
 
-    compare(talk)
+    assert_same_on_both(scenario)
 
 
-def test_subscribed_heartbeat_and_offers_events_are_the_same_as_on_mesos(compare: Compare) -> None:
+def test_subscribed_heartbeat_and_offers_events_are_the_same_as_on_mesos(
+    assert_same_on_both: AssertSame,
+) -> None:
     """The heartbeat and the offer may arrive in either order."""
 
-    def talk(side: Side) -> Json:
-        with Scheduler(side.master) as scheduler:
+    def scenario(side: Side) -> Json:
+        with RawScheduler(side.master) as scheduler:
             heartbeat = scheduler.wait(lambda event: event["type"] == "HEARTBEAT")
             offers = scheduler.wait(lambda event: event["type"] == "OFFERS")
             return {"events": [scheduler.events[0], heartbeat, offers]}
 
-    compare(talk)
+    assert_same_on_both(scenario)
 
 
-AGAIN: list[Change] = [
+RESUBSCRIBE_CHANGES: list[Change] = [
     ("name", "other"),
     *[("user", value) for value in ("other", "")],
     *[("principal", value) for value in ("other", LEFT_OUT)],
@@ -348,16 +362,22 @@ AGAIN: list[Change] = [
 ]
 
 
-def test_resubscribing_with_changed_framework_info_works_as_on_mesos(compare: Compare) -> None:
+def test_resubscribing_with_changed_framework_info_works_as_on_mesos(
+    assert_same_on_both: AssertSame,
+) -> None:
     """The same fields may change, and the effect on the first scheduler is the same."""
 
-    def talk(side: Side) -> Json:
-        return {describe_change(change): subscribed_again(side, change) for change in AGAIN}
+    def scenario(side: Side) -> Json:
+        return {
+            describe_change(change): resubscribe_with(side, change)
+            for change in RESUBSCRIBE_CHANGES
+        }
 
-    compare(talk)
+    assert_same_on_both(scenario)
 
 
-def subscribed_again(side: Side, change: Change) -> Json:
+def resubscribe_with(side: Side, change: Change) -> Json:
+    """Subscribe, then subscribe again with `change` applied.  Return the effects."""
     info = {
         **FRAMEWORK,
         "principal": "p",
@@ -365,21 +385,21 @@ def subscribed_again(side: Side, change: Change) -> Json:
         "webui_url": "u",
         "failover_timeout": 60,
     }
-    with Scheduler(side.master, **info) as first:
-        second = Scheduler(side.master, **apply_change(info, change))
+    with RawScheduler(side.master, **info) as first:
+        second = RawScheduler(side.master, **apply_change(info, change))
         second.framework_id = first.framework_id
         with second:
-            [shown] = [
-                one
-                for one in get_json(side.master, "/frameworks")["frameworks"]
-                if one["id"] == first.framework_id
+            [listed] = [
+                framework
+                for framework in get_json(side.master, "/frameworks")["frameworks"]
+                if framework["id"] == first.framework_id
             ]
             refused = second.events[0]["type"] == "ERROR"
             result = {
                 "answer": second.events[0].get("error"),
                 "first": "" if refused else first.wait_end() and first.events[-1],
-                **{name: shown.get(name) for name in (*FRAMEWORK, "principal", "hostname")},
-                "webui_url": shown["webui_url"],
+                **{name: listed.get(name) for name in (*FRAMEWORK, "principal", "hostname")},
+                "webui_url": listed["webui_url"],
                 "tasks": first.call("REVIVE")[0],
             }
             (first if refused else second).call("TEARDOWN")

@@ -6,10 +6,10 @@ import re
 from typing import Any
 
 from tests.local_mesos.contract.changes import LEFT_OUT, Change, apply_change, describe_change
-from tests.local_mesos.contract.side_by_side import Compare, Side
+from tests.local_mesos.contract.side_by_side import AssertSame, Side
 from tests.local_mesos.embedded.scheduler import (
     CAPABILITIES,
-    Scheduler,
+    RawScheduler,
     custom_task,
     executor_info,
     scalar,
@@ -24,7 +24,7 @@ TASKS: list[Change] = [
     ("name", ""),
     *[("task_id.value", value) for value in ("", "a/b", "a\\b", ".", "..", "a\nb", "a b", "ü")],
     *[("task_id.value", "x" * length) for length in (255, 256)],
-    ("agent_id.value", "nobody"),
+    ("agent_id.value", "no-such-id"),
     ("resources", LEFT_OUT),
     ("resources", []),
     ("resources", [scalar("cpus", 0)]),
@@ -45,7 +45,7 @@ TASKS: list[Change] = [
     ("discovery", {"visibility": "EXTERNAL", "ports": {"ports": [{"number": -1}]}}),
     ("unknown", 1),
     *[("executor.executor_id.value", value) for value in ("", "a/b", "..", "x" * 256)],
-    ("executor.framework_id", {"value": "nobody"}),
+    ("executor.framework_id", {"value": "no-such-id"}),
     ("executor.command", LEFT_OUT),
     ("executor.type", "DEFAULT"),
     ("executor.shutdown_grace_period", NEGATIVE),
@@ -60,26 +60,26 @@ TASKS: list[Change] = [
 ]
 
 
-def test_each_task_of_one_accept_is_validated_as_on_mesos(compare: Compare) -> None:
+def test_each_task_of_one_accept_is_validated_as_on_mesos(assert_same_on_both: AssertSame) -> None:
     """The valid tasks share one executor."""
 
-    def talk(side: Side) -> Json:
-        with Scheduler(side.master) as scheduler:
-            offer = scheduler.offer()
+    def scenario(side: Side) -> Json:
+        with RawScheduler(side.master) as scheduler:
+            offer = scheduler.wait_for_unused_offer()
             tasks = []
             for number, change in enumerate([("name", "right"), *TASKS]):
                 task = custom_task(f"t{number}", offer, executor_info("e"), "TASK_RUNNING")
                 task["resources"] = [scalar("cpus", 0.01), scalar("mem", 1)]
                 tasks.append((describe_change(change), apply_change(task, change)))
             scheduler.accept(offer, *(task for _, task in tasks))
-            return {name: outcome(scheduler, task) for name, task in tasks}
+            return {name: first_status(scheduler, task) for name, task in tasks}
 
-    compare(talk)
+    assert_same_on_both(scenario)
 
 
-def outcome(scheduler: Scheduler, task: Json) -> Json:
+def first_status(scheduler: RawScheduler, task: Json) -> Json:
     """Return a task's first status, without variable fields and with a shortened message."""
-    status = scheduler.update(task["task_id"]["value"])
+    status = scheduler.wait_for_task_status(task["task_id"]["value"])
     first_line = status.get("message", "").split("\n")[0]
     status["message"] = re.sub("Total resources .*", "Total resources", first_line)
     return {
@@ -108,63 +108,75 @@ BAD_RESOURCES: list[Json] = [
 ]
 
 
-def test_invalid_resources_fail_the_whole_launch_as_on_mesos(compare: Compare) -> None:
+def test_invalid_resources_fail_the_whole_launch_as_on_mesos(
+    assert_same_on_both: AssertSame,
+) -> None:
 
-    def talk(side: Side) -> Json:
-        answers = {}
-        with Scheduler(side.master) as scheduler:
+    def scenario(side: Side) -> Json:
+        results = {}
+        with RawScheduler(side.master) as scheduler:
             for number, resource in enumerate(BAD_RESOURCES):
-                offer = scheduler.offer()
+                offer = scheduler.wait_for_unused_offer()
                 good = custom_task(f"good{number}", offer, executor_info("e"), "TASK_RUNNING")
                 bad = {**good, "task_id": {"value": f"bad{number}"}, "resources": [resource]}
                 scheduler.accept(offer, good, bad, refuse=0)
-                answers[str(resource)] = [outcome(scheduler, task) for task in (good, bad)]
-        return answers
+                results[str(resource)] = [first_status(scheduler, task) for task in (good, bad)]
+        return results
 
-    compare(talk)
+    assert_same_on_both(scenario)
 
 
 OFFERS: dict[str, list[str]] = {
     "none": [],
-    "unknown": ["nobody"],
+    "unknown": ["no-such-id"],
     "twice": ["mine", "mine"],
-    "mine and unknown": ["mine", "nobody"],
-    "unknown and mine": ["nobody", "mine"],
+    "mine and unknown": ["mine", "no-such-id"],
+    "unknown and mine": ["no-such-id", "mine"],
 }
 
 
-def test_an_accept_of_invalid_offers_drops_its_task_as_on_mesos(compare: Compare) -> None:
+def test_an_accept_of_invalid_offers_drops_its_task_as_on_mesos(
+    assert_same_on_both: AssertSame,
+) -> None:
 
-    def talk(side: Side) -> Json:
-        answers = {}
-        with Scheduler(side.master) as scheduler:
+    def scenario(side: Side) -> Json:
+        results = {}
+        with RawScheduler(side.master) as scheduler:
             for name, ids in OFFERS.items():
-                offer = scheduler.offer()
-                named = [{"id": offer["id"] if one == "mine" else {"value": one}} for one in ids]
+                offer = scheduler.wait_for_unused_offer()
+                offers = [
+                    {"id": offer["id"] if offer_id == "mine" else {"value": offer_id}}
+                    for offer_id in ids
+                ]
                 task = custom_task(name, offer, executor_info("e"))
-                scheduler.accept(named, task, refuse=0)
-                answers[name] = outcome(scheduler, task)
+                scheduler.accept(offers, task, refuse=0)
+                results[name] = first_status(scheduler, task)
                 scheduler.call("DECLINE", offer_ids=[offer["id"]], filters={"refuse_seconds": 0})
-        return answers
+        return results
 
-    compare(talk)
+    assert_same_on_both(scenario)
 
 
-def test_unknown_tasks_are_reported_as_on_mesos(compare: Compare) -> None:
+def test_unknown_tasks_are_reported_as_on_mesos(assert_same_on_both: AssertSame) -> None:
     """RECONCILE and KILL are each sent with a known agent, an unknown agent and no agent."""
 
-    def talk(side: Side) -> Json:
-        answers = {}
+    def scenario(side: Side) -> Json:
+        results = {}
         for capabilities in (CAPABILITIES, CAPABILITIES[:1]):
-            named = [{"type": name} for name in capabilities]
-            with Scheduler(side.master, capabilities=named) as scheduler:
-                agents = {"none": {}, "its": {"agent_id": scheduler.offer()["agent_id"]}}
-                agents["unknown"] = {"agent_id": {"value": "nobody"}}
+            capability_list = [{"type": name} for name in capabilities]
+            with RawScheduler(side.master, capabilities=capability_list) as scheduler:
+                agents = {
+                    "none": {},
+                    "its": {"agent_id": scheduler.wait_for_unused_offer()["agent_id"]},
+                }
+                agents["unknown"] = {"agent_id": {"value": "no-such-id"}}
                 for name, agent in agents.items():
                     for call in ("RECONCILE", "KILL"):
                         task: Json = {"task_id": {"value": f"{call} {name}"}, **agent}
                         scheduler.call(call, **({"tasks": [task]} if call == "RECONCILE" else task))
-                        answers[f"{call} {name} {len(named)}"] = outcome(scheduler, task)
-        return answers
+                        results[f"{call} {name} {len(capability_list)}"] = first_status(
+                            scheduler, task
+                        )
+        return results
 
-    compare(talk)
+    assert_same_on_both(scenario)

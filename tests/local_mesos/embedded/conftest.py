@@ -23,32 +23,32 @@ QUICK: dict[str, Any] = {
     "ping_timeout": 0.2,
     "ping_timeouts_max": 3,
     "registration_backoff": 0.1,
-    # Not shorter than an acknowledgement may take on a busy machine: an update would come twice.
+    # An acknowledgement on a busy machine must fit into this, or an update would come twice.
     "update_retry": 3.0,
 }
 
-Start = Callable[..., EmbeddedMesos]
+StartMesos = Callable[..., EmbeddedMesos]
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedMesos]:
+def shared_mesos(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedMesos]:
     """Run an embedded Mesos with three agents for the whole module.  Tests must not break it."""
     with running(tmp_path_factory.mktemp("shared"), agents=3, **QUICK) as mesos:
         yield mesos
 
 
 @pytest.fixture
-def start(tmp_path: Path) -> Iterator[Start]:
+def start_mesos(tmp_path: Path) -> Iterator[StartMesos]:
     """Yield a function that starts an embedded Mesos.  Stop it afterwards, and check for leaks."""
     before = set(threading.enumerate())
     with ExitStack() as stack:
 
-        def begin(**options: Any) -> EmbeddedMesos:
+        def start(**options: Any) -> EmbeddedMesos:
             return stack.enter_context(
                 running(tmp_path / "mesos", **{"agents": 1, **QUICK, **options})
             )
 
-        yield begin
+        yield start
     leaked = [
         thread
         for thread in set(threading.enumerate()) - before

@@ -49,22 +49,22 @@ def get_json(address: str, path: str) -> Any:
 def post_json(address: str, path: str, value: Any) -> tuple[int, bytes]:
     """POST `value` as JSON, and return the status and the body."""
     body = json.dumps(value).encode()
-    status, _, answer = request(
+    status, _, response_body = request(
         address, "POST", path, body, Content_Type="application/json", Accept="application/json"
     )
-    return status, answer
+    return status, response_body
 
 
 def control(mesos: Any, path: str, **body: Any) -> Json:
     """Call the embedded Mesos' control API, assert that it succeeds, and return the result."""
     address = mesos.control.removeprefix("http://")
-    status, answer = post_json(address, f"/control/{path}", body)
-    assert status == 200, (path, status, answer)
-    result: Json = json.loads(answer)
+    status, response_body = post_json(address, f"/control/{path}", body)
+    assert status == 200, (path, status, response_body)
+    result: Json = json.loads(response_body)
     return result
 
 
-class Scheduler:
+class RawScheduler:
     """Subscribes on entry, collects events in a thread, and by default acknowledges updates."""
 
     def __init__(self, master: str, *, acknowledging: bool = True, **info: Any) -> None:
@@ -89,7 +89,7 @@ class Scheduler:
         self._changed = threading.Condition()
         self._taken_offers: set[str] = set()
 
-    def __enter__(self) -> Scheduler:
+    def __enter__(self) -> RawScheduler:
         self.subscribe()
         return self
 
@@ -174,7 +174,7 @@ class Scheduler:
         if body:
             call[kind.lower()] = body
         data = json.dumps(call).encode()
-        status, _, answer = request(
+        status, _, response_body = request(
             self.master,
             "POST",
             "/api/v1/scheduler",
@@ -183,7 +183,7 @@ class Scheduler:
             Accept="application/json",
             Mesos_Stream_Id=self.stream_id,
         )
-        return status, answer
+        return status, response_body
 
     def acknowledge(self, status: Json) -> None:
         """Acknowledge an update that has a uuid."""
@@ -221,10 +221,10 @@ class Scheduler:
             assert self._changed.wait_for(lambda: self.ended, WAIT_SECONDS), "still open"
         return self.ended
 
-    def offer(self, agent: str | None = None) -> Json:
+    def wait_for_unused_offer(self, agent: str | None = None) -> Json:
         """Wait for an offer that is neither used nor rescinded, from the host `agent` if set."""
 
-        def fresh(received: Json) -> Json | None:
+        def unused_offer(received: Json) -> Json | None:
             rescinded = {
                 e["rescind"]["offer_id"]["value"] for e in self.events if e["type"] == "RESCIND"
             }
@@ -235,8 +235,8 @@ class Scheduler:
                     return unused
             return None
 
-        event = self.wait(lambda received: fresh(received) is not None)
-        offer = fresh(event)
+        event = self.wait(lambda received: unused_offer(received) is not None)
+        offer = unused_offer(event)
         assert offer is not None
         self._taken_offers.add(offer["id"]["value"])
         return offer
@@ -245,15 +245,15 @@ class Scheduler:
         """Launch tasks on offers."""
         offers = offer if isinstance(offer, list) else [offer]
         launch = {"type": "LAUNCH", "launch": {"task_infos": list(tasks)}}
-        status, answer = self.call(
+        status, response_body = self.call(
             "ACCEPT",
             offer_ids=[accepted["id"] for accepted in offers],
             operations=[launch],
             filters={"refuse_seconds": refuse},
         )
-        assert status == 202, answer
+        assert status == 202, response_body
 
-    def update(self, task_id: str, state: str | None = None, since: int = 0) -> Json:
+    def wait_for_task_status(self, task_id: str, state: str | None = None, since: int = 0) -> Json:
         """Wait for a task's first update, with `state` if that is set, and return its status."""
 
         def matches(event: Json) -> bool:
@@ -266,7 +266,7 @@ class Scheduler:
         status: Json = self.wait(matches, since)["update"]["status"]
         return status
 
-    def failure(self, executor_id: str) -> Json:
+    def wait_for_executor_failure(self, executor_id: str) -> Json:
         """Wait for an executor's FAILURE event, and return its content."""
 
         def matches(event: Json) -> bool:
@@ -286,7 +286,7 @@ def scalar(name: str, value: float) -> Json:
     return {"name": name, "type": "SCALAR", "scalar": {"value": value}}
 
 
-def command_task(task_id: str, offer: Json, command: str, **more: Any) -> Json:
+def command_task(task_id: str, offer: Json, command: str, **overrides: Any) -> Json:
     """Build a task that runs a shell command."""
     return {
         "name": task_id,
@@ -294,11 +294,11 @@ def command_task(task_id: str, offer: Json, command: str, **more: Any) -> Json:
         "agent_id": offer["agent_id"],
         "command": {"value": command, "shell": True},
         "resources": [scalar("cpus", 0.1), scalar("mem", 32)],
-        **more,
+        **overrides,
     }
 
 
-def executor_info(executor_id: str, mode: str = "", **more: Any) -> Json:
+def executor_info(executor_id: str, mode: str = "", **overrides: Any) -> Json:
     """Build an ExecutorInfo that fetches tiny_executor.py and runs it in `mode`."""
     variables = [{"name": "TINY_MODE", "type": "VALUE", "value": mode}]
     uri = {"value": str(TINY_EXECUTOR), "executable": True, "extract": False}
@@ -313,13 +313,13 @@ def executor_info(executor_id: str, mode: str = "", **more: Any) -> Json:
             "environment": {"variables": variables},
         },
         "resources": [scalar("cpus", 0.1), scalar("mem", 32)],
-        **more,
+        **overrides,
     }
 
 
-def custom_task(task_id: str, offer: Json, executor: Json, *steps: str, **more: Any) -> Json:
+def custom_task(task_id: str, offer: Json, executor: Json, *steps: str, **overrides: Any) -> Json:
     """Build a task for which the tiny executor runs the script `steps`."""
     data = base64.b64encode(json.dumps({"steps": steps}).encode()).decode()
-    task = command_task(task_id, offer, "", data=data, executor=executor, **more)
+    task = command_task(task_id, offer, "", data=data, executor=executor, **overrides)
     del task["command"]
     return task

@@ -17,7 +17,7 @@ from etcdmesos.local_mesos.options import (
     short_attributes,
 )
 from etcdmesos.mesos.offers import Offer
-from tests.local_mesos.embedded.scheduler import Scheduler
+from tests.local_mesos.embedded.scheduler import RawScheduler
 
 EU_1 = {"fault_domain": {"region": {"name": "eu"}, "zone": {"name": "eu-1"}}}
 
@@ -26,7 +26,13 @@ def test_the_type_of_an_attribute_is_inferred_from_its_syntax() -> None:
     """/state shows scalars as numbers, and all other types as text."""
     parsed = parse_attributes("rack:r1;level:2.5;ports:[1-2, 5-9];os:{a, b};odd:1-2")
     rendered = render_attributes(parsed)
-    assert [one["type"] for one in rendered] == ["TEXT", "SCALAR", "RANGES", "SET", "TEXT"]
+    assert [attribute["type"] for attribute in rendered] == [
+        "TEXT",
+        "SCALAR",
+        "RANGES",
+        "SET",
+        "TEXT",
+    ]
     assert short_attributes(rendered) == {
         "rack": "r1",
         "level": 2.5,
@@ -34,7 +40,7 @@ def test_the_type_of_an_attribute_is_inferred_from_its_syntax() -> None:
         "os": "{a, b}",
         "odd": "1-2",
     }
-    read = Offer.from_json(
+    offer = Offer.from_json(
         {
             "id": {"value": "o"},
             "agent_id": {"value": "a"},
@@ -42,7 +48,7 @@ def test_the_type_of_an_attribute_is_inferred_from_its_syntax() -> None:
             "attributes": rendered,
         }
     )
-    assert read.attributes == {
+    assert offer.attributes == {
         "rack": "r1",
         "level": "2.5",
         "ports": "[1-2,5-9]",
@@ -52,7 +58,7 @@ def test_the_type_of_an_attribute_is_inferred_from_its_syntax() -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "said"),
+    ("options", "message"),
     [
         ({"attributes": ["rack"]}, "attribute 'rack' must be name:value"),
         ({"attributes": [":r"]}, "attribute ':r' must be name:value"),
@@ -61,12 +67,14 @@ def test_the_type_of_an_attribute_is_inferred_from_its_syntax() -> None:
         ({"domains": ["eu/1", "/1"]}, "domain '/1' must be region/zone"),
     ],
 )
-def test_malformed_attributes_and_domains_are_refused(options: dict[str, Any], said: str) -> None:
-    with pytest.raises(ValueError, match=said):
+def test_malformed_attributes_and_domains_are_refused(
+    options: dict[str, Any], message: str
+) -> None:
+    with pytest.raises(ValueError, match=message):
         Options(**options)
 
 
-def get(mesos: EmbeddedMesos, path: str) -> Any:
+def get_from_master(mesos: EmbeddedMesos, path: str) -> Any:
     connection = http.client.HTTPConnection(mesos.master, timeout=60)
     connection.request("GET", path)
     answer = json.load(connection.getresponse())
@@ -74,19 +82,19 @@ def get(mesos: EmbeddedMesos, path: str) -> Any:
     return answer
 
 
-def offered(mesos: EmbeddedMesos, agents: int, *capabilities: str) -> dict[str, Offer]:
+def offers_by_host(mesos: EmbeddedMesos, agents: int, *capabilities: str) -> dict[str, Offer]:
     """Return the offers that a framework with these capabilities receives, by host."""
-    found: dict[str, Offer] = {}
+    by_host: dict[str, Offer] = {}
     wanted = [{"type": name} for name in capabilities]
-    with Scheduler(mesos.master, capabilities=wanted, roles=None, role="*") as scheduler:
-        while len(found) < agents:
-            offer = Offer.from_json(scheduler.offer())
-            found[offer.hostname] = offer
+    with RawScheduler(mesos.master, capabilities=wanted, roles=None, role="*") as scheduler:
+        while len(by_host) < agents:
+            offer = Offer.from_json(scheduler.wait_for_unused_offer())
+            by_host[offer.hostname] = offer
         # All offers of one allocation arrive together, so there is no need to wait for more.
-        for event in [one for one in scheduler.events if one["type"] == "OFFERS"]:
+        for event in [received for received in scheduler.events if received["type"] == "OFFERS"]:
             for data in event["offers"]["offers"]:
-                found[data["hostname"]] = Offer.from_json(data)
-    return found
+                by_host[data["hostname"]] = Offer.from_json(data)
+    return by_host
 
 
 def test_offers_and_endpoints_show_attributes_and_domains(tmp_path: Path) -> None:
@@ -99,15 +107,15 @@ def test_offers_and_endpoints_show_attributes_and_domains(tmp_path: Path) -> Non
         attributes=["rack:r1;node:n%n", "level:7"],
         domains=["eu/eu-1", "eu/eu-2"],
     ) as mesos:
-        offers = offered(mesos, 3)
+        offers = offers_by_host(mesos, 3)
         assert [(o.region, o.zone, dict(o.attributes)) for _, o in sorted(offers.items())] == [
             ("eu", "eu-1", {"rack": "r1", "node": "n1"}),
             ("eu", "eu-2", {"level": "7"}),
             ("eu", "eu-1", {"rack": "r1", "node": "n3"}),
         ]
-        state = get(mesos, "/state")
+        state = get_from_master(mesos, "/state")
         assert state["domain"] == EU_1
-        for agents in (state["slaves"], get(mesos, "/slaves")["slaves"]):
+        for agents in (state["slaves"], get_from_master(mesos, "/slaves")["slaves"]):
             first = next(agent for agent in agents if agent["hostname"] == "127.0.0.11")
             second = next(agent for agent in agents if agent["hostname"] == "127.0.0.12")
             assert first["domain"] == EU_1
@@ -119,5 +127,5 @@ def test_remote_regions_are_offered_only_to_region_aware_frameworks(tmp_path: Pa
     with running(
         tmp_path, master_port=0, agent_port=0, agents=2, domains=["eu/1", "us/1"]
     ) as mesos:
-        assert set(offered(mesos, 1)) == {"127.0.0.11"}
-        assert set(offered(mesos, 2, "REGION_AWARE")) == {"127.0.0.11", "127.0.0.12"}
+        assert set(offers_by_host(mesos, 1)) == {"127.0.0.11"}
+        assert set(offers_by_host(mesos, 2, "REGION_AWARE")) == {"127.0.0.11", "127.0.0.12"}

@@ -17,9 +17,10 @@ import pytest
 
 from etcdmesos.local_mesos.embedded import EmbeddedMesos, running
 from etcdmesos.local_mesos.server import Endpoints, Listener
-from tests.local_mesos.embedded.conftest import QUICK, Start
+from tests.local_mesos.embedded.conftest import QUICK, StartMesos
+from tests.local_mesos.embedded.containers import executor_log, is_alive, wait_for_sandbox
 from tests.local_mesos.embedded.scheduler import (
-    Scheduler,
+    RawScheduler,
     command_task,
     control,
     custom_task,
@@ -28,69 +29,72 @@ from tests.local_mesos.embedded.scheduler import (
     post_json,
     request,
 )
-from tests.local_mesos.embedded.test_lifecycle import alive, log, sandbox, until
 from tests.support.free_ports import free_port
-from tests.support.waiting import LIMIT
+from tests.support.waiting import LIMIT, until
 
 Json = dict[str, Any]
 
 
-def launch(scheduler: Scheduler, task_id: str, *steps: str, mode: str = "", **more: Any) -> Json:
+def launch_and_wait(
+    scheduler: RawScheduler, task_id: str, *steps: str, mode: str = "", **overrides: Any
+) -> Json:
     """Launch a task with its own executor, wait until it runs, and return the offer it used."""
-    offer = scheduler.offer()
-    info = executor_info(f"e-{task_id}", mode, **more)
+    offer = scheduler.wait_for_unused_offer()
+    info = executor_info(f"e-{task_id}", mode, **overrides)
     scheduler.accept(offer, custom_task(task_id, offer, info, "TASK_RUNNING", *steps), refuse=0)
-    scheduler.update(task_id, "TASK_RUNNING")
+    scheduler.wait_for_task_status(task_id, "TASK_RUNNING")
     return offer
 
 
-def states(scheduler: Scheduler, task_id: str, since: int) -> list[str]:
+def task_states_since(scheduler: RawScheduler, task_id: str, since: int) -> list[str]:
     """Return the states in a task's updates, from event index `since` on."""
-    told = [one["update"]["status"] for one in scheduler.events[since:] if one["type"] == "UPDATE"]
-    return [one["state"] for one in told if one["task_id"]["value"] == task_id]
+    statuses = [
+        event["update"]["status"] for event in scheduler.events[since:] if event["type"] == "UPDATE"
+    ]
+    return [status["state"] for status in statuses if status["task_id"]["value"] == task_id]
 
 
-@pytest.mark.parametrize(("how", "aware"), [("lose", True), ("pause", False)])
+@pytest.mark.parametrize(("action", "aware"), [("lose", True), ("pause", False)])
 def test_a_silent_agent_is_reported_lost_and_its_task_returns_with_it(
-    start: Start, how: str, aware: bool
+    start_mesos: StartMesos, action: str, aware: bool
 ) -> None:
     """A framework without PARTITION_AWARE gets TASK_LOST instead of TASK_UNREACHABLE."""
-    mesos = start()
+    mesos = start_mesos()
     capabilities = [{"type": "MULTI_ROLE"}] + [{"type": "PARTITION_AWARE"}] * aware
-    with Scheduler(mesos.master, capabilities=capabilities) as scheduler:
-        launch(scheduler, "t")
-        held = scheduler.offer()
-        position = len(scheduler.events)
-        control(mesos, f"agent/{how}", agent="agent1")
-        if how == "pause":
+    with RawScheduler(mesos.master, capabilities=capabilities) as scheduler:
+        launch_and_wait(scheduler, "t")
+        open_offer = scheduler.wait_for_unused_offer()
+        event_index = len(scheduler.events)
+        control(mesos, f"agent/{action}", agent="agent1")
+        if action == "pause":
             with pytest.raises(TimeoutError):
-                quick_get(mesos.agents["agent1"])
-        scheduler.wait(lambda one: one["type"] == "FAILURE", position)
-        told = scheduler.events[position:]
-        assert [one["type"] for one in told] == ["RESCIND", "UPDATE", "FAILURE"]
-        assert told[0]["rescind"] == {"offer_id": held["id"]}
-        status = told[1]["update"]["status"]
+                get_with_short_timeout(mesos.agents["agent1"])
+        scheduler.wait(lambda event: event["type"] == "FAILURE", event_index)
+        events = scheduler.events[event_index:]
+        assert [event["type"] for event in events] == ["RESCIND", "UPDATE", "FAILURE"]
+        assert events[0]["rescind"] == {"offer_id": open_offer["id"]}
+        status = events[1]["update"]["status"]
         assert status["state"] == ("TASK_UNREACHABLE" if aware else "TASK_LOST")
         assert status["message"] == "health check timed out"
         assert status["reason"] == "REASON_AGENT_REMOVED"
         assert "uuid" not in status
         assert int(status["unreachable_time"]["nanoseconds"]) > 0
-        assert told[2]["failure"] == {"agent_id": held["agent_id"]}
+        assert events[2]["failure"] == {"agent_id": open_offer["agent_id"]}
         assert get_json(mesos.master, "/state")["unreachable_slaves"] == 1
-        position = len(scheduler.events)
+        event_index = len(scheduler.events)
         scheduler.call(
-            "RECONCILE", tasks=[{"task_id": {"value": "t"}, "agent_id": held["agent_id"]}]
+            "RECONCILE", tasks=[{"task_id": {"value": "t"}, "agent_id": open_offer["agent_id"]}]
         )
         expected = "TASK_UNREACHABLE" if aware else "TASK_LOST"
-        scheduler.update("t", expected, position)
+        scheduler.wait_for_task_status("t", expected, event_index)
         control(mesos, "agent/return", agent="127.0.0.11")
-        back = scheduler.update("t", "TASK_RUNNING", position)
-        assert back["reason"] == "REASON_AGENT_REREGISTERED"
-        assert back["message"] == "Unreachable agent re-reregistered"
-        assert scheduler.offer()["agent_id"] == held["agent_id"]
+        running_again = scheduler.wait_for_task_status("t", "TASK_RUNNING", event_index)
+        assert running_again["reason"] == "REASON_AGENT_REREGISTERED"
+        assert running_again["message"] == "Unreachable agent re-reregistered"
+        assert scheduler.wait_for_unused_offer()["agent_id"] == open_offer["agent_id"]
 
 
-def quick_get(address: str) -> None:
+def get_with_short_timeout(address: str) -> None:
     connection = http.client.HTTPConnection(address, timeout=0.2)
     try:
         connection.request("GET", "/state")
@@ -99,95 +103,109 @@ def quick_get(address: str) -> None:
         connection.close()
 
 
-def test_a_restarted_agent_recovers_live_executors_and_reports_the_rest(start: Start) -> None:
-    mesos = start(ping_timeouts_max=50, executor_shutdown_grace_period=2)
-    with Scheduler(mesos.master) as scheduler:
-        offer = scheduler.offer()
-        known = [custom_task("rec", offer, executor_info("e-rec"), "TASK_RUNNING")]
+def test_a_restarted_agent_recovers_live_executors_and_reports_the_rest(
+    start_mesos: StartMesos,
+) -> None:
+    mesos = start_mesos(ping_timeouts_max=50, executor_shutdown_grace_period=2)
+    with RawScheduler(mesos.master) as scheduler:
+        offer = scheduler.wait_for_unused_offer()
+        tasks = [custom_task("rec", offer, executor_info("e-rec"), "TASK_RUNNING")]
         norec = executor_info("e-norec", "once")
-        known.append(custom_task("norec", offer, norec, "TASK_RUNNING"))
-        known.append(custom_task("dead", offer, executor_info("e-dead"), "TASK_RUNNING"))
+        tasks.append(custom_task("norec", offer, norec, "TASK_RUNNING"))
+        tasks.append(custom_task("dead", offer, executor_info("e-dead"), "TASK_RUNNING"))
         command = "while [ ! -e go ]; do sleep 0.02; done; exit 3"
-        known.append(command_task("command", offer, command))
-        scheduler.accept(offer, *known, refuse=0)
+        tasks.append(command_task("command", offer, command))
+        scheduler.accept(offer, *tasks, refuse=0)
         for name in ("rec", "norec", "dead", "command"):
-            scheduler.update(name, "TASK_RUNNING")
+            scheduler.wait_for_task_status(name, "TASK_RUNNING")
         pids = {
-            name: next(one["pid"] for one in log(mesos, f"e-{name}") if "pid" in one)
+            name: next(entry["pid"] for entry in executor_log(mesos, f"e-{name}") if "pid" in entry)
             for name in ("rec", "norec", "dead")
         }
-        held = scheduler.offer()
-        position = len(scheduler.events)
-        control(mesos, "agent/kill", agent=held["agent_id"]["value"])
-        scheduler.wait(lambda one: one["type"] == "RESCIND", position)
+        open_offer = scheduler.wait_for_unused_offer()
+        event_index = len(scheduler.events)
+        control(mesos, "agent/kill", agent=open_offer["agent_id"]["value"])
+        scheduler.wait(lambda entry: entry["type"] == "RESCIND", event_index)
         with pytest.raises(ConnectionRefusedError):
             request(mesos.agents["agent1"], "GET", "/health")
-        assert all(alive(pid) for pid in pids.values())
+        assert all(is_alive(pid) for pid in pids.values())
         os.kill(pids["dead"], signal.SIGKILL)
-        (sandbox(mesos, "command") / "go").touch()
-        pids["command"] = scheduler.update("command")["container_status"]["executor_pid"]
-        until(lambda: not alive(pids["dead"]) and not alive(pids["command"]), "both ends")
+        (wait_for_sandbox(mesos, "command") / "go").touch()
+        pids["command"] = scheduler.wait_for_task_status("command")["container_status"][
+            "executor_pid"
+        ]
+        until(
+            lambda: not is_alive(pids["dead"]) and not is_alive(pids["command"]),
+            "both processes have exited",
+        )
         assert control(mesos, "agent/restart", agent="agent1")["state"] == "recovering"
         status, _, text = request(mesos.agents["agent1"], "GET", "/slave(1)/state")
         assert (status, text) == (503, b"Agent has not finished recovery")
         assert request(mesos.agents["agent1"], "GET", "/health")[0] == 200
-        gone = scheduler.update("norec", "TASK_GONE", position)
+        gone = scheduler.wait_for_task_status("norec", "TASK_GONE", event_index)
         assert gone["reason"] == "REASON_EXECUTOR_REREGISTRATION_TIMEOUT"
         assert gone["message"] == "Executor did not reregister within 2secs"
-        assert scheduler.failure("e-norec")["status"] == 9
-        dead = scheduler.update("dead", "TASK_FAILED", position)
+        assert scheduler.wait_for_executor_failure("e-norec")["status"] == 9
+        dead = scheduler.wait_for_task_status("dead", "TASK_FAILED", event_index)
         assert dead["reason"] == "REASON_EXECUTOR_TERMINATED"
-        failures = [one["failure"] for one in scheduler.events if one["type"] == "FAILURE"]
-        assert [one["executor_id"]["value"] for one in failures] == ["e-norec"]
-        assert scheduler.update("command", "TASK_FAILED", position)["message"].endswith("status 3")
+        failures = [entry["failure"] for entry in scheduler.events if entry["type"] == "FAILURE"]
+        assert [entry["executor_id"]["value"] for entry in failures] == ["e-norec"]
+        assert scheduler.wait_for_task_status("command", "TASK_FAILED", event_index)[
+            "message"
+        ].endswith("status 3")
         # The executor that resubscribed accepts more tasks, and was not started twice.
-        offer = scheduler.offer()
+        offer = scheduler.wait_for_unused_offer()
         scheduler.accept(offer, custom_task("more", offer, executor_info("e-rec"), "TASK_FINISHED"))
-        scheduler.update("more", "TASK_FINISHED", position)
-        assert alive(pids["rec"])
-        # An update whose acknowledgement the agent lost may come again, nothing else.
-        assert set(states(scheduler, "rec", position)) <= {"TASK_RUNNING"}
+        scheduler.wait_for_task_status("more", "TASK_FINISHED", event_index)
+        assert is_alive(pids["rec"])
+        # Only an update whose acknowledgement the agent lost may be sent again.
+        assert set(task_states_since(scheduler, "rec", event_index)) <= {"TASK_RUNNING"}
         scheduler.call("RECONCILE", tasks=[])
-        scheduler.update("rec", "TASK_RUNNING", position)
+        scheduler.wait_for_task_status("rec", "TASK_RUNNING", event_index)
 
 
-def test_without_checkpoint_a_dead_agent_loses_its_tasks(start: Start) -> None:
+def test_without_checkpoint_a_dead_agent_loses_its_tasks(start_mesos: StartMesos) -> None:
     """TASK_LOST is sent at once, with Mesos' message and without a UUID."""
-    mesos = start()
-    with Scheduler(mesos.master, checkpoint=False) as scheduler:
-        launch(scheduler, "t")
-        pid = next(one["pid"] for one in log(mesos, "e-t") if "pid" in one)
+    mesos = start_mesos()
+    with RawScheduler(mesos.master, checkpoint=False) as scheduler:
+        launch_and_wait(scheduler, "t")
+        pid = next(entry["pid"] for entry in executor_log(mesos, "e-t") if "pid" in entry)
         control(mesos, "agent/kill", agent="agent1")
-        status = scheduler.update("t", "TASK_LOST")
+        status = scheduler.wait_for_task_status("t", "TASK_LOST")
         assert status["message"] == "Agent 127.0.0.11 disconnected"
         assert status["reason"] == "REASON_AGENT_DISCONNECTED"
         assert "uuid" not in status
         control(mesos, "agent/return", agent="agent1")
-        until(lambda: not alive(pid), "the end of the orphan")
+        until(lambda: not is_alive(pid), "the orphaned executor has exited")
 
 
-def test_losing_a_machine_kills_its_processes_and_fails_its_tasks(start: Start) -> None:
+def test_losing_a_machine_kills_its_processes_and_fails_its_tasks(start_mesos: StartMesos) -> None:
     """TASK_FAILED is reported when the machine returns."""
-    mesos = start(agents=2, ping_timeouts_max=50)
-    with Scheduler(mesos.master) as scheduler:
-        offer = launch(scheduler, "t", "child")
-        place = f"agent{int(offer['hostname'].split('.')[-1]) - 10}"
-        seen = until(lambda: [o for o in log(mesos, "e-t") if "child" in o], "the child")
-        pid = next(one["pid"] for one in log(mesos, "e-t") if "pid" in one)
-        control(mesos, "agent/gone", agent=place)
-        assert not alive(pid)
-        assert not alive(seen[0]["child"])
-        control(mesos, "agent/return", agent=place)
-        assert scheduler.update("t", "TASK_FAILED")["reason"] == "REASON_EXECUTOR_TERMINATED"
+    mesos = start_mesos(agents=2, ping_timeouts_max=50)
+    with RawScheduler(mesos.master) as scheduler:
+        offer = launch_and_wait(scheduler, "t", "child")
+        agent = f"agent{int(offer['hostname'].split('.')[-1]) - 10}"
+        child_entries = until(
+            lambda: [o for o in executor_log(mesos, "e-t") if "child" in o], "the child"
+        )
+        pid = next(entry["pid"] for entry in executor_log(mesos, "e-t") if "pid" in entry)
+        control(mesos, "agent/gone", agent=agent)
+        assert not is_alive(pid)
+        assert not is_alive(child_entries[0]["child"])
+        control(mesos, "agent/return", agent=agent)
+        assert (
+            scheduler.wait_for_task_status("t", "TASK_FAILED")["reason"]
+            == "REASON_EXECUTOR_TERMINATED"
+        )
 
 
-def test_after_a_master_failover_the_framework_recovers_its_tasks(start: Start) -> None:
+def test_after_a_master_failover_the_framework_recovers_its_tasks(start_mesos: StartMesos) -> None:
     """The stream is cut, and the new master responds with 503 until it has recovered."""
-    mesos = start(agents=2)
-    with Scheduler(mesos.master) as scheduler:
-        launch(scheduler, "t")
+    mesos = start_mesos(agents=2)
+    with RawScheduler(mesos.master) as scheduler:
+        launch_and_wait(scheduler, "t")
         before = get_json(mesos.master, "/state")["id"]
-        position = len(scheduler.events)
+        event_index = len(scheduler.events)
         answer = control(mesos, "master/failover", recovery=1.5, agents_after=60)
         assert scheduler.wait_end().startswith("EOF"), "no last chunk"
         state = get_json(mesos.master, "/state")
@@ -196,98 +214,111 @@ def test_after_a_master_failover_the_framework_recovers_its_tasks(start: Start) 
         call: Json = {"type": "SUBSCRIBE", "subscribe": {"framework_info": scheduler.info}}
         refused = post_json(mesos.master, "/api/v1/scheduler", call)
         assert refused == (503, b"Master has not finished recovery")
-        until(lambda: subscribable(mesos, call), "the end of the recovery")
+        until(lambda: master_has_recovered(mesos, call), "the master has recovered")
         scheduler.subscribe()
         scheduler.call("RECONCILE", tasks=[{"task_id": {"value": "t"}}])
         for agent in mesos.agents:  # otherwise they would take up to a minute to re-register
             control(mesos, "agent/lose", agent=agent)
             control(mesos, "agent/return", agent=agent)
-        scheduler.offer()
-        until(lambda: not get_json(mesos.master, "/state")["recovered_slaves"], "the agents")
-        assert states(scheduler, "t", position) == [], "no answer while agents are missing"
+        scheduler.wait_for_unused_offer()
+        until(
+            lambda: not get_json(mesos.master, "/state")["recovered_slaves"],
+            "all agents have re-registered",
+        )
+        assert task_states_since(scheduler, "t", event_index) == [], (
+            "no answer while agents are missing"
+        )
         scheduler.call("RECONCILE", tasks=[{"task_id": {"value": "t"}}])
-        status = scheduler.update("t", "TASK_RUNNING", position)
+        status = scheduler.wait_for_task_status("t", "TASK_RUNNING", event_index)
         assert status["message"] == "Reconciliation: Latest task state"
         unknown = [{"task_id": {"value": "never"}}]
         scheduler.call("RECONCILE", tasks=unknown)
-        scheduler.update("never", "TASK_UNKNOWN", position)
+        scheduler.wait_for_task_status("never", "TASK_UNKNOWN", event_index)
         scheduler.call("KILL", task_id={"value": "t"})
-        scheduler.update("t", "TASK_KILLED", position)
+        scheduler.wait_for_task_status("t", "TASK_KILLED", event_index)
 
 
-def test_a_new_master_remembers_unreachable_agents(start: Start) -> None:
-    """The registry lists them: Master::_recover takes `registry.unreachable()` into
-    `slaves.unreachable`, and `registry.slaves()` into `slaves.recovered`."""
-    mesos = start(agents=2)
-    with Scheduler(mesos.master) as scheduler:
-        offer = launch(scheduler, "t")
+def test_a_new_master_remembers_unreachable_agents(start_mesos: StartMesos) -> None:
+    """The registry lists the unreachable agents.
+
+    Master::_recover copies `registry.unreachable()` into `slaves.unreachable`, and
+    `registry.slaves()` into `slaves.recovered`.
+    """
+    mesos = start_mesos(agents=2)
+    with RawScheduler(mesos.master) as scheduler:
+        offer = launch_and_wait(scheduler, "t")
         control(mesos, "agent/lose", agent=offer["hostname"])
-        scheduler.update("t", "TASK_UNREACHABLE")
-        position = len(scheduler.events)
+        scheduler.wait_for_task_status("t", "TASK_UNREACHABLE")
+        event_index = len(scheduler.events)
         control(mesos, "master/failover", recovery=0, agents_after=0)
         scheduler.wait_end()
         scheduler.subscribe()
         state = get_json(mesos.master, "/state")
         assert state["unreachable_slaves"] == 1
-        assert offer["agent_id"]["value"] not in [one["id"] for one in state["recovered_slaves"]]
+        assert offer["agent_id"]["value"] not in [
+            agent["id"] for agent in state["recovered_slaves"]
+        ]
         scheduler.call(
             "RECONCILE", tasks=[{"task_id": {"value": "t"}, "agent_id": offer["agent_id"]}]
         )
-        status = scheduler.update("t", "TASK_UNREACHABLE", position)
+        status = scheduler.wait_for_task_status("t", "TASK_UNREACHABLE", event_index)
         assert status["message"] == "Reconciliation: Task is unreachable"
         control(mesos, "agent/return", agent=offer["hostname"])
-        status = scheduler.update("t", "TASK_RUNNING", position)
+        status = scheduler.wait_for_task_status("t", "TASK_RUNNING", event_index)
         assert status["message"] == "Unreachable agent re-reregistered"
         assert get_json(mesos.master, "/state")["unreachable_slaves"] == 0
 
 
-def test_tasks_that_a_returning_agent_does_not_list_are_forgotten(start: Start) -> None:
-    """No update is sent: Master::__reregisterSlave drops all of the agent's `unreachableTasks`
-    ("All tasks from this agent are now reachable so clean them up")."""
-    mesos = start()
-    with Scheduler(mesos.master, checkpoint=False) as scheduler:
-        offer = launch(scheduler, "t")
-        # A frozen agent's connection stands, so the task is not lost with it.
+def test_tasks_that_a_returning_agent_does_not_list_are_forgotten(start_mesos: StartMesos) -> None:
+    """The master sends no update for them.
+
+    Master::__reregisterSlave drops all of the agent's `unreachableTasks` ("All tasks from this
+    agent are now reachable so clean them up").
+    """
+    mesos = start_mesos()
+    with RawScheduler(mesos.master, checkpoint=False) as scheduler:
+        offer = launch_and_wait(scheduler, "t")
+        # A frozen agent's connection stays open, so the task is not lost with it.
         control(mesos, "agent/pause", agent="agent1")
-        scheduler.update("t", "TASK_UNREACHABLE")
+        scheduler.wait_for_task_status("t", "TASK_UNREACHABLE")
         [framework] = get_json(mesos.master, "/state")["frameworks"]
-        assert [one["id"] for one in framework["unreachable_tasks"]] == ["t"]
-        position = len(scheduler.events)
-        # Without checkpoint the new daemon knows nothing of it.
+        assert [task["id"] for task in framework["unreachable_tasks"]] == ["t"]
+        event_index = len(scheduler.events)
+        # Without checkpointing, the restarted agent does not know the task.
         control(mesos, "agent/restart", agent="agent1")
-        assert scheduler.offer()["agent_id"] == offer["agent_id"]
+        assert scheduler.wait_for_unused_offer()["agent_id"] == offer["agent_id"]
         [framework] = get_json(mesos.master, "/state")["frameworks"]
         assert framework["unreachable_tasks"] == []
-        assert states(scheduler, "t", position) == []
+        assert task_states_since(scheduler, "t", event_index) == []
         scheduler.call(
             "RECONCILE", tasks=[{"task_id": {"value": "t"}, "agent_id": offer["agent_id"]}]
         )
-        scheduler.update("t", "TASK_GONE", position)
+        scheduler.wait_for_task_status("t", "TASK_GONE", event_index)
 
 
-def subscribable(mesos: EmbeddedMesos, call: Json) -> bool:
+def master_has_recovered(mesos: EmbeddedMesos, call: Json) -> bool:
     return post_json(mesos.master, "/api/v1/scheduler", {**call, "subscribe": {}})[0] != 503
 
 
-def test_messages_can_be_dropped_or_delayed_and_offers_rescinded(start: Start) -> None:
-    """A dropped update is sent again; delayed offers come later; rescinded ones are void."""
-    mesos = start()
+def test_messages_can_be_dropped_or_delayed_and_offers_rescinded(start_mesos: StartMesos) -> None:
+    """A dropped update is resent, delayed offers arrive later, and rescinded ones are invalid."""
+    mesos = start_mesos()
     control(mesos, "messages/drop", kind="StatusUpdate", direction="to_master", count=1)
     control(mesos, "messages/delay", kind="Offers", direction="to_scheduler", seconds=0.3)
     began = time.monotonic()
-    with Scheduler(mesos.master) as scheduler:
-        offer = scheduler.offer()
+    with RawScheduler(mesos.master) as scheduler:
+        offer = scheduler.wait_for_unused_offer()
         assert time.monotonic() - began >= 0.3
         scheduler.accept(offer, command_task("c", offer, "sleep 600"), refuse=0)
         began = time.monotonic()
-        scheduler.update("c", "TASK_STARTING")
+        scheduler.wait_for_task_status("c", "TASK_STARTING")
         assert time.monotonic() - began >= 0.29, "the first was dropped, the retry came"
-        offer = scheduler.offer()
-        taken = control(mesos, "offers/rescind")
-        assert taken == {"rescinded": [offer["id"]["value"]]}
-        scheduler.wait(lambda one: one.get("rescind") == {"offer_id": offer["id"]})
+        offer = scheduler.wait_for_unused_offer()
+        result = control(mesos, "offers/rescind")
+        assert result == {"rescinded": [offer["id"]["value"]]}
+        scheduler.wait(lambda event: event.get("rescind") == {"offer_id": offer["id"]})
         scheduler.accept(offer, command_task("late", offer, "true"))
-        message = scheduler.update("late", "TASK_DROPPED")["message"]
+        message = scheduler.wait_for_task_status("late", "TASK_DROPPED")["message"]
         assert message.endswith(f"Offer {offer['id']['value']} is no longer valid")
         assert control(mesos, "messages/clear") == {"cleared": 0}
 
@@ -305,15 +336,15 @@ BAD_CALLS: list[tuple[str, Any, str]] = [
 
 @pytest.mark.parametrize(("path", "body", "text"), BAD_CALLS)
 def test_an_invalid_control_call_gets_400_with_a_one_line_error(
-    shared: EmbeddedMesos, path: str, body: Any, text: str
+    shared_mesos: EmbeddedMesos, path: str, body: Any, text: str
 ) -> None:
-    address = shared.control.removeprefix("http://")
+    address = shared_mesos.control.removeprefix("http://")
     status, answer = post_json(address, f"/control/{path}", body)
     assert status == 400
     assert answer.decode().startswith(text)
     assert answer.count(b"\n") == 1
     agents = get_json(address, "/control/agents")["agents"]
-    assert [one["state"] for one in agents] == ["up", "up", "up"]
+    assert [agent["state"] for agent in agents] == ["up", "up", "up"]
 
 
 @pytest.mark.parametrize(
@@ -328,7 +359,7 @@ def test_an_invalid_control_call_gets_400_with_a_one_line_error(
 def test_the_embedded_mesos_rejects_invalid_options(
     tmp_path: Path, options: dict[str, Any], text: str
 ) -> None:
-    """ValueError with one line, before anything starts."""
+    """A one-line ValueError is raised before anything starts."""
     with pytest.raises(ValueError, match=f"^{text}$"), running(tmp_path, **options):
         pass
 
@@ -352,14 +383,19 @@ def test_a_start_on_a_busy_port_names_the_address_and_leaks_nothing(tmp_path: Pa
 
 def test_stopping_kills_all_executors_and_closes_all_ports(tmp_path: Path) -> None:
     with running(tmp_path, agents=1, **QUICK) as mesos:
-        scheduler = Scheduler(mesos.master)
+        scheduler = RawScheduler(mesos.master)
         scheduler.subscribe()
-        launch(scheduler, "t", "child", mode="stubborn")
-        until(lambda: [o for o in log(mesos, "e-t") if "child" in o], "the child")
-        pids = [one[name] for one in log(mesos, "e-t") for name in ("pid", "child") if name in one]
+        launch_and_wait(scheduler, "t", "child", mode="stubborn")
+        until(lambda: [o for o in executor_log(mesos, "e-t") if "child" in o], "the child")
+        pids = [
+            entry[name]
+            for entry in executor_log(mesos, "e-t")
+            for name in ("pid", "child")
+            if name in entry
+        ]
         addresses = [mesos.master, mesos.control.removeprefix("http://"), *mesos.agents.values()]
     assert len(pids) == 2
-    assert not any(alive(pid) for pid in pids)
+    assert not any(is_alive(pid) for pid in pids)
     scheduler.wait_end()
     scheduler.disconnect()
     for address in addresses:
@@ -371,7 +407,7 @@ def test_stopping_kills_all_executors_and_closes_all_ports(tmp_path: Path) -> No
 def test_killing_a_listener_closes_its_client_connections(turns: int) -> None:
     """This holds at every stage of accepting the connection."""
 
-    async def meet() -> None:
+    async def connect_and_kill() -> None:
         listener = Listener("127.0.0.1", 0, Endpoints("/"))
         await listener.open()
         with socket.create_connection(("127.0.0.1", listener.port), timeout=LIMIT) as client:
@@ -381,4 +417,4 @@ def test_killing_a_listener_closes_its_client_connections(turns: int) -> None:
             with contextlib.suppress(ConnectionResetError):
                 assert client.recv(1) == b""
 
-    asyncio.run(meet())
+    asyncio.run(connect_and_kill())

@@ -19,25 +19,25 @@ from tests.support.waiting import LIMIT
 CONTENT = b"x" * 100_000
 
 
-class Server:
+class FileServer:
     """Serves CONTENT under any path, and records the method of each request."""
 
     def __init__(self) -> None:
-        self.asked: list[str] = []
-        self.says_size = True
+        self.methods: list[str] = []
+        self.sends_content_length = True
         self.statuses: dict[str, int] = {}
         """The response status for each HTTP method.  The default is 200."""
-        self.go_on = threading.Event()
+        self.may_respond = threading.Event()
         """A GET is answered once this is set."""
-        self.go_on.set()
+        self.may_respond.set()
         outer = self
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
-                outer.asked.append(self.command)
-                outer.go_on.wait(60)
+                outer.methods.append(self.command)
+                outer.may_respond.wait(60)
                 self.send_response(outer.statuses.get(self.command, 200))
-                if outer.says_size:
+                if outer.sends_content_length:
                     self.send_header("Content-Length", str(len(CONTENT)))
                 self.end_headers()
                 if self.command == "GET":
@@ -59,10 +59,10 @@ class Server:
 
 
 @pytest.fixture
-def server() -> Iterator[Server]:
-    server = Server()
+def server() -> Iterator[FileServer]:
+    server = FileServer()
     yield server
-    server.go_on.set()
+    server.may_respond.set()
     server.close()
 
 
@@ -74,7 +74,7 @@ def fetcher(tmp_path: Path) -> Iterator[Fetcher]:
 
 
 @pytest.fixture
-def sandbox(tmp_path: Path) -> Callable[[str], Path]:
+def make_sandbox(tmp_path: Path) -> Callable[[str], Path]:
     def make(name: str) -> Path:
         (tmp_path / name).mkdir()
         return tmp_path / name
@@ -82,57 +82,57 @@ def sandbox(tmp_path: Path) -> Callable[[str], Path]:
     return make
 
 
-def wanted(server: Server) -> list[dict[str, Any]]:
+def cached_uris(server: FileServer) -> list[dict[str, Any]]:
     return [{"value": server.uri, "cache": True, "executable": True}]
 
 
 def test_later_tasks_get_a_cached_copy_without_a_request(
-    fetcher: Fetcher, server: Server, sandbox: Callable[[str], Path]
+    fetcher: Fetcher, server: FileServer, make_sandbox: Callable[[str], Path]
 ) -> None:
     """Each task has its own copy, so its changes do not affect the next task."""
     for name in ("first", "second", "third"):
-        box = sandbox(name)
-        fetcher.fetch(wanted(server), box).result(LIMIT)
-        assert (box / "etcd").read_bytes() == CONTENT
-        assert (box / "etcd").stat().st_mode & 0o777 == 0o755
-        (box / "etcd").write_bytes(b"spoilt")
-    assert server.asked == ["HEAD", "GET"]
+        sandbox = make_sandbox(name)
+        fetcher.fetch(cached_uris(server), sandbox).result(LIMIT)
+        assert (sandbox / "etcd").read_bytes() == CONTENT
+        assert (sandbox / "etcd").stat().st_mode & 0o777 == 0o755
+        (sandbox / "etcd").write_bytes(b"spoilt")
+    assert server.methods == ["HEAD", "GET"]
 
 
 def test_concurrent_fetches_share_one_download(
-    fetcher: Fetcher, server: Server, sandbox: Callable[[str], Path]
+    fetcher: Fetcher, server: FileServer, make_sandbox: Callable[[str], Path]
 ) -> None:
-    server.go_on.clear()
-    boxes = [sandbox(str(number)) for number in range(3)]
-    fetched = [fetcher.fetch(wanted(server), box) for box in boxes]
-    server.go_on.set()
-    assert not wait(fetched, 10).not_done
-    assert [(box / "etcd").read_bytes() for box in boxes] == [CONTENT] * 3
-    assert server.asked == ["HEAD", "GET"]
+    server.may_respond.clear()
+    sandboxes = [make_sandbox(str(number)) for number in range(3)]
+    fetches = [fetcher.fetch(cached_uris(server), sandbox) for sandbox in sandboxes]
+    server.may_respond.set()
+    assert not wait(fetches, 10).not_done
+    assert [(sandbox / "etcd").read_bytes() for sandbox in sandboxes] == [CONTENT] * 3
+    assert server.methods == ["HEAD", "GET"]
 
 
 @pytest.mark.parametrize("broken", ["no size", "no HEAD"])
 def test_an_uncacheable_file_is_fetched_directly_into_each_sandbox(
-    fetcher: Fetcher, server: Server, sandbox: Callable[[str], Path], broken: str
+    fetcher: Fetcher, server: FileServer, make_sandbox: Callable[[str], Path], broken: str
 ) -> None:
     if broken == "no size":
-        server.says_size = False
+        server.sends_content_length = False
     else:
         server.statuses["HEAD"] = 405
     for name in ("first", "second"):
-        box = sandbox(name)
-        fetcher.fetch(wanted(server), box).result(LIMIT)
-        assert (box / "etcd").read_bytes() == CONTENT
-        assert "Reverting to fetching directly into the sandbox" in (box / "stderr").read_text()
-    assert server.asked == ["HEAD", "GET"] * 2
+        sandbox = make_sandbox(name)
+        fetcher.fetch(cached_uris(server), sandbox).result(LIMIT)
+        assert (sandbox / "etcd").read_bytes() == CONTENT
+        assert "Reverting to fetching directly into the sandbox" in (sandbox / "stderr").read_text()
+    assert server.methods == ["HEAD", "GET"] * 2
 
 
 def test_a_missing_file_fails_the_fetch_and_the_failure_is_not_cached(
-    fetcher: Fetcher, server: Server, sandbox: Callable[[str], Path]
+    fetcher: Fetcher, server: FileServer, make_sandbox: Callable[[str], Path]
 ) -> None:
     server.statuses = {"HEAD": 404, "GET": 404}
     with pytest.raises(FetchError, match="404"):
-        fetcher.fetch(wanted(server), sandbox("first")).result(LIMIT)
+        fetcher.fetch(cached_uris(server), make_sandbox("first")).result(LIMIT)
     server.statuses = {}
-    fetcher.fetch(wanted(server), sandbox("second")).result(LIMIT)
-    assert server.asked == ["HEAD", "GET", "HEAD", "GET"]
+    fetcher.fetch(cached_uris(server), make_sandbox("second")).result(LIMIT)
+    assert server.methods == ["HEAD", "GET", "HEAD", "GET"]

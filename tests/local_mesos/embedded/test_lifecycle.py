@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import subprocess
 import sys
 import threading
@@ -16,9 +15,10 @@ import pytest
 
 from etcdmesos.local_mesos import process_tree
 from etcdmesos.local_mesos.embedded import EmbeddedMesos
-from tests.local_mesos.embedded.conftest import Start
+from tests.local_mesos.embedded.conftest import StartMesos
+from tests.local_mesos.embedded.containers import is_alive, wait_for_sandbox
 from tests.local_mesos.embedded.scheduler import (
-    Scheduler,
+    RawScheduler,
     command_task,
     custom_task,
     executor_info,
@@ -32,45 +32,24 @@ pytestmark = pytest.mark.real
 Json = dict[str, Any]
 
 
-def alive(pid: int) -> bool:
-    """Return whether the process exists and is not a zombie."""
-    try:
-        return " Z " not in Path(f"/proc/{pid}/stat").read_text()
-    except OSError:
-        return False
-
-
-def sandbox(mesos: EmbeddedMesos, executor_id: str) -> Path:
-    """Wait for the sandbox of an executor's latest run, and return its path."""
-    pattern = f"agent*/slaves/*/frameworks/*/executors/{executor_id}/runs/latest"
-    paths = until(lambda: list(mesos.work_dir.glob(pattern)), "a sandbox")
-    return Path(paths[0])
-
-
-def log(mesos: EmbeddedMesos, executor_id: str) -> list[Json]:
-    """Return the entries of a tiny executor's events.log."""
-    path = sandbox(mesos, executor_id) / "events.log"
-    return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
-
-
-def test_command_tasks_report_how_their_command_exited(shared: EmbeddedMesos) -> None:
+def test_command_tasks_report_how_their_command_exited(shared_mesos: EmbeddedMesos) -> None:
     """Mesos' built-in command executor runs them."""
     commands = {"good": "echo hello", "bad": "exit 3", "long": "sleep 1000"}
-    words = {"good": "exited with status 0", "bad": "exited with status 3"}
-    words["long"] = "terminated with signal Terminated"
-    ends = {"good": "TASK_FINISHED", "bad": "TASK_FAILED", "long": "TASK_KILLED"}
-    with Scheduler(shared.master) as scheduler:
-        offer = scheduler.offer()
+    messages = {"good": "exited with status 0", "bad": "exited with status 3"}
+    messages["long"] = "terminated with signal Terminated"
+    final_states = {"good": "TASK_FINISHED", "bad": "TASK_FAILED", "long": "TASK_KILLED"}
+    with RawScheduler(shared_mesos.master) as scheduler:
+        offer = scheduler.wait_for_unused_offer()
         tasks = [command_task(name, offer, command) for name, command in commands.items()]
         scheduler.accept(offer, *tasks)
         for name in commands:
-            scheduler.update(name, "TASK_STARTING")
-            scheduler.update(name, "TASK_RUNNING")
+            scheduler.wait_for_task_status(name, "TASK_STARTING")
+            scheduler.wait_for_task_status(name, "TASK_RUNNING")
         scheduler.call("KILL", task_id={"value": "long"})
-        scheduler.update("long", "TASK_KILLING")
-        for name, state in ends.items():
-            status = scheduler.update(name, state)
-            assert status["message"] == f"Command {words[name]}"
+        scheduler.wait_for_task_status("long", "TASK_KILLING")
+        for name, state in final_states.items():
+            status = scheduler.wait_for_task_status(name, state)
+            assert status["message"] == f"Command {messages[name]}"
             assert status["source"] == "SOURCE_EXECUTOR"
 
 
@@ -78,12 +57,12 @@ class CountingServer:
     """An HTTP server that records the fetcher's requests."""
 
     def __init__(self, content: bytes) -> None:
-        self.asked: list[tuple[str, str]] = []
+        self.requests: list[tuple[str, str]] = []
         outer = self
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
-                outer.asked.append((self.command, self.path))
+                outer.requests.append((self.command, self.path))
                 self.send_response(200)
                 self.send_header("Content-Length", str(len(content)))
                 self.end_headers()
@@ -108,14 +87,14 @@ class CountingServer:
         self._server.server_close()
 
 
-def test_the_fetcher_caches_extracts_and_renames(start: Start, tmp_path: Path) -> None:
+def test_the_fetcher_caches_extracts_and_renames(start_mesos: StartMesos, tmp_path: Path) -> None:
     """Executors that start together share one HEAD and one GET for a cached file."""
     (tmp_path / "f.txt").write_text("inside")
     archive = tmp_path / "arc.tar.gz"
     subprocess.run(["tar", "-C", tmp_path, "-czf", archive, "f.txt"], check=True)
-    mesos = start()
-    with CountingServer(b"x" * 3_000_000) as server, Scheduler(mesos.master) as scheduler:
-        offer = scheduler.offer()
+    mesos = start_mesos()
+    with CountingServer(b"x" * 3_000_000) as server, RawScheduler(mesos.master) as scheduler:
+        offer = scheduler.wait_for_unused_offer()
         tasks = []
         for number in range(3):
             info = executor_info(f"f{number}")
@@ -131,26 +110,26 @@ def test_the_fetcher_caches_extracts_and_renames(start: Start, tmp_path: Path) -
             tasks.append(custom_task(f"f{number}", offer, info, "TASK_RUNNING"))
         scheduler.accept(offer, *tasks)
         for number in range(3):
-            scheduler.update(f"f{number}", "TASK_RUNNING")
-        asked = [one for one in server.asked if one[1] == "/cached.bin"]
-        assert asked == [("HEAD", "/cached.bin"), ("GET", "/cached.bin")]
-        box = sandbox(mesos, "f0")
-        assert (box / "cached.bin").stat().st_size == 3_000_000
-        assert (box / "f.txt").read_text() == "inside"
-        assert (box / "arc.tar.gz").exists()
-        assert (box / "out/renamed").stat().st_size == 3_000_000
-        assert (box / "tiny_executor.py").stat().st_mode & 0o777 == 0o755
+            scheduler.wait_for_task_status(f"f{number}", "TASK_RUNNING")
+        requests = [entry for entry in server.requests if entry[1] == "/cached.bin"]
+        assert requests == [("HEAD", "/cached.bin"), ("GET", "/cached.bin")]
+        sandbox = wait_for_sandbox(mesos, "f0")
+        assert (sandbox / "cached.bin").stat().st_size == 3_000_000
+        assert (sandbox / "f.txt").read_text() == "inside"
+        assert (sandbox / "arc.tar.gz").exists()
+        assert (sandbox / "out/renamed").stat().st_size == 3_000_000
+        assert (sandbox / "tiny_executor.py").stat().st_mode & 0o777 == 0o755
         agent = mesos.agents["agent1"]
-        path = f"/files/read?path={box.resolve()}/f.txt&offset=2&length=3"
+        path = f"/files/read?path={sandbox.resolve()}/f.txt&offset=2&length=3"
         assert get_json(agent, path) == {"data": "sid", "offset": 2}
-        names = [one["path"].rpartition("/")[2] for one in browse(agent, box.resolve())]
+        names = [entry["path"].rpartition("/")[2] for entry in browse(agent, sandbox.resolve())]
         assert names == sorted(names)
         assert {"stdout", "stderr", "cached.bin", "out"} <= set(names)
 
 
 def browse(agent: str, path: Path) -> list[Json]:
-    found: list[Json] = get_json(agent, f"/files/browse?path={path}")
-    return found
+    entries: list[Json] = get_json(agent, f"/files/browse?path={path}")
+    return entries
 
 
 # Processes that are hard to find: a child in its own session, and a tree with no environment.
@@ -165,17 +144,17 @@ COMMANDS = {
 def test_killing_the_embedded_mesos_ends_all_task_processes(
     tmp_path: Path, signal_number: int, command: str
 ) -> None:
-    """SIGKILL of the process that hosts it ends every container, children with them."""
+    """Killing the host process stops every container, including child processes."""
     script = (
         "import sys, time\n"
         "from etcdmesos.local_mesos.embedded import running\n"
         "from tests.local_mesos.embedded.scheduler import *\n"
         f"with running({str(tmp_path)!r}, master_port=0, agent_port=0, agents=1) as mesos:\n"
-        "    with Scheduler(mesos.master) as scheduler:\n"
-        "        offer = scheduler.offer()\n"
+        "    with RawScheduler(mesos.master) as scheduler:\n"
+        "        offer = scheduler.wait_for_unused_offer()\n"
         f"        task = command_task('c', offer, {COMMANDS[command]!r})\n"
         "        scheduler.accept(offer, task)\n"
-        "        status = scheduler.update('c', 'TASK_RUNNING')\n"
+        "        status = scheduler.wait_for_task_status('c', 'TASK_RUNNING')\n"
         "        print(status['container_status']['executor_pid'], flush=True)\n"
         "        time.sleep(600)\n"
     )
@@ -187,15 +166,21 @@ def test_killing_the_embedded_mesos_ends_all_task_processes(
     host.send_signal(signal_number)
     host.wait()
     host.stdout.close()
-    until(lambda: not any(alive(one) for one in processes), "the end of the container")
-    until(lambda: not marked(tmp_path), "the end of what left its session")
+    until(
+        lambda: not any(is_alive(process) for process in processes),
+        "the container's processes have exited",
+    )
+    until(
+        lambda: not processes_with_sandbox_in(tmp_path),
+        "the processes that left its session have exited",
+    )
 
 
-def marked(directory: Path) -> list[int]:
+def processes_with_sandbox_in(directory: Path) -> list[int]:
     """Return the IDs of the processes whose MESOS_SANDBOX is under `directory`."""
-    found = []
+    pids = []
     for entry in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             if f"MESOS_SANDBOX={directory}".encode() in (entry / "environ").read_bytes():
-                found.append(int(entry.name))
-    return found
+                pids.append(int(entry.name))
+    return pids

@@ -21,7 +21,7 @@ ctypes.CDLL(None).pthread_exit(None)
 
 
 @contextmanager
-def server(sandbox, port):
+def slow_server(sandbox, port):
     """Run a server that is slow to exit.  Closing its input ends only its main thread."""
     with subprocess.Popen(
         [sys.executable, "-c", SERVER, str(port)],
@@ -39,14 +39,14 @@ def server(sandbox, port):
 
 def test_kill_waits_for_a_process_that_it_found_by_its_sandbox(tmp_path):
     port = free_port()
-    with server(tmp_path / "sandbox", port):
+    with slow_server(tmp_path / "sandbox", port):
         process_tree.kill(set(), directories=(f"{tmp_path}/",))
         assert not is_listening("127.0.0.1", port)
 
 
 def test_kill_waits_for_threads_that_outlive_the_main_thread(tmp_path):
     port = free_port()
-    with server(tmp_path / "sandbox", port) as process:
+    with slow_server(tmp_path / "sandbox", port) as process:
         process.stdin.close()
         status = Path(f"/proc/{process.pid}/status")
         until(lambda: "zombie" in status.read_text(), "the main thread has exited")

@@ -20,16 +20,16 @@ Json = dict[str, Any]
 def test_recordio_decodes_the_same_records_however_the_bytes_are_split() -> None:
     records = [b"", b"x", b"\n1\n", bytes(range(256)) * 20, b"12345"]
     stream = b"".join(json_text.encode_record(record) for record in records)
-    chance = random.Random(7)
+    rng = random.Random(7)
     for _ in range(200):
         decoder = json_text.RecordIoDecoder()
-        found: list[bytes] = []
+        decoded: list[bytes] = []
         position = 0
         while position < len(stream):
-            step = chance.choice([1, 2, 3, 50, 4000])
-            found += decoder.feed(stream[position : position + step])
+            step = rng.choice([1, 2, 3, 50, 4000])
+            decoded += decoder.feed(stream[position : position + step])
             position += step
-        assert found == records
+        assert decoded == records
 
 
 def test_recordio_frames_as_mesos_does() -> None:
@@ -46,39 +46,39 @@ def test_recordio_refuses_a_bad_length(garbage: bytes) -> None:
         json_text.RecordIoDecoder().feed(garbage)
 
 
-def whole() -> Resources:
+def agent_resources() -> Resources:
     return Resources({"cpus": 1000, "mem": 1024000}, {"ports": ((31000, 31099),)})
 
 
 def test_resource_arithmetic_has_no_rounding_errors() -> None:
-    rest = whole()
+    rest = agent_resources()
     part = Resources({"cpus": 100, "mem": 32000}, {"ports": ((31005, 31006),)})
     for _ in range(1000):
         rest = rest - part
         assert rest.scalar("cpus") == 0.9
         assert not rest.contains(part)
         rest = rest + part
-        assert rest == whole()
+        assert rest == agent_resources()
 
 
 def test_resources_print_as_mesos_does() -> None:
     """The formats are those of TASK_ERROR messages and of /state."""
-    assert resources.describe(whole(), "*") == (
+    assert resources.describe(agent_resources(), "*") == (
         "ports(allocated: *):[31000-31099]; cpus(allocated: *):1; mem(allocated: *):1024"
     )
-    left = whole() - Resources({}, {"ports": ((31005, 31006),)})
-    assert resources.summary(left)["ports"] == "[31000-31004, 31007-31099]"
+    remaining = agent_resources() - Resources({}, {"ports": ((31005, 31006),)})
+    assert resources.summary(remaining)["ports"] == "[31000-31004, 31007-31099]"
 
 
 def test_unreserved_resources_do_not_contain_reserved_ones() -> None:
     reserved = [{"name": "cpus", "type": "SCALAR", "scalar": {"value": 0.5}, "role": "r"}]
-    assert not whole().contains(resources.parse(reserved))
+    assert not agent_resources().contains(resources.parse(reserved))
     with pytest.raises(ValueError, match="SET"):
         resources.parse([{"name": "zone", "type": "SET"}])
 
 
 def test_disk_and_ports_alone_are_not_offered() -> None:
-    assert offers.is_allocatable(whole())
+    assert offers.is_allocatable(agent_resources())
     assert not offers.is_allocatable(Resources({"disk": 10**9}, {"ports": ((1, 9),)}))
 
 
@@ -90,8 +90,8 @@ def test_a_status_update_is_resent_until_acknowledged_before_the_next_is_sent() 
     """The first update is resent with backoff and the latest state until it is acknowledged."""
     clock, sent = Clock(), []
 
-    def send(said: StatusUpdate) -> None:
-        sent.append((clock.now, said.status["uuid"], said.latest_state))
+    def send(update: StatusUpdate) -> None:
+        sent.append((clock.now, update.status["uuid"], update.latest_state))
 
     updates = StatusUpdateManager(Daemon(clock), send, {}, 10.0, 600.0)
     updates.resume()
@@ -109,7 +109,7 @@ def test_a_status_update_is_resent_until_acknowledged_before_the_next_is_sent() 
 
 
 def test_offers_from_different_agents_cannot_be_accepted_together() -> None:
-    """Offers of two agents can't be accepted together; of one agent they can."""
+    """Offers from the same agent can be accepted together."""
     offers = {"o1": "s1", "o2": "s1", "o3": "s2"}
     assert validation.offers_error(["o1", "o2"], offers) is None
     error = validation.offers_error(["o1", "o3"], offers)
@@ -122,5 +122,5 @@ def test_offers_from_different_agents_cannot_be_accepted_together() -> None:
     [(4, "4secs"), (900, "15mins"), (0.5, "500ms"), (2.5, "2.5secs"), (86400, "1days")],
 )
 def test_durations_print_as_mesos_does(seconds: float, text: str) -> None:
-    """The unit is the largest that fits without a rest."""
+    """The unit is the largest one that leaves no remainder."""
     assert format_duration(seconds) == text

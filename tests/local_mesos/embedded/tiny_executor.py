@@ -1,10 +1,13 @@
-"""A custom executor for the tests, standard library only: does what its tasks' data says.
+"""A custom executor for the tests, which runs the script in each task's data.
 
-The data of a task is JSON: {"steps": [...]}. Steps are task states, "sleep:S", "exit:N",
-"signal:N", "child" (leaves a process behind), "message:TEXT", "environment". Variable: TINY_MODE
-`silent` never subscribes, `exitN` exits at once, `stubborn` ignores KILL and SHUTDOWN,
-`once` does not subscribe again, `forgets` does not name its tasks when it does, `uuid8` makes
-UUIDs of version 8. What it sees is logged to `events.log` in its sandbox.
+It uses only the standard library, and logs what it sees to `events.log` in its sandbox.
+
+A task's data is JSON: {"steps": [...]}.  A step is a task state, "sleep:S", "exit:N", "signal:N",
+"child" (leaves a process behind), "message:TEXT" or "environment".
+
+TINY_MODE selects a fault.  `silent` never subscribes, `exitN` exits at once, and `stubborn` ignores
+KILL and SHUTDOWN.  `once` does not resubscribe, and `forgets` resubscribes without listing its
+tasks.  `uuid8` uses UUIDs of version 8.
 """
 
 import base64
@@ -50,15 +53,15 @@ def send_forever() -> None:
         call = OUTBOX.get()
         while True:
             try:
-                connection, answer = post(call)
-                answer.read()
+                connection, response = post(call)
+                response.read()
                 connection.close()
-                if answer.status != 503:
+                if response.status != 503:
                     break
             except OSError:
                 pass
             time.sleep(0.05)
-        log({"sent": call["type"], "status": answer.status})
+        log({"sent": call["type"], "status": response.status})
 
 
 def update(task_id: str, state: str, message: str | None = None) -> None:
@@ -134,16 +137,16 @@ def listen() -> None:
     tasks = [] if MODE == "forgets" else list(TASKS.values())
     updates = [{"status": status} for status in UNACKNOWLEDGED.values()]
     body = {"unacknowledged_tasks": tasks, "unacknowledged_updates": updates}
-    _connection, answer = post({"type": "SUBSCRIBE", "subscribe": body})
-    log({"subscribe": answer.status})
-    while answer.status == 200:
+    _connection, response = post({"type": "SUBSCRIBE", "subscribe": body})
+    log({"subscribe": response.status})
+    while response.status == 200:
         digits = b""
         while not digits.endswith(b"\n"):
-            byte = answer.read(1)
+            byte = response.read(1)
             if not byte:
                 return
             digits += byte
-        handle_event(json.loads(answer.read(int(digits))))
+        handle_event(json.loads(response.read(int(digits))))
 
 
 def main() -> None:
