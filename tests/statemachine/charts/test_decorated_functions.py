@@ -8,20 +8,20 @@ from etcdmesos.errors import BadChart
 from tests.statemachine.testers.bell import Bell, Pressed, controller, start
 
 
-def supplies(action):
+def supply_argument(action):
     return wraps(action)(lambda context: action(context, "supplied"))
 
 
-def supplies_before_others(action):
+def supply_argument_first(action):
     return wraps(action)(lambda context, *others: action(context, "supplied", *others))
 
 
-def passes_on(action):
+def forward_event(action):
     return wraps(action)(lambda context, cause: action(context, cause))
 
 
-def passes_all_on(action):
-    return wraps(action)(lambda *arguments, **named: action(*arguments, **named))
+def forward_all_arguments(action):
+    return wraps(action)(lambda *arguments, **keywords: action(*arguments, **keywords))
 
 
 def untyped(context, value):
@@ -36,11 +36,11 @@ def named_event(context, event):
     return context.update(unsaved=event)
 
 
-def of_another_type(context, value: Bell | None):
+def with_other_type(context, value: Bell | None):
     return context.update(unsaved=value)
 
 
-def of_an_unknown_type(context, value: "NotImported"):  # noqa: F821 - as under TYPE_CHECKING
+def with_unknown_type(context, value: "NotImported"):  # noqa: F821 - as under TYPE_CHECKING
     return context.update(unsaved=value)
 
 
@@ -48,32 +48,33 @@ def with_an_option(context, value, option=None):
     return context.update(unsaved=option or value)
 
 
-def second_argument(action):
+def argument_received_by(action):
+    """Press the bell with `action` in place of `count`, and return its second argument."""
     return controller.variant(count=action).step(start(None, 0.0), Pressed(), 0.0).model.unsaved
 
 
-@pytest.mark.parametrize("decorator", [supplies, supplies_before_others])
+@pytest.mark.parametrize("decorator", [supply_argument, supply_argument_first])
 @pytest.mark.parametrize(
-    "action", [untyped, typed, named_event, of_another_type, of_an_unknown_type, with_an_option]
+    "action", [untyped, typed, named_event, with_other_type, with_unknown_type, with_an_option]
 )
 def test_an_action_gets_its_decorators_positional_argument_instead_of_the_event(decorator, action):
-    assert second_argument(decorator(action)) == "supplied"
-    assert second_argument(passes_all_on(decorator(action))) == "supplied"
-    assert second_argument(partial(decorator(action))) == "supplied"
+    assert argument_received_by(decorator(action)) == "supplied"
+    assert argument_received_by(forward_all_arguments(decorator(action))) == "supplied"
+    assert argument_received_by(partial(decorator(action))) == "supplied"
 
 
 def test_an_action_gets_its_decorators_keyword_argument_instead_of_the_event():
     action = wraps(typed)(lambda *arguments: typed(*arguments, value="supplied"))
-    assert second_argument(action) == "supplied"
+    assert argument_received_by(action) == "supplied"
 
 
-@pytest.mark.parametrize("decorator", [passes_on, passes_all_on])
+@pytest.mark.parametrize("decorator", [forward_event, forward_all_arguments])
 @pytest.mark.parametrize("action", [untyped, typed, named_event, with_an_option])
 def test_an_action_gets_the_event_through_a_pass_through_decorator(decorator, action):
-    assert second_argument(decorator(action)) == Pressed()
+    assert argument_received_by(decorator(action)) == Pressed()
 
 
-@pytest.mark.parametrize("decorator", [passes_on, passes_all_on])
+@pytest.mark.parametrize("decorator", [forward_event, forward_all_arguments])
 def test_the_event_type_is_checked_behind_a_decorator(decorator):
     with pytest.raises(BadChart, match="ring would get every event, but declares pressed"):
         controller.variant(ring=decorator(typed))
@@ -81,4 +82,4 @@ def test_the_event_type_is_checked_behind_a_decorator(decorator):
 
 def test_a_type_error_raised_inside_a_decorated_action_propagates():
     with pytest.raises(TypeError, match=r"^untyped\(\) missing"):
-        second_argument(passes_all_on(lambda _context, event: untyped(event)))
+        argument_received_by(forward_all_arguments(lambda _context, event: untyped(event)))

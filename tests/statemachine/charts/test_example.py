@@ -18,7 +18,7 @@ from tests.support.waiting import until
 
 ROOT = Path(__file__).resolve().parents[3]
 PAGE = ROOT / "docs" / "library/statemachine.md"
-SEEDED = settings(
+REPEATABLE = settings(
     derandomize=True,
     database=None,
     deadline=None,
@@ -29,19 +29,19 @@ SEEDED = settings(
 )
 
 
-def blocks(*replaced):
+def page_blocks(*replacements):
     """Return the page's code blocks in order, starting with the chart."""
-    return pages.blocks(PAGE, *replaced)
+    return pages.blocks(PAGE, *replacements)
 
 
 @pytest.fixture
-def run(tmp_path, monkeypatch):
+def run_example(tmp_path, monkeypatch):
     """Return a function that runs the page's code after replacements, and returns its globals."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
 
-    def run_page(*replaced, only=None):
-        chart, *code = blocks(*replaced)
+    def run_page(*replacements, only=None):
+        chart, *code = page_blocks(*replacements)
         Path("failover.yaml").write_text(chart)
         Path("failover.py").write_text(code[0])
         scope = {"__name__": "failover"}
@@ -53,9 +53,9 @@ def run(tmp_path, monkeypatch):
     sys.modules.pop("failover", None)
 
 
-def test_the_failover_example_in_the_docs_runs_and_its_assertions_hold(run):
+def test_the_failover_example_in_the_docs_runs_and_its_assertions_hold(run_example):
     """This runs all code on the page, including its assertions."""
-    example = run()
+    example = run_example()
     before = example["start"](None, 0.0)
     step = Step(model=before, commands=(example["Promote"](server="db-2"),))
     with pytest.raises(example["InvariantBroken"]):
@@ -63,48 +63,50 @@ def test_the_failover_example_in_the_docs_runs_and_its_assertions_hold(run):
 
 
 @pytest.mark.ci
-def test_the_example_passes_its_exhaustive_test(run):
-    run()["test_every_order"]()
+def test_the_example_passes_its_exhaustive_test(run_example):
+    run_example()["test_every_order"]()
 
 
-def test_an_action_on_the_wrong_event_is_refused_with_the_documented_error(run):
+def test_an_action_on_the_wrong_event_is_refused_with_the_documented_error(run_example):
     with pytest.raises(BadChart) as refused:
-        run(("dest: promoting, why", "dest: promoting, before: take_over, why"))
+        run_example(("dest: promoting, why", "dest: promoting, before: take_over, why"))
     assert f"    {refused.value}\n" in PAGE.read_text()
 
 
-def test_a_controller_with_a_replaced_action_still_checks_its_invariants(run):
-    example = run(only=1)
-    careless = example["controller"].variant(fence=example["promote"])
+def test_a_controller_with_a_replaced_action_still_checks_its_invariants(run_example):
+    example = run_example(only=1)
+    without_fencing = example["controller"].variant(fence=example["promote"])
     arguments = (example["start"](None, 0.0), example["FailoverAsked"](), 0.0)
     with pytest.raises(example["InvariantBroken"]):
-        careless.step(*arguments)
-    assert careless.without_invariants().step(*arguments).model.phase == "fencing"
+        without_fencing.step(*arguments)
+    assert without_fencing.without_invariants().step(*arguments).model.phase == "fencing"
 
 
 @pytest.mark.ci
-def test_the_example_passes_its_random_order_test(run):
-    case = run()["TestFailover"]
-    case.settings = settings(SEEDED, max_examples=100, stateful_step_count=40)
+def test_the_example_passes_its_random_order_test(run_example):
+    case = run_example()["TestFailover"]
+    case.settings = settings(REPEATABLE, max_examples=100, stateful_step_count=40)
     case("runTest").runTest()
 
 
-PROGRAM = """#!/bin/sh
+FAKE_PROGRAM = """#!/bin/sh
 echo "$(basename "$0") $*" >> done
 test "$(basename "$0")" != pg_isready && test ! -e "fails-$(basename "$0")"
 """
 
 
 def test_failover_example_does_not_fence_the_primary_again_after_sigkill_and_restart(tmp_path):
-    """In production: the primary is silent, and the process dies between fencing and promoting."""
-    chart, code, *_, production, _ = blocks(("TIMEOUT, COOLDOWN = 10.0", "TIMEOUT, COOLDOWN = 0.5"))
+    """Run the production code.  The primary is silent, and the process dies after fencing it."""
+    chart, code, *_, production, _ = page_blocks(
+        ("TIMEOUT, COOLDOWN = 10.0", "TIMEOUT, COOLDOWN = 0.5")
+    )
     (tmp_path / "failover.yaml").write_text(chart)
     (tmp_path / "failover.py").write_text(f"{code}\n{production}")
     for name in ("pg_isready", "ipmitool", "ssh"):
-        (tmp_path / name).write_text(PROGRAM)
+        (tmp_path / name).write_text(FAKE_PROGRAM)
         (tmp_path / name).chmod(0o755)
     (tmp_path / "fails-ssh").touch()
-    done = tmp_path / "done"
+    calls = tmp_path / "done"
     environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHONPATH": ROOT}
 
     def start():
@@ -113,16 +115,16 @@ def test_failover_example_does_not_fence_the_primary_again_after_sigkill_and_res
             return subprocess.Popen(command, cwd=tmp_path, env=environment, stderr=log)
 
     process = start()
-    until(lambda: done.exists() and "ssh db-2 pg_ctl promote" in done.read_text())
+    until(lambda: calls.exists() and "ssh db-2 pg_ctl promote" in calls.read_text())
     process.kill()
     process.wait()
-    done.unlink()
+    calls.unlink()
     (tmp_path / "fails-ssh").unlink()
     process = start()
     until(lambda: "serving" in (tmp_path / "log").read_text())
     process.terminate()
     assert process.wait(60) == 0
-    assert "ipmitool" not in done.read_text()
+    assert "ipmitool" not in calls.read_text()
 
 
 FAILURES = "[command_failed, command_unknown]"
@@ -131,8 +133,8 @@ TO_COMMAND_DONE = [
     ("{trigger: fence_done", "{trigger: command_done"),
     ("transitions:\n", f"transitions:\n  - {{trigger: {FAILURES}, source: '*', why: x}}\n"),
 ]
-TRAPS = {
-    "a late answer while fencing asks again": (
+PLANTED_BUGS = {
+    "a late response repeats the fencing": (
         [
             ("context.ask(Fence(", "context.emit(Fence("),
             *TO_COMMAND_DONE,
@@ -153,47 +155,49 @@ TRAPS = {
         ],
         "requested while fencing, ends promoting: use its own event",
     ),
-    "every moment has a command of its own": (
+    "a command contains the current time": (
         [
             ("class Check(Command):", "class Check(Command):\n    at: float = 0.0"),
             ("Check(server=context.model.primary)", "Check(server='db-1', at=context.now)"),
         ],
         "a moment later, so both would be sent: a command must not contain the current time",
     ),
-    "a failure is tried again at once": (
+    "a failed command is retried without a delay": (
         [("class Fence(Command):", "class Fence(Command):\n    first_pause = 0.0")],
         "failed and is requested again with no delay",
     ),
 }
 
 
-def test_random_testing_detects_a_command_that_never_completes(run):
+def test_random_testing_detects_a_command_that_never_completes(run_example):
     """The command would stay in progress forever, and never be requested again."""
-    seen = [
+    replacements = [
         ("  fence_done:", "  seen: x\n  fence_done:"),
         ("{trigger: check_done", "{trigger: [seen, check_done]"),
         ("[check_done, failover_asked]", "[seen, check_done, failover_asked]"),
         ("class FailoverAsked", "class Seen(Event): ...\n\n\nclass FailoverAsked"),
     ]
-    example = run(*seen, only=1)
+    example = run_example(*replacements, only=1)
     answers = {example["Check"]: lambda _: example["Seen"]()}
     world = faulty_world(example["controller"], example["start"], answers=answers)
     with pytest.raises(
         Broken, match=r"Seen does not complete Check\(.*`ends = Check` in its class"
     ):
-        run_state_machine_as_test(world, settings=SEEDED)
+        run_state_machine_as_test(world, settings=REPEATABLE)
 
 
-@pytest.mark.parametrize(("planted", "said"), TRAPS.values(), ids=TRAPS)
-def test_random_testing_finds_each_deliberate_bug_in_the_documented_example(run, planted, said):
-    example = run(*planted, only=1)
+@pytest.mark.parametrize(("bug", "message"), PLANTED_BUGS.values(), ids=PLANTED_BUGS)
+def test_random_testing_finds_each_deliberate_bug_in_the_documented_example(
+    run_example, bug, message
+):
+    example = run_example(*bug, only=1)
     world = faulty_world(
         example["controller"],
         example["start"],
         events=[just(example["FailoverAsked"]())],
         settled=lambda database: database.phase == "serving",
     )
-    with pytest.raises((Broken, ExceptionGroup)) as found:
-        run_state_machine_as_test(world, settings=SEEDED)
-    errors = getattr(found.value, "exceptions", [found.value])
-    assert any(said in str(error) for error in errors), errors
+    with pytest.raises((Broken, ExceptionGroup)) as raised:
+        run_state_machine_as_test(world, settings=REPEATABLE)
+    errors = getattr(raised.value, "exceptions", [raised.value])
+    assert any(message in str(error) for error in errors), errors

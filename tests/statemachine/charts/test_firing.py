@@ -1,4 +1,4 @@
-"""What firing an event does, and what it leaves alone."""
+"""Tests of the state and context that firing an event produces."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.definition import Definition, parse
 from etcdmesos.statemachine.step import TimerFired
 
-TEXT = """
+DOOR_CHART = """
 name: door
 about: A door.
 initial: shut
 states:
-  shut: Nobody gets in.
-  open: Anybody gets in.
+  shut: The door is shut.
+  open: The door is open.
 events:
-  pushed: Somebody pushes.
+  pushed: A visitor pushes.
   rung: The bell.
   painted: Fresh paint.
 transitions:
@@ -35,7 +35,7 @@ transitions:
   - {trigger: pushed, source: open, dest: shut, before: note, why: it swings}
   - {trigger: painted, source: open, dest: open, before: note, why: it is the same door}
 ignored:
-  - {trigger: rung, source: '*', why: nobody is at home}
+  - {trigger: rung, source: '*', why: the house is empty}
 impossible:
   - {trigger: painted, source: shut, why: the painter paints open doors}
 """
@@ -43,21 +43,25 @@ impossible:
 Context = tuple[str, ...]
 
 
-def definition() -> Definition:
-    return parse(TEXT, "door.yaml")
+def door_definition() -> Definition:
+    return parse(DOOR_CHART, "door.yaml")
 
 
-def chart(note: Callable[[Context], Context] = lambda d: (*d, "note")) -> Chart[Context]:
+def door_chart(
+    note: Callable[[Context], Context] = lambda context: (*context, "note"),
+) -> Chart[Context]:
     return Chart(
-        definition(),
-        {"free": lambda d: "locked" not in d},
-        {"note": note, "greet": lambda d: (*d, "greet")},
+        door_definition(),
+        {"free": lambda context: "locked" not in context},
+        {"note": note, "greet": lambda context: (*context, "greet")},
     )
 
 
 def test_several_events_may_share_a_transition() -> None:
-    rung = "  - {trigger: rung, source: '*', why: nobody is at home}\n"
-    shared = TEXT.replace("trigger: pushed, source: open", "trigger: [pushed, rung], source: open")
+    rung = "  - {trigger: rung, source: '*', why: the house is empty}\n"
+    shared = DOOR_CHART.replace(
+        "trigger: pushed, source: open", "trigger: [pushed, rung], source: open"
+    )
     text = shared.replace(rung, rung.replace("'*'", "shut"))
     door = Chart(parse(text, "door.yaml"), {"free": bool}, {"note": tuple, "greet": tuple})
     assert [door.fire("open", event, ()).state for event in ("pushed", "rung")] == ["shut"] * 2
@@ -65,11 +69,11 @@ def test_several_events_may_share_a_transition() -> None:
 
 def test_the_first_transition_whose_conditions_hold_is_taken() -> None:
     """Transitions are tried in the order written, and actions run in the order written."""
-    transitions = definition().transitions
-    assert chart().fire("shut", "pushed", ()) == Fired(
+    transitions = door_definition().transitions
+    assert door_chart().fire("shut", "pushed", ()) == Fired(
         state="open", context=("note", "greet"), transition=transitions[0]
     )
-    assert chart().fire("shut", "pushed", ("locked",)) == Fired(
+    assert door_chart().fire("shut", "pushed", ("locked",)) == Fired(
         state="shut", context=("locked", "note"), transition=transitions[1]
     )
 
@@ -77,26 +81,26 @@ def test_the_first_transition_whose_conditions_hold_is_taken() -> None:
 def test_an_ignored_event_changes_nothing() -> None:
     """Neither state nor context changes, and no transition is named."""
     for state in ("shut", "open"):
-        assert chart().fire(state, "rung", ("x",)) == Fired(
+        assert door_chart().fire(state, "rung", ("x",)) == Fired(
             state=state, context=("x",), transition=None
         )
 
 
 def test_a_transition_may_lead_to_its_own_state() -> None:
-    assert chart().fire("open", "painted", ()).state == "open"
+    assert door_chart().fire("open", "painted", ()).state == "open"
 
 
 def test_firing_an_event_declared_impossible_raises_with_the_reason_from_the_chart() -> None:
     """IllegalEvent names the event, the state and the chart's reason."""
     with pytest.raises(IllegalEvent) as caught:
-        chart().fire("shut", "painted", ())
+        door_chart().fire("shut", "painted", ())
     assert str(caught.value) == ("painted cannot happen while shut: the painter paints open doors")
 
 
 @pytest.mark.parametrize(("state", "event"), [("shut", "kicked"), ("ajar", "pushed")])
 def test_firing_with_an_unknown_state_or_event_raises_an_error(state: str, event: str) -> None:
     with pytest.raises(IllegalEvent):
-        chart().fire(state, event, ())
+        door_chart().fire(state, event, ())
 
 
 @pytest.mark.parametrize("error", [ZeroDivisionError("x"), KeyError("x"), ValueError("x")])
@@ -108,36 +112,38 @@ def test_an_actions_error_propagates_and_the_chart_stays_usable(error: Exception
             raise error
         return (*context, "note")
 
-    tried = chart(note)
+    door = door_chart(note)
     with pytest.raises(type(error)) as caught:
-        tried.fire("shut", "pushed", ())
+        door.fire("shut", "pushed", ())
     assert caught.value is error
     failing.clear()
-    assert tried.fire("shut", "pushed", ()).context == ("note", "greet")
+    assert door.fire("shut", "pushed", ()).context == ("note", "greet")
 
 
 def test_an_error_in_the_last_action_leaves_no_partial_state_change() -> None:
 
     def greet(context: Context) -> Context:
-        raise RuntimeError("nobody there")
+        raise RuntimeError("the greeting failed")
 
-    tried: Chart[Context] = Chart(
-        definition(), {"free": bool}, {"note": lambda d: (*d, "note"), "greet": greet}
+    door: Chart[Context] = Chart(
+        door_definition(),
+        {"free": bool},
+        {"note": lambda context: (*context, "note"), "greet": greet},
     )
     with pytest.raises(RuntimeError):
-        tried.fire("shut", "pushed", ("x",))
-    assert tried.fire("open", "pushed", ()).state == "shut"
+        door.fire("shut", "pushed", ("x",))
+    assert door.fire("open", "pushed", ()).state == "shut"
 
 
 def test_threads_may_share_a_chart() -> None:
     """A program that keeps several doors has one chart, and a thread for each of them."""
-    inside = threading.Barrier(2, timeout=60)
+    barrier = threading.Barrier(2, timeout=60)
 
     def note(context: Context) -> Context:
-        inside.wait()
+        barrier.wait()
         return (*context, "note")
 
-    shared = chart(note)
+    shared = door_chart(note)
     with ThreadPoolExecutor(2) as pool:
         opened = pool.submit(shared.fire, "shut", "pushed", ("a",))
         closed = pool.submit(shared.fire, "open", "pushed", ("b",))
@@ -151,25 +157,27 @@ def test_events_with_formerly_reserved_names_do_not_fire_automatically(
 ) -> None:
     """Charts of the first release use these names for the steps that follow every event."""
     actions = dict.fromkeys(("note", "greet"), lambda context: context)
-    door = parse(TEXT.replace("pushed", name), "door.yaml")
+    door = parse(DOOR_CHART.replace("pushed", name), "door.yaml")
     controller: Controller[Any, Stateful, None] = Controller(door, {"free": bool}, actions)
     step = controller.step(Stateful(phase="shut"), TimerFired(), 0.0)
     assert step.model.phase == "shut"
 
 
 def test_a_condition_may_return_any_truthy_or_falsy_value() -> None:
-    truthy: Any = lambda d: list(d)  # noqa: E731
-    tried: Chart[Context] = Chart(
-        definition(), {"free": truthy}, {"note": lambda d: d, "greet": lambda d: d}
+    truthy: Any = lambda context: list(context)  # noqa: E731
+    door: Chart[Context] = Chart(
+        door_definition(),
+        {"free": truthy},
+        {"note": lambda context: context, "greet": lambda context: context},
     )
-    assert tried.fire("shut", "pushed", ("key",)).state == "open"
-    assert tried.fire("shut", "pushed", ()).state == "shut"
+    assert door.fire("shut", "pushed", ("key",)).state == "open"
+    assert door.fire("shut", "pushed", ()).state == "shut"
 
 
 def test_a_chart_keeps_no_state_between_events() -> None:
     """The state is an argument: one chart serves any number of models in turn."""
-    one = chart()
-    assert [one.fire(s, "pushed", ()).state for s in ("shut", "open", "shut", "shut")] == [
+    door = door_chart()
+    assert [door.fire(s, "pushed", ()).state for s in ("shut", "open", "shut", "shut")] == [
         "open",
         "shut",
         "open",
@@ -179,26 +187,30 @@ def test_a_chart_keeps_no_state_between_events() -> None:
 
 def test_a_condition_is_evaluated_only_once() -> None:
     """Conditions may be expensive."""
-    asked = []
+    calls = []
 
     def unlocked(context: Context) -> bool:
-        asked.append(context)
+        calls.append(context)
         return True
 
-    chart = Chart(definition(), {"free": unlocked}, {"note": lambda d: d, "greet": lambda d: d})
+    chart = Chart(
+        door_definition(),
+        {"free": unlocked},
+        {"note": lambda context: context, "greet": lambda context: context},
+    )
     assert chart.fire("shut", "pushed", ()).state == "open"
-    assert len(asked) == 1
+    assert len(calls) == 1
 
 
 @pytest.mark.parametrize("context", [(), ("locked",)])
-@pytest.mark.parametrize("state", definition().states)
+@pytest.mark.parametrize("state", door_definition().states)
 @pytest.mark.parametrize("event", ["pushed", "rung", "painted"])
 def test_a_chart_exported_to_the_transitions_library_behaves_the_same(state, event, context):
-    machine = chart().machine(initial=state)
+    machine = door_chart().machine(initial=state)
     machine.context = context
     assert type(machine) is transitions.Machine
     try:
-        fired = chart().fire(state, event, context)
+        fired = door_chart().fire(state, event, context)
     except IllegalEvent:
         with pytest.raises(transitions.MachineError):
             machine.trigger(event)
@@ -208,5 +220,5 @@ def test_a_chart_exported_to_the_transitions_library_behaves_the_same(state, eve
 
 
 def test_an_exported_diagram_labels_transitions_with_their_condition_names():
-    machine = chart().machine(GraphMachine, graph_engine="mermaid", show_conditions=True)
+    machine = door_chart().machine(GraphMachine, graph_engine="mermaid", show_conditions=True)
     assert "shut --> open: pushed [free]" in machine.get_graph().draw(None)

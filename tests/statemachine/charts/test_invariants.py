@@ -7,7 +7,8 @@ from etcdmesos.statemachine.controller import Controller
 from tests.statemachine.testers import bell
 
 
-def press(invariant):
+def press_bell_with(invariant):
+    """Return the step of a pressed bell whose controller checks `invariant`."""
     chart = bell.controller.chart.definition
     controller = Controller(chart, functions=vars(bell), invariants=[invariant])
     return controller.step(bell.start(None, 0.0), bell.Pressed(), 0.0)
@@ -30,12 +31,12 @@ def quiet_hours(_before, _step):
 )
 def test_step_raises_if_an_invariant_returns_or_yields_a_violation(invariant, message):
     with pytest.raises(InvariantBroken, match=message):
-        press(invariant)
+        press_bell_with(invariant)
 
 
 @pytest.mark.parametrize("result", [None, True, "", [], iter(())])
 def test_an_invariant_passes_if_it_returns_none_true_or_an_empty_value(result):
-    assert press(lambda *_: result).commands == (bell.Ring(),)
+    assert press_bell_with(lambda *_: result).commands == (bell.Ring(),)
 
 
 def test_an_invariant_written_as_an_async_generator_is_rejected():
@@ -43,4 +44,4 @@ def test_an_invariant_written_as_an_async_generator_is_rejected():
         yield "too loud"
 
     with pytest.raises(TypeError, match="never awaited"):
-        press(never_runs)
+        press_bell_with(never_runs)

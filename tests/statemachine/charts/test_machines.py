@@ -11,9 +11,9 @@ import pytest
 
 from etcdmesos.cluster.decisions import NONE, Decision, Machine
 from etcdmesos.cluster.member_steps import MEMBER, MemberEvent, advance_member
-from etcdmesos.cluster.reseed import decisions as of_a_reseed
+from etcdmesos.cluster.reseed import decisions as reseed_decisions
 from etcdmesos.cluster.reseed.decisions import RESEED
-from etcdmesos.cluster.restore import decisions as of_a_restore
+from etcdmesos.cluster.restore import decisions as restore_decisions
 from etcdmesos.cluster.restore.decisions import RESTORE
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Member, Role, Step
@@ -23,11 +23,14 @@ from etcdmesos.errors import IllegalEvent
 from etcdmesos.statemachine.definition import read
 from etcdmesos.statemachine.triggers import event_name
 
-STAGED = [(RESEED, ReseedStage, of_a_reseed), (RESTORE, RestoreStage, of_a_restore)]
+STAGED_MACHINES = [
+    (RESEED, ReseedStage, reseed_decisions),
+    (RESTORE, RestoreStage, restore_decisions),
+]
 """Each machine, with the enum of its stored stages and the module of its decisions."""
 
 
-@pytest.mark.parametrize(("machine", "stages", "decisions"), STAGED)
+@pytest.mark.parametrize(("machine", "stages", "decisions"), STAGED_MACHINES)
 def test_a_charts_states_and_events_match_those_defined_in_python(
     machine: Machine[Context], stages: type[Enum], decisions: ModuleType
 ) -> None:
@@ -35,8 +38,10 @@ def test_a_charts_states_and_events_match_those_defined_in_python(
     definition = read(machine.name)
     assert set(definition.states) == {NONE, *(stage.value for stage in stages)}
     kinds = [kind for kind in vars(decisions).values() if isinstance(kind, type)]
-    decided = [k for k in kinds if issubclass(k, Decision) and k.__module__ == decisions.__name__]
-    names = {event_name(kind) for kind in decided if not kind.__subclasses__()}
+    decision_classes = [
+        k for k in kinds if issubclass(k, Decision) and k.__module__ == decisions.__name__
+    ]
+    names = {event_name(kind) for kind in decision_classes if not kind.__subclasses__()}
     assert set(definition.events) - definition.automatic == names
 
 
@@ -47,18 +52,18 @@ def test_member_lifecycle_chart_has_exactly_the_states_and_events_defined_in_pyt
     assert set(definition.events) - definition.automatic == set(get_args(MemberEvent))
 
 
-@pytest.mark.parametrize("machine", [MEMBER, *(machine for machine, _, _ in STAGED)])
+@pytest.mark.parametrize("machine", [MEMBER, *(machine for machine, _, _ in STAGED_MACHINES)])
 def test_each_charts_conditions_and_actions_resolve_to_functions_with_docstrings(
     machine: Machine[Any],
 ) -> None:
     """The name of every condition and action resolves to a function with a docstring."""
     with pytest.raises(IllegalEvent, match=r"does not handle nonsense|has no state none"):
         machine.fire(NONE, "nonsense", None)
-    for word in (*machine.conditions.values(), *machine.actions.values()):
-        assert (word.__doc__ or "").strip()
+    for function in (*machine.conditions.values(), *machine.actions.values()):
+        assert (function.__doc__ or "").strip()
 
 
-def member(step: Step = Step.ADDING, member_id: str = "") -> Member:
+def new_learner(step: Step = Step.ADDING, member_id: str = "") -> Member:
     return Member(
         name="etcd-4",
         generation=1,
@@ -75,7 +80,7 @@ def member(step: Step = Step.ADDING, member_id: str = "") -> Member:
 
 def test_a_learner_becomes_a_voter_only_when_it_is_seen_voting() -> None:
     """A late or repeated `started` changes nothing."""
-    learner, steps = member(), []
+    learner, steps = new_learner(), []
     events: tuple[MemberEvent, ...] = ("launched", "started", "started", "seen_voting", "started")
     for event in events:
         learner = advance_member(learner, event)
@@ -92,16 +97,16 @@ def test_a_learner_becomes_a_voter_only_when_it_is_seen_voting() -> None:
 
 
 def test_an_abandoned_removal_returns_the_member_to_its_previous_state() -> None:
-    """It is a voter again if it ever served.  Otherwise it is still joining."""
-    served, never = member(Step.VOTER, "00000000000000ab"), member(Step.JOINING)
-    for before in (served, never):
+    """The member is a voter again if it ever served.  Otherwise it is still joining."""
+    served, never_served = new_learner(Step.VOTER, "00000000000000ab"), new_learner(Step.JOINING)
+    for before in (served, never_served):
         assert advance_member(advance_member(before, "removal_begun"), "removal_given_up") == before
 
 
 def test_several_threads_can_fire_one_machine_at_the_same_time() -> None:
     """A program may run several controllers, each in a thread of its own."""
-    both = threading.Barrier(2, timeout=10)
-    actions = dict.fromkeys(RESEED.actions, _met(both))
+    barrier = threading.Barrier(2, timeout=10)
+    actions = dict.fromkeys(RESEED.actions, _action_waiting_at(barrier))
     conditions = dict.fromkeys(RESEED.conditions, bool)
     machine: Machine[str] = Machine("reseed", conditions, actions)
     states: list[str] = []
@@ -117,9 +122,9 @@ def test_several_threads_can_fire_one_machine_at_the_same_time() -> None:
     assert states == ["holding", "holding"]
 
 
-def _met(both: threading.Barrier):
+def _action_waiting_at(barrier: threading.Barrier):
     def action(context: str) -> str:
-        both.wait()
+        barrier.wait()
         return context
 
     return action

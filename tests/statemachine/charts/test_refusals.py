@@ -11,59 +11,31 @@ from etcdmesos.statemachine.chart import Chart
 from etcdmesos.statemachine.controller import Controller, functions_defined_in
 from etcdmesos.statemachine.definition import AUTOMATIC, RECONCILE, parse
 from etcdmesos.statemachine.step import Command, Event
-
-GOOD = """
-name: lamp
-about: A lamp.
-initial: dark
-invariants: [It never burns.]
-states:
-  dark: No light.
-  bright: Light.
-  broken: For good.
-final: [broken]
-events:
-  pressed: The button was pressed.
-  struck: A hammer came down.
-  asked: Somebody asked.
-transitions:
-  - {trigger: pressed, source: dark, dest: bright, conditions: has_power, before: count, why: lit}
-  - {trigger: pressed, source: dark, before: count, why: no power}
-  - {trigger: pressed, source: bright, dest: dark, why: a switch has two ways}
-  - {trigger: struck, source: [dark, bright], dest: broken, why: glass}
-automatic:
-  - {source: [dark, bright], dest: broken, conditions: [has_power, worn], why: all ends}
-reconcile:
-  - {source: bright, actions: draw_power, why: light needs it}
-ignored:
-  - {trigger: [asked], source: '*', why: lamps do not talk}
-impossible:
-  - {trigger: [pressed, struck], source: broken, why: it is gone}
-"""
+from tests.statemachine.charts.lamp import LAMP_CHART
 
 ORIGIN = "statecharts/lamp.yaml"
 CONDITIONS = {"has_power": bool, "worn": lambda context: context > 9}
 ACTIONS = {"count": lambda context: context + 1, "draw_power": lambda context: context}
 
 
-def load(text):
+def load_chart(text):
     return Chart(parse(text, ORIGIN), CONDITIONS, ACTIONS)
 
 
 def test_the_valid_chart_that_the_other_tests_modify_loads():
     """The chart that every case below breaks in one place has no mistake itself."""
-    assert list(load(GOOD).definition.states) == ["dark", "bright", "broken"]
+    assert list(load_chart(LAMP_CHART).definition.states) == ["dark", "bright", "broken"]
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "said"),
+    ("old", "new", "message"),
     [
-        # shape
+        # the structure of the file
         ("name: lamp", "name: [", "not YAML"),
         ("name: lamp", "name: lamp\nname: light", "'name' twice"),
         ("  struck: A hammer came down.", "  struck: a\n  struck: b", "'struck' twice"),
-        (GOOD, "- a list", "the chart is not a mapping"),
-        (GOOD, "", "the chart is not a mapping"),
+        (LAMP_CHART, "- a list", "the chart is not a mapping"),
+        (LAMP_CHART, "", "the chart is not a mapping"),
         ("initial: dark\n", "", "the chart lacks initial"),
         ("name: lamp", "nmae: lamp\nname: lamp", "unknown keys nmae"),
         ("  dark: No light.", "  dark: 5", "states must map names to descriptions"),
@@ -132,25 +104,25 @@ def test_the_valid_chart_that_the_other_tests_modify_loads():
             "automatic:\n  - {source: dark, conditions: [has_power, worn], why: again}\n",
             f"(dark, {AUTOMATIC}): two transitions with the same conditions",
         ),
-        # shape of the whole
+        # reachability
         ("dest: bright, conditions", "conditions", "state bright is never reached"),
         ("final: [broken]\n", "", "state broken is a dead end"),
     ],
 )
 def test_loading_an_invalid_chart_fails_with_one_line_naming_the_file_and_the_mistake(
-    old, new, said
+    old, new, message
 ):
     """Every mistake is refused when the chart loads, in one line with the file and the mistake."""
-    assert old in GOOD
+    assert old in LAMP_CHART
     with pytest.raises(BadChart) as caught:
-        load(GOOD.replace(old, new))
+        load_chart(LAMP_CHART.replace(old, new))
     assert str(caught.value).startswith(ORIGIN)
-    assert said in str(caught.value)
+    assert message in str(caught.value)
     assert "\n" not in str(caught.value)
 
 
 @pytest.mark.parametrize(
-    ("mistake", "instead_of", "line"),
+    ("mistake", "original", "line"),
     [
         ("name: [", "name: lamp", 4),
         ("initial: drak", "initial: dark", 4),
@@ -164,18 +136,18 @@ def test_loading_an_invalid_chart_fails_with_one_line_naming_the_file_and_the_mi
         ("source: dark, why: lamps", "source: '*', why: lamps", 14),
     ],
 )
-def test_an_error_names_the_file_and_line_of_the_mistake(mistake, instead_of, line):
+def test_an_error_names_the_file_and_line_of_the_mistake(mistake, original, line):
     """The file name need not match the chart's name."""
-    assert instead_of in GOOD
+    assert original in LAMP_CHART
     with pytest.raises(BadChart, match=f"^my/lights.yaml:{line}: "):
-        Chart(parse(GOOD.replace(instead_of, mistake), "my/lights.yaml"), CONDITIONS, ACTIONS)
+        Chart(parse(LAMP_CHART.replace(original, mistake), "my/lights.yaml"), CONDITIONS, ACTIONS)
 
 
 def test_the_error_for_an_unreachable_state_says_that_no_transition_leads_to_it():
     with pytest.raises(
         BadChart, match=r":8: state bright is never reached: no reachable transition .* dest"
     ):
-        load(GOOD.replace("dest: bright, ", ""))
+        load_chart(LAMP_CHART.replace("dest: bright, ", ""))
 
 
 def test_the_charts_events_must_match_the_event_classes():
@@ -187,10 +159,10 @@ def test_the_charts_events_must_match_the_event_classes():
 
     class Ask(Command): ...
 
-    def controller(events, text=GOOD):
+    def controller(events, text=LAMP_CHART):
         text = text.replace("asked", "ask_done")
-        made = parse(text, ORIGIN)
-        return Controller(made, CONDITIONS, ACTIONS, events=events, commands=[Ask])
+        definition = parse(text, ORIGIN)
+        return Controller(definition, CONDITIONS, ACTIONS, events=events, commands=[Ask])
 
     assert controller([Pressed, Struck])
     with pytest.raises(
@@ -198,7 +170,7 @@ def test_the_charts_events_must_match_the_event_classes():
     ):
         controller([Pressed])
     with pytest.raises(BadChart, match=r"lamp.yaml:12: unknown event prseed"):
-        controller([Pressed, Struck], GOOD.replace("pressed", "prseed"))
+        controller([Pressed, Struck], LAMP_CHART.replace("pressed", "prseed"))
     with pytest.raises(
         BadChart, match=r"lamp.yaml:11: events is missing seen, which is posted as Seen"
     ):
@@ -223,36 +195,36 @@ def test_the_chart_may_name_a_base_class_of_events_or_commands():
         return Controller(parse(text, ORIGIN), functions={**actions, **kinds})
 
     kinds = {k.__name__: k for k in (Pressed, PressedTwice, Strike, StrikeHard, S3Asked)}
-    text = GOOD.replace("struck", "strike_done").replace("asked", "s3asked")
+    text = LAMP_CHART.replace("struck", "strike_done").replace("asked", "s3asked")
     with pytest.raises(BadChart, match="events is missing pressed_twice"):
         controller(text)
-    two = text.replace("trigger: pressed,", "trigger: [pressed, pressed_twice],")
-    two = two.replace("[pressed, s", "[pressed, pressed_twice, s")
-    two = two.replace("  strike_done:", "  pressed_twice: Again.\n  strike_done:")
-    assert set(controller(two).commands) == {Strike, StrikeHard}
+    both_events = text.replace("trigger: pressed,", "trigger: [pressed, pressed_twice],")
+    both_events = both_events.replace("[pressed, s", "[pressed, pressed_twice, s")
+    both_events = both_events.replace("  strike_done:", "  pressed_twice: Again.\n  strike_done:")
+    assert set(controller(both_events).commands) == {Strike, StrikeHard}
     with pytest.raises(BadChart, match="unknown event s3_asked: did you mean s3asked"):
-        controller(two.replace("s3asked", "s3_asked"))
+        controller(both_events.replace("s3asked", "s3_asked"))
 
 
 @pytest.mark.parametrize("name", ["on", "off", "yes", "no"])
 def test_on_off_yes_and_no_are_valid_state_names(name):
     """YAML 1.1 reads them as booleans."""
-    assert name in parse(GOOD.replace("dark", name), ORIGIN).states
+    assert name in parse(LAMP_CHART.replace("dark", name), ORIGIN).states
 
 
 def test_a_chart_loads_despite_the_programs_own_yaml_resolvers(monkeypatch):
     """Many programs call add_implicit_resolver to expand environment variables."""
     loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-    known = {**loader.yaml_implicit_resolvers, None: [("!env", re.compile(r"\$"))]}
-    monkeypatch.setattr(loader, "yaml_implicit_resolvers", known)
-    assert "dark" in parse(GOOD, ORIGIN).states
+    resolvers = {**loader.yaml_implicit_resolvers, None: [("!env", re.compile(r"\$"))]}
+    monkeypatch.setattr(loader, "yaml_implicit_resolvers", resolvers)
+    assert "dark" in parse(LAMP_CHART, ORIGIN).states
 
 
 def test_the_elsewhere_wildcard_matches_all_states_that_do_not_handle_the_event():
     """A new state then needs no change to that entry."""
     row = "{trigger: [pressed, struck], source: broken"
-    assert parse(GOOD.replace(row, row.replace("broken", "elsewhere")), ORIGIN) == parse(
-        GOOD, ORIGIN
+    assert parse(LAMP_CHART.replace(row, row.replace("broken", "elsewhere")), ORIGIN) == parse(
+        LAMP_CHART, ORIGIN
     )
 
 
@@ -268,19 +240,19 @@ def test_function_lookup_omits_a_name_that_two_modules_define():
 
 def test_a_transition_out_of_a_final_state_is_refused():
     row = "  - {trigger: pressed, source: broken, dest: dark, why: repaired}\nautomatic:"
-    text = GOOD.replace("automatic:", row).replace("[pressed, struck]", "[struck]")
+    text = LAMP_CHART.replace("automatic:", row).replace("[pressed, struck]", "[struck]")
     with pytest.raises(BadChart, match="state broken is final but has an outgoing transition"):
-        load(text)
+        load_chart(text)
 
 
-@pytest.mark.parametrize("place", ["transitions", "automatic", "reconcile", "ignored"])
-def test_the_error_names_a_chart_section_that_should_be_a_list_but_is_not(place):
-    lines = GOOD.splitlines()
-    start = lines.index(f"{place}:")
+@pytest.mark.parametrize("section", ["transitions", "automatic", "reconcile", "ignored"])
+def test_the_error_names_a_chart_section_that_should_be_a_list_but_is_not(section):
+    lines = LAMP_CHART.splitlines()
+    start = lines.index(f"{section}:")
     end = next(n for n in range(start + 1, len(lines)) if not lines[n].startswith(" "))
     for other in ("5", "{a: b}", "text"):
-        text = "\n".join([*lines[:start], f"{place}: {other}", *lines[end:]])
-        with pytest.raises(BadChart, match=f"{place} is not a list"):
+        text = "\n".join([*lines[:start], f"{section}: {other}", *lines[end:]])
+        with pytest.raises(BadChart, match=f"{section} is not a list"):
             parse(text, ORIGIN)
 
 
@@ -297,7 +269,7 @@ final: [broken]
 events:
   pressed: The button was pressed.
   struck: A hammer came down.
-  asked: Somebody asked.
+  asked: A visitor asked.
 reviews:
   reviewed: Does the phase still fit?
   planned: What is to be asked of the outside?
@@ -318,9 +290,9 @@ impossible:
 
 def test_charts_of_the_first_release_load():
     """They use older names for the keys, and list the automatic steps as events."""
-    old, new = parse(RELEASED, ORIGIN), parse(GOOD, ORIGIN)
+    old, new = parse(RELEASED, ORIGIN), parse(LAMP_CHART, ORIGIN)
     assert old.transitions == new.transitions
     assert (old.states, old.invariants, old.final) == (new.states, new.invariants, new.final)
     assert old.automatic == new.automatic == {AUTOMATIC, RECONCILE}
-    assert load(RELEASED).fire("dark", AUTOMATIC, 12).state == "broken"
-    assert load(RELEASED).fire("dark", AUTOMATIC, 1).state == "dark"
+    assert load_chart(RELEASED).fire("dark", AUTOMATIC, 12).state == "broken"
+    assert load_chart(RELEASED).fire("dark", AUTOMATIC, 1).state == "dark"

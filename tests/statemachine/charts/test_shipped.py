@@ -40,22 +40,22 @@ def test_the_generated_table_has_a_cell_for_every_state_and_event(name: str) -> 
         first, *cells = [cell.strip() for cell in line.strip("|").split("|")]
         assert first == f"`{event}`"
         for state, cell in zip(definition.states, cells, strict=True):
-            assert cell == _expected(definition, state, event)
+            assert cell == _expected_cell(definition, state, event)
 
 
-def _expected(definition: Definition, state: str, event: str) -> str:
+def _expected_cell(definition: Definition, state: str, event: str) -> str:
     """Return the expected text of a cell, computed independently of `markdown`."""
     for sign, entries in (("-", definition.ignored), ("!", definition.impossible)):
         if any(entry.trigger == event and state in entry.source for entry in entries):
             return sign
-    said = []
-    for row in definition.transitions:
-        if row.trigger == event and state in row.source:
-            text = ", ".join(row.before) or "reconcile"
-            if row.conditions:
-                text = f"[{', '.join(row.conditions)}] {text}"
-            said.append(text + (f" → **{row.dest}**" if row.dest else ""))
-    return "<br>".join(said)
+    lines = []
+    for transition in definition.transitions:
+        if transition.trigger == event and state in transition.source:
+            text = ", ".join(transition.before) or "reconcile"
+            if transition.conditions:
+                text = f"[{', '.join(transition.conditions)}] {text}"
+            lines.append(text + (f" → **{transition.dest}**" if transition.dest else ""))
+    return "<br>".join(lines)
 
 
 @pytest.mark.parametrize("name", CHARTS)
@@ -72,7 +72,7 @@ def test_the_diagram_has_exactly_the_charts_state_changes(name: str) -> None:
 
 
 def test_the_cluster_charts_external_events_match_the_event_classes() -> None:
-    """Every event class the outside may send is an event of the chart, and the other way round."""
+    """Every event class that an adapter may post is an event of the chart, and vice versa."""
     classes = {
         event_name(kind)
         for kind in vars(events).values()
@@ -90,8 +90,8 @@ def test_an_events_name_is_its_class_name_in_snake_case() -> None:
 def test_every_condition_and_action_has_a_docstring() -> None:
     chart = Controller().chart
     assert chart.definition.name == CHART
-    for word in (*chart.conditions.values(), *chart.actions.values()):
-        assert (word.__doc__ or "").strip()
+    for function in (*chart.conditions.values(), *chart.actions.values()):
+        assert (function.__doc__ or "").strip()
 
 
 @pytest.mark.parametrize("name", CHARTS)
@@ -102,7 +102,9 @@ def test_a_chart_parses_the_same_from_json_and_from_yaml(name: str) -> None:
     assert parse(json.dumps(load(text, origin)), origin) == parse(text, origin)
 
 
-@pytest.mark.parametrize(("text", "said"), [('{"a": 1, "a": 2}', "'a' twice"), ("{a", "not JSON")])
-def test_malformed_json_and_duplicate_keys_are_refused(text: str, said: str) -> None:
-    with pytest.raises(BadChart, match=said):
+@pytest.mark.parametrize(
+    ("text", "message"), [('{"a": 1, "a": 2}', "'a' twice"), ("{a", "not JSON")]
+)
+def test_malformed_json_and_duplicate_keys_are_refused(text: str, message: str) -> None:
+    with pytest.raises(BadChart, match=message):
         load(text, "statecharts/lamp.yaml")

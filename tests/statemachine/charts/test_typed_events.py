@@ -7,13 +7,17 @@ from etcdmesos.statemachine.definition import parse
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
 from tests.statemachine.testers.bell import CHART, Pressed, Ring, controller, start
 
-ON_BOTH = parse(CHART.replace("dest: rung,", "dest: rung, before: count,"), "bell.yaml")
+COUNT_ON_BOTH_EVENTS = parse(
+    CHART.replace("dest: rung,", "dest: rung, before: count,"), "bell.yaml"
+)
 
 
 class Knock(Command): ...
 
 
-def declaring(kind):
+def action_declaring(kind):
+    """Return an action whose event parameter is annotated with `kind`."""
+
     def action(context: "NotImported", event: kind):  # noqa: F821 - as under TYPE_CHECKING
         return context.update(unsaved=event)
 
@@ -30,7 +34,10 @@ def declaring(kind):
     ],
 )
 def test_an_action_that_declares_an_event_parameter_receives_the_event(kind):
-    typed, model = controller.variant(ON_BOTH, count=declaring(kind)), start(None, 0.0)
+    typed, model = (
+        controller.variant(COUNT_ON_BOTH_EVENTS, count=action_declaring(kind)),
+        start(None, 0.0),
+    )
     for event in (Pressed(), CommandDone(command=Ring())):
         model = typed.variant().step(model, event, 0.0).model
         assert model.unsaved is event
@@ -40,19 +47,19 @@ def test_an_action_that_declares_an_event_parameter_receives_the_event(kind):
     "kind", [Pressed, "Pressed", Pressed | CommandDone[Knock], Pressed | CommandFailed[Ring]]
 )
 def test_attaching_an_action_to_an_event_of_the_wrong_type_is_refused(kind):
-    typed = controller.variant(count=declaring(kind))
+    typed = controller.variant(count=action_declaring(kind))
     with pytest.raises(BadChart, match=r"bell.yaml:11: count would get ring_done, but declares"):
-        typed.variant(ON_BOTH)
+        typed.variant(COUNT_ON_BOTH_EVENTS)
 
 
 def test_an_action_that_runs_on_every_event_cannot_declare_a_single_event_type():
     with pytest.raises(BadChart, match="ring would get every event, but declares pressed"):
-        controller.variant(ring=declaring(Pressed))
+        controller.variant(ring=action_declaring(Pressed))
 
 
 def test_an_action_with_an_unresolvable_event_annotation_is_refused():
     with pytest.raises(BadChart, match=r"event type of count cannot be resolved.*Missing"):
-        controller.variant(count=declaring("Missing"))
+        controller.variant(count=action_declaring("Missing"))
 
 
 def test_an_action_parameter_with_a_default_value_does_not_receive_the_event():

@@ -10,7 +10,7 @@ from etcdmesos.statemachine.definition import parse
 from etcdmesos.statemachine.step import Command, Event
 
 SERVERS = ("a", "b", "c")
-EVERY, PATIENCE = 1.0, 5.0
+CHECK_INTERVAL, TIMEOUT = 1.0, 5.0
 
 
 @frozen(kw_only=True)
@@ -65,7 +65,7 @@ def replicas(model):
 
 def silent(context):
     """Return whether the primary has not responded within the timeout."""
-    return context.now >= context.model.answered_at + PATIENCE
+    return context.now >= context.model.answered_at + TIMEOUT
 
 
 def all_read(context):
@@ -95,8 +95,8 @@ def note_promotion(context):
 
 def check(context):
     model = context.model
-    context = context.ask(Check(server=model.primary, term=model.term), every=EVERY)
-    return context.wake_by(model.answered_at + PATIENCE)
+    context = context.ask(Check(server=model.primary, term=model.term), every=CHECK_INTERVAL)
+    return context.wake_by(model.answered_at + TIMEOUT)
 
 
 def lead(context):

@@ -27,38 +27,38 @@ TestDatabase = faulty_world(
 ).TestCase
 
 
-class Server:
+class FakeServer:
     """A database server that rejects requests from before the newest term that it has seen."""
 
     def __init__(self, log_end):
         self.log_end, self.alive, self.term, self.role = log_end, True, 0, ""
 
-    def obey(self, term, role=""):
+    def handle_request(self, term, role=""):
         if not self.alive:
-            raise ConnectionError("it is gone")
+            raise ConnectionError("the server is down")
         if term < self.term:
             raise PermissionError(f"term {self.term} has begun")
         self.term, self.role = term, role or self.role
 
     def check(self, term):
-        self.obey(term)
+        self.handle_request(term)
 
     def fence(self, term):
         """Fence the server, which works even if it is down."""
         self.role = "fenced"
 
     def position(self, term):
-        self.obey(term)
+        self.handle_request(term)
         return self.log_end
 
     def promote(self, term):
-        self.obey(term, "primary")
+        self.handle_request(term, "primary")
 
     def follow(self, primary, term):
-        self.obey(term, f"follows {primary}")
+        self.handle_request(term, f"follows {primary}")
 
 
-class Charted:
+class ChartFailover:
     """Runs the statechart controller in a thread, with a real runtime and record file."""
 
     def __init__(self, servers, folder):
@@ -89,7 +89,7 @@ class Charted:
         self.thread.join()
 
 
-def threaded(servers, _folder):
+def threaded_failover(servers, _folder):
     return with_threads.Failover(servers)
 
 
@@ -97,35 +97,37 @@ def threaded(servers, _folder):
 def servers(monkeypatch):
     """Return three servers, and shorten the check interval and timeout to keep tests fast."""
     for module in (controller, with_threads):
-        monkeypatch.setattr(module, "EVERY", 0.02)
-        monkeypatch.setattr(module, "PATIENCE", 0.2)
-    return {"a": Server(9), "b": Server(7), "c": Server(8)}
+        monkeypatch.setattr(module, "CHECK_INTERVAL", 0.02)
+        monkeypatch.setattr(module, "TIMEOUT", 0.2)
+    return {"a": FakeServer(9), "b": FakeServer(7), "c": FakeServer(8)}
 
 
 def roles(servers):
     return {name: server.role for name, server in servers.items()}
 
 
-@pytest.mark.parametrize("make", [Charted, threaded])
-def test_the_most_up_to_date_replica_is_promoted_when_the_primary_dies(make, servers, tmp_path):
-    """The old primary follows it once it is back."""
-    keeper = make(servers, tmp_path)
+@pytest.mark.parametrize("start_failover", [ChartFailover, threaded_failover])
+def test_the_most_up_to_date_replica_is_promoted_when_the_primary_dies(
+    start_failover, servers, tmp_path
+):
+    """The old primary follows the new one once it is back."""
+    failover = start_failover(servers, tmp_path)
     until(lambda: roles(servers) == {"a": "", "b": "follows a", "c": "follows a"})
     servers["a"].alive = False
     until(lambda: servers["c"].role == "primary" and servers["b"].role == "follows c")
     servers["a"].alive = True
     until(lambda: roles(servers) == {"a": "follows c", "b": "follows c", "c": "primary"})
-    keeper.close()
+    failover.close()
 
 
 def test_a_restarted_controller_keeps_the_promoted_primary(servers, tmp_path):
     """The primary is stored.  The version with threads would assume the first server again."""
-    keeper = Charted(servers, tmp_path)
+    failover = ChartFailover(servers, tmp_path)
     servers["a"].alive = False
     until(lambda: servers["b"].role == "follows c")
-    keeper.close()
+    failover.close()
     servers["b"].role = ""
-    keeper = Charted(servers, tmp_path)
+    failover = ChartFailover(servers, tmp_path)
     until(lambda: servers["b"].role == "follows c")
-    keeper.close()
+    failover.close()
     assert servers["c"].term == 1

@@ -12,7 +12,7 @@ from transitions import Machine
 log = logging.getLogger(__name__)
 
 SERVERS = ("a", "b", "c")
-EVERY, PATIENCE, LONGEST_PAUSE = 1.0, 5.0, 60.0
+CHECK_INTERVAL, TIMEOUT, LONGEST_PAUSE = 1.0, 5.0, 60.0
 
 
 class Failover:
@@ -57,7 +57,7 @@ class Failover:
 
     def check(self):
         """Poll the primary until closed, and start a failover if it is silent for too long."""
-        while not self.closed.wait(EVERY):
+        while not self.closed.wait(CHECK_INTERVAL):
             with self.lock:
                 primary, term = self.primary, self.term
             try:
@@ -69,7 +69,7 @@ class Failover:
                     if primary == self.primary:
                         self.answered_at = time.monotonic()
             with self.lock:
-                silent = time.monotonic() >= self.answered_at + PATIENCE
+                silent = time.monotonic() >= self.answered_at + TIMEOUT
                 if silent and self.state == "serving":
                     self.silence()
 

@@ -18,28 +18,28 @@ from etcdmesos.statemachine.threads import Functions
 from tests.statemachine.testers import bell
 from tests.statemachine.testers.bell import Bell, Pressed, Ring, controller, start
 
-LEAVING = controller.variant(rest=lambda context: context.emit(Exit(status=7)))
+EXITS_AFTER_RINGING = controller.variant(rest=lambda context: context.emit(Exit(status=7)))
 
 
-async def nothing(*_):
+async def do_nothing(*_):
     await asyncio.sleep(0)
 
 
 def runtime_with(ring, store, port=Coroutines, **options):
-    runtime = AsyncRuntime(LEAVING.step, start(None, 0.0), store, **options)
+    runtime = AsyncRuntime(EXITS_AFTER_RINGING.step, start(None, 0.0), store, **options)
     runtime.attach(port(runtime.post, {Ring: ring}))
     return runtime
 
 
 def test_a_command_runs_on_the_callers_event_loop_after_the_state_is_saved(tmp_path):
-    store, seen = RecordFile(tmp_path / "bell", Bell, [Ring]), []
+    store, observed = RecordFile(tmp_path / "bell", Bell, [Ring]), []
 
     async def ring(_command):
-        seen.append((asyncio.get_running_loop(), store.load().under_way))
+        observed.append((asyncio.get_running_loop(), store.load().under_way))
 
     async def main():
         assert await runtime_with(ring, store).run(Pressed()) == 7
-        assert seen == [(asyncio.get_running_loop(), (Ring(),))]
+        assert observed == [(asyncio.get_running_loop(), (Ring(),))]
 
     asyncio.run(main())
     RecordFile(tmp_path / "bell", Bell).close()  # the lock is free
@@ -62,8 +62,8 @@ def test_a_coroutine_that_raises_or_returns_false_is_retried(error, port, monkey
     assert events[1].reason
 
 
-@pytest.mark.parametrize("how", ["stop", "cancel"])
-def test_commands_are_cancelled_before_run_returns(how):
+@pytest.mark.parametrize("ending", ["stop", "cancel"])
+def test_commands_are_cancelled_before_run_returns(ending):
     async def main():
         ringing, cleaned = asyncio.Event(), []
 
@@ -72,16 +72,16 @@ def test_commands_are_cancelled_before_run_returns(how):
             try:
                 await asyncio.Future()
             finally:
-                cleaned.append(await nothing())
+                cleaned.append(await do_nothing())
 
         runtime = runtime_with(ring, NoRecord())
         task = asyncio.create_task(runtime.run())
         await asyncio.to_thread(runtime.post, Pressed())
         await ringing.wait()
-        (runtime.stop if how == "stop" else task.cancel)()
+        (runtime.stop if ending == "stop" else task.cancel)()
         await asyncio.wait([task])
         assert cleaned
-        assert task.cancelled() if how == "cancel" else task.result() == 0
+        assert task.cancelled() if ending == "cancel" else task.result() == 0
         return runtime
 
     asyncio.run(main()).post(Pressed())  # harmless, although the event loop is closed
@@ -114,7 +114,7 @@ def test_a_slow_save_blocks_no_task_and_finishes_before_the_store_closes():
 
 def test_the_functions_adapter_runs_a_coroutine_without_an_existing_event_loop():
     events = queue.SimpleQueue()
-    port = Functions(events.put, {Ring: lambda command: nothing(command)})
+    port = Functions(events.put, {Ring: lambda command: do_nothing(command)})
     port.submit(Ring())
     assert events.get(timeout=60) == CommandDone(command=Ring())
     port.close()
@@ -124,16 +124,16 @@ def test_coroutines_that_would_never_be_awaited_are_refused_at_once():
     async def with_event(context, event): ...
 
     class AsyncStore(NoRecord):
-        save = nothing
+        save = do_nothing
 
     model = start(None, 0.0)
-    for action in (nothing, with_event):
+    for action in (do_nothing, with_event):
         with pytest.raises(BadChart, match=r"bell.yaml:9: action count is never awaited"):
             controller.variant(count=action)
     with pytest.raises(TypeError, match="an invariant is never awaited"):
-        Controller(controller.chart.definition, functions=vars(bell), invariants=[nothing])
+        Controller(controller.chart.definition, functions=vars(bell), invariants=[do_nothing])
     with pytest.raises(TypeError, match="on_step is never awaited"):
-        AsyncRuntime(controller.step, model, NoRecord(), on_step=nothing)
+        AsyncRuntime(controller.step, model, NoRecord(), on_step=do_nothing)
     with pytest.raises(TypeError, match="save is never awaited"):
         AsyncRuntime(controller.step, model, AsyncStore())
     with pytest.raises(TypeError, match="attach it to an AsyncRuntime"):
@@ -145,7 +145,7 @@ def test_saving_state_works_while_asyncios_default_thread_pool_is_busy():
         loop, finish = asyncio.get_running_loop(), threading.Event()
         loop.set_default_executor(ThreadPoolExecutor(1))
         blocking = loop.run_in_executor(None, finish.wait, 60)
-        await runtime_with(nothing, NoRecord()).run(Pressed())
+        await runtime_with(do_nothing, NoRecord()).run(Pressed())
         finish.set()
         assert await blocking
 

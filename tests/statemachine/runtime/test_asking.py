@@ -34,8 +34,8 @@ states: {dark: It is dark., bright: It is bright.}
 final: [bright]
 events:
   timer_fired: The clock.
-  seen: Somebody looked.
-  looked: Somebody looked somewhere.
+  seen: A lamp was seen.
+  looked: A place was inspected.
   switch_done: A lamp is on.
   EXTRA
 transitions:
@@ -81,13 +81,14 @@ class Room(Stateful):
     on: frozenset = field(default=frozenset())
 
 
-def both(context):
+def switch_both_on(context):
     for lamp in {1, 2} - context.model.on:
         context = context.ask(Switch(lamp=lamp))
     return context
 
 
-def controller(want, extra="command_done command_failed"):
+def lamp_controller(reconcile, extra="command_done command_failed"):
+    """Return a controller that runs `reconcile` while dark, and also handles the `extra` events."""
     triggers = extra.split()
     text = CHART.replace("EXTRA", "\n  ".join(f"{name}: It ended." for name in triggers))
     if not extra:
@@ -96,7 +97,7 @@ def controller(want, extra="command_done command_failed"):
         parse(text.replace("TRIGGERS", f"[{', '.join(triggers)}]"), "lamp.yaml"),
         conditions={"all_on": lambda context: len(context.model.on) == 2},
         actions={
-            "want": want,
+            "want": reconcile,
             "note": lambda context: context.update(
                 on=context.model.on | {context.event.command.lamp}
             ),
@@ -106,7 +107,7 @@ def controller(want, extra="command_done command_failed"):
 
 def test_each_command_is_tracked_and_retried_separately():
     """Two commands of one class are distinguished by their fields."""
-    lamps = controller(both, extra="")
+    lamps = lamp_controller(switch_both_on, extra="")
     step = lamps.step(Room(), TimerFired(), 0.0)
     assert step.commands == (Switch(lamp=1), Switch(lamp=2))
     step = lamps.step(step.model, CommandUnknown(command=Switch(lamp=1), reason="lost"), 1.0)
@@ -119,7 +120,7 @@ def test_each_command_is_tracked_and_retried_separately():
 
 
 def test_retries_back_off_and_a_command_that_is_no_longer_requested_is_dropped():
-    lamps, model, now, pauses = controller(lambda c: c.ask(Look()), extra=""), Room(), 0.0, []
+    lamps, model, now, pauses = lamp_controller(lambda c: c.ask(Look()), extra=""), Room(), 0.0, []
     for _ in range(6):
         step = lamps.step(model, TimerFired(), now)
         assert step.commands == (Look(),)
@@ -127,18 +128,18 @@ def test_retries_back_off_and_a_command_that_is_no_longer_requested_is_dropped()
         pauses.append(step.wake_at - now)
         model, now = step.model, step.wake_at
     assert pauses == [5.0, 10.0, 20.0, 40.0, 60.0, 60.0]
-    later = controller(both, extra="").step(model, TimerFired(), now + 121.0).model
-    later = controller(both, extra="").step(later, Seen(lamp=1), now + 121.0).model
-    assert Look() not in [asked.command for asked in later.commands_asked]
+    later = lamp_controller(switch_both_on, extra="").step(model, TimerFired(), now + 121.0).model
+    later = lamp_controller(switch_both_on, extra="").step(later, Seen(lamp=1), now + 121.0).model
+    assert Look() not in [request.command for request in later.commands_asked]
 
 
 def test_a_response_event_completes_only_the_command_whose_fields_match():
-    """Of two commands of one class, it ends the one whose fields match."""
-    look = controller(lambda context: context.ask(Look()), extra="")
+    """The response's fields tell two commands of the same class apart."""
+    look = lamp_controller(lambda context: context.ask(Look()), extra="")
     step = look.step(Room(), TimerFired(), 0.0)
     assert look.step(step.model, TimerFired(), 1.0).commands == ()
     assert look.step(step.model, Seen(), 1.0).commands == (Look(),)
-    lamps = controller(both, extra="")
+    lamps = lamp_controller(switch_both_on, extra="")
     step = lamps.step(Room(), TimerFired(), 0.0)
     step = lamps.step(step.model, Seen(lamp=2), 1.0)
     assert step.commands == (Switch(lamp=2),)
@@ -151,7 +152,7 @@ def test_a_response_that_fits_two_commands_leaves_neither_stuck_in_progress():
     def look(context):
         return context.ask(LookAt(place="here" if context.now < 1.0 else "there"))
 
-    lamps = controller(look, extra="")
+    lamps = lamp_controller(look, extra="")
     step = lamps.step(Room(), TimerFired(), 0.0)
     step = lamps.step(step.model, TimerFired(), 1.0)
     assert step.commands == (LookAt(place="there"),)
@@ -164,7 +165,7 @@ def test_a_response_that_fits_two_commands_leaves_neither_stuck_in_progress():
 
 def test_a_periodic_command_repeats_after_its_interval():
     """After a failure, the shorter of the interval and the backoff applies."""
-    lamps = controller(lambda context: context.ask(Look(), every=8.0), extra="")
+    lamps = lamp_controller(lambda context: context.ask(Look(), every=8.0), extra="")
     step = lamps.step(Room(), TimerFired(), 0.0)
     assert step.model.under_way(Switch, Look) == Look()
     step = lamps.step(step.model, CommandDone(command=Look()), 1.0)
@@ -179,14 +180,14 @@ def test_a_periodic_command_repeats_after_its_interval():
 
 
 def test_an_interrupted_command_is_sent_again_after_a_restart():
-    lamps = controller(both)
+    lamps = lamp_controller(switch_both_on)
     model = Room(commands_asked=interrupted_requests([Switch(lamp=2)]))
     assert set(lamps.step(model, TimerFired(), -5.0).commands) == {Switch(lamp=1), Switch(lamp=2)}
 
 
 def test_receiving_an_outcome_for_a_command_that_is_not_in_progress_raises():
     """The command was sent with `emit` instead of `ask`, or its port reported two outcomes."""
-    lamps = controller(lambda context: context.emit(Switch(lamp=1)), extra="")
+    lamps = lamp_controller(lambda context: context.emit(Switch(lamp=1)), extra="")
     with pytest.raises(IllegalEvent, match=r"Switch\(lamp=1\) is not in progress: use `ask`"):
         lamps.step(Room(), CommandDone(command=Switch(lamp=1)), 0.0)
 
@@ -214,16 +215,16 @@ def test_the_error_for_a_missing_return_names_the_action():
     with pytest.raises(
         TypeError, match="forgetful returned None: an action must return the context"
     ):
-        controller(forgetful).step(Room(), TimerFired(), 0.0)
+        lamp_controller(forgetful).step(Room(), TimerFired(), 0.0)
 
 
 def test_the_error_for_an_undecorated_model_class_suggests_the_frozen_decorator():
-    """Its attributes can be read like fields, but attrs does not know them."""
+    """The class's attributes can be read like fields, but attrs does not know them."""
 
     class Hall(Room):
         guests: int = 0
 
-    lamps = controller(lambda context: context.update(guests=1))
+    lamps = lamp_controller(lambda context: context.update(guests=1))
     with pytest.raises(
         TypeError, match="Hall has no field guests that can be updated: decorate it with `@frozen"
     ):
@@ -234,21 +235,21 @@ def test_the_error_for_an_undecorated_model_class_suggests_the_frozen_decorator(
 
 def test_passing_a_command_or_event_class_instead_of_an_instance_fails():
     with pytest.raises(TypeError, match=r"write Look\(\)"):
-        controller(lambda context: context.emit(Look)).step(Room(), TimerFired(), 0.0)
+        lamp_controller(lambda context: context.emit(Look)).step(Room(), TimerFired(), 0.0)
     with pytest.raises(TypeError, match=r"expected an event, not its class: write TimerFired\(\)"):
-        controller(both).step(Room(), TimerFired, 0.0)
+        lamp_controller(switch_both_on).step(Room(), TimerFired, 0.0)
 
 
-class Hand:
+class InstantPort:
     """A port that immediately responds to each command with the same outcome."""
 
     carries_out = (Look,)
 
     def __init__(self, outcome):
-        self.outcome, self.asked, self.runtime = outcome, 0, None
+        self.outcome, self.submissions, self.runtime = outcome, 0, None
 
     def submit(self, command):
-        self.asked += 1
+        self.submissions += 1
         self.runtime.post(self.outcome)
 
     def close(self):
@@ -260,19 +261,19 @@ FAILED = CommandFailed(command=Look(), reason="no")
 
 def test_a_command_is_retried_if_handling_its_outcome_raises():
 
-    def want(context):
+    def reconcile(context):
         if isinstance(context.event, CommandDone):
             raise ValueError("a bug")
         return context.ask(Look())
 
-    loop = Loop(controller(want).step, Room(), lambda *_: None, lambda *_: None)
+    loop = Loop(lamp_controller(reconcile).step, Room(), lambda *_: None, lambda *_: None)
     assert list(loop.take(TimerFired(), 0.0)) == [Look()]
     assert list(loop.take(CommandDone(command=Look()), 1.0)) == []
     assert list(loop.take(TimerFired(), 9.0)) == [Look()]
 
 
 @pytest.mark.parametrize(
-    ("want", "outcome", "said"),
+    ("reconcile", "outcome", "message"),
     [
         (lambda c: c.emit(Look()), FAILED, "while dark, Look failed (no) and is requested again"),
         (lambda c: c.emit(Look()), CommandDone(command=Look()), "Look succeeded and is requested"),
@@ -281,18 +282,20 @@ def test_a_command_is_retried_if_handling_its_outcome_raises():
         (lambda c: c.emit(Switch(lamp=1)), None, "no attached port handles Switch"),
     ],
 )
-def test_a_busy_loop_is_logged_once(want, outcome, said, caplog):
+def test_a_busy_loop_is_logged_once(reconcile, outcome, message, caplog):
     """Otherwise the process would use a whole CPU without any explanation."""
-    core, steps = controller(want), iter(range(20))
+    core, steps = lamp_controller(reconcile), iter(range(20))
 
     def step(model, event, now):
-        made = core.step(model, event, now)
-        return made if next(steps, None) is not None else evolve(made, commands=(Exit(status=0),))
+        result = core.step(model, event, now)
+        return (
+            result if next(steps, None) is not None else evolve(result, commands=(Exit(status=0),))
+        )
 
-    hand = Hand(outcome)
-    runtime = hand.runtime = Runtime(step, Room(), NoRecord(), time.monotonic)
-    runtime.attach(hand)
+    port = InstantPort(outcome)
+    runtime = port.runtime = Runtime(step, Room(), NoRecord(), time.monotonic)
+    runtime.attach(port)
     assert runtime.run(TimerFired()) == 0
     warnings = [record.getMessage() for record in caplog.records]
-    assert said in warnings[0]
+    assert message in warnings[0]
     assert len(warnings) == len(set(warnings)) <= 2

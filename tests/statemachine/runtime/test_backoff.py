@@ -14,11 +14,11 @@ seconds = st.floats(0.001, 1e9)
 
 @given(seconds, seconds, st.integers(-1, 10**9))
 def test_the_backoff_is_between_zero_and_the_maximum(
-    first: float, most: float, failures: int
+    first: float, maximum: float, failures: int
 ) -> None:
-    wait = exponential_backoff(first, most, failures)
+    wait = exponential_backoff(first, maximum, failures)
     assert math.isfinite(wait)
-    assert 0.0 <= wait <= most
+    assert 0.0 <= wait <= maximum
     assert (wait == 0.0) == (failures < 1)
 
 
@@ -32,9 +32,11 @@ def test_each_failure_doubles_the_backoff_up_to_the_maximum(first: float, failur
 
 
 @given(seconds, st.text(), st.integers())
-def test_jitter_is_bounded_and_deterministic(most: float, name: str, number: int) -> None:
-    assert 0.0 <= deterministic_jitter(most, name, number) <= most
-    assert deterministic_jitter(most, name, number) == deterministic_jitter(most, name, number)
+def test_jitter_is_bounded_and_deterministic(maximum: float, name: str, number: int) -> None:
+    assert 0.0 <= deterministic_jitter(maximum, name, number) <= maximum
+    assert deterministic_jitter(maximum, name, number) == deterministic_jitter(
+        maximum, name, number
+    )
 
 
 def test_backoff_jitter_is_evenly_spread_across_similar_framework_ids() -> None:

@@ -1,4 +1,4 @@
-"""Commands carried out by functions: each ends in one event, and none waits for another."""
+"""Functions run commands: each command ends in one event, and none waits for another."""
 
 import queue
 import subprocess
@@ -17,7 +17,7 @@ from etcdmesos.statemachine.step import (
 )
 from etcdmesos.statemachine.threads import Functions
 
-WITHIN = 60.0
+TIMEOUT_SECONDS = 60.0
 
 
 @frozen(kw_only=True)
@@ -27,18 +27,18 @@ class Call(Command):
 
 @pytest.fixture
 def port():
-    said = queue.SimpleQueue()
-    port = Functions(said.put, {Call: lambda command: WORK[command.name]()})
-    port.next = lambda: said.get(timeout=WITHIN)
+    events = queue.SimpleQueue()
+    port = Functions(events.put, {Call: lambda command: HANDLERS[command.name]()})
+    port.next_event = lambda: events.get(timeout=TIMEOUT_SECONDS)
     yield port
     port.close()
 
 
 def raising(error):
-    def work():
+    def handler():
         raise error
 
-    return work
+    return handler
 
 
 def not_an_event(result):
@@ -46,8 +46,8 @@ def not_an_event(result):
     return TypeError(f"Call returned {result!r}, which is not an event: {advice}")
 
 
-GATE = threading.Event()
-WORK = {
+FINISH_SLOW_COMMAND = threading.Event()
+HANDLERS = {
     "nothing": lambda: None,
     "something": TimerFired,
     "known": lambda: CommandFailed(command=Call(name="known"), reason="no"),
@@ -59,7 +59,7 @@ WORK = {
     "declined": lambda: False,
     "exit status": lambda: subprocess.check_call(["true"]),
     "main": raising(SystemExit(1)),
-    "slow": lambda: GATE.wait(WITHIN) and None,
+    "slow": lambda: FINISH_SLOW_COMMAND.wait(TIMEOUT_SECONDS) and None,
 }
 
 
@@ -83,7 +83,7 @@ def test_a_command_handlers_return_value_or_exception_is_reported_as_an_event(
     name, outcome, reason, port
 ):
     port.submit(Call(name=name))
-    event = port.next()
+    event = port.next_event()
     assert type(event) is outcome
     assert getattr(event, "reason", "") == reason
 
@@ -91,12 +91,12 @@ def test_a_command_handlers_return_value_or_exception_is_reported_as_an_event(
 def test_a_slow_command_does_not_block_another(port):
     port.submit(Call(name="slow"))
     port.submit(Call(name="nothing"))
-    assert port.next() == CommandDone(command=Call(name="nothing"))
-    GATE.set()
-    assert port.next() == CommandDone(command=Call(name="slow"))
+    assert port.next_event() == CommandDone(command=Call(name="nothing"))
+    FINISH_SLOW_COMMAND.set()
+    assert port.next_event() == CommandDone(command=Call(name="slow"))
 
 
 def test_a_closed_adapter_starts_no_command(port):
     port.close()
     port.submit(Call(name="nothing"))
-    assert port.next().reason == "the program is closing"
+    assert port.next_event().reason == "the program is closing"

@@ -33,12 +33,12 @@ about: A bell that counts.
 initial: quiet
 states: {quiet: It can be rung.}
 final: [quiet]
-events: {pressed: Somebody pressed the button., counted: Somebody passed., broken: It fell off.}
+events: {pressed: The button was pressed., counted: A visitor passed., broken: It fell off.}
 transitions:
-  - {trigger: pressed, source: quiet, before: ring, why: somebody may be in}
+  - {trigger: pressed, source: quiet, before: ring, why: the owner may be in}
   - {trigger: counted, source: quiet, before: count, why: people ask}
   - {trigger: broken, source: quiet, before: leave, why: nothing is left}
-  - {trigger: command_failed, source: quiet, why: nobody heard it}
+  - {trigger: command_failed, source: quiet, why: it did not ring}
 """.replace("fell off.}", "fell off., command_failed: It was not rung.}")
 
 
@@ -78,14 +78,14 @@ def leave(context):
 
 
 CONTROLLER = Controller(parse(CHART, "bell.yaml"), functions=globals())
-FAILED = SaveFailed(reason="the disk is full", conflict=False)
+SAVE_FAILED = SaveFailed(reason="the disk is full", conflict=False)
 
 
 def test_a_failed_state_save_is_repeated_before_the_next_command_is_sent():
     """The command's step repeats the save, although it does not change the record."""
     counted = CONTROLLER.step(Bell(), Counted(), 0.0)
     assert counted.save.fields["people"] == 1
-    failed = CONTROLLER.step(counted.model, FAILED, 1.0)
+    failed = CONTROLLER.step(counted.model, SAVE_FAILED, 1.0)
     assert (failed.save, failed.wake_at) == (None, 2.0)
     pressed = CONTROLLER.step(failed.model, Pressed(), 1.5)
     assert (pressed.save, pressed.commands) == (counted.save, (Ring(times=1),))
@@ -93,45 +93,45 @@ def test_a_failed_state_save_is_repeated_before_the_next_command_is_sent():
 
 
 def test_a_failed_save_is_retried():
-    """This happens even if no command waits for it."""
-    failed = CONTROLLER.step(CONTROLLER.step(Bell(), Counted(), 0.0).model, FAILED, 1.0)
+    """The save is retried even if no command waits for it."""
+    failed = CONTROLLER.step(CONTROLLER.step(Bell(), Counted(), 0.0).model, SAVE_FAILED, 1.0)
     assert CONTROLLER.step(failed.model, TimerFired(), 2.0).save.fields["people"] == 1
 
 
 def test_a_process_exits_even_if_its_state_cannot_be_saved():
-    """That is no worse than a crash."""
-    left = CONTROLLER.step(Bell(), Broken(), 0.0)
-    assert (left.save is None, left.commands) == (False, (Exit(status=3),))
-    model = CONTROLLER.step(left.model, FAILED, 0.0).model
+    """An exit without a save is no worse than a crash."""
+    exiting = CONTROLLER.step(Bell(), Broken(), 0.0)
+    assert (exiting.save is None, exiting.commands) == (False, (Exit(status=3),))
+    model = CONTROLLER.step(exiting.model, SAVE_FAILED, 0.0).model
     dropped = CommandFailed(command=Exit(status=3), reason="the record was not saved")
-    again = CONTROLLER.step(model, dropped, 0.0)
-    assert (again.save, again.commands) == (None, (Exit(status=3),))
+    retried = CONTROLLER.step(model, dropped, 0.0)
+    assert (retried.save, retried.commands) == (None, (Exit(status=3),))
 
 
-def store(path):
+def open_bell_file(path):
     return RecordFile(path, Bell, CONTROLLER.commands)
 
 
 def test_a_reopened_file_returns_the_saved_record(tmp_path):
-    first = store(tmp_path / "bell")
+    first = open_bell_file(tmp_path / "bell")
     assert first.load() is None
     model = Bell(people=2, names=("Ann", "Zoë"), seen=1)
     saved = CONTROLLER.step(model, Counted(), 0.0).save
     with durable_writes(tmp_path):
         first.save(saved)
     first.close()
-    again = store(tmp_path / "bell")
-    assert again.load() == saved
-    assert Bell().resumed(again.load()) == Bell(people=3, names=("Ann", "Zoë"))
-    again.close()
+    reopened = open_bell_file(tmp_path / "bell")
+    assert reopened.load() == saved
+    assert Bell().resumed(reopened.load()) == Bell(people=3, names=("Ann", "Zoë"))
+    reopened.close()
 
 
 def test_a_record_file_is_locked_until_it_is_closed(tmp_path):
-    mine = store(tmp_path / "bell")
+    first = open_bell_file(tmp_path / "bell")
     with pytest.raises(BadUsage, match=r"bell is in use: another process holds .*bell.lock"):
-        store(tmp_path / "bell")
-    mine.close()
-    store(tmp_path / "bell").close()
+        open_bell_file(tmp_path / "bell")
+    first.close()
+    open_bell_file(tmp_path / "bell").close()
 
 
 @pytest.mark.parametrize(
@@ -140,26 +140,26 @@ def test_a_record_file_is_locked_until_it_is_closed(tmp_path):
 )
 def test_a_damaged_file_is_an_error_instead_of_an_empty_record(text, tmp_path):
     (tmp_path / "bell").write_text(text)
-    opened = store(tmp_path / "bell")
+    store = open_bell_file(tmp_path / "bell")
     with pytest.raises(RecordUnreadable, match="bell is not a valid record for this program"):
-        opened.load()
-    opened.close()
+        store.load()
+    store.close()
 
 
 def test_a_failed_write_raises_and_stores_nothing(tmp_path):
-    opened = store(tmp_path / "bell")
+    store = open_bell_file(tmp_path / "bell")
     (tmp_path / "bell.new").mkdir()
     with pytest.raises(StoreUnavailable, match="bell cannot be written: Is a directory"):
-        opened.save(Bell().record)
-    assert opened.load() is None
-    opened.close()
+        store.save(Bell().record)
+    assert store.load() is None
+    store.close()
 
 
 def test_a_stored_field_that_the_model_no_longer_has_is_ignored(tmp_path):
     (tmp_path / "bell").write_text('{"state": "quiet", "fields": {"x": 1}, "under_way": []}')
-    opened = store(tmp_path / "bell")
-    assert Bell().resumed(opened.load()) == Bell()
-    opened.close()
+    store = open_bell_file(tmp_path / "bell")
+    assert Bell().resumed(store.load()) == Bell()
+    store.close()
 
 
 @frozen
@@ -185,7 +185,8 @@ def model_with(kind):
     return Book
 
 
-def book_of(kind, path, commands=()):
+def open_file_for(kind, path, commands=()):
+    """Open a record file whose model saves one value of type `kind`."""
     return RecordFile(path, model_with(kind), commands)
 
 
@@ -218,24 +219,24 @@ class Party:
     _code: int = 0
 
 
-ORDINARY = [
+ORDINARY_TYPES = [
     *(frozenset[str], set[int], list[str], tuple[str, int], tuple[bool, ...], bytes, UUID, date),
     *(dict[int, int], dict[tuple[str, int], set[bool]], dict[Mood, Floor], dict[Side, str | None]),
     *(int | str, int | str | None, Literal["a", 1], Seat, Table | None, NewType("Name", str)),
 ]
 
 
-def reloaded(kind, value):
+def save_and_load(kind, value):
     text = RecordText(model_with(kind))
     return text.read(text.write(Saved(state="quiet", fields={"value": value}))).fields["value"]
 
 
-@pytest.mark.parametrize("kind", ORDINARY, ids=str)
+@pytest.mark.parametrize("kind", ORDINARY_TYPES, ids=str)
 @given(data=st.data())
 def test_ordinary_types_are_loaded_unchanged(kind, data):
     value = data.draw(st.from_type(kind))
-    found = reloaded(kind, value)
-    assert (found, type(found)) == (value, type(value))
+    loaded = save_and_load(kind, value)
+    assert (loaded, type(loaded)) == (value, type(value))
 
 
 @pytest.mark.parametrize(
@@ -255,7 +256,7 @@ def test_ordinary_types_are_loaded_unchanged(kind, data):
     ],
 )
 def test_less_common_field_types_survive_a_save_and_load_unchanged(kind, value):
-    assert reloaded(kind, value) == value
+    assert save_and_load(kind, value) == value
 
 
 @pytest.mark.parametrize(
@@ -269,10 +270,10 @@ def test_loading_fails_if_a_stored_value_has_the_wrong_type(kind, data):
 
 
 def test_closing_the_state_file_twice_does_not_close_an_unrelated_file_descriptor(tmp_path):
-    opened = store(tmp_path / "bell")
-    opened.close()
+    store = open_bell_file(tmp_path / "bell")
+    store.close()
     other = os.open(tmp_path, os.O_RDONLY)  # it gets the number that the lock had
-    opened.close()
+    store.close()
     assert os.path.samestat(os.fstat(other), tmp_path.stat())
     os.close(other)
 
@@ -291,32 +292,32 @@ def test_a_model_class_with_slots_can_be_updated_saved_and_reloaded():
 
 
 def test_nested_tuples_and_infinity_are_loaded_unchanged(tmp_path):
-    opened = book_of(tuple[Guest, ...], tmp_path / "book")
+    store = open_file_for(tuple[Guest, ...], tmp_path / "book")
     saved = Saved(state="quiet", fields={"value": (Guest("Ann"), Guest("Zoë", 1.0))})
-    opened.save(saved)
-    assert opened.load() == saved
-    opened.close()
+    store.save(saved)
+    assert store.load() == saved
+    store.close()
 
 
 def test_unknown_fields_and_commands_of_another_version_are_skipped(tmp_path):
     """A program must start after an upgrade or downgrade with commands in progress."""
     guest = {"name": "Ann", "hat": "red"}
-    under_way = [["Knock", {}], ["Ring", {"loud": True}], ["Ring", {"times": 2}]]
-    data = {"state": "quiet", "fields": {"value": guest}, "under_way": under_way}
+    in_progress = [["Knock", {}], ["Ring", {"loud": True}], ["Ring", {"times": 2}]]
+    data = {"state": "quiet", "fields": {"value": guest}, "under_way": in_progress}
     (tmp_path / "book").write_text(json.dumps(data))
-    opened = book_of(Guest, tmp_path / "book", CONTROLLER.commands)
-    record = opened.load()
+    store = open_file_for(Guest, tmp_path / "book", CONTROLLER.commands)
+    record = store.load()
     assert (record.fields, record.under_way) == ({"value": Guest("Ann")}, (Ring(times=2),))
-    opened.close()
+    store.close()
 
 
 def test_a_command_that_cannot_be_serialized_is_omitted_from_the_record(tmp_path):
-    """It is requested again after a crash, whether or not it was stored."""
-    opened = book_of(str, tmp_path / "book", [Greet])
+    """The command is requested again after a crash, whether or not it was stored."""
+    store = open_file_for(str, tmp_path / "book", [Greet])
     greet = Greet(guests=frozenset({"Ann"}))
-    opened.save(Saved(state="quiet", fields={"value": "x"}, under_way=(greet,)))
-    assert opened.load() == Saved(state="quiet", fields={"value": "x"})
-    opened.close()
+    store.save(Saved(state="quiet", fields={"value": "x"}, under_way=(greet,)))
+    assert store.load() == Saved(state="quiet", fields={"value": "x"})
+    store.close()
 
 
 @pytest.mark.parametrize(
@@ -337,7 +338,7 @@ def test_an_unsupported_field_type_is_refused_at_startup(kind, tmp_path):
     with pytest.raises(
         TypeError, match=r"Book.value cannot be saved: unsupported type .*; use strings"
     ):
-        book_of(kind, tmp_path / "book")
+        open_file_for(kind, tmp_path / "book")
     chart, model = CONTROLLER.chart.definition, model_with(kind)
     with pytest.raises(TypeError, match=r"Book\.value cannot be saved"):
         RecordText(model)
@@ -346,20 +347,20 @@ def test_an_unsupported_field_type_is_refused_at_startup(kind, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("names", "said"),
+    ("names", "message"),
     [
         ({"Ann"}, "would not load correctly"),
         (["Ann"], "would not load correctly: names"),
         (1, "names"),
     ],
 )
-def test_a_value_that_would_not_load_correctly_is_not_saved(names, said, tmp_path):
+def test_a_value_that_would_not_load_correctly_is_not_saved(names, message, tmp_path):
     """The next process could not start."""
-    opened = store(tmp_path / "bell")
-    with pytest.raises(StoreUnavailable, match=said):
-        opened.save(Bell(names=names).record)
-    assert opened.load() is None
-    opened.close()
+    store = open_bell_file(tmp_path / "bell")
+    with pytest.raises(StoreUnavailable, match=message):
+        store.save(Bell(names=names).record)
+    assert store.load() is None
+    store.close()
 
 
 def test_listing_the_saved_fields_as_a_string_instead_of_a_tuple_is_refused():
@@ -382,11 +383,11 @@ def test_listing_the_saved_fields_as_a_string_instead_of_a_tuple_is_refused():
 @pytest.mark.parametrize("fold", [0, 1])
 def test_a_datetime_during_a_daylight_saving_change_survives_a_save_and_load(day, fold):
     time = datetime(2026, *day, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=fold)
-    assert repr(reloaded(datetime, time)) == repr(time)
+    assert repr(save_and_load(datetime, time)) == repr(time)
 
 
 def test_nan_can_be_saved():
-    assert math.isnan(reloaded(tuple[float, ...], (math.nan,))[0])
+    assert math.isnan(save_and_load(tuple[float, ...], (math.nan,))[0])
 
 
 def test_types_of_unsaved_or_custom_serialized_fields_are_not_checked():

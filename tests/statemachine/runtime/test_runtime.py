@@ -49,18 +49,22 @@ from tests.support.waiting import LIMIT
 
 
 @frozen(kw_only=True)
-class Said(Event):
-    word: str
+class Message(Event):
+    text: str
 
 
 @frozen(kw_only=True)
 class Shout(Command):
-    word: str
+    """A command that RecordingPort handles by default."""
+
+    text: str
 
 
 @frozen(kw_only=True)
 class Whisper(Command):
-    word: str
+    """A command that RecordingPort does not handle by default."""
+
+    text: str
 
 
 Model = tuple[str, ...]
@@ -68,7 +72,7 @@ Core = Callable[[Model, Event, float], Step[Model, str]]
 
 
 @define
-class Shelf:
+class FakeStore:
     """An in-memory store that logs its calls, and raises each of `failures` in turn."""
 
     log: list[str]
@@ -94,19 +98,19 @@ class Shelf:
 
 
 @define
-class Ear:
+class RecordingPort:
     """A port that logs the commands that it receives."""
 
     log: list[str]
     kinds: tuple[type, ...] = (Shout,)
-    name: str = "ear"
+    name: str = "port"
 
     @property
     def carries_out(self) -> tuple[type, ...]:
         return self.kinds
 
     def submit(self, command: Command, /) -> None:
-        self.log.append(f"{self.name} {getattr(command, 'word', '')}")
+        self.log.append(f"{self.name} {getattr(command, 'text', '')}")
 
     def close(self) -> None:
         self.log.append(f"{self.name} closed")
@@ -114,57 +118,57 @@ class Ear:
 
 def name_of(event: Event) -> str:
     """Return a short description of an event."""
-    detail = getattr(event, "word", getattr(event, "reason", ""))
+    detail = getattr(event, "text", getattr(event, "reason", ""))
     command = getattr(event, "command", None)
     return " ".join(
-        text for text in (type(event).__name__, getattr(command, "word", ""), str(detail)) if text
+        part for part in (type(event).__name__, getattr(command, "text", ""), str(detail)) if part
     )
 
 
-def following(script: dict[str, Step[Model, str]], end_on: str) -> Core:
+def scripted_core(script: dict[str, Step[Model, str]], end_on: str) -> Core:
     """Return a core that follows `script` and exits on `end_on`.  Its model lists the events."""
 
     def step(model: Model, event: Event, now: float) -> Step[Model, str]:
         seen = (*model, name_of(event))
         if name_of(event).startswith(end_on):
             return Step(model=seen, commands=(Exit(status=0),))
-        answer = script.get(name_of(event), Step(model=()))
-        wake_at = None if answer.wake_at is None else now + answer.wake_at
-        return Step(model=seen, save=answer.save, commands=answer.commands, wake_at=wake_at)
+        scripted = script.get(name_of(event), Step(model=()))
+        wake_at = None if scripted.wake_at is None else now + scripted.wake_at
+        return Step(model=seen, save=scripted.save, commands=scripted.commands, wake_at=wake_at)
 
     return step
 
 
-def runtime(core: Core, shelf: Shelf, *ears: Ear) -> Runtime[Model, str]:
-    made: Runtime[Model, str] = Runtime(core, (), shelf, time.monotonic)
-    for ear in ears:
-        made.attach(ear)
-    return made
+def new_runtime(core: Core, store: FakeStore, *ports: RecordingPort) -> Runtime[Model, str]:
+    runtime: Runtime[Model, str] = Runtime(core, (), store, time.monotonic)
+    for port in ports:
+        runtime.attach(port)
+    return runtime
 
 
-START = Said(word="start")
+START = Message(text="start")
 
 
 def test_the_runtime_saves_state_before_it_sends_any_command() -> None:
     """A step's record is durable before the first of its commands is released, in their order."""
     log: list[str] = []
-    core = following(
+    core = scripted_core(
         {
-            "Said start": Step(
-                model=(), save="one", commands=(Shout(word="a"), Shout(word="b"), LoadRecord())
+            "Message start": Step(
+                model=(), save="one", commands=(Shout(text="a"), Shout(text="b"), LoadRecord())
             )
         },
         end_on="RecordLoaded",
     )
-    made = runtime(core, Shelf(log), Ear(log))
-    assert made.run(START) == 0
-    assert log == ["save one", "ear a", "ear b", "load", "ear closed", "store closed"]
+    runtime = new_runtime(core, FakeStore(log), RecordingPort(log))
+    assert runtime.run(START) == 0
+    assert log == ["save one", "port a", "port b", "load", "port closed", "store closed"]
 
 
 @pytest.mark.parametrize(
     ("error", "conflict"),
     [
-        (SaveConflict("somebody wrote"), True),
+        (SaveConflict("another process wrote"), True),
         (SaveUnknown("no answer"), False),
         (StoreUnavailable("away"), False),
     ],
@@ -174,27 +178,27 @@ def test_the_runtime_fails_a_steps_commands_without_sending_them_if_saving_state
 ) -> None:
     """The core gets SaveFailed, then CommandFailed for each command, before any queued event."""
     log: list[str] = []
-    heard: list[Event] = []
-    queued = Said(word="queued before")
+    events: list[Event] = []
+    queued = Message(text="queued before")
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
-        heard.append(event)
+        events.append(event)
         if event == START:
-            made.post(queued)
-            return Step(model=model, save="one", commands=(Shout(word="a"), Shout(word="b")))
+            runtime.post(queued)
+            return Step(model=model, save="one", commands=(Shout(text="a"), Shout(text="b")))
         return Step(model=model, commands=(Exit(status=0),) if event == queued else ())
 
-    made = runtime(core, Shelf(log, failures=[error]), Ear(log))
-    made.run(START)
+    runtime = new_runtime(core, FakeStore(log, failures=[error]), RecordingPort(log))
+    runtime.run(START)
     reason = "the record was not saved"
-    assert heard == [
+    assert events == [
         START,
         SaveFailed(reason=str(error), conflict=conflict),
-        CommandFailed(command=Shout(word="a"), reason=reason),
-        CommandFailed(command=Shout(word="b"), reason=reason),
+        CommandFailed(command=Shout(text="a"), reason=reason),
+        CommandFailed(command=Shout(text="b"), reason=reason),
         queued,
     ]
-    assert log == ["save one", "ear closed", "store closed"]
+    assert log == ["save one", "port closed", "store closed"]
 
 
 def test_repeated_save_failures_are_logged_once_per_reason(
@@ -202,14 +206,16 @@ def test_repeated_save_failures_are_logged_once_per_reason(
 ) -> None:
     """The log may be on the same full disk.  The recovery is logged too."""
     caplog.set_level(logging.INFO)
-    shelf = Shelf([], failures=[StoreUnavailable(why) for why in ("full", "full", "full", "away")])
+    store = FakeStore(
+        [], failures=[StoreUnavailable(why) for why in ("full", "full", "full", "away")]
+    )
 
     def core(model: Model, _event: Event, _now: float) -> Step[Model, str]:
         return Step(model=model, save="one", commands=(Exit(status=0),))
 
-    runtime(core, shelf).run(START)
-    said = (record.getMessage() for record in caplog.records)
-    assert [text for text in said if text.startswith("the record")] == [
+    new_runtime(core, store).run(START)
+    messages = (record.getMessage() for record in caplog.records)
+    assert [text for text in messages if text.startswith("the record")] == [
         "the record was not saved: full",
         "the record was not saved: away",
         "the record can be saved again",
@@ -220,49 +226,51 @@ def test_busy_seconds_shows_how_long_the_current_event_has_taken() -> None:
     """A stalled disk write blocks the whole loop."""
     now, seen = [100.0], []
 
-    class Slow(Shelf):
+    class SlowStore(FakeStore):
         def save(self, record: str, /) -> None:
             now[0] += 90.0
-            seen.append(made.busy_seconds)
+            seen.append(runtime.busy_seconds)
 
-    core = following({"Said start": Step(model=(), save="one", wake_at=0.0)}, end_on="TimerFired")
-    made = Runtime(core, (), Slow([]), lambda: now[0])
-    assert made.run(START) == 0
-    assert (seen, made.busy_seconds) == ([90.0], 0.0)
+    core = scripted_core(
+        {"Message start": Step(model=(), save="one", wake_at=0.0)}, end_on="TimerFired"
+    )
+    runtime = Runtime(core, (), SlowStore([]), lambda: now[0])
+    assert runtime.run(START) == 0
+    assert (seen, runtime.busy_seconds) == ([90.0], 0.0)
 
 
 def test_readers_see_a_new_state_only_after_it_is_saved() -> None:
     """Otherwise a reader could act on a state that the next process does not have."""
-    shown: list[Model] = []
+    visible_models: list[Model] = []
 
-    class Watched(Shelf):
+    class WatchedStore(FakeStore):
         def save(self, record: str, /) -> None:
-            shown.append(made.model)
+            visible_models.append(runtime.model)
             super().save(record)
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
-        shown.append(made.model)
+        visible_models.append(runtime.model)
         seen = (*model, type(event).__name__)
         if len(seen) < 3:
             return Step(model=seen, save="one")
         return Step(model=seen, commands=(Exit(status=0),))
 
-    made = runtime(core, shelf := Watched(log=[]))
-    made.post(START)
-    made.post(START)
-    made.run(START)
-    assert shown == [(), (), ("Said",), ("Said",), ("Said", "Said")]
-    shown.clear()
-    shelf.failures = [StoreUnavailable("full")]
-    made = runtime(core, shelf)
-    made.post(START)
-    made.run(START)
-    assert shown == [(), (), (), (), ("Said", "SaveFailed")]
-    assert made.model == ("Said", "SaveFailed", "Said")
+    runtime = new_runtime(core, store := WatchedStore(log=[]))
+    runtime.post(START)
+    runtime.post(START)
+    runtime.run(START)
+    assert visible_models == [(), (), ("Message",), ("Message",), ("Message", "Message")]
+    visible_models.clear()
+    store.failures = [StoreUnavailable("full")]
+    runtime = new_runtime(core, store)
+    runtime.post(START)
+    runtime.run(START)
+    assert visible_models == [(), (), (), (), ("Message", "SaveFailed")]
+    assert runtime.model == ("Message", "SaveFailed", "Message")
 
 
 def test_the_runtime_skips_an_exit_command_if_saving_state_fails() -> None:
-    """Not even an Exit is released when its step's save failed."""
+    """The core's first Exit, with status 3, is dropped because its step's save failed."""
     log: list[str] = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
@@ -270,14 +278,16 @@ def test_the_runtime_skips_an_exit_command_if_saving_state_fails() -> None:
             return Step(model=model, save="one", commands=(Exit(status=3),))
         return Step(model=model, commands=(Exit(status=4),))
 
-    assert runtime(core, Shelf(log, failures=[StoreUnavailable("x")])).run(START) == 4
+    assert new_runtime(core, FakeStore(log, failures=[StoreUnavailable("x")])).run(START) == 4
 
 
 def test_the_store_is_not_written_if_a_step_requests_no_save() -> None:
     """A step that changed nothing worth keeping writes nothing."""
     log: list[str] = []
-    core = following({"Said start": Step(model=(), commands=(LoadRecord(),))}, "RecordLoaded")
-    runtime(core, Shelf(log)).run(START)
+    core = scripted_core(
+        {"Message start": Step(model=(), commands=(LoadRecord(),))}, "RecordLoaded"
+    )
+    new_runtime(core, FakeStore(log)).run(START)
     assert log == ["load", "store closed"]
 
 
@@ -297,19 +307,19 @@ def test_the_store_is_not_written_if_a_step_requests_no_save() -> None:
 def test_controller_gets_a_distinct_event_for_each_outcome_of_loading_saved_state(
     failure: StoreError | None, expected: Event
 ) -> None:
-    heard: list[Event] = []
+    events: list[Event] = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
-        heard.append(event)
+        events.append(event)
         return Step(model=model, commands=(LoadRecord() if event == START else Exit(status=0),))
 
-    shelf = Shelf([], text="text", failures=[failure] if failure else [])
-    runtime(core, shelf).run(START)
-    assert heard == [START, expected]
+    store = FakeStore([], text="text", failures=[failure] if failure else [])
+    new_runtime(core, store).run(START)
+    assert events == [START, expected]
 
 
-class ErasableShelf(Shelf):
-    """A Shelf that also supports deleting the record and putting it aside."""
+class ErasableFakeStore(FakeStore):
+    """A FakeStore that also supports deleting the record and putting it aside."""
 
     def delete(self) -> None:
         self.log.append("delete")
@@ -338,14 +348,14 @@ def test_deleting_or_archiving_the_record_posts_exactly_one_outcome_event(
     command: Command, failure: StoreError | None, expected: Event
 ) -> None:
     """If the store's response is lost, the outcome is unknown."""
-    heard: list[Event] = []
+    events: list[Event] = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
-        heard.append(event)
+        events.append(event)
         return Step(model=model, commands=(command if event == START else Exit(status=0),))
 
-    runtime(core, ErasableShelf([], failures=[failure] if failure else [])).run(START)
-    assert heard == [START, expected]
+    new_runtime(core, ErasableFakeStore([], failures=[failure] if failure else [])).run(START)
+    assert events == [START, expected]
 
 
 def test_queued_events_do_not_recreate_saved_state_after_its_deletion() -> None:
@@ -353,30 +363,30 @@ def test_queued_events_do_not_recreate_saved_state_after_its_deletion() -> None:
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
         if event == START:
-            made.post(Said(word="a task ended"))
+            runtime.post(Message(text="a task ended"))
             return Step(model=model, commands=(DELETE,))
         if isinstance(event, CommandDone):
             return Step(model=model, commands=(Exit(status=0),))
         return Step(model=model, save=name_of(event))
 
     log: list[str] = []
-    made = runtime(core, ErasableShelf(log))
-    assert made.run(START) == 0
+    runtime = new_runtime(core, ErasableFakeStore(log))
+    assert runtime.run(START) == 0
     assert log == ["delete", "store closed"]
 
 
 def test_deleting_saved_state_fails_if_the_store_does_not_support_deletion() -> None:
     """The executor has such a store."""
-    heard: list[Event] = []
+    events: list[Event] = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
-        heard.append(event)
+        events.append(event)
         return Step(model=model, commands=(DELETE if event == START else Exit(status=0),))
 
     log: list[str] = []
-    runtime(core, Shelf(log)).run(START)
+    new_runtime(core, FakeStore(log)).run(START)
     assert log == ["store closed"]
-    assert [type(event) for event in heard[1:]] == [CommandFailed]
+    assert [type(event) for event in events[1:]] == [CommandFailed]
 
 
 def test_an_exception_in_the_controller_does_not_end_the_event_loop(
@@ -385,24 +395,24 @@ def test_an_exception_in_the_controller_does_not_end_the_event_loop(
     """The event is dropped with a log entry, the model stays, and the next event is taken."""
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
-        if event == Said(word="bad"):
+        if event == Message(text="bad"):
             raise IllegalEvent("cannot be")
         if event == START:
             return Step(model=("kept",))
         return Step(model=(*model, name_of(event)), commands=(Exit(status=0),))
 
-    made = runtime(core, Shelf([]))
-    made.post(START)
-    made.post(Said(word="bad"))
+    runtime = new_runtime(core, FakeStore([]))
+    runtime.post(START)
+    runtime.post(Message(text="bad"))
     with caplog.at_level(logging.ERROR, logger="etcdmesos.statemachine.runtime"):
-        assert made.run(Said(word="good")) == 0
-    assert made.model == ("kept", "Said good")
+        assert runtime.run(Message(text="good")) == 0
+    assert runtime.model == ("kept", "Message good")
     assert len(caplog.records) == 1
     assert all(record.exc_info for record in caplog.records)
 
 
 def test_the_timer_still_fires_after_the_controller_raises() -> None:
-    """A core that raised is asked again after a pause, even if nothing else happens."""
+    """A core that raised is called again after a pause, even if no other event arrives."""
     times: list[float] = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
@@ -412,12 +422,12 @@ def test_the_timer_still_fires_after_the_controller_raises() -> None:
         assert event == TimerFired()
         return Step(model=model, commands=(Exit(status=0),))
 
-    runtime(core, Shelf([])).run(START)
+    new_runtime(core, FakeStore([])).run(START)
     assert times[1] - times[0] >= 0.5
 
 
 def test_the_timer_fires_when_it_is_due() -> None:
-    """TimerFired comes at the moment asked for, and not before it."""
+    """TimerFired arrives at the requested time, and not earlier."""
     wait = 0.02
     times: list[float] = []
 
@@ -428,13 +438,13 @@ def test_the_timer_fires_when_it_is_due() -> None:
         assert event == TimerFired()
         return Step(model=model, commands=(Exit(status=0),))
 
-    runtime(core, Shelf([])).run(START)
+    new_runtime(core, FakeStore([])).run(START)
     assert times[1] - times[0] >= wait
 
 
 def test_a_timer_in_the_past_fires_at_once() -> None:
-    core = following({"Said start": Step(model=(), wake_at=-5.0)}, end_on="TimerFired")
-    assert runtime(core, Shelf([])).run(START) == 0
+    core = scripted_core({"Message start": Step(model=(), wake_at=-5.0)}, end_on="TimerFired")
+    assert new_runtime(core, FakeStore([])).run(START) == 0
 
 
 def test_a_step_without_a_wake_time_cancels_the_timer() -> None:
@@ -442,32 +452,32 @@ def test_a_step_without_a_wake_time_cancels_the_timer() -> None:
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
         assert not isinstance(event, TimerFired)
         if event == START:
-            made.post(Said(word="never mind"))
+            runtime.post(Message(text="never mind"))
             return Step(model=model, wake_at=now + 0.02)
-        if event == Said(word="never mind"):
-            threading.Timer(0.05, made.post, [Said(word="end")]).start()
+        if event == Message(text="never mind"):
+            threading.Timer(0.05, runtime.post, [Message(text="end")]).start()
             return Step(model=model)
         return Step(model=model, commands=(Exit(status=0),))
 
-    made = runtime(core, Shelf([]))
-    assert made.run(START) == 0
+    runtime = new_runtime(core, FakeStore([]))
+    assert runtime.run(START) == 0
 
 
 def test_events_from_other_threads_wake_the_loop() -> None:
-    """`post` may be called from any thread, also while the loop waits for nothing else."""
-    made = runtime(following({}, end_on="Said last"), Shelf([]))
-    words = [f"word {n}" for n in range(50)]
+    """`post` may be called from any thread, even while the loop is idle and has no timer."""
+    runtime = new_runtime(scripted_core({}, end_on="Message last"), FakeStore([]))
+    texts = [f"text {n}" for n in range(50)]
 
     def post() -> None:
-        for word in (*words, "last"):
-            made.post(Said(word=word))
+        for text in (*texts, "last"):
+            runtime.post(Message(text=text))
 
     thread = threading.Thread(target=post)
     thread.start()
-    assert made.run(START) == 0
+    assert runtime.run(START) == 0
     thread.join()
-    heard = [word for word in made.model if word != "Said start"]
-    assert heard == [*(f"Said {word}" for word in words), "Said last"]
+    events = [text for text in runtime.model if text != "Message start"]
+    assert events == [*(f"Message {text}" for text in texts), "Message last"]
 
 
 def test_run_returns_the_exit_status_and_keeps_the_reason() -> None:
@@ -475,18 +485,18 @@ def test_run_returns_the_exit_status_and_keeps_the_reason() -> None:
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
         return Step(model=model, commands=(Exit(status=7, reason="enough"),))
 
-    made = runtime(core, Shelf([]))
-    assert made.run(START) == 7
-    assert made.exit_reason == "enough"
+    runtime = new_runtime(core, FakeStore([]))
+    assert runtime.run(START) == 7
+    assert runtime.exit_reason == "enough"
 
 
 def test_every_adapter_is_closed_exactly_once_when_the_runtime_exits() -> None:
-    """This holds for a port with several kinds of commands too.  The store is closed last."""
+    """A port with several kinds of commands is closed once too.  The store is closed last."""
     log: list[str] = []
-    core = following({}, end_on="Said start")
-    made = runtime(core, Shelf(log), Ear(log, (Shout, Whisper)))
-    made.run(START)
-    assert log == ["ear closed", "store closed"]
+    core = scripted_core({}, end_on="Message start")
+    runtime = new_runtime(core, FakeStore(log), RecordingPort(log, (Shout, Whisper)))
+    runtime.run(START)
+    assert log == ["port closed", "store closed"]
 
 
 def test_adapters_are_closed_when_an_exception_ends_the_event_loop() -> None:
@@ -496,34 +506,39 @@ def test_adapters_are_closed_when_an_exception_ends_the_event_loop() -> None:
     def watch(event: Event, before: Model, step: Step[Model, str]) -> None:
         raise KeyboardInterrupt
 
-    made: Runtime[Model, str] = Runtime(
-        following({}, "never"), (), Shelf(log), time.monotonic, on_step=watch
+    runtime: Runtime[Model, str] = Runtime(
+        scripted_core({}, "never"), (), FakeStore(log), time.monotonic, on_step=watch
     )
-    made.attach(Ear(log))
+    runtime.attach(RecordingPort(log))
     with pytest.raises(KeyboardInterrupt):
-        made.run(START)
-    assert log == ["ear closed", "store closed"]
+        runtime.run(START)
+    assert log == ["port closed", "store closed"]
 
 
 def test_two_adapters_for_the_same_command_class_are_refused() -> None:
     """Each kind of command belongs to exactly one port."""
     with pytest.raises(ValueError, match="two ports handle Shout"):
-        runtime(following({}, ""), Shelf([]), Ear([]), Ear([], (Whisper, Shout)))
+        new_runtime(
+            scripted_core({}, ""),
+            FakeStore([]),
+            RecordingPort([]),
+            RecordingPort([], (Whisper, Shout)),
+        )
 
 
 def test_a_command_that_no_adapter_handles_fails() -> None:
     """Otherwise it would stay in progress forever."""
-    heard: list[Event] = []
+    events: list[Event] = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
-        heard.append(event)
+        events.append(event)
         return Step(
-            model=model, commands=(Whisper(word="x") if event == START else Exit(status=0),)
+            model=model, commands=(Whisper(text="x") if event == START else Exit(status=0),)
         )
 
-    runtime(core, Shelf([]), Ear([])).run(START)
-    assert heard[1] == CommandFailed(
-        command=Whisper(word="x"), reason="no port handles this command"
+    new_runtime(core, FakeStore([]), RecordingPort([])).run(START)
+    assert events[1] == CommandFailed(
+        command=Whisper(text="x"), reason="no port handles this command"
     )
 
 
@@ -534,37 +549,39 @@ def test_the_on_step_callback_is_called_for_every_step() -> None:
     def watch(event: Event, before: Model, step: Step[Model, str]) -> None:
         log.append(f"watched {name_of(event)} from {before} to {step.model}")
 
-    core = following({"Said start": Step(model=(), commands=(Shout(word="a"),))}, "Said end")
-    made: Runtime[Model, str] = Runtime(core, (), Shelf(log), time.monotonic, on_step=watch)
-    made.attach(Ear(log))
-    made.post(START)
-    made.run(Said(word="end"))
+    core = scripted_core(
+        {"Message start": Step(model=(), commands=(Shout(text="a"),))}, "Message end"
+    )
+    runtime: Runtime[Model, str] = Runtime(core, (), FakeStore(log), time.monotonic, on_step=watch)
+    runtime.attach(RecordingPort(log))
+    runtime.post(START)
+    runtime.run(Message(text="end"))
     assert log == [
-        "ear a",
-        "watched Said start from () to ('Said start',)",
-        "watched Said end from ('Said start',) to ('Said start', 'Said end')",
-        "ear closed",
+        "port a",
+        "watched Message start from () to ('Message start',)",
+        "watched Message end from ('Message start',) to ('Message start', 'Message end')",
+        "port closed",
         "store closed",
     ]
 
 
 def test_the_second_writer_to_a_store_gets_a_conflict_and_writes_nothing() -> None:
-    place = MemoryBackend()
-    other = MemoryStore(place)
-    heard: list[Event] = []
+    backend = MemoryBackend()
+    other = MemoryStore(backend)
+    events: list[Event] = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, Record]:
-        heard.append(event)
+        events.append(event)
         if isinstance(event, RecordLoaded):
             other.save(make.record(epoch=5))
             return Step(model=model, save=make.record(epoch=1))
         return Step(model=model, commands=(LoadRecord() if event == START else Exit(status=0),))
 
-    made: Runtime[Model, Record] = Runtime(core, (), MemoryStore(place), time.monotonic)
-    made.run(START)
-    assert isinstance(heard[2], SaveFailed)
-    assert heard[2].conflict
-    stored = MemoryStore(place).load()
+    runtime: Runtime[Model, Record] = Runtime(core, (), MemoryStore(backend), time.monotonic)
+    runtime.run(START)
+    assert isinstance(events[2], SaveFailed)
+    assert events[2].conflict
+    stored = MemoryStore(backend).load()
     assert stored is not None
     assert stored.epoch == 5
 
@@ -576,7 +593,7 @@ def test_a_timer_that_is_almost_due_fires_although_no_further_event_arrives():
     def step(fired, event, now):
         if not isinstance(event, TimerFired):
             return Step(model=fired, wake_at=now + 1e-6)
-        runtime.post(Said(word="another event"))
+        runtime.post(Message(text="another event"))
         return Step(model=fired + 1, commands=(Exit(status=0),) * (fired == timers))
 
     runtime = Runtime(step, 0, NoRecord(), clock=lambda: 0.0)

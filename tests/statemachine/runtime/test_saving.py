@@ -31,18 +31,18 @@ from etcdmesos.statemachine.step import (
 from tests.statemachine.testers import bell
 
 TEXT = RecordText(bell.Bell)  # it omits the commands in progress
-OLD = Saved(state="quiet", fields={"presses": 7})
-FOREIGN = Saved(state="rung", fields={"presses": 99})
-FATES = ("confirmed", "rejected", "lost", "written", "late", "unreadable")
+OLD_RECORD = Saved(state="quiet", fields={"presses": 7})
+FOREIGN_RECORD = Saved(state="rung", fields={"presses": 99})
+SAVE_OUTCOMES = ("confirmed", "rejected", "lost", "written", "late", "unreadable")
 
 
-class Store:
-    """A compare-and-set store.  `fates` scripts the result of each save."""
+class ScriptedStore:
+    """A compare-and-set store.  `outcomes` scripts the result of each save."""
 
-    def __init__(self, record, fates):
-        self.record, self.fates = record, list(fates)
-        self.version = self.seen = self.conflicts = 0
-        self.late = self.unreadable = None
+    def __init__(self, record, outcomes):
+        self.record, self.outcomes = record, list(outcomes)
+        self.version = self.loaded_version = self.conflicts = 0
+        self.late_record = self.unreadable = None
 
     def write(self, record):
         self.record, self.version = TEXT.read(TEXT.write(record)), self.version + 1
@@ -51,27 +51,27 @@ class Store:
         if self.unreadable:
             self.unreadable = False
             raise StoreUnavailable("no connection")
-        self.seen = self.version
+        self.loaded_version = self.version
         return self.record
 
     def save(self, record):
-        if self.late:
-            self.write(self.late)
-            self.late = None
-        if self.seen != self.version:
+        if self.late_record:
+            self.write(self.late_record)
+            self.late_record = None
+        if self.loaded_version != self.version:
             self.conflicts += 1
             raise SaveConflict("another version is stored")
-        fate = self.fates.pop(0) if self.fates else "confirmed"
-        if fate == "rejected":
+        outcome = self.outcomes.pop(0) if self.outcomes else "confirmed"
+        if outcome == "rejected":
             raise StoreUnavailable("the disk is full")
-        if fate == "late":
-            self.late = record
-        elif fate != "lost":
-            self.write(FOREIGN if fate == "overwritten" else record)
-        self.unreadable = fate == "unreadable"
-        if fate != "confirmed":
+        if outcome == "late":
+            self.late_record = record
+        elif outcome != "lost":
+            self.write(FOREIGN_RECORD if outcome == "overwritten" else record)
+        self.unreadable = outcome == "unreadable"
+        if outcome != "confirmed":
             raise SaveUnknown("timed out")
-        self.seen = self.version
+        self.loaded_version = self.version
 
     def close(self):
         pass
@@ -81,7 +81,7 @@ def ring_once(store, kind=Runtime):
     """Press the bell, and return the stored state at each ring and the reported conflicts."""
     rings, conflicts, steps = [], [], count()
 
-    class Door:
+    class DoorPort:
         carries_out, close = (bell.Ring,), store.close
 
         def submit(self, command):
@@ -98,7 +98,7 @@ def ring_once(store, kind=Runtime):
 
     clock = count(step=100).__next__  # every timer is due at once
     runtime = kind(bell.controller.step, bell.start(store.load(), 0), store, clock, watch)
-    runtime.attach(Door())
+    runtime.attach(DoorPort())
     with suppress(SystemExit):
         result = runtime.run(bell.Pressed())
         if kind is AsyncRuntime:
@@ -106,26 +106,26 @@ def ring_once(store, kind=Runtime):
     return rings, conflicts
 
 
-@pytest.mark.parametrize("record", [None, OLD])
+@pytest.mark.parametrize("record", [None, OLD_RECORD])
 def test_the_controller_never_conflicts_with_its_own_save(record):
-    for fates in product(FATES, repeat=3):
-        store = Store(record, fates)
-        assert ring_once(store) == (["ringing"], []), fates
-        assert store.record.state == "rung", fates
+    for outcomes in product(SAVE_OUTCOMES, repeat=3):
+        store = ScriptedStore(record, outcomes)
+        assert ring_once(store) == (["ringing"], []), outcomes
+        assert store.record.state == "rung", outcomes
 
 
 @pytest.mark.parametrize("kind", [Runtime, AsyncRuntime])
 def test_stored_state_is_reread_after_an_unconfirmed_save_to_avoid_a_version_conflict(kind):
-    store = Store(None, ["confirmed", "written"])
+    store = ScriptedStore(None, ["confirmed", "written"])
     ring_once(store, kind)
     assert (store.version, store.conflicts) == (3, 0)
 
 
 @pytest.mark.parametrize("earlier", [[], ["confirmed"], ["written"]])
 def test_state_saved_by_another_process_is_never_overwritten(earlier, caplog):
-    store = Store(OLD, [*earlier, "overwritten"])
+    store = ScriptedStore(OLD_RECORD, [*earlier, "overwritten"])
     rings, conflicts = ring_once(store)
-    assert (store.record, len(rings)) == (FOREIGN, earlier.count("confirmed"))
+    assert (store.record, len(rings)) == (FOREIGN_RECORD, earlier.count("confirmed"))
     assert len(conflicts) > 5
     assert caplog.text.count("another process has changed the record") == 1
 
@@ -135,25 +135,26 @@ class Play(Command):
     tune: Any = field(repr=False)
 
 
-def through(text):
+def round_trip_through(text):
     return lambda record: text.read(text.write(record))
 
 
 ROUND_TRIPS = pytest.mark.parametrize(
     "round_trip",
-    [through(RecordText(bell.Bell, [Play])), through(TEXT), deepcopy],
+    [round_trip_through(RecordText(bell.Bell, [Play])), round_trip_through(TEXT), deepcopy],
     ids=["known commands", "unknown commands", "own format"],
 )
 
 
-def playing(tunes):
-    return evolve(OLD, state="ringing", under_way=tuple(map(Play, tunes)))
+def record_playing(tunes):
+    """Return a record in which a Play command is in progress for each of `tunes`."""
+    return evolve(OLD_RECORD, state="ringing", under_way=tuple(map(Play, tunes)))
 
 
 def is_conflict(uncertain, loaded):
     """Return whether a save is refused if the store returns `loaded` after a lost response."""
     view = StoreView()
-    view.confirm(OLD)
+    view.confirm(OLD_RECORD)
     save = view.save(uncertain)
     next(save)
     with suppress(StopIteration):
@@ -168,13 +169,15 @@ def is_conflict(uncertain, loaded):
 @ROUND_TRIPS
 def test_stored_state_that_differs_only_in_its_pending_commands_is_a_write_conflict(round_trip):
     for own, stored in product(["", "a", "b", "ab"], repeat=2):
-        assert is_conflict(playing(own), round_trip(playing(stored))) == (own != stored)
+        assert is_conflict(record_playing(own), round_trip(record_playing(stored))) == (
+            own != stored
+        )
 
 
 @ROUND_TRIPS
 @pytest.mark.parametrize("tune", [1j, math.nan], ids=["not JSON", "not equal to itself"])
 def test_unusual_values_in_saved_commands_cause_no_false_write_conflict(round_trip, tune):
-    own = playing(["a", tune])
+    own = record_playing(["a", tune])
     assert not is_conflict(own, round_trip(own))
 
 
@@ -185,7 +188,7 @@ def new_loop(step, model):
 POLLING = bell.controller.variant(ring=lambda context: context.ask(bell.Ring(), every=5))
 
 
-@pytest.mark.parametrize("record", [None, OLD])
+@pytest.mark.parametrize("record", [None, OLD_RECORD])
 def test_retrying_a_command_does_not_save_unchanged_state_again(record):
     model = evolve(bell.start(record, 0), phase="ringing", presses=42)
     loop = new_loop(POLLING.step, model)
@@ -194,12 +197,12 @@ def test_retrying_a_command_does_not_save_unchanged_state_again(record):
     assert list(loop.take(TimerFired(), 5)) == [bell.Ring()]
 
 
-def sending(*commands):
+def loop_that_sends(*commands):
     return new_loop(lambda model, *_: Step(model=model, commands=commands), bell.start(None, 0))
 
 
 def test_no_command_is_sent_while_saves_fail_even_if_the_controller_ignores_the_failure():
-    loop = sending(bell.Ring())
+    loop = loop_that_sends(bell.Ring())
     for _ in range(2):
         turn = loop.take(TimerFired(), 0)
         assert isinstance(next(turn), Save)
@@ -209,10 +212,10 @@ def test_no_command_is_sent_while_saves_fail_even_if_the_controller_ignores_the_
 
 @pytest.mark.parametrize("commands", [(), (Exit(status=0),), (LoadRecord(), bell.Ring())])
 def test_a_step_that_only_waits_exits_or_loads_does_not_save_the_record(commands):
-    assert tuple(sending(*commands).take(TimerFired(), 0)) == commands
+    assert tuple(loop_that_sends(*commands).take(TimerFired(), 0)) == commands
 
 
 def test_sending_a_command_does_not_recreate_deleted_saved_state():
-    loop = sending(bell.Ring())
+    loop = loop_that_sends(bell.Ring())
     loop.handle_erase_result(DeleteRecord(), None)
     assert list(loop.take(TimerFired(), 0)) == [bell.Ring()]

@@ -16,7 +16,7 @@ from etcdmesos.statemachine.step import (
 )
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
-WITHIN = 60.0
+TIMEOUT_SECONDS = 60.0
 
 
 @frozen(kw_only=True)
@@ -33,31 +33,33 @@ class Change(Command):
     do: object
 
 
-class OfTest(Port):
+class CallingPort(Port):
+    """A port that runs a command by calling its `do`."""
+
     carries_out = (Read, Change)
     harmless = (Read,)
-    patience = WITHIN
+    max_queue_seconds = TIMEOUT_SECONDS
 
     def __init__(self):
-        self.said = queue.SimpleQueue()
-        super().__init__(self.said.put, OrderedWorker("of-test"))
+        self.events = queue.SimpleQueue()
+        super().__init__(self.events.put, OrderedWorker("of-test"))
 
     def _queue_timeout(self, _command, /):
-        return self.patience
+        return self.max_queue_seconds
 
     def _carry_out(self, command, /):
         command.do()
         return CommandDone(command=command)
 
-    def next(self):
-        return self.said.get(timeout=WITHIN)
+    def next_event(self):
+        return self.events.get(timeout=TIMEOUT_SECONDS)
 
 
-class Secretive(OfTest):
+class PortWithSecrets(CallingPort):
     knows_secrets = True
 
 
-@pytest.fixture(params=[OfTest, Secretive])
+@pytest.fixture(params=[CallingPort, PortWithSecrets])
 def port(request):
     port = request.param()
     yield port
@@ -83,38 +85,38 @@ def test_a_failed_write_command_that_may_have_taken_effect_reports_an_unknown_ou
     port, error, read, change
 ):
     """This applies after a lost response, and after a bug in the port."""
-    for kind, ended in ((Read, read), (Change, change)):
+    for kind, outcome in ((Read, read), (Change, change)):
         port.submit(kind(do=raising(error)))
-        said = port.next()
-        assert type(said) is ended
-        assert "\n" not in said.reason
+        event = port.next_event()
+        assert type(event) is outcome
+        assert "\n" not in event.reason
 
 
 def test_an_adapter_that_handles_secrets_hides_the_message_of_an_unexpected_error(port, caplog):
     """The message may contain a secret."""
     with caplog.at_level(logging.ERROR):
         port.submit(Change(do=raising(KeyError("planted"))))
-        reason = port.next().reason
+        reason = port.next_event().reason
     assert "error in the scheduler: KeyError" in reason
-    told = reason + caplog.text
-    assert ("planted" in told) is not port.knows_secrets
+    output = reason + caplog.text
+    assert ("planted" in output) is not port.knows_secrets
 
 
 def test_closing_an_adapter_fails_queued_and_new_commands_without_running_them(port):
-    begun, go_on = threading.Event(), threading.Event()
+    started, finish = threading.Event(), threading.Event()
     port.close_seconds = 0.0
-    port.submit(Change(do=lambda: (begun.set(), go_on.wait(WITHIN))))
-    assert begun.wait(WITHIN)
+    port.submit(Change(do=lambda: (started.set(), finish.wait(TIMEOUT_SECONDS))))
+    assert started.wait(TIMEOUT_SECONDS)
     port.submit(Change(do=raising(AssertionError)))
     port.close()
     port.submit(Change(do=raising(AssertionError)))
-    assert port.next().reason == "the scheduler is closing"
-    go_on.set()
-    assert isinstance(port.next(), CommandDone)
-    assert port.next().reason == "the scheduler is closing"
+    assert port.next_event().reason == "the scheduler is closing"
+    finish.set()
+    assert isinstance(port.next_event(), CommandDone)
+    assert port.next_event().reason == "the scheduler is closing"
 
 
 def test_a_command_that_is_queued_for_too_long_is_not_started(port):
-    port.patience = -1.0
+    port.max_queue_seconds = -1.0
     port.submit(Change(do=raising(AssertionError)))
-    assert "in the queue" in port.next().reason
+    assert "in the queue" in port.next_event().reason

@@ -10,7 +10,7 @@ from tests.support import pages
 
 
 @pytest.fixture
-def defaults():
+def default_settings():
     """Return hypothesis' default settings, but repeatable and without shrinking."""
     return settings(
         settings.get_profile("default"),
@@ -27,8 +27,8 @@ def defaults():
 def canary(tmp_path, monkeypatch):
     """Return a function that replaces text in examples/canary and imports its test_canary.py."""
 
-    def load(*replaced):
-        pages.write_canary(tmp_path, *replaced)
+    def load(*replacements):
+        pages.write_canary(tmp_path, *replacements)
         pages.load(tmp_path / "canary.py", monkeypatch)
         return pages.load(tmp_path / "test_canary.py", monkeypatch)
 
@@ -36,7 +36,7 @@ def canary(tmp_path, monkeypatch):
 
 
 @pytest.fixture(params=["explore", "faulty_world", "simulate"])
-def finding(request, defaults):
+def find_error(request, default_settings):
     """Return a function that runs one tester and returns its error, or "" if it finds none."""
 
     def run(controller, start, environment, runs=None, **bounds):
@@ -47,7 +47,7 @@ def finding(request, defaults):
             if request.param == "faulty_world":
                 world = faulty_world(controller, start, environment=environment)
                 run_state_machine_as_test(
-                    world, settings=settings(defaults, max_examples=runs or 100)
+                    world, settings=settings(default_settings, max_examples=runs or 100)
                 )
             else:
 

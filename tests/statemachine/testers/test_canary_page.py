@@ -26,10 +26,10 @@ settings.load_profile("slow")
 """
 
 
-def run(folder, name, *replaced):
+def run_canary_test(folder, name, *replacements):
     """Run a test in a new process, because a seed's examples depend on the imported modules."""
     folder.mkdir()
-    pages.write_canary(folder, *replaced)
+    pages.write_canary(folder, *replacements)
     (folder / "conftest.py").write_text(CONFTEST)
     options = ["--hypothesis-seed=1", "-p", "no:schemathesis", "--tb=short"]
     command = [sys.executable, "-m", "pytest", *options, f"test_canary.py::{name}"]
@@ -39,9 +39,9 @@ def run(folder, name, *replaced):
 @pytest.mark.parametrize("name", ["test_every_order", "TestRandomOrders", "test_simulation"])
 @pytest.mark.slow
 def test_the_canary_examples_tests_pass_only_if_its_commands_are_ordered(name, tmp_path):
-    ordered = run(tmp_path / "ordered", name)
+    ordered = run_canary_test(tmp_path / "ordered", name)
     assert ordered.returncode == 0, ordered.stdout
-    unordered = run(tmp_path / "unordered", name, UNORDERED)
+    unordered = run_canary_test(tmp_path / "unordered", name, UNORDERED)
     assert unordered.returncode == 1, unordered.stdout
     assert re.search(r"rolled_back with \{.*: 10", unordered.stdout)
 

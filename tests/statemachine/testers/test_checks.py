@@ -17,7 +17,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::etcdmesos.simulation.trial.Idle
 RUNS_WITHOUT_A_BUG = 20
 """A search for a bug stops when it finds one.  Without a bug, it uses all of its runs."""
 
-IN_THE_CANARY = {
+CANARY_BUGS = {
     "a value that is not of its field's type": (
         [("updated: frozenset[str]", "updated: frozenset[int]")],
         "would not load correctly: updated",
@@ -48,12 +48,12 @@ IN_THE_CANARY = {
 }
 
 
-@pytest.mark.parametrize(("planted", "said"), IN_THE_CANARY.values(), ids=IN_THE_CANARY)
+@pytest.mark.parametrize(("replacements", "message"), CANARY_BUGS.values(), ids=CANARY_BUGS)
 def test_every_test_tool_finds_each_deliberate_bug_in_the_canary_example(
-    planted, said, canary, finding
+    replacements, message, canary, find_error
 ):
-    tests = canary(*planted)
-    assert said in finding(tests.controller, tests.start, tests.Balancers)
+    tests = canary(*replacements)
+    assert message in find_error(tests.controller, tests.start, tests.Balancers)
 
 
 # Otherwise the late fence_done is impossible, and that alone reveals the mistake.
@@ -69,16 +69,16 @@ def failover(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
     def load(trigger, entry):
-        replaced = [
+        replacements = [
             ("transitions:\n", f"transitions:\n  - {{trigger: {trigger}, {entry}, why: x}}\n")
         ]
         if trigger != "check_done":
-            replaced.append(("events:\n  ", f"events:\n  {trigger}: x\n  "))
-            replaced.append(("[check_done, ", f"[{trigger}, check_done, "))
+            replacements.append(("events:\n  ", f"events:\n  {trigger}: x\n  "))
+            replacements.append(("[check_done, ", f"[{trigger}, check_done, "))
         if trigger == "seen":
             seen = "@frozen\nclass Seen(Event):\n    ends = Check\n    server: str\n"
-            replaced.append(("class FailoverAsked", f"{seen}class FailoverAsked"))
-        chart, code, *_ = pages.blocks("library/statemachine.md", *replaced, *FENCE_IGNORED)
+            replacements.append(("class FailoverAsked", f"{seen}class FailoverAsked"))
+        chart, code, *_ = pages.blocks("library/statemachine.md", *replacements, *FENCE_IGNORED)
         (tmp_path / "failover.yaml").write_text(chart)
         (tmp_path / "failover.py").write_text(code)
         example = pages.load(tmp_path / "failover.py", monkeypatch)
@@ -101,38 +101,43 @@ def failover(tmp_path, monkeypatch):
     "trigger",
     ["check_done", "check_failed", "check_unknown", "command_failed", "command_unknown", "seen"],
 )
-def test_a_state_change_caused_by_a_stale_commands_outcome_is_reported(trigger, failover, finding):
+def test_a_state_change_caused_by_a_stale_commands_outcome_is_reported(
+    trigger, failover, find_error
+):
     example = failover(trigger, "source: fencing, dest: promoting")
-    # As few runs as in the next test, which would otherwise pass without a late result.
-    found = finding(
+    # Use as few runs as the next test does, to prove that they produce a late result.
+    error = find_error(
         *example, runs=RUNS_WITHOUT_A_BUG if trigger == "check_done" else None, seconds=0
     )
-    assert "requested while serving, ends fencing" in found
-    assert f"({trigger}, failover.yaml:1" in found
+    assert "requested while serving, ends fencing" in error
+    assert f"({trigger}, failover.yaml:1" in error
 
 
-def test_a_transition_can_opt_in_to_late_command_results(failover, finding):
+def test_a_transition_can_opt_in_to_late_command_results(failover, find_error):
     entry = "source: fencing, dest: promoting, late: true"
     assert (
-        finding(*failover("check_done", entry), runs=RUNS_WITHOUT_A_BUG, seconds=0, faults=0) == ""
+        find_error(*failover("check_done", entry), runs=RUNS_WITHOUT_A_BUG, seconds=0, faults=0)
+        == ""
     )
 
 
-def test_hypothesis_failure_report_includes_the_steps_after_fault_injection_ended(canary, defaults):
+def test_hypothesis_failure_report_includes_the_steps_after_fault_injection_ended(
+    canary, default_settings
+):
     tests = canary(("context.wake_by(context.model.watch_until)", "context"))
 
     class Undisturbed(faulty_world(tests.controller, tests.start, settled=lambda _: False)):
         a_command_ends = commands_complete_newest_first = work_goes_on = None
 
-    with pytest.raises(Broken, match="waits forever while watching") as found:
-        run_state_machine_as_test(Undisturbed, settings=defaults)
-    _, after = "\n".join(found.value.__notes__).split("s  faults stop")
+    with pytest.raises(Broken, match="waits forever while watching") as raised:
+        run_state_machine_as_test(Undisturbed, settings=default_settings)
+    _, after = "\n".join(raised.value.__notes__).split("s  faults stop")
     assert "SetWeight(host='lb-2', weight=10) completes" in after
     assert "shifting -> watching" in after
 
 
 @pytest.mark.parametrize(
-    ("planted", "said"),
+    ("replacements", "message"),
     [
         (("(Environment):\n", "(Environment):\n    seen = []\n"), "set it in __init__"),
         (("assert set(self", "yield set(self"), "check must not use `yield`"),
@@ -141,37 +146,45 @@ def test_hypothesis_failure_report_includes_the_steps_after_fault_injection_ende
     ],
 )
 def test_a_wrongly_written_test_environment_fails_with_a_hint_on_how_to_fix_it(
-    planted, said, canary
+    replacements, message, canary
 ):
-    with pytest.raises((TypeError, AssertionError), match=said):
-        canary(planted).test_every_order()
+    with pytest.raises((TypeError, AssertionError), match=message):
+        canary(replacements).test_every_order()
 
 
-def test_every_test_tool_reports_a_controller_that_exits_before_its_work_is_done(finding):
-    class Patient(Visitor):
+def test_every_test_tool_reports_a_controller_that_exits_before_its_work_is_done(find_error):
+    class WaitingVisitor(Visitor):
         def settled(self, model):
             return model.phase != "ringing"
 
-    def leave(context):
+    def exit_process(context):
         return context.emit(Exit(status=0))
 
     assert (
-        finding(bell.controller.variant(rest=leave), bell.start, Patient, RUNS_WITHOUT_A_BUG) == ""
+        find_error(
+            bell.controller.variant(rest=exit_process),
+            bell.start,
+            WaitingVisitor,
+            RUNS_WITHOUT_A_BUG,
+        )
+        == ""
     )
-    assert "ringing" in finding(bell.controller.variant(ring=leave), bell.start, Patient)
+    assert "ringing" in find_error(
+        bell.controller.variant(ring=exit_process), bell.start, WaitingVisitor
+    )
 
 
-def test_custom_checks_also_run_in_transient_states(finding):
+def test_custom_checks_also_run_in_transient_states(find_error):
     class Strict(Visitor):
         instant = (bell.Ring,)
 
         def check(self, model):
             assert model.phase != "ringing", "it rings"
 
-    assert "it rings" in finding(bell.controller, bell.start, Strict, faults=0)
+    assert "it rings" in find_error(bell.controller, bell.start, Strict, faults=0)
 
 
-def test_tools_attribute_a_queued_command_to_the_state_that_requested_it(finding):
+def test_tools_attribute_a_queued_command_to_the_state_that_requested_it(find_error):
     """Knock waits for Ring's key, so it is sent only in the next state."""
 
     class Knock(Command):
@@ -195,4 +208,4 @@ def test_tools_attribute_a_queued_command_to_the_state_that_requested_it(finding
         "rest": lambda context: context.ask(Wait(), every=60),
     }
     controller = Controller(parse(chart, "bell.yaml"), functions=functions)
-    assert "requested while ringing, ends rung" in finding(controller, bell.start, Visitor)
+    assert "requested while ringing, ends rung" in find_error(controller, bell.start, Visitor)

@@ -1,4 +1,4 @@
-"""`explore` tries all that it claims to try, and says how far it got."""
+"""`explore` tries everything that it claims to try, and reports how far it got."""
 
 from collections import deque
 from types import SimpleNamespace
@@ -10,12 +10,13 @@ from etcdmesos.statemachine.exploration import explore
 from tests.statemachine.testers.bell import Pressed, controller, count, rest, ring, start
 
 
-def explored(variant=controller, **options):
+def explore_bell(variant=controller, **options):
+    """Explore a bell that is pressed once, and that has settled whenever it is not ringing."""
     return explore(variant, start, [Pressed()], lambda bell: bell.phase != "ringing", **options)
 
 
 def test_a_complete_exploration_reports_its_state_count_and_fault_limit():
-    result = explored(faults=0)
+    result = explore_bell(faults=0)
     assert result
     assert str(result).splitlines() == [
         "Complete: no error in 3 states (at most 0 faults).",
@@ -32,25 +33,25 @@ def test_exploration_lists_the_states_that_it_never_reached():
 
 def test_exploration_fails_if_it_stops_at_its_state_limit():
     polling = controller.variant(rest=lambda context: context.wake_by(context.now + 1))
-    result = explored(polling, max_states=100)
+    result = explore_bell(polling, max_states=100)
     assert (bool(result), result.complete, result.counterexample) == (False, False, None)
     assert str(result).startswith("Incomplete: no error in 100 states")
-    assert "in the first 5 s" in str(result := explored(polling, seconds=5, max_states=100))
+    assert "in the first 5 s" in str(result := explore_bell(polling, seconds=5, max_states=100))
     assert result
 
 
 def test_exploration_tries_a_crash_between_saving_state_and_sending_a_command():
     forgetful = controller.variant(count=lambda context: ring(count(context)), ring=rest)
-    assert explored(forgetful, faults=0)
-    found = explored(forgetful, seconds=0).counterexample
-    assert len(found.steps) == 3
-    assert "crashes after the save" in found.steps[1]
-    assert str(found.error) == "waits forever while ringing"
+    assert explore_bell(forgetful, faults=0)
+    counterexample = explore_bell(forgetful, seconds=0).counterexample
+    assert len(counterexample.steps) == 3
+    assert "crashes after the save" in counterexample.steps[1]
+    assert str(counterexample.error) == "waits forever while ringing"
 
 
 def test_exploration_with_a_time_limit_still_reports_a_controller_that_polls_forever():
     stuck = controller.variant(ring=lambda context: context.wake_by(context.now + 1))
-    assert "does not settle: still ringing" in str(explored(stuck, seconds=2))
+    assert "does not settle: still ringing" in str(explore_bell(stuck, seconds=2))
 
 
 @pytest.mark.parametrize("faults", [0, 1, 2])
@@ -64,7 +65,7 @@ def test_exploration_repeats_a_command_at_most_once_per_allowed_fault(faults):
             self.rings += 1
             counts.add(self.rings)
 
-    assert explored(environment=Door, faults=faults)
+    assert explore_bell(environment=Door, faults=faults)
     assert max(counts) == faults + 1
 
 
@@ -78,8 +79,8 @@ def test_exploration_tries_a_delayed_command_that_takes_effect_after_its_retry()
         def check(self, bell):
             self.finished = bell.phase == "rung"
 
-    found = explored(environment=Door).counterexample
-    assert "the earlier Ring() takes effect after all" in found.steps[-1]
+    counterexample = explore_bell(environment=Door).counterexample
+    assert "the earlier Ring() takes effect after all" in counterexample.steps[-1]
 
 
 def test_exploration_tries_all_event_orders_even_if_only_a_nested_object_differs():
@@ -95,8 +96,8 @@ def test_exploration_tries_all_event_orders_even_if_only_a_nested_object_differs
         def check(self, _bell):
             orders.add("".join(self.nested.letters))
 
-    assert explored(environment=Letters, faults=0)
-    assert {one for one in orders if len(one) == 4} == {
+    assert explore_bell(environment=Letters, faults=0)
+    assert {order for order in orders if len(order) == 4} == {
         "aabb",
         "abab",
         "abba",
@@ -111,4 +112,4 @@ def test_exploration_reports_an_action_that_mutates_an_unsaved_field_in_place():
         count=lambda context: context.update(unsaved=[]),
         rest=lambda context: context.model.unsaved.append(1) or context,
     )
-    assert "in place" in str(explored(impure, faults=0).counterexample.error)
+    assert "in place" in str(explore_bell(impure, faults=0).counterexample.error)

@@ -74,7 +74,7 @@ class Fields:
 def test_states_that_differ_only_in_a_subclass_attribute_are_treated_as_different(base):
     class Extended(base): ...
 
-    one, same, other = Extended(), Extended(), Extended()
-    one.extra, same.extra, other.extra = 1, 1, 2
+    original, same, other = Extended(), Extended(), Extended()
+    original.extra, same.extra, other.extra = 1, 1, 2
     number = Numbering()
-    assert number(one) == number(same) != number(other)
+    assert number(original) == number(same) != number(other)

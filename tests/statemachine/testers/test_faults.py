@@ -23,7 +23,7 @@ class House(Trial):
     machines = ("door",)
 
 
-def test_tools_inject_a_save_that_is_written_but_reported_as_failed(finding):
+def test_tools_inject_a_save_that_is_written_but_reported_as_failed(find_error):
     class Disk(Visitor):
         written = False
 
@@ -38,31 +38,31 @@ def test_tools_inject_a_save_that_is_written_but_reported_as_failed(finding):
 
         process_started = check
 
-    assert "written but not confirmed" in finding(bell.controller, bell.start, Disk)
+    assert "written but not confirmed" in find_error(bell.controller, bell.start, Disk)
 
 
-def test_tools_inject_a_five_minute_delay_before_a_controller_restarts(finding):
+def test_tools_inject_a_five_minute_delay_before_a_controller_restarts(find_error):
     def start(record, now):
         if record and record.state == "ringing":
             assert round(now - record.fields["presses"]) not in (300, 301), "five minutes later"
         return bell.start(record, now)
 
     timed = bell.controller.variant(count=lambda context: context.update(presses=int(context.now)))
-    assert "five minutes later" in finding(timed, start, Visitor)
+    assert "five minutes later" in find_error(timed, start, Visitor)
 
 
-def test_each_test_tool_reports_untested_transitions_and_command_outcomes(defaults, caplog):
-    class Wired(Visitor):
+def test_each_test_tool_reports_untested_transitions_and_command_outcomes(default_settings, caplog):
+    class LocalBell(Visitor):
         local = (bell.Ring,)
 
-    class WiredHouse(House):
-        make_environment = Wired
+    class HouseWithLocalBell(House):
+        make_environment = LocalBell
 
-    world = faulty_world(bell.controller, bell.start, environment=Wired)
-    world.TestCase.settings = settings(defaults, max_examples=5)
+    world = faulty_world(bell.controller, bell.start, environment=LocalBell)
+    world.TestCase.settings = settings(default_settings, max_examples=5)
     assert world.TestCase().run(unittest.TestResult()).wasSuccessful()
-    explored = explore(bell.controller, bell.start, environment=Wired)
-    simulated = simulate(WiredHouse, range(30))
+    explored = explore(bell.controller, bell.start, environment=LocalBell)
+    simulated = simulate(HouseWithLocalBell, range(30))
     for result in (world, explored, simulated):
         assert result.coverage.transitions == ["pressed in ringing, rung (bell.yaml:10)"]
         assert result.coverage.outcomes == ["ring_unknown"]
@@ -102,7 +102,7 @@ def test_simulate_reports_unused_oracles_and_skipped_faults(caplog):
     assert "never ran: stays_dry\nFaults that were always skipped: Flood" in caplog.text
 
 
-def start_once(record, now):
+def start_without_restart(record, now):
     assert record is None, "restarted"
     return bell.start(record, now)
 
@@ -112,17 +112,19 @@ def start_once(record, now):
     [((), ["ring_failed", "ring_unknown"]), ((DiskFull,), ["ring_unknown"]), ((MessagesLost,), [])],
 )
 def test_a_simulation_injects_only_the_faults_that_its_class_lists(accidents, missing):
-    class Sheltered(House):
-        faults, start = accidents, staticmethod(start_once)
+    class WithListedFaults(House):
+        faults, start = accidents, staticmethod(start_without_restart)
 
-    assert simulate(Sheltered, range(50)).coverage.outcomes == missing
+    assert simulate(WithListedFaults, range(50)).coverage.outcomes == missing
 
 
-def test_the_controller_is_never_restarted_if_the_hypothesis_crash_rules_are_disabled(defaults):
-    class Immortal(faulty_world(bell.controller, start_once, [just(bell.Pressed())])):
+def test_the_controller_is_never_restarted_if_the_hypothesis_crash_rules_are_disabled(
+    default_settings,
+):
+    class NeverKilled(faulty_world(bell.controller, start_without_restart, [just(bell.Pressed())])):
         the_process_is_killed = the_process_dies_after_a_save = None
 
-    run_state_machine_as_test(Immortal, settings=settings(defaults, max_examples=10))
+    run_state_machine_as_test(NeverKilled, settings=settings(default_settings, max_examples=10))
 
 
 def test_custom_test_attributes_are_reset_between_random_runs():

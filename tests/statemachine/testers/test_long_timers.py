@@ -18,7 +18,7 @@ NEVER_RETRIES = controller.variant(
 )
 
 
-def valid(certificate):
+def is_valid(certificate):
     return certificate.phase == "valid"
 
 
@@ -37,10 +37,11 @@ class Renewals(Trial):
         return self.clock.now < max(self.issued_at.values()) + 40 * DAY
 
     def settled(self):
-        return valid(self.model)
+        return is_valid(self.model)
 
 
-def trial(**attributes):
+def renewals_with(**attributes):
+    """Return a subclass of Renewals with these class attributes."""
     return type("Variant", (Renewals,), attributes)
 
 
@@ -59,7 +60,7 @@ class Busy(Environment):
 )
 def test_a_month_long_renewal_timer_fires_repeatedly_in_every_simulated_run(attributes):
     for seed in SEEDS:
-        world = trial(**attributes)(seed)
+        world = renewals_with(**attributes)(seed)
         world.go()
         assert world.model.serial >= 3
 
@@ -72,7 +73,7 @@ def test_simulating_the_renewal_example_covers_every_transition_and_command_outc
 def test_a_controller_that_forgets_to_set_its_timer_is_reported_without_a_custom_oracle():
     forgetful = controller.variant(sleep=lambda context: context)
     with pytest.raises(Violation, match=r"while valid, Renew\(serial=1\) .* `wake_by`"):
-        simulate(trial(controller=forgetful, never_expires=None), [0])
+        simulate(renewals_with(controller=forgetful, never_expires=None), [0])
 
 
 def test_a_controller_that_gets_regular_events_needs_no_timer():
@@ -93,14 +94,14 @@ def test_a_controller_that_gets_regular_events_needs_no_timer():
 def test_a_custom_oracle_catches_a_renewal_timer_that_is_set_too_late():
     late = controller.variant(sleep=lambda context: context.wake_by(2 * context.model.renew_at))
     with pytest.raises(Violation, match="never_expires"):
-        simulate(trial(controller=late), [0])
+        simulate(renewals_with(controller=late), [0])
 
 
 @pytest.mark.parametrize("faults", [Trial.faults, [PowerLost]], ids=["all", "only timed"])
 def test_simulate_finds_a_bug_that_needs_a_fault_during_a_renewal(faults):
-    simulate(trial(controller=NEVER_RETRIES, faults=()), range(3))
+    simulate(renewals_with(controller=NEVER_RETRIES, faults=()), range(3))
     with pytest.raises(Violation, match="it_settles: renewing"):
-        simulate(trial(controller=NEVER_RETRIES, faults=faults), SEEDS)
+        simulate(renewals_with(controller=NEVER_RETRIES, faults=faults), SEEDS)
 
 
 def test_simulation_fails_if_a_timer_delays_completion_beyond_the_deadline():
@@ -108,18 +109,18 @@ def test_simulation_fails_if_a_timer_delays_completion_beyond_the_deadline():
         return world.model.serial >= 2
 
     with pytest.raises(Violation, match=r"its timer fires in .* `settles_within`"):
-        simulate(trial(settled=renewed_twice), SEEDS)
-    assert not simulate(trial(settled=renewed_twice, settles_within=3 * MONTH), SEEDS)
+        simulate(renewals_with(settled=renewed_twice), SEEDS)
+    assert not simulate(renewals_with(settled=renewed_twice, settles_within=3 * MONTH), SEEDS)
 
 
 def test_exploration_finds_a_missing_retry_quickly_despite_a_repeating_timer():
-    result = explore(NEVER_RETRIES, start, settled=valid)
+    result = explore(NEVER_RETRIES, start, settled=is_valid)
     assert str(result.counterexample.error) == "waits forever while renewing"
     assert result.states < 1000
 
 
 def test_exploring_a_controller_with_a_repeating_timer_passes_once_time_is_limited():
-    assert "Set `seconds`" in str(explore(controller, start, settled=valid, max_states=50))
-    result = explore(controller, start, settled=valid, seconds=12 * MONTH)
+    assert "Set `seconds`" in str(explore(controller, start, settled=is_valid, max_states=50))
+    result = explore(controller, start, settled=is_valid, seconds=12 * MONTH)
     assert result
     assert not str(result.coverage)

@@ -33,10 +33,10 @@ class Declared(bell.Bell):
 
 
 @pytest.mark.parametrize("model", [Unsupported, Declared])
-def test_a_controller_with_a_custom_store_passes_every_test_tool(model, finding):
+def test_a_controller_with_a_custom_store_passes_every_test_tool(model, find_error):
     def start(record, _now):
         return model(phase="quiet").resumed(record)
 
     functions = vars(bell) | {"Bell": model}
     controller = Controller(bell.controller.chart.definition, functions=functions)
-    assert finding(controller, start, Visitor, runs=5) == ""
+    assert find_error(controller, start, Visitor, runs=5) == ""

@@ -33,39 +33,39 @@ BUGS = {
 
 
 @pytest.fixture(params=BUGS)
-def planted(request, tmp_path, monkeypatch):
+def saga_with_bug(request, tmp_path, monkeypatch):
     """Return the saga with one bug, and the pattern of the error that reveals it."""
     old, new, error = BUGS[request.param]
     (path := tmp_path / "saga.py").write_text(Path(saga.__file__).read_text().replace(old, new))
     return pages.load(path, monkeypatch), error
 
 
-def test_exhaustive_exploration_finds_a_deliberate_bug_in_the_saga_example(planted):
-    wrong, error = planted
-    result = explore(wrong.controller, wrong.start, environment=wrong.Services)
+def test_exhaustive_exploration_finds_a_deliberate_bug_in_the_saga_example(saga_with_bug):
+    buggy, error = saga_with_bug
+    result = explore(buggy.controller, buggy.start, environment=buggy.Services)
     assert re.search(error, str(result.counterexample)), result
 
 
-def test_random_simulation_finds_a_deliberate_bug_in_the_saga_example(planted):
-    wrong, error = planted
-    for first in (0, 100, 200):
+def test_random_simulation_finds_a_deliberate_bug_in_the_saga_example(saga_with_bug):
+    buggy, error = saga_with_bug
+    for first_seed in (0, 100, 200):
         with pytest.raises(Violation, match=error):
-            simulate(wrong.Shop, range(first, first + 100))
+            simulate(buggy.Shop, range(first_seed, first_seed + 100))
 
 
 def test_hypothesis_finds_a_deliberate_bug_in_the_saga_example_in_nine_of_ten_runs(
-    planted, defaults
+    saga_with_bug, default_settings
 ):
-    wrong, error = planted
-    found = 0
+    buggy, error = saga_with_bug
+    detections = 0
     for number in range(10):
-        world = faulty_world(wrong.controller, wrong.start, environment=wrong.Services)
+        world = faulty_world(buggy.controller, buggy.start, environment=buggy.Services)
         try:
-            run_state_machine_as_test(seed(number)(world), settings=defaults)
+            run_state_machine_as_test(seed(number)(world), settings=default_settings)
         except AssertionError as failure:
-            found += bool(re.search(error, str(failure)))
-    assert found >= 9
+            detections += bool(re.search(error, str(failure)))
+    assert detections >= 9
 
 
-def test_no_test_tool_finds_a_bug_in_the_unmodified_saga_example(finding):
-    assert finding(saga.controller, saga.start, saga.Services) == ""
+def test_no_test_tool_finds_a_bug_in_the_unmodified_saga_example(find_error):
+    assert find_error(saga.controller, saga.start, saga.Services) == ""

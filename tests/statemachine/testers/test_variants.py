@@ -14,13 +14,16 @@ def counted_first(_before, step):
         raise InvariantBroken("the press was not counted")
 
 
-def checked(**functions):
+def checked_controller(**functions):
+    """Return the bell's controller with the invariant `counted_first`, and these `functions`."""
     chart = bell.controller.chart.definition
     return Controller(chart, functions=vars(bell) | functions, invariants=[counted_first])
 
 
 class Careless(Trial):
-    controller, start = checked().variant(count=bell.rest), staticmethod(bell.start)
+    """A bell that does not count presses.  Only seed 2 also fails the oracle."""
+
+    controller, start = checked_controller().variant(count=bell.rest), staticmethod(bell.start)
     machines, faults = ("door",), ()
 
     def begin(self):
@@ -38,22 +41,23 @@ class Careless(Trial):
             yield "it rang at zero"
 
 
-def violation(run, *arguments):
+def expect_violation(run, *arguments):
+    """Assert that `run` fails and reports the broken invariant, and return the Violation."""
     with pytest.raises(Violation, match=r"it_raises: .*the press was not counted") as raised:
         run(*arguments)
     return raised.value
 
 
 def test_the_failure_report_names_both_the_oracle_and_the_invariant_that_a_bug_breaks():
-    found = violation(Careless(2).go)
-    assert found.oracle == "counts_presses"
-    assert "counts_presses: it rang at zero" in str(found)
+    violation = expect_violation(Careless(2).go)
+    assert violation.oracle == "counts_presses"
+    assert "counts_presses: it rang at zero" in str(violation)
 
 
 def test_simulate_tries_more_seeds_after_a_broken_invariant_until_an_oracle_fails():
-    found = violation(simulate, Careless, range(5))
-    assert found.oracle == "counts_presses"
-    assert str(found).endswith("replay: Careless(2, print).go()")
+    violation = expect_violation(simulate, Careless, range(5))
+    assert violation.oracle == "counts_presses"
+    assert str(violation).endswith("replay: Careless(2, print).go()")
 
 
 def test_an_invariant_broken_in_an_earlier_run_is_reported_with_a_later_failure():
@@ -62,12 +66,14 @@ def test_an_invariant_broken_in_an_earlier_run_is_reported_with_a_later_failure(
             if self.seed == 0:
                 super().begin()
 
-    assert violation(simulate, PressedOnce, range(2)).oracle == "it_settles"
+    assert expect_violation(simulate, PressedOnce, range(2)).oracle == "it_settles"
 
 
 def test_a_broken_invariant_fails_the_simulation_even_if_no_oracle_fails():
-    assert violation(Careless(0).go).oracle == "it_raises"
-    assert str(violation(simulate, Careless, range(2))).endswith("replay: Careless(0, print).go()")
+    assert expect_violation(Careless(0).go).oracle == "it_raises"
+    assert str(expect_violation(simulate, Careless, range(2))).endswith(
+        "replay: Careless(0, print).go()"
+    )
 
 
 def test_a_later_exception_does_not_hide_a_broken_invariant():
@@ -75,17 +81,17 @@ def test_a_later_exception_does_not_hide_a_broken_invariant():
         def carry_out(self, command):
             raise KeyError(command)
 
-    assert "KeyError" in str(violation(simulate, Fragile, [0]))
+    assert "KeyError" in str(expect_violation(simulate, Fragile, [0]))
 
 
 def test_a_manually_driven_simulation_stops_at_a_broken_invariant():
     world = Careless(0)
     world.program.start()
-    assert violation(world.run, 10).oracle == "it_raises"
+    assert expect_violation(world.run, 10).oracle == "it_raises"
 
 
 def test_simulation_of_an_unmodified_controller_stops_at_the_first_broken_invariant():
     class Original(Careless):
-        controller = checked(count=bell.rest)
+        controller = checked_controller(count=bell.rest)
 
-    assert violation(simulate, Original, [2]).oracle == "it_raises"
+    assert expect_violation(simulate, Original, [2]).oracle == "it_raises"
