@@ -24,7 +24,7 @@ def read_seeds() -> dict[str, int]:
     return json.loads(SEEDS_FILE.read_text(encoding="utf-8"))
 
 
-def without_comparisons(seed: int) -> Options:
+def options_for_recorded_seed(seed: int) -> Options:
     """Return the options of `seed` without the features that would shift its timing.
 
     With comparisons, the change log, disasters, a proxy, gray failures or applied settings, the
@@ -39,7 +39,7 @@ def without_comparisons(seed: int) -> Options:
 def find_seed(bug: planted.PlantedBug) -> int:
     """Return the first seed in whose world an expected oracle catches `bug`, or exit."""
     for seed in range(MAX_SEEDS):
-        options = without_comparisons(seed)
+        options = options_for_recorded_seed(seed)
         oracle = schedule.run(options, bug.cores()).oracle
         print(f"{bug.name}: seed {seed}: {oracle or 'no oracle'} failed", flush=True)
         if oracle in bug.oracles:

@@ -13,11 +13,11 @@ from tests.simulation.scenarios.quorum_risks import phase
 
 
 @pytest.mark.parametrize(
-    "accident", [*data_losses.ALL, *simple_failures.ALL], ids=lambda one: one.__name__
+    "scenario", [*data_losses.ALL, *simple_failures.ALL], ids=lambda scenario: scenario.__name__
 )
 def test_the_cluster_becomes_healthy_again_after_each_failure_scenario(
-    accident: Callable[[], World],
+    scenario: Callable[[], World],
 ) -> None:
-    world = accident()
+    world = scenario()
     settle(world, 300.0)
     assert phase(world) == "healthy"

@@ -4,21 +4,23 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.queries.protections import effective_protections
-from etcdmesos.cluster.requests.history import request_entries
 from etcdmesos.cluster.state.constraints import parse
 from etcdmesos.cluster.state.events import RecordLoaded, ReplaceAsked, ResizeAsked, RolloutAsked
-from etcdmesos.cluster.status import report
-from etcdmesos.simulation.facts import Stepped
 from etcdmesos.simulation.faults.operations import APPLIED_OPTION, REDUCED_CPUS
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
 from tests.cluster.make import CONTROLLER
+from tests.simulation.scenarios.applied_settings import (
+    apply_settings,
+    finding_text,
+    restart_with_flags,
+    running_cluster,
+)
 from tests.simulation.scenarios.quorum_risks import (
     cpus,
     executors_by_member,
-    healthy_cluster,
     phase,
     run_until,
     saved_record,
@@ -27,80 +29,53 @@ from tests.simulation.scenarios.quorum_risks import (
 BACKUPS = {"backup_interval": 3600.0, "change_log_interval": 5.0}
 
 
-def cluster(agents=5, size=3, **options):
-    world = healthy_cluster(None, agents, size, keeps_sandboxes=True, **options)
-    world.run(20.0)
-    return world
-
-
-def apply(world, **changes):
-    """Apply the schedulers' file with `changes`, and return the history's entry about it."""
-    facts = []
-    world.listeners.append(facts.append)
-    world.operator.apply_config(**changes)
-    world.run(1.0)
-    world.listeners.remove(facts.append)
-    steps = (fact for fact in facts if isinstance(fact, Stepped))
-    [entry] = [entry for fact in steps for entry in request_entries(fact.event, fact.step)]
-    return entry.text
-
-
-def finding(world, name="configuration"):
-    found = report.current_findings(world.scheduler.model, world.scheduler.now)
-    return "\n".join(entry.text for entry in found if entry.kind.value == name)
-
-
-def restart(world, **flags):
-    epoch = saved_record(world).epoch
-    world.restart_schedulers(**flags)
-    run_until(world, lambda: saved_record(world).epoch > epoch and phase(world) == "healthy")
-
-
 def backup_count(world):
     return len(world.scheduler.model.backups.catalogue.backups)
 
 
 def test_a_finding_lasts_from_the_change_until_the_rollout_and_reset_returns_to_the_flags():
-    world = cluster()
-    assert "sandbox-cpu-limit 1 -> 0.9 (needs a rollout)" in apply(world, sandbox_cpu_limit=0.9)
-    restart(world, cpus=0.5, cluster_size=5)
-    assert "etcd-3 (cpus 1 -> 0.9): run etcd-mesos-ctl rollout start" in finding(world)
+    world = running_cluster()
+    assert "sandbox-cpu-limit 1 -> 0.9 (needs a rollout)" in apply_settings(
+        world, sandbox_cpu_limit=0.9
+    )
+    restart_with_flags(world, cpus=0.5, cluster_size=5)
+    assert "etcd-3 (cpus 1 -> 0.9): run etcd-mesos-ctl rollout start" in finding_text(world)
     assert cpus(world) == [1.0] * 3
     world.operator.send(RolloutAsked, action="start")
     run_until(world, lambda: cpus(world) == [0.9] * 3 and saved_record(world).rollout is None)
-    assert finding(world) == ""
+    assert finding_text(world) == ""
 
     world.operator.reset_config()
     run_until(world, lambda: cpus(world) == [0.9] * 3 + [0.5] * 2)
-    assert "(cpus 0.9 -> 0.5)" in finding(world)
+    assert "(cpus 0.9 -> 0.5)" in finding_text(world)
 
 
 def test_a_successor_with_other_options_is_a_finding_without_applied_settings():
-    world = cluster()
-    restart(world, etcd_options=(f"--{APPLIED_OPTION}",))
-    assert f"(with --{APPLIED_OPTION})" in finding(world)
+    world = running_cluster()
+    restart_with_flags(world, etcd_options=(f"--{APPLIED_OPTION}",))
+    assert f"(with --{APPLIED_OPTION})" in finding_text(world)
 
 
 def test_members_whose_spread_violates_a_new_constraint_are_replaced_as_advised():
-    world = cluster(agents=9, zones=3, constraints="@zone:CLUSTER")
-    apply(world, constraints=("@zone:GROUP_BY:3",))
+    world = running_cluster(agents=9, zones=3, constraints="@zone:CLUSTER")
+    apply_settings(world, constraints=("@zone:GROUP_BY:3",))
     world.ledger.settings = evolve(world.ledger.settings, constraints=parse("@zone:GROUP_BY:3"))
     for name in ("etcd-3", "etcd-2"):
-        run_until(world, lambda: finding(world))
-        assert finding(world).endswith(f"@zone:GROUP_BY:3: run etcd-mesos-ctl replace {name}")
+        run_until(world, lambda: finding_text(world))
+        assert finding_text(world).endswith(f"@zone:GROUP_BY:3: run etcd-mesos-ctl replace {name}")
         world.operator.send(ReplaceAsked, member=name)
         run_until(world, lambda name=name: saved_record(world).member(name) is None)
-    assert finding(world) == ""
+    assert finding_text(world) == ""
 
 
 def test_a_change_stops_a_rollout_which_can_then_be_undone():
-    world = cluster()
-    apply(world, sandbox_cpu_limit=REDUCED_CPUS)
+    world = running_cluster()
+    apply_settings(world, sandbox_cpu_limit=REDUCED_CPUS)
     world.operator.send(RolloutAsked, action="start")
     run_until(world, lambda: REDUCED_CPUS in cpus(world) and phase(world) == "healthy")
-    assert "rollout" not in apply(world, sandbox_cpu_limit=REDUCED_CPUS, auto_defrag=True)
+    assert "rollout" not in apply_settings(world, sandbox_cpu_limit=REDUCED_CPUS, auto_defrag=True)
     assert saved_record(world).rollout.stop_reason == ""
-    assert "this stops the rollout in progress" in apply(world, sandbox_cpu_limit=0.5)
+    assert "this stops the rollout in progress" in apply_settings(world, sandbox_cpu_limit=0.5)
     assert saved_record(world).rollout.stop_reason == "the settings were changed"
     world.operator.undo_rollout()
     run_until(world, lambda: cpus(world) == [1.0] * 3)
@@ -108,27 +83,27 @@ def test_a_change_stops_a_rollout_which_can_then_be_undone():
 
 @pytest.mark.parametrize("applied_before", [False, True])
 def test_a_file_that_undoes_a_resize_is_pointed_out_once(applied_before):
-    world = cluster(size=1)
+    world = running_cluster(size=1)
     if applied_before:
-        apply(world, cluster_size=1)
+        apply_settings(world, cluster_size=1)
     world.operator.send(ResizeAsked, size=3)
     run_until(world, lambda: len(saved_record(world).members) == 3 and phase(world) == "healthy")
-    assert "config unset: cluster-size 3 -> 1" in apply(world, cluster_size=1)
-    assert "applied the settings: cluster-size 1 -> 3" in apply(world, cluster_size=3)
+    assert "config unset: cluster-size 3 -> 1" in apply_settings(world, cluster_size=1)
+    assert "applied the settings: cluster-size 1 -> 3" in apply_settings(world, cluster_size=3)
 
 
-def test_a_size_that_is_set_back_takes_effect_but_does_not_undo_the_resize_command():
-    world = cluster(size=5)
+def test_a_reverted_size_takes_effect_but_does_not_undo_the_resize_command():
+    world = running_cluster(size=5)
     for size in (3, 5, 3):
-        restart(world, cluster_size=size)
+        restart_with_flags(world, cluster_size=size)
         run_until(world, lambda size=size: len(saved_record(world).members) == size)
     run_until(world, lambda: phase(world) == "healthy")
     world.operator.send(ResizeAsked, size=4)
     run_until(world, lambda: saved_record(world).target_size == 4)
     for size in (3, 5):
-        restart(world, cluster_size=size)
+        restart_with_flags(world, cluster_size=size)
         assert saved_record(world).target_size == 4
-        assert finding(world).endswith(f"run etcd-mesos-ctl resize {size}")
+        assert finding_text(world).endswith(f"run etcd-mesos-ctl resize {size}")
 
 
 def test_a_cluster_that_fits_on_no_agents_starts_once_the_settings_fit():
@@ -136,71 +111,80 @@ def test_a_cluster_that_fits_on_no_agents_starts_once_the_settings_fit():
     world.start()
     world.run(30.0)
     assert phase(world) == "bootstrapping"
-    apply(world, cluster_size=3)
+    apply_settings(world, cluster_size=3)
     run_until(world, lambda: phase(world) == "healthy")
 
 
 def test_a_shorter_backup_interval_does_not_wait_for_the_longer_one():
-    world = cluster(**BACKUPS)
+    world = running_cluster(**BACKUPS)
     before = backup_count(world)
-    apply(world, backup_interval=60.0)
+    apply_settings(world, backup_interval=60.0)
     run_until(world, lambda: backup_count(world) >= before + 2)
 
 
 def test_the_change_log_can_be_turned_off_and_on():
-    world = cluster(**BACKUPS)
-    assert "acknowledge protection" in apply(world, change_log_interval=0.0)
+    world = running_cluster(**BACKUPS)
+    assert "acknowledge protection" in apply_settings(world, change_log_interval=0.0)
     run_until(world, lambda: world.scheduler.model.follower.tail is None)
     world.run(20.0)
     assert world.scheduler.model.follower.phase == "waiting"
     newest = max(write.revision for write in world.ledger.acknowledged.values())
-    apply(world)
+    apply_settings(world)
     run_until(world, lambda: world.scheduler.model.follower.restorable_revision > newest)
     settle(world)
 
 
 def test_settings_change_without_a_quorum_but_the_change_log_stays_on():
-    world = cluster(**BACKUPS)
+    world = running_cluster(**BACKUPS)
     for name in ("etcd-1", "etcd-2"):
         world.mesos.power_off(executors_by_member(world)[name].container.host.name)
     world.run(15.0)
-    assert "refused: -change-log-interval=0" in apply(world, change_log_interval=0.0)
+    assert "refused: -change-log-interval=0" in apply_settings(world, change_log_interval=0.0)
     assert saved_record(world).config is None
-    assert "auto-reseed true -> false" in apply(world, auto_reseed=False)
+    assert "auto-reseed true -> false" in apply_settings(world, auto_reseed=False)
     world.run(400.0)
     assert saved_record(world).reseeds == ()
 
 
 def test_one_member_per_agent_is_refused_while_members_share_one():
-    world = cluster(agents=2, single_instance=False)
-    assert "refused: two members run on one agent" in apply(world, single_instance_per_slave=True)
+    world = running_cluster(agents=2, single_instance=False)
+    assert "refused: two members run on one agent" in apply_settings(
+        world, single_instance_per_slave=True
+    )
     successor = CONTROLLER.start(evolve(world.settings, single_instance_per_agent=True))
-    [ending] = CONTROLLER.step(successor, RecordLoaded(record=saved_record(world)), 0.0).commands
-    assert (ending.status, "-single-instance-per-slave=false" in ending.reason) == (2, True)
+    [exit_command] = CONTROLLER.step(
+        successor, RecordLoaded(record=saved_record(world)), 0.0
+    ).commands
+    assert (exit_command.status, "-single-instance-per-slave=false" in exit_command.reason) == (
+        2,
+        True,
+    )
 
 
 def test_a_quota_below_the_size_of_the_database_is_refused():
-    world = cluster()
-    assert "refused: no member can" in apply(world, etcd_option=("quota-backend-bytes=1",))
+    world = running_cluster()
+    assert "refused: no member can" in apply_settings(world, etcd_option=("quota-backend-bytes=1",))
 
 
 @pytest.mark.parametrize("loses_record", [False, True])
 def test_an_applied_protection_stays_until_a_weaker_one_is_acknowledged(loses_record):
-    world = cluster(**BACKUPS)
+    world = running_cluster(**BACKUPS)
     before = backup_count(world)
-    apply(world, auto_reseed=False)
+    apply_settings(world, auto_reseed=False)
     if loses_record:
         run_until(world, lambda: backup_count(world) > before)
         world.inject(RecordLost(pick=0, seconds=0.0))
         settle(world)
     else:
-        assert "set -auto-reseed=false, or accept" in apply(world)
-    assert "-auto-reseed=false" in finding(world, "protection")
+        assert "set -auto-reseed=false, or accept" in apply_settings(world)
+    assert "-auto-reseed=false" in finding_text(world, "protection")
     assert effective_protections(world.scheduler.model).manual_reseed
     world.operator.acknowledge_protection()
     world.run(1.0)
     assert not effective_protections(world.scheduler.model).manual_reseed
 
 
-def test_without_backups_the_answer_warns_that_only_the_record_has_a_protection():
-    assert "a lost record loses -auto-reseed=false" in apply(cluster(), auto_reseed=False)
+def test_without_backups_the_response_warns_that_only_the_record_has_a_protection():
+    assert "a lost record loses -auto-reseed=false" in apply_settings(
+        running_cluster(), auto_reseed=False
+    )

@@ -16,24 +16,24 @@ from etcdmesos.simulation.sweep.operations import BACKED_UP, lose_data
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
 
-Story = Callable[[World], None]
+Scenario = Callable[[World], None]
 
 
-def serving(cores: Cores | None = None) -> World:
+def serving_cluster(cores: Cores | None = None) -> World:
     world = World(evolve(BACKED_UP, restore_automatic=False, restore_answered=False), cores)
     world.start()
     run_until(world, lambda: world.workload.acknowledged >= 3)
     return world
 
 
-def rebuild(world: World) -> None:
+def lose_and_rebuild_record(world: World) -> None:
     world.inject(RecordLost(pick=0, seconds=0.0))
     run_until(world, lambda: phase(world) == "healthy")
     world.run(20.0)
 
 
 def reseed_after_rebuild(world: World) -> None:
-    rebuild(world)
+    lose_and_rebuild_record(world)
     lose_data(world, 2)
     run_until(world, lambda: bool(saved_record(world).reseeds))
 
@@ -46,7 +46,7 @@ def reseed_after_rollback(world: World) -> None:
 
 
 def restore_after_rebuild(world: World) -> None:
-    rebuild(world)
+    lose_and_rebuild_record(world)
     lose_data(world, 3)
     world.operator.restore_when_asked()
     run_until(world, lambda: bool(saved_record(world).restores))
@@ -68,28 +68,28 @@ BUGS = (
 )
 
 
-@pytest.mark.parametrize(("story", "name"), BUGS)
+@pytest.mark.parametrize(("scenario", "name"), BUGS)
 def test_oracles_catch_each_deliberate_bug_in_handling_lost_scheduler_state(
-    story: Story, name: str
+    scenario: Scenario, name: str
 ) -> None:
     bug = registered()[name]
-    world = serving(bug.cores())
-    with pytest.raises(Violation) as broken:
-        story(world)
-    assert broken.value.oracle in bug.oracles
+    world = serving_cluster(bug.cores())
+    with pytest.raises(Violation) as raised:
+        scenario(world)
+    assert raised.value.oracle in bug.oracles
 
 
-@pytest.mark.parametrize("story", [story for story, _ in BUGS])
+@pytest.mark.parametrize("scenario", [scenario for scenario, _ in BUGS])
 def test_the_cluster_recovers_after_the_scheduler_loses_its_state(
-    story: Story,
+    scenario: Scenario,
 ) -> None:
-    world = serving()
-    story(world)
+    world = serving_cluster()
+    scenario(world)
     settle(world, 300.0)
     assert phase(world) == "healthy"
 
 
 def test_no_etcd_keys_are_lost_when_the_scheduler_loses_its_state() -> None:
-    world = serving()
-    rebuild(world)
+    world = serving_cluster()
+    lose_and_rebuild_record(world)
     assert world.observer.final_state().keys >= world.ledger.acknowledged.keys()

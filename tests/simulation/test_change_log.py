@@ -14,11 +14,11 @@ from tests.simulation.scenarios import change_log_cases
 from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
 
 
-@pytest.mark.parametrize("story", change_log_cases.ALL, ids=lambda story: story.__name__)
+@pytest.mark.parametrize("scenario", change_log_cases.ALL, ids=lambda scenario: scenario.__name__)
 def test_no_acknowledged_write_is_lost_in_any_change_log_scenario(
-    story: Callable[[], World],
+    scenario: Callable[[], World],
 ) -> None:
-    world = story()
+    world = scenario()
     settle(world)
     _, served = world.observer.copies.serving_cluster()
     assert served is not None

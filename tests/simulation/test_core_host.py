@@ -29,11 +29,13 @@ from etcdmesos.statemachine.step import (
 
 @frozen(kw_only=True)
 class Say(Command):
-    word: str
+    text: str
 
 
 @frozen(kw_only=True)
-class Heard(Event):
+class Trigger(Event):
+    """An event whose step returns exactly these commands, this save and this wake time."""
+
     commands: tuple[Command, ...] = ()
     save: str | None = None
     wake_at: float | None = None
@@ -41,29 +43,31 @@ class Heard(Event):
 
 @frozen(kw_only=True)
 class Log:
+    """A model that lists the name and time of each event."""
+
     seen: tuple[tuple[str, float], ...] = ()
 
 
 def step(model: Log, event: Event, now: float) -> Step[Log, str]:
     name = type(event).__name__
     after = evolve(model, seen=(*model.seen, (name, now)))
-    if not isinstance(event, Heard):
+    if not isinstance(event, Trigger):
         return Step(model=after)
     return Step(model=after, save=event.save, commands=event.commands, wake_at=event.wake_at)
 
 
-class Voice:
-    """A port that records the word of each Say command."""
+class RecordingPort:
+    """A port that records the text of each Say command."""
 
     carries_out: tuple[type, ...] = (Say,)
 
     def __init__(self) -> None:
-        self.said: list[str] = []
+        self.texts: list[str] = []
         self.closed = False
 
     def submit(self, command: Command, /) -> None:
         assert isinstance(command, Say)
-        self.said.append(command.word)
+        self.texts.append(command.text)
 
     def close(self) -> None:
         self.closed = True
@@ -89,80 +93,82 @@ class SlowStore:
         self.ended = "abandoned"
 
 
-def made(error: StoreError | None = None) -> tuple[Clock, CoreHost[Log, str], Voice, SlowStore]:
+def new_host(
+    error: StoreError | None = None,
+) -> tuple[Clock, CoreHost[Log, str], RecordingPort, SlowStore]:
     """Return a clock, a host that has not started, its port and its store."""
-    clock, voice = Clock(), Voice()
+    clock, port = Clock(), RecordingPort()
     store = SlowStore(clock, error)
     host = CoreHost(clock, step, Log(), store)
-    host.attach(voice)
-    return clock, host, voice, store
+    host.attach(port)
+    return clock, host, port, store
 
 
-AB = (Say(word="a"), Say(word="b"))
+SAY_A_AND_B = (Say(text="a"), Say(text="b"))
 
 
 def test_simulated_process_sends_commands_only_after_its_state_is_saved() -> None:
-    clock, host, voice, store = made()
-    host.start(Heard(commands=AB, save="r"))
-    host.post(Heard())
+    clock, host, port, store = new_host()
+    host.start(Trigger(commands=SAY_A_AND_B, save="r"))
+    host.post(Trigger())
     clock.run_until(0.9)
-    assert (store.saved, voice.said, len(host.model.seen)) == (["r"], [], 0)
+    assert (store.saved, port.texts, len(host.model.seen)) == (["r"], [], 0)
     clock.run_until(1.1)
-    assert voice.said == ["a", "b"]
+    assert port.texts == ["a", "b"]
     assert [t for _, t in host.model.seen] == [0.0, 1.0]
 
 
 def test_commands_are_not_sent_if_saving_state_fails() -> None:
-    clock, host, voice, _ = made(SaveConflict("somebody else"))
-    host.start(Heard(commands=AB, save="r"))
-    host.post(Heard())
+    clock, host, port, _ = new_host(SaveConflict("another writer"))
+    host.start(Trigger(commands=SAY_A_AND_B, save="r"))
+    host.post(Trigger())
     clock.run_until(2.0)
     names = [name for name, _ in host.model.seen]
-    assert names == ["Heard", SaveFailed.__name__, *[CommandFailed.__name__] * 2, "Heard"]
-    assert voice.said == []
+    assert names == ["Trigger", SaveFailed.__name__, *[CommandFailed.__name__] * 2, "Trigger"]
+    assert port.texts == []
 
 
 def test_a_process_can_be_killed_between_any_two_commands() -> None:
-    clock, host, voice, store = made()
-    host.before_command = lambda command: command != AB[1]
-    host.start(Heard(commands=(*AB, Say(word="c"))))
+    clock, host, port, store = new_host()
+    host.before_command = lambda command: command != SAY_A_AND_B[1]
+    host.start(Trigger(commands=(*SAY_A_AND_B, Say(text="c"))))
     clock.run_until(1.0)
-    host.post(Heard())
+    host.post(Trigger())
     clock.run_until(2.0)
-    assert (voice.said, voice.closed, store.ended) == (["a"], True, "abandoned")
+    assert (port.texts, port.closed, store.ended) == (["a"], True, "abandoned")
     assert len(host.model.seen) == 1
 
 
 def test_the_timer_fires_once_when_due_and_never_in_a_paused_process() -> None:
-    clock, host, _, _ = made()
-    host.start(Heard(wake_at=5.0))
+    clock, host, _, _ = new_host()
+    host.start(Trigger(wake_at=5.0))
     clock.run_until(6.0)
-    host.post(Heard(wake_at=8.0))
+    host.post(Trigger(wake_at=8.0))
     clock.run_until(7.0)
     host.pause()
-    host.post(Heard(wake_at=9.0))
+    host.post(Trigger(wake_at=9.0))
     clock.run_until(20.0)
     host.resume()
     clock.run_until(30.0)
     assert host.model.seen == (
-        ("Heard", 0.0),
+        ("Trigger", 0.0),
         ("TimerFired", 5.0),
-        ("Heard", 6.0),
-        ("Heard", 20.0),
+        ("Trigger", 6.0),
+        ("Trigger", 20.0),
         ("TimerFired", 20.0),
     )
 
 
 def test_a_simulated_process_sends_its_pending_commands_before_it_exits() -> None:
-    clock, host, voice, store = made()
+    clock, host, port, store = new_host()
     ends: list[tuple[int, str]] = []
     host.on_exit = lambda status, reason: ends.append((status, reason))
-    host.start(Heard(commands=(LoadRecord(), Exit(status=2, reason="enough"), Say(word="a"))))
-    host.post(Heard())
+    host.start(Trigger(commands=(LoadRecord(), Exit(status=2, reason="enough"), Say(text="a"))))
+    host.post(Trigger())
     clock.run_until(0.5)
-    assert voice.said == []
+    assert port.texts == []
     clock.run_until(3.0)
-    assert (voice.said, voice.closed, store.ended, ends) == (["a"], True, "closed", [(2, "enough")])
+    assert (port.texts, port.closed, store.ended, ends) == (["a"], True, "closed", [(2, "enough")])
     assert not host.running
 
 
@@ -188,35 +194,35 @@ ERASURES = {
 def test_simulated_process_handles_no_other_event_while_it_erases_its_saved_state(
     case: tuple[Command, StoreError | None, type[Event]],
 ) -> None:
-    command, error, told = case
+    command, error, outcome = case
     clock = Clock()
     host = CoreHost(clock, step, Log(), ErasableSlowStore(clock, error))
-    host.start(Heard(commands=(command,)))
+    host.start(Trigger(commands=(command,)))
     clock.run_until(0.5)
-    host.post(Heard())
+    host.post(Trigger())
     clock.run_until(2.0)
-    assert host.model.seen == (("Heard", 0.0), (told.__name__, 1.0), ("Heard", 1.0))
+    assert host.model.seen == (("Trigger", 0.0), (outcome.__name__, 1.0), ("Trigger", 1.0))
 
 
 def test_deleting_saved_state_fails_if_the_store_does_not_support_deletion() -> None:
-    clock, host, _, _ = made()
-    host.start(Heard(commands=(DeleteRecord(),)))
+    clock, host, _, _ = new_host()
+    host.start(Trigger(commands=(DeleteRecord(),)))
     clock.run_until(0.5)
-    assert [name for name, _ in host.model.seen] == ["Heard", "CommandFailed"]
+    assert [name for name, _ in host.model.seen] == ["Trigger", "CommandFailed"]
 
 
 def test_a_process_killed_before_saving_its_state_stores_and_sends_nothing() -> None:
-    clock, host, voice, store = made()
+    clock, host, port, store = new_host()
     host.before_save = lambda: False
-    host.start(Heard(commands=AB, save="r"))
+    host.start(Trigger(commands=SAY_A_AND_B, save="r"))
     clock.run_until(2.0)
-    assert (store.saved, voice.said, store.ended) == ([], [], "abandoned")
+    assert (store.saved, port.texts, store.ended) == ([], [], "abandoned")
 
 
 def test_timer_fires_correctly_in_a_process_whose_clock_is_ahead_of_simulated_time() -> None:
     clock = Clock()
     host = CoreHost(clock, step, Log(), SlowStore(clock), offset=1234.1)
-    host.start(Heard(wake_at=1234.1 + 0.3))
+    host.start(Trigger(wake_at=1234.1 + 0.3))
     clock.run_until(1.0)
     (_, (name, at)) = host.model.seen
     assert name == "TimerFired"

@@ -22,16 +22,18 @@ from tests.simulation.scenarios.quorum_risks import (
 )
 
 
-def with_wrong_values(world: World) -> set[str]:
-    return {one.options.name for one in world.etcd.processes if one.raft.state.flips}
+def members_with_wrong_values(world: World) -> set[str]:
+    return {etcd.options.name for etcd in world.etcd.processes if etcd.raft.state.flips}
 
 
-def kept(world: World) -> list[str]:
+def corrupt_leftovers(world: World) -> list[str]:
     """Return the names of the members that were removed as corrupt and whose data is kept."""
-    return [one.name for one in saved_record(world).leftovers if one.removed_as_corrupt]
+    return [
+        leftover.name for leftover in saved_record(world).leftovers if leftover.removed_as_corrupt
+    ]
 
 
-def leads(world: World, name: str) -> bool:
+def is_leader(world: World, name: str) -> bool:
     return etcd_of(world, name).raft.leadership is not None
 
 
@@ -44,10 +46,10 @@ def reported_writable(world: World) -> bool | None:
     "options", [{}, {"agents": 3}, {"volume_size": 1024.0, "etcd_version": "3.4.23"}], ids=str
 )
 def test_the_damaged_member_is_replaced_and_its_data_is_kept(options: dict[str, Any]) -> None:
-    world = scenarios.a_value_changes(**options)
-    assert kept(world) == [DAMAGED]
+    world = scenarios.a_value_is_corrupted(**options)
+    assert corrupt_leftovers(world) == [DAMAGED]
     settle(world, 300.0)
-    assert not with_wrong_values(world)
+    assert not members_with_wrong_values(world)
     uninstall(world)
 
 
@@ -55,31 +57,31 @@ def test_the_damaged_member_is_replaced_and_its_data_is_kept(options: dict[str, 
 def test_scheduler_replaces_the_corrupt_member_even_if_etcds_alarm_names_an_intact_one(
     frozen_for: float,
 ) -> None:
-    world = scenarios.the_alarm_names_a_sound_member(frozen_for=frozen_for)
+    world = scenarios.the_alarm_names_an_intact_member(frozen_for=frozen_for)
     settle(world, 300.0)
-    assert kept(world) == [DAMAGED]
+    assert corrupt_leftovers(world) == [DAMAGED]
     assert not etcd_of(world, "etcd-2").raft.state.has_alarm(CORRUPT)
 
 
 def test_a_member_that_lost_a_write_is_replaced() -> None:
     world = scenarios.an_idle_member_loses_a_write()
-    assert kept(world) == [DAMAGED]
+    assert corrupt_leftovers(world) == [DAMAGED]
     settle(world, 300.0)
 
 
 def test_a_backup_is_taken_from_an_intact_member() -> None:
-    world = scenarios.a_value_changes_before_a_backup()
+    world = scenarios.a_value_is_corrupted_before_a_backup()
     settle(world, 300.0)
     assert world.storage is not None
-    assert not any(one.state.flips for one in world.storage.snapshots().values())
-    assert world.storage.intact_backups()[-1].member not in kept(world)
+    assert not any(snapshot.state.flips for snapshot in world.storage.snapshots().values())
+    assert world.storage.intact_backups()[-1].member not in corrupt_leftovers(world)
 
 
 def test_a_reseed_uses_a_corrupt_survivor_only_when_the_operator_names_it() -> None:
     world = scenarios.only_the_corrupt_member_survives(backup_interval=1800.0)
     assert saved_record(world).generation == 1
     settle(world, 300.0)
-    assert len(with_wrong_values(world)) == 3
+    assert len(members_with_wrong_values(world)) == 3
 
 
 def test_a_corrupted_value_is_still_corrupt_after_etcd_restarts() -> None:
@@ -87,20 +89,20 @@ def test_a_corrupted_value_is_still_corrupt_after_etcd_restarts() -> None:
     process = etcd_of(world, DAMAGED)
     damage(process)
     process.kill()
-    run_until(world, lambda: sum(one.ready for one in world.etcd.processes) == 3)
-    assert with_wrong_values(world) == {DAMAGED}
+    run_until(world, lambda: sum(etcd.ready for etcd in world.etcd.processes) == 3)
+    assert members_with_wrong_values(world) == {DAMAGED}
 
 
 def test_no_member_is_added_while_the_two_remaining_members_have_different_data() -> None:
     world = scenarios.a_follower_dies_beside_a_damaged_leader()
     assert len(saved_record(world).members) == 2
     settle(world, 300.0)
-    assert not with_wrong_values(world)
+    assert not members_with_wrong_values(world)
 
 
 def test_without_hash_comparisons_a_new_member_inherits_the_leaders_corruption() -> None:
     world = scenarios.a_follower_dies_beside_a_damaged_leader(compare_interval=0.0)
-    assert len(with_wrong_values(world)) == 2
+    assert len(members_with_wrong_values(world)) == 2
 
 
 @pytest.mark.parametrize("removing", [True, False])
@@ -109,19 +111,19 @@ def test_a_reseed_preserves_a_corrupt_members_data_but_does_not_use_it(removing:
     world = cluster_with_comparisons(None, cluster_size=5, agents=6, reseed_timeout=10.0)
     if not removing:
         world.operator.pause(60)
-    damaged, _, *lost = sorted(executors_by_member(world), key=lambda name: leads(world, name))
+    damaged, _, *lost = sorted(executors_by_member(world), key=lambda name: is_leader(world, name))
     damage(etcd_of(world, damaged))
     scenarios.run_until_marked_corrupt(world)
     for name in lost:
         executors_by_member(world)[name].kill()
     run_until(world, lambda: saved_record(world).generation > 1 and phase(world) == "healthy")
-    assert kept(world) == [damaged]
-    assert not with_wrong_values(world)
+    assert corrupt_leftovers(world) == [damaged]
+    assert not members_with_wrong_values(world)
     settle(world, 300.0)
 
 
 def test_shrinking_the_cluster_removes_the_member_that_etcds_corruption_alarm_names() -> None:
-    """The cluster is to shrink before a comparison has confirmed the alarm."""
+    """The operator shrinks the cluster before a comparison has confirmed the alarm."""
     world = cluster_with_comparisons(None, cluster_size=4)
     damage(etcd_of(world, DAMAGED))
     etcd_of(world, DAMAGED).server.raise_alarm(CORRUPT)
@@ -165,7 +167,7 @@ def test_the_alarm_stays_while_a_lagging_member_hides_newer_damage() -> None:
     first.server.raise_alarm(CORRUPT)
     world.run(60.0)
     settle(world, 300.0)
-    assert not with_wrong_values(world)
+    assert not members_with_wrong_values(world)
 
 
 def test_a_former_members_volume_is_kept_while_the_others_disagree():
@@ -181,7 +183,7 @@ def test_a_former_members_volume_is_kept_while_the_others_disagree():
 
 
 def test_a_cluster_does_not_shrink_while_its_members_disagree():
-    world = scenarios.a_value_changes(cluster_size=2)
+    world = scenarios.a_value_is_corrupted(cluster_size=2)
     world.operator.resize(1)
     world.run(60.0)
     assert saved_record(world).target_size == 1

@@ -13,7 +13,6 @@ from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.events import ForgetAsked
 from etcdmesos.cluster.state.settings import RunMode
-from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.facts import ClusterAnnounced
 from etcdmesos.simulation.faults import dead_ends as faults
 from etcdmesos.simulation.faults.addresses import AddressesChanged
@@ -21,65 +20,24 @@ from etcdmesos.simulation.faults.machines import VolumeDestroyed
 from etcdmesos.simulation.faults.majorities import hosts_with_executors
 from etcdmesos.simulation.faults.outages import OUTAGE_SECONDS
 from etcdmesos.simulation.faults.records import RecordLost
-from etcdmesos.simulation.options import Options
-from etcdmesos.simulation.schedule import healthy, settle, uninstall, wait_for_startup
+from etcdmesos.simulation.schedule import healthy, settle, uninstall
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
-from etcdmesos.simulation.world import World
+from tests.simulation.scenarios.dead_ends import (
+    VOLUMES,
+    assert_ends_healthy,
+    assert_recovers,
+    cluster_with_writes,
+    served_keys,
+    status_text,
+    wait_until,
+)
 from tests.simulation.scenarios.quorum_risks import saved_record
 
-DEFAULTS = Options(
-    seed=1, agents=3, elected=False, keeps_sandboxes=True, ping_timeout=2.0, reseed_timeout=20.0
-)
-VOLUMES = {"volume_size": 1024.0}
 BACKUPS = {"backup_interval": 1800.0, "change_log_interval": 2.0}
 ALL, ALL_BUT_ONE = 0, 1
 """These are values of a fault's `pick`."""
 
 all_or_all_but_one = pytest.mark.parametrize("pick", [ALL, ALL_BUT_ONE], ids=["all", "all_but_one"])
-
-
-def cluster_with_writes(**options):
-    """Return a healthy world, and writes that are old enough to be in its change log, if any."""
-    world = World(evolve(DEFAULTS, **options), write=print)
-    world.start()
-    wait_for_startup(world)
-    world.run(15.0)
-    writes = set(world.ledger.acknowledged)
-    assert writes
-    world.run(6.0)
-    return world, writes
-
-
-def status(world):
-    model = world.scheduler.model
-    return f"{model.phase}: {why(model, world.scheduler.now)}" if model else "no scheduler runs"
-
-
-def wait_until(world, condition, seconds=150.0):
-    deadline = world.clock.now + seconds
-    while not condition():
-        assert world.clock.now < deadline, status(world)
-        world.run(1.0)
-
-
-def served_keys(world):
-    return world.observer.copies.serving_cluster()[1]
-
-
-def assert_recovers(world, writes=None):
-    """Assert that clients write again, and read `writes` (by default all), before faults heal."""
-    writes = writes or set(world.ledger.acknowledged)
-    world.run(1.0)
-    before = world.workload.acknowledged
-    wait_until(world, lambda: world.workload.acknowledged > before and served_keys(world))
-    assert writes <= served_keys(world)
-    assert_ends_healthy(world, writes)
-
-
-def assert_ends_healthy(world, writes):
-    settle(world, 300.0)
-    assert healthy(world), status(world)
-    assert writes <= served_keys(world)
 
 
 def damaged_directories(world):
@@ -88,6 +46,7 @@ def damaged_directories(world):
 
 
 def etcds_without_agent(world):
+    """Return the running etcds whose agents have got a new ID, so that Mesos has lost them."""
     return [
         executor.etcd
         for executor in world.executors.running
@@ -106,7 +65,10 @@ def test_former_members_become_the_cluster_when_the_reseeded_member_dies(disks):
 
 
 def former_members_return_from_a_partition():
-    """The reseeded member dies.  The agents delete a sandbox as soon as its task has ended."""
+    """Heal a partition after the reseeded member has died.  Return the world and its writes.
+
+    The agents delete a sandbox as soon as its task has ended.
+    """
     world, writes = cluster_with_writes(keeps_sandboxes=False)
     survivor, *former = world.executors.running
     cut_off = tuple(executor.container.host.name for executor in former)
@@ -140,7 +102,7 @@ def test_an_abandoned_reseed_does_not_restart_the_cluster_of_former_members():
 def test_an_uninstall_names_the_members_whose_agents_have_new_ids(noticed):
     world, _ = cluster_with_writes()
     assert world.inject(faults.AgentsGetNewIds(pick=ALL, seconds=0.0))
-    wait_until(world, lambda: not noticed or "new ID" in status(world))
+    wait_until(world, lambda: not noticed or "new ID" in status_text(world))
     uninstall(world)
     assert etcds_without_agent(world)
     assert "etcd-3 may still be running" in world.ledger.exit_message
@@ -153,7 +115,7 @@ def test_the_advice_after_a_failed_restore_includes_the_change_log():
     world.run(30.0)
     world.operator.restore(world.operator.restorable_backups()[-1].name.replace("-e1", "-e9"))
     wait_until(world, lambda: Code.RESTORE_GIVEN_UP in world.operator.reason_codes())
-    assert "-at=end" in status(world)
+    assert "-at=end" in status_text(world)
     assert_ends_healthy(world, writes)
 
 
@@ -212,11 +174,11 @@ def test_members_of_agents_with_new_ids_are_replaced_before_mesos_deletes_their_
     assert etcds_without_agent(world)
     wait_until(world, lambda: world.scheduler.model.availability.state is State.AT_RISK, 30.0)
 
-    def replaced():
+    def all_replaced():
         assert sum(etcd.ready for etcd in world.etcd.processes) >= 3
         return not etcds_without_agent(world)
 
-    wait_until(world, replaced, faults.GC_DELAY_SECONDS - 1.0)
+    wait_until(world, all_replaced, faults.GC_DELAY_SECONDS - 1.0)
     assert_recovers(world)
     assert not saved_record(world).recoveries
 
@@ -235,7 +197,7 @@ def test_members_restart_with_their_data_when_their_ports_are_free_again(options
     world, _ = cluster_with_writes(**options)
     assert world.inject(faults.PortsTakenAfterPowerCut(pick=ALL, seconds=2.0))
     world.run(seconds)
-    assert "port 31000 is unavailable" in status(world)
+    assert "port 31000 is unavailable" in status_text(world)
     world.mesos.free_taken_ports()
     assert_recovers(world)
     assert not saved_record(world).recoveries
@@ -253,7 +215,7 @@ def test_the_advice_for_taken_ports_loses_nothing_while_reseeds_are_manual(pick)
 def test_members_on_other_ports_are_reseeded_after_the_record_is_lost():
     world, _ = cluster_with_writes()
     assert world.inject(faults.PortsTakenAfterPowerCut(pick=ALL))
-    wait_until(world, lambda: status(world).count("address changed") == 3)
+    wait_until(world, lambda: status_text(world).count("address changed") == 3)
     assert world.inject(RecordLost())
     assert_recovers(world)
 
@@ -287,7 +249,7 @@ def test_the_volumes_of_a_removed_framework_win_over_an_older_backup():
 def test_the_status_advises_to_reactivate_drained_agents_after_a_reboot():
     world, _ = cluster_with_writes(**BACKUPS)
     assert world.inject(faults.DrainedAgentsReboot(pick=ALL))
-    wait_until(world, lambda: "reactivate" in status(world).lower())
+    wait_until(world, lambda: "reactivate" in status_text(world).lower())
     for agent in world.mesos.agents:
         world.mesos.reactivate_agent(agent)
     assert_recovers(world)
@@ -297,8 +259,8 @@ def test_the_status_advises_to_reactivate_drained_agents_after_a_reboot():
 def test_reactivating_agents_is_advised_before_a_manual_reseed():
     world, writes = cluster_with_writes(auto_reseed=False)
     assert world.inject(faults.DrainedAgentsReboot(pick=ALL_BUT_ONE))
-    wait_until(world, lambda: "ctl reseed" in status(world))
-    assert "REACTIVATE_AGENT" in status(world).partition("ctl reseed")[0]
+    wait_until(world, lambda: "ctl reseed" in status_text(world))
+    assert "REACTIVATE_AGENT" in status_text(world).partition("ctl reseed")[0]
     assert_ends_healthy(world, writes)
     assert not saved_record(world).recoveries
 
@@ -316,7 +278,7 @@ def test_no_empty_cluster_starts_after_a_lost_record_while_the_target_is_unreada
     world, writes = cluster_with_writes(**BACKUPS)
     assert world.inject(faults.RecordLostWithoutTarget())
     world.run(OUTAGE_SECONDS)
-    assert served_keys(world) is None, status(world)
+    assert served_keys(world) is None, status_text(world)
     assert_ends_healthy(world, writes)
 
 
@@ -354,7 +316,7 @@ def test_a_restore_stops_no_task_until_it_has_read_its_source(policy, source):
     if policy == "manual":
         world.operator.restore()
     failure = "was abandoned" if source == "damaged" else "the previous attempt failed"
-    wait_until(world, lambda: failure in status(world))
+    wait_until(world, lambda: failure in status_text(world))
     assert list(world.executors.running) == executors
     if source == "unreachable":
         world.storage.heal()
@@ -365,7 +327,7 @@ def test_a_rebuild_sends_the_operator_to_the_disks_of_forgotten_volumes():
     world, _ = cluster_with_writes(**VOLUMES)
     assert world.inject(faults.VolumesForgotten(pick=ALL))
     assert world.inject(RecordLost())
-    wait_until(world, lambda: "look for the data on the agents' disks" in status(world))
+    wait_until(world, lambda: "look for the data on the agents' disks" in status_text(world))
     settle(world, 300.0)
     assert served_keys(world) is None
 

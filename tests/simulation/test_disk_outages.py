@@ -13,10 +13,10 @@ from tests.simulation.scenarios.quorum_risks import saved_record
 
 
 @pytest.mark.parametrize("seconds", [20.0, 120.0, 700.0])
-@pytest.mark.parametrize("story", [all_disks_are_full, etcds_crash_in_turn])
+@pytest.mark.parametrize("scenario", [all_disks_are_full, etcds_crash_in_turn])
 def test_cluster_survives_full_disks_and_slow_wal_replays_without_a_reseed(
-    story: Callable[..., World], seconds: float
+    scenario: Callable[..., World], seconds: float
 ) -> None:
-    world = story(seconds=seconds)
+    world = scenario(seconds=seconds)
     settle(world, 300.0)
     assert saved_record(world).generation == 1

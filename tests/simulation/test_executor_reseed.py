@@ -20,8 +20,7 @@ from etcdmesos.protocol.orders import (
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
 from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
 from etcdmesos.simulation.simulated.executor.host import ExecutorHost
-from tests.simulation.simulated.mesos.minimal_world import MinimalWorld
-from tests.simulation.simulated.mesos.test_minimal_world import healthy
+from tests.simulation.simulated.mesos.minimal_world import MinimalWorld, healthy_world
 
 TOOL = Tool(name="etcdutl", url="http://s/etcdutl", sha256="0")
 
@@ -30,7 +29,7 @@ class Survivor:
     """The only surviving member of a cluster of three."""
 
     def __init__(self, seed: int) -> None:
-        self.world: MinimalWorld = healthy(seed)
+        self.world: MinimalWorld = healthy_world(seed)
         first, *others = self.world.scheduler.model.record.members
         self.name, self.task = first.name, first.tasks[0].id
         for other in others:
@@ -39,46 +38,45 @@ class Survivor:
 
     @property
     def host(self) -> ExecutorHost:
-        found = self.world.executors.find_by_task(self.task)
-        assert found is not None
-        return found
+        executor = self.world.executors.find_by_task(self.task)
+        assert executor is not None
+        return executor
 
     @property
     def etcd(self) -> EtcdProcess | None:
         return self.host.etcd
 
-    def order(self, order: Order, standing: ExecutorState, seconds: float = 30.0) -> Report:
-        """Send `order` to the executor, and return its report once it is in the state
-        `standing`."""
+    def send(self, order: Order, state: ExecutorState, seconds: float = 30.0) -> Report:
+        """Send `order` to the executor, and return its report once it is in `state`."""
         self.host.core.post(MessageReceived(data=encode(order)))
 
-        def told() -> Report | None:
+        def last_report() -> Report | None:
             return self.host.core.model.reseed.last_report
 
         clock = self.world.clock
         clock.run_while(
-            lambda: (report := told()) is None or report.standing is not standing,
+            lambda: (report := last_report()) is None or report.standing is not state,
             clock.now + seconds,
         )
         self.world.run(5.0)
-        report = told()
+        report = last_report()
         assert report is not None
-        assert (report.standing, report.failed) == (standing, "")
+        assert (report.standing, report.failed) == (state, "")
         return report
 
-    def data(self, below: str) -> DataDirectory:
+    def data_directory(self, path: str) -> DataDirectory:
         container = self.host.container
-        found = container.host.disk.read(f"{container.sandbox}/{below}")
-        assert isinstance(found, DataDirectory)
-        return found
+        directory = container.host.disk.read(f"{container.sandbox}/{path}")
+        assert isinstance(directory, DataDirectory)
+        return directory
 
 
-def runs(one: Survivor) -> bool:
-    return one.etcd is not None
+def etcd_runs(survivor: Survivor) -> bool:
+    return survivor.etcd is not None
 
 
-def hold(one: Survivor, generation: int = 2) -> Hold:
-    return Hold(task_id=one.task, epoch=9, generation=generation, in_force=1)
+def hold_order(survivor: Survivor, generation: int = 2) -> Hold:
+    return Hold(task_id=survivor.task, epoch=9, generation=generation, in_force=1)
 
 
 @pytest.mark.parametrize("live", [True, False])
@@ -87,32 +85,36 @@ def test_undoing_a_reseed_gives_the_surviving_member_its_original_data_back(
     seed: int, live: bool
 ) -> None:
     """The snapshot comes from the running etcd if `live` is true, and otherwise from a copy."""
-    one = Survivor(seed)
+    survivor = Survivor(seed)
     if live:
-        order = TakeSnapshot(task_id=one.task, epoch=9, generation=2)
-        assert one.order(order, ExecutorState.UNHELD).snapshot is not None
-    report = one.order(hold(one), ExecutorState.HELD)
-    assert not runs(one)
-    before = one.data(f"data/{one.name}")
+        order = TakeSnapshot(task_id=survivor.task, epoch=9, generation=2)
+        assert survivor.send(order, ExecutorState.UNHELD).snapshot is not None
+    report = survivor.send(hold_order(survivor), ExecutorState.HELD)
+    assert not etcd_runs(survivor)
+    before = survivor.data_directory(f"data/{survivor.name}")
     assert report.commit_index == before.hard_state.commit
     if not live:
-        report = one.order(MeasureCopy(task_id=one.task, epoch=9, generation=2), ExecutorState.HELD)
+        report = survivor.send(
+            MeasureCopy(task_id=survivor.task, epoch=9, generation=2), ExecutorState.HELD
+        )
     assert report.snapshot is not None
-    order_of_seed = Seed(
-        task_id=one.task,
+    seed_order = Seed(
+        task_id=survivor.task,
         epoch=9,
         generation=2,
         token="reseeded",
         tool=TOOL,
         snapshot_sha256=report.snapshot.sha256,
     )
-    one.order(order_of_seed, ExecutorState.SEEDED)
-    assert one.data(f"aside/{one.name}-2") is before
-    etcd = one.etcd
+    survivor.send(seed_order, ExecutorState.SEEDED)
+    assert survivor.data_directory(f"aside/{survivor.name}-2") is before
+    etcd = survivor.etcd
     assert etcd is not None
     assert etcd.raft.leader == etcd.raft.id
     assert f"{etcd.cluster_id:016x}" != report.cluster_id
-    one.order(hold(one, 3), ExecutorState.HELD)
-    assert one.data(f"data/{one.name}") is before
-    one.order(Release(task_id=one.task, epoch=9, generation=3, in_force=1), ExecutorState.UNHELD)
-    assert runs(one)
+    survivor.send(hold_order(survivor, 3), ExecutorState.HELD)
+    assert survivor.data_directory(f"data/{survivor.name}") is before
+    survivor.send(
+        Release(task_id=survivor.task, epoch=9, generation=3, in_force=1), ExecutorState.UNHELD
+    )
+    assert etcd_runs(survivor)

@@ -11,7 +11,7 @@ from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.quorum_risks import healthy_cluster, run_until, saved_record
 
 
-def ports_are_taken(count: int) -> World:
+def cluster_with_taken_ports(count: int) -> World:
     """Return a cluster of three in which `count` members have failed to restart for several times
     -reseed-timeout."""
     recovery = {"reseed_timeout": 20.0, "backup_interval": 1800.0, "restore_automatic": True}
@@ -31,7 +31,7 @@ def ports_are_taken(count: int) -> World:
 def test_scheduler_waits_instead_of_reseeding_while_the_members_ports_are_in_use(
     count: int, command: str
 ) -> None:
-    world = ports_are_taken(count)
+    world = cluster_with_taken_ports(count)
     assert world.scheduler.model is not None
     status = why(world.scheduler.model, world.scheduler.now)
     assert "cannot listen on" in status
@@ -44,7 +44,7 @@ def test_scheduler_waits_instead_of_reseeding_while_the_members_ports_are_in_use
 def test_the_cluster_is_recreated_if_its_failed_members_hosts_go_down(
     count: int,
 ) -> None:
-    world = ports_are_taken(count)
+    world = cluster_with_taken_ports(count)
     for member in saved_record(world).members:
         if member.tasks[-1].final_state:
             world.hosts[member.host].power_off()
@@ -52,7 +52,7 @@ def test_the_cluster_is_recreated_if_its_failed_members_hosts_go_down(
 
 
 def test_the_backoff_from_an_earlier_outage_does_not_cause_a_reseed():
-    world = ports_are_taken(3)
+    world = cluster_with_taken_ports(3)
     settle(world, 300.0)
     for executor in world.executors.running[:2]:
         executor.kill()

@@ -11,6 +11,13 @@ from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.events import ReleaseAsked
 from etcdmesos.simulation.faults.dead_ends import VolumesForgotten
 from etcdmesos.simulation.schedule import healthy, settle, uninstall, wait_for_startup
+from tests.simulation.scenarios.dead_ends import (
+    VOLUMES,
+    assert_recovers,
+    cluster_with_writes,
+    status_text,
+    wait_until,
+)
 from tests.simulation.scenarios.forgotten_volumes import (
     AGENT,
     NEIGHBOURS_DISK,
@@ -18,17 +25,10 @@ from tests.simulation.scenarios.forgotten_volumes import (
     erase_own_disk,
     swap_disks,
     the_agent_forgets_its_disks,
-    the_neighbours_disk_takes_the_place_of_ours,
+    the_neighbours_disk_replaces_the_members,
     world_with_mount_disks,
 )
 from tests.simulation.scenarios.quorum_risks import saved_record
-from tests.simulation.test_dead_ends import (
-    VOLUMES,
-    assert_recovers,
-    cluster_with_writes,
-    status,
-    wait_until,
-)
 
 WARNING = f"{OWN_DISK} on {AGENT} may hold another owner's data"
 
@@ -52,7 +52,7 @@ def test_a_scheduler_that_crashes_before_it_creates_the_volumes_causes_no_reseed
 def test_the_status_names_a_swapped_disk_and_the_member_returns_once_that_is_corrected():
     world = the_agent_forgets_its_disks()
     swap_disks(world)
-    wait_until(world, lambda: WARNING in status(world))
+    wait_until(world, lambda: WARNING in status_text(world))
     swap_disks(world)
     assert_recovers(world)
     assert not saved_record(world).doubtful_volumes
@@ -69,12 +69,12 @@ def test_a_disk_that_proves_empty_makes_room_for_a_restore():
 
 @pytest.fixture
 def restored_beside_neighbour():
-    world = the_neighbours_disk_takes_the_place_of_ours(mount_disks=2)
+    world = the_neighbours_disk_replaces_the_members(mount_disks=2)
     settle(world)
     world.operator.send(ReleaseAsked, members=("etcd-1",))
     world.run(60.0)
     assert healthy(world)
-    assert WARNING in status(world)
+    assert WARNING in status_text(world)
     return world
 
 
@@ -87,7 +87,7 @@ def test_neither_a_release_nor_an_uninstall_empties_the_neighbours_disk(restored
 def test_the_warning_ends_when_the_operator_has_destroyed_the_volume(restored_beside_neighbour):
     world = restored_beside_neighbour
     assert world.mesos.destroy_volume(AGENT, saved_record(world).claim_of("etcd-1").volume_id)
-    wait_until(world, lambda: WARNING not in status(world))
+    wait_until(world, lambda: WARNING not in status_text(world))
     world.run(60.0)
     assert OWN_DISK not in str(world.mesos.disks[AGENT].total.reserved)
 

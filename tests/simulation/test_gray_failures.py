@@ -28,7 +28,7 @@ from tests.simulation.scenarios.slow_members import (
 )
 
 
-def headline(world: World) -> dict[str, str]:
+def status_verdict(world: World) -> dict[str, str]:
     return verdict(world.scheduler.model, world.scheduler.now)
 
 
@@ -43,17 +43,17 @@ def test_a_member_whose_disk_hangs_is_reported_and_replaced(leads: bool) -> None
     stuck = leader(world) if leads else followers(world)[0]
     delay_disks(world, [stuck.host], math.inf, UNTIL_HEALED)
     world.run(15.0)
-    assert headline(world)["state"] == "at_risk"
+    assert status_verdict(world)["state"] == "at_risk"
     assert members_with_findings(world) == {stuck.options.name}
     world.run(105.0)
     assert stuck.options.name not in member_names(world)
-    assert headline(world)["state"] == "healthy"
+    assert status_verdict(world)["state"] == "healthy"
 
 
 def test_no_other_member_is_restarted_while_a_disk_hangs() -> None:
     world = a_followers_disk_hangs()
     assert [executor.core.model.task.id[-2:] for executor in world.executors.running] == ["-1"] * 3
-    assert headline(world)["writable"]
+    assert status_verdict(world)["writable"]
 
 
 @pytest.mark.parametrize("cause", ["cpu", "disk"])
@@ -71,7 +71,7 @@ def test_a_slow_leader_loses_the_leadership_and_is_later_replaced(cause: str) ->
     world.run(330.0)
     assert slow.options.name not in member_names(world)
     assert leader(world) is successor
-    assert headline(world)["state"] == "healthy"
+    assert status_verdict(world)["state"] == "healthy"
 
 
 def test_the_proxy_moves_its_client_off_a_cpu_starved_follower() -> None:
@@ -92,8 +92,8 @@ def test_slow_disks_on_all_members_are_reported_and_not_repaired(delay: float) -
     processes = list(world.etcd.processes)
     for _ in range(50):
         world.run(7.0)
-        assert "slow" in headline(world)["text"]
-        assert delay > 1.5 or headline(world)["state"] == "at_risk"
+        assert "slow" in status_verdict(world)["text"]
+        assert delay > 1.5 or status_verdict(world)["state"] == "at_risk"
     settle(world)
     assert world.etcd.processes == processes
     assert member_names(world) == ["etcd-1", "etcd-2", "etcd-3"]
@@ -108,5 +108,5 @@ def test_status_stays_healthy_with_a_high_latency_etcd_leader_or_a_slow_schedule
     assert world.inject(kind(pick=world.etcd.processes.index(first), seconds=UNTIL_HEALED))
     for _ in range(20):
         world.run(5.0)
-        assert headline(world)["state"] == "healthy"
+        assert status_verdict(world)["state"] == "healthy"
         assert leader(world) is first

@@ -3,26 +3,20 @@
 from __future__ import annotations
 
 from contextlib import closing
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from itertools import pairwise
 from pathlib import Path
 
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.admin.event_keeper import WRITE_INTERVAL_SECONDS, StoredEvents
-from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
-from etcdmesos.adapters.admin.step_log import entries_of_step
 from etcdmesos.adapters.http.server import HttpServer
-from etcdmesos.adapters.stores.history import FileHistory
 from etcdmesos.cluster.state.events import ReplaceAsked
-from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryKind
-from etcdmesos.simulation.facts import Fact, Stepped
 from etcdmesos.simulation.options import Options
-from etcdmesos.simulation.world import World
+from tests.simulation.world_with_history import WorldWithHistory
 from tests.support.browser import browser, needs_browser
 
 HOUR = 3600.0
@@ -37,44 +31,6 @@ QUIET = Options(
     write_pause=3600.0,
 )
 """Options with so little activity that a simulated day takes seconds."""
-
-
-class WorldWithHistory(World):
-    """A world whose schedulers log and store their events, as real schedulers do."""
-
-    def __init__(self, options: Options, folder: Path) -> None:
-        super().__init__(options)
-        self.store = FileHistory(folder, "")
-        self.event_logs: dict[int, tuple[EventLog, StoredEvents]] = {}
-        """The event log and its storage, by scheduler process."""
-        self.kept_at = 0.0
-        self.morning = datetime.now(UTC) - timedelta(days=1)
-        self.shown: tuple[Model, float]
-        """The latest model, and the time on its scheduler's clock."""
-
-    def see(self, fact: Fact) -> None:
-        super().see(fact)
-        if not isinstance(fact, Stepped):
-            return
-        if fact.process not in self.event_logs:
-            log = EventLog()
-            self.event_logs[fact.process] = log, StoredEvents(log, self.store)
-        log, stored_events = self.event_logs[fact.process]
-        self.shown = fact.step.model, fact.now
-        at = self.morning + timedelta(seconds=self.clock.now)
-        for entry in entries_of_step(log, fact.event, fact.before, fact.step, fact.now):
-            log.add(entry, fact.now, at)
-        if (
-            fact.step.model.may_change_record
-            and self.clock.now >= self.kept_at + WRITE_INTERVAL_SECONDS
-        ):
-            self.kept_at = self.clock.now
-            stored_events.save()
-
-    @property
-    def events(self) -> EventLog:
-        """The event log of the active scheduler."""
-        return self.event_logs[self.scheduler.process][0]
 
 
 @pytest.fixture(scope="module")
@@ -106,17 +62,20 @@ def test_event_history_stays_complete_across_three_scheduler_failovers(
 
     The failovers do not count as outages.
     """
-    told = world.events.since(None)[0]
-    times = [entry.time - world.morning for entry in told]
+    entries = world.events.since(None)[0]
+    times = [entry.time - world.started_at for entry in entries]
     assert times == sorted(times)
     assert times[0] < timedelta(minutes=1) < timedelta(seconds=0.75 * world.clock.now) < times[-1]
-    phases = [about for entry in told if "phase" in (about := entry.event.about)]
+    phases = [about for entry in entries if "phase" in (about := entry.event.about)]
     assert [about["phase"] for about in phases[:2]] == ["bootstrapping", "healthy"]
     assert all(about.get("serving", True) for about in phases[1:])
-    given, ended = (e.event.text for e in told if e.event.kind is HistoryKind.ORDER)
-    assert given.startswith("alice requested replace (member etcd-1): etcd-1 will be removed once")
+    request_text, result_text = (e.event.text for e in entries if e.event.kind is HistoryKind.ORDER)
+    assert request_text.startswith(
+        "alice requested replace (member etcd-1): etcd-1 will be removed once"
+    )
     assert (
-        ended == "replace (member etcd-1), requested by alice, has ended: etcd-1 has been replaced"
+        result_text
+        == "replace (member etcd-1), requested by alice, has ended: etcd-1 has been replaced"
     )
     assert world.events.unfinished_orders() == []
 
@@ -126,9 +85,9 @@ def test_event_history_stays_complete_across_three_scheduler_failovers(
 def test_web_ui_timeline_shows_no_gap_or_outage_for_scheduler_failovers(
     world: WorldWithHistory, tmp_path: Path
 ) -> None:
-    model, now = world.shown
-    begun = world.morning.timestamp() + world.clock.now - now
-    model = evolve(model, settings=evolve(model.settings, wall_clock=begun))
+    model, now = world.latest_model
+    wall_clock = world.started_at.timestamp() + world.clock.now - now
+    model = evolve(model, settings=evolve(model.settings, wall_clock=wall_clock))
     app = admin_app(lambda: (model, now), Operator(lambda _: None), {}, world.events, ("healthy",))
     server = HttpServer(app, "127.0.0.1", 0)
     server.start()
@@ -139,8 +98,8 @@ def test_web_ui_timeline_shows_no_gap_or_outage_for_scheduler_failovers(
         window.wait("document.querySelector('.lane.availability text')")
         bars = window.run(
             """const lane = document.querySelector(".lane.availability");
-            return [...lane.children].map((one) => [one.classList[0], ...["x", "width"].map(
-                (name) => 100 * one.firstChild.getAttribute(name) / lane.clientWidth)]
+            return [...lane.children].map((bar) => [bar.classList[0], ...["x", "width"].map(
+                (name) => 100 * bar.firstChild.getAttribute(name) / lane.clientWidth)]
             ).sort((a, b) => a[1] - b[1])"""
         )
         window.open("about:blank")

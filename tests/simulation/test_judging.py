@@ -32,7 +32,7 @@ def _forget_new_oracles(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("kinds", [(), (Fact,)])
 def test_an_oracle_that_rejects_every_event_fails_the_run(kinds: tuple[type[Fact], ...]) -> None:
     @oracle(Invariant.STRAYS, *kinds)
-    def always_objects(_books: Any, _fact: Fact) -> Generator[str]:
+    def always_objects(_ledger: Any, _fact: Fact) -> Generator[str]:
         yield "wrong"
 
     assert schedule.run(Options()).oracle == "always_objects"
@@ -59,7 +59,7 @@ def test_an_oracle_still_receives_events_after_scheduler_state_is_lost() -> None
     assert received == [Alarm(), Alarm(), FireAlarm()]
 
 
-def returning(verdict: Any) -> Generator[str, None, Any]:
+def generator_returning(verdict: Any) -> Generator[str, None, Any]:
     yield from ()
     return verdict
 
@@ -71,8 +71,8 @@ def returning(verdict: Any) -> Generator[str, None, Any]:
         (lambda: 0, "returned 0 for Alarm"),
         (lambda: "it burns", "it burns"),
         (lambda: ["it burns"], "it burns"),
-        (lambda: returning(False), "returned False for Alarm"),
-        (lambda: returning("it burns"), "it burns"),
+        (lambda: generator_returning(False), "returned False for Alarm"),
+        (lambda: generator_returning("it burns"), "it burns"),
     ],
 )
 def test_a_message_returned_by_an_oracle_is_raised_as_a_violation(
@@ -103,10 +103,14 @@ async def async_generator(*_: Any) -> AsyncIterator[str]:
 @pytest.mark.parametrize(
     ("arguments", "function", "message"),
     [
-        ((returning,), returning, "needs an invariant"),
-        ((Settled,), returning, "needs an invariant"),
-        ((Invariant.STRAYS, World), returning, "oracle returning: .*World.* is not a kind of fact"),
-        ((Invariant.STRAYS, Erased(process=1)), returning, "is not a kind of fact"),
+        ((generator_returning,), generator_returning, "needs an invariant"),
+        ((Settled,), generator_returning, "needs an invariant"),
+        (
+            (Invariant.STRAYS, World),
+            generator_returning,
+            "oracle returning: .*World.* is not a kind of fact",
+        ),
+        ((Invariant.STRAYS, Erased(process=1)), generator_returning, "is not a kind of fact"),
         ((Invariant.STRAYS,), coroutine, "oracle coroutine is async"),
         ((Invariant.STRAYS,), async_generator, "is async"),
     ],
@@ -132,7 +136,7 @@ def test_injecting_a_fault_that_is_not_possible_yet_reports_it_as_skipped() -> N
 
 def test_simulation_report_lists_skipped_faults_and_oracles_that_never_ran() -> None:
     @oracle(Invariant.STRAYS, Alarm)
-    def nothing_burns(_books: Any, _fact: Alarm) -> bool:
+    def nothing_burns(_ledger: Any, _fact: Alarm) -> bool:
         return False
 
     outcome = schedule.run(Options(faults={"BackupRots": 1.0}, faults_wanted=2))  # no backups

@@ -23,20 +23,22 @@ WORLDS = {
 
 
 @pytest.mark.parametrize("options", WORLDS.values(), ids=WORLDS)
-@pytest.mark.parametrize("story", [a_partition_heals, the_power_returns])
+@pytest.mark.parametrize("scenario", [a_partition_heals, the_power_returns])
 def test_writes_lost_in_a_reseed_are_preserved_in_the_former_members_data(
-    story: Callable[..., World], options: dict[str, Any]
+    scenario: Callable[..., World], options: dict[str, Any]
 ) -> None:
     """Each acknowledged write that the cluster lacks is in a measured copy."""
-    world = story(**options)
+    world = scenario(**options)
     settle(world, 300.0)
-    books, leftovers = world.ledger, saved_record(world).leftovers
+    ledger, leftovers = world.ledger, saved_record(world).leftovers
     lost = [
-        one.revision for one in books.acknowledged.values() if books.data.was_lost_in_recovery(one)
+        write.revision
+        for write in ledger.acknowledged.values()
+        if ledger.data.was_lost_in_recovery(write)
     ]
     assert phase(world) == "healthy"
-    assert tuple(one.name for one in leftovers) == AHEAD
-    assert min(one.shared_revision for one in leftovers) < min(lost)
-    assert max(one.revision for one in leftovers) >= max(lost)
-    assert all(bool(one.backup) is ("backup_interval" in options) for one in leftovers)
-    assert all(one.released is ("one_volume_per_agent" in options) for one in leftovers)
+    assert tuple(leftover.name for leftover in leftovers) == AHEAD
+    assert min(leftover.shared_revision for leftover in leftovers) < min(lost)
+    assert max(leftover.revision for leftover in leftovers) >= max(lost)
+    assert all(bool(leftover.backup) is ("backup_interval" in options) for leftover in leftovers)
+    assert all(leftover.released is ("one_volume_per_agent" in options) for leftover in leftovers)

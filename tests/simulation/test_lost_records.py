@@ -27,7 +27,7 @@ from tests.simulation.scenarios.lost_records import (
     lose_power_and_record,
     member_hosts,
     only_the_volumes_are_left,
-    reseed_without_two,
+    reseed_without_two_members,
     the_operator_waits_for_advice,
 )
 from tests.simulation.scenarios.quorum_risks import (
@@ -38,13 +38,13 @@ from tests.simulation.scenarios.quorum_risks import (
 )
 
 
-def status(world: World) -> str:
+def status_text(world: World) -> str:
     return why(world.scheduler.model, world.scheduler.now)
 
 
 def assert_restarted_with_every_write(world: World) -> None:
     settle(world, 300.0)
-    assert phase(world) == "healthy", status(world)
+    assert phase(world) == "healthy", status_text(world)
     assert not saved_record(world).recoveries
     assert world.observer.copies.serving_cluster()[1] >= world.ledger.acknowledged.keys()
 
@@ -75,18 +75,18 @@ def test_a_record_is_rebuilt_while_the_largest_cluster_has_an_eighth_member():
 
 
 def test_stats_list_member_volumes_after_the_scheduler_loses_its_state() -> None:
-    def listed() -> list[tuple[str, str]]:
+    def listed_volumes() -> list[tuple[str, str]]:
         rows = stats(world.scheduler.model, world.scheduler.now)["volumes"]
         return sorted((row["member"], row["state"]) for row in rows)
 
     kept = [("etcd-1", "kept"), ("etcd-2", "kept"), ("etcd-3", "kept")]
     world = only_the_volumes_are_left()
     world.restart_schedulers()
-    run_until(world, lambda: world.scheduler.model and len(listed()) == len(kept))
-    assert listed() == kept
+    run_until(world, lambda: world.scheduler.model and len(listed_volumes()) == len(kept))
+    assert listed_volumes() == kept
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     run_until(world, lambda: world.scheduler.model and world.scheduler.model.record.leftovers)
-    assert listed() == kept
+    assert listed_volumes() == kept
 
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
@@ -110,7 +110,7 @@ def test_next_scheduler_finishes_rebuilding_lost_state_even_without_the_rebuild_
     hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
     world.run(30.0)
-    assert "to read the data of etcd-3" in status(world)
+    assert "to read the data of etcd-3" in status_text(world)
     world.restart_schedulers(run_mode=RunMode.RUN)
     run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))
     assert_restarted_with_every_write(world)
@@ -126,7 +126,7 @@ def test_a_rebuild_retries_unreadable_data_less_and_less_often(restart: bool) ->
     world.run(600.0)
     world.mesos.fail_next_launch(host, 1000)
     world.run(600.0)
-    assert "to read the data of etcd-1" in status(world)
+    assert "to read the data of etcd-1" in status_text(world)
     assert 0 < 1000 - world.mesos.disks[host].launches_to_fail <= 12
     world.mesos.fail_next_launch(host, 0)
     if restart:
@@ -163,7 +163,7 @@ def test_scheduler_state_recovery_waits_for_all_members_in_strict_mode() -> None
     world.restart_schedulers(reseed_policy=ReseedPolicy.PROVEN)
     lose_power_and_record(world, hosts, hosts[:2])
     world.run(3 * RESEED_TIMEOUT)
-    assert "the data of etcd-3 cannot be read" in status(world)
+    assert "the data of etcd-3 cannot be read" in status_text(world)
     assert not executors_by_member(world)
     world.operator.intervene_when_asked()
     world.run(LAST_RESORT_SECONDS * 2)
@@ -171,7 +171,7 @@ def test_scheduler_state_recovery_waits_for_all_members_in_strict_mode() -> None
 
 
 def rebuild_with_weaker_flags(**protections: Any) -> World:
-    """Only the backups have `protections`, and the machine of etcd-3 stays off."""
+    """Start a rebuild in which only the backups have `protections`, and etcd-3 stays off."""
     world = cluster_on_volumes(backup_interval=1800.0)
     hosts, weaker = member_hosts(world), world.settings
     world.restart_schedulers(**protections)
@@ -186,7 +186,7 @@ def rebuild_with_weaker_flags(**protections: Any) -> World:
 
 def test_scheduler_state_recovery_uses_the_reseed_policy_stored_in_backups() -> None:
     world = rebuild_with_weaker_flags(reseed_policy=ReseedPolicy.PROVEN)
-    assert "acknowledge protection" in status(world)
+    assert "acknowledge protection" in status_text(world)
     assert not saved_record(world).members
     world.operator.acknowledge_protection()
     run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))
@@ -234,11 +234,11 @@ def test_operator_can_restore_a_backup_if_scheduler_state_and_all_member_data_ar
     world = cluster_on_volumes(agents=6, backup_interval=1800.0, volume_size=volume_size)
     lose_power_and_record(world, member_hosts(world), [])
     world.run(3 * RESEED_TIMEOUT)
-    assert "replace -rebuild-record with -restore-from=latest" in status(world)
+    assert "replace -rebuild-record with -restore-from=latest" in status_text(world)
     restore = evolve(world.settings.restore, source=Source())
     world.restart_schedulers(run_mode=RunMode.RUN, restore=restore)
     world.run(90.0)
-    assert phase(world) == "healthy", status(world)
+    assert phase(world) == "healthy", status_text(world)
     assert saved_record(world).restores
 
 
@@ -246,7 +246,7 @@ def test_operator_can_restore_a_backup_if_scheduler_state_and_all_member_data_ar
 def test_scheduler_state_recovery_keeps_the_volumes_of_former_members(
     agents: int,
 ) -> None:
-    """With three agents the seed is still alone, and with five it has new peers."""
+    """The seed is still alone if there are three agents, and has new peers if there are five."""
     world = an_old_majority_returns_first(agents=agents)
     assert_restarted_with_every_write(world)
     assert [copy.name for copy in saved_record(world).leftovers if copy.revision] == [
@@ -257,10 +257,10 @@ def test_scheduler_state_recovery_keeps_the_volumes_of_former_members(
 
 def test_scheduler_state_recovery_does_not_start_members_from_outdated_volumes() -> None:
     world = cluster_on_volumes(backup_interval=1800.0)
-    former = reseed_without_two(world)
+    former = reseed_without_two_members(world)
     lose_power_and_record(world, member_hosts(world), former)
     world.run(3 * RESEED_TIMEOUT)
-    assert "is from a later cluster" in status(world)
+    assert "is from a later cluster" in status_text(world)
     assert_restarted_with_every_write(world)
 
 
@@ -287,7 +287,7 @@ def test_a_removed_members_volume_is_destroyed_despite_stale_scheduler_state() -
 
 def test_volumes_that_reappear_after_scheduler_state_loss_are_inspected() -> None:
     world = cluster_on_volumes()
-    former = reseed_without_two(world)
+    former = reseed_without_two_members(world)
     world.mesos.kill_master()
     lose_power_and_record(world, [], [])
     world.mesos.start_master()
@@ -338,7 +338,7 @@ def test_data_on_volumes_survives_a_scheduler_state_rollback() -> None:
 def test_data_of_restarted_members_survives_a_scheduler_state_rollback(
     volume_size: float,
 ) -> None:
-    """Mesos reports their first tasks as unknown, just as if they had never been launched."""
+    """Mesos reports the members' first tasks as unknown, as if they had never been launched."""
     world = cluster_on_volumes(volume_size=volume_size)
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     for executor in tuple(world.executors.running):
@@ -351,8 +351,11 @@ def test_data_of_restarted_members_survives_a_scheduler_state_rollback(
     assert_restarted_with_every_write(world)
 
 
-def after_all_tasks_exited(*, new_master: bool, reboot: bool, **options: Any) -> World:
-    """A new master lists no earlier task, and a rebooted agent shows no earlier sandbox."""
+def cluster_whose_tasks_exited(*, new_master: bool, reboot: bool, **options: Any) -> World:
+    """Return a paused cluster whose executors were all killed.
+
+    A new master lists no earlier task, and a rebooted agent shows no earlier sandbox.
+    """
     world = cluster_on_volumes(**options)
     hosts = member_hosts(world)
     world.operator.pause(600)
@@ -390,17 +393,19 @@ def test_data_of_exited_tasks_survives_a_scheduler_state_rollback(
     volume_size: float, step: bytes, new_master: bool, reboot: bool
 ) -> None:
     """Each case is named after the only evidence that the members were launched."""
-    world = after_all_tasks_exited(volume_size=volume_size, new_master=new_master, reboot=reboot)
+    world = cluster_whose_tasks_exited(
+        volume_size=volume_size, new_master=new_master, reboot=reboot
+    )
     roll_back_to(world, step)
     assert_restarted_with_every_write(world)
 
 
 def test_scheduler_state_recovery_fails_if_no_member_data_is_found() -> None:
-    world = after_all_tasks_exited(volume_size=0.0, new_master=True, reboot=True)
+    world = cluster_whose_tasks_exited(volume_size=0.0, new_master=True, reboot=True)
     world.records.restore(None)
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     world.run(90.0)
-    assert "the record cannot be rebuilt" in status(world)
+    assert "the record cannot be rebuilt" in status_text(world)
     assert not executors_by_member(world)
 
 
@@ -412,14 +417,14 @@ def test_a_rebuild_does_not_take_unacknowledged_exits_for_running_tasks() -> Non
     world.mesos.start_master()
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     world.run(3 * RESEED_TIMEOUT)
-    assert world.observer.copies.serving_cluster()[0], status(world)
+    assert world.observer.copies.serving_cluster()[0], status_text(world)
 
 
 def test_a_rebuild_without_data_or_backups_advises_an_uninstall() -> None:
     world = cluster_on_volumes()
     lose_power_and_record(world, member_hosts(world), [])
     world.run(3 * RESEED_TIMEOUT)
-    assert "-uninstall=" in status(world)
+    assert "-uninstall=" in status_text(world)
     world.restart_schedulers(run_mode=RunMode.UNINSTALL)
     run_until(world, lambda: world.scheduler.model and world.scheduler.model.framework_uninstalled)
 
@@ -430,10 +435,10 @@ def test_the_members_of_a_removed_framework_restart_with_their_data(volume_size:
     removed = saved_record(world).framework_id
     world.mesos.remove_framework(removed)
     world.run(60.0)
-    assert "-rebuild-record" in status(world)
+    assert "-rebuild-record" in status_text(world)
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     world.run(60.0)
-    assert phase(world) == "healthy", status(world)
+    assert phase(world) == "healthy", status_text(world)
     # The new framework's record can be rebuilt, too.
     lose_power_and_record(world, hosts := member_hosts(world), hosts)
     world.run(30.0)
@@ -450,6 +455,6 @@ def test_a_lost_site_does_not_start_empty_while_its_backup_target_fails() -> Non
     world.records.restore(None)
     world.restart_schedulers()
     world.run(120.0)
-    assert "for the backup target before starting a new cluster (" in status(world)
+    assert "for the backup target before starting a new cluster (" in status_text(world)
     world.storage.refusing = False
     run_until(world, lambda: bool(saved_record(world).unended_backups))

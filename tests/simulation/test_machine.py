@@ -143,9 +143,9 @@ def test_a_planted_bug_shrinks_to_steps_that_can_be_pasted(name, recovery):
         def check_recovery(self):
             schedule.settle(self.world, within=200.0)  # a stuck cluster uses all of this time
 
-    with pytest.raises(Violation) as found:
+    with pytest.raises(Violation) as raised:
         search(Buggy, 200, phases=[Phase.generate, Phase.shrink], derandomize=True, database=None)
-    steps = [note for note in found.value.__notes__ if note.startswith("state")]
+    steps = [note for note in raised.value.__notes__ if note.startswith("state")]
     program = "\n".join(steps)
     print(program)
     _create, _start, *fault_steps, _teardown = steps
@@ -153,7 +153,7 @@ def test_a_planted_bug_shrinks_to_steps_that_can_be_pasted(name, recovery):
 
     with pytest.raises(Violation) as replayed:
         exec(program, {"Buggy": Buggy})  # noqa: S102
-    assert str(replayed.value) == str(found.value)
+    assert str(replayed.value) == str(raised.value)
     assert replayed.value.oracle in bug.oracles
     assert ("teardown" in [entry.name for entry in replayed.traceback]) == (name == "never_revives")
     Buggy.cores = None

@@ -15,7 +15,7 @@ from tests.simulation.scenarios.quorum_risks import (
 )
 
 
-def replaced(world: World, count: int) -> int:
+def model_size_after_replacements(world: World, count: int) -> int:
     """Replace `count` members in turn, and return the size of the scheduler's model in bytes."""
     for _ in range(count):
         oldest = saved_record(world).members[0].name
@@ -27,6 +27,6 @@ def replaced(world: World, count: int) -> int:
 
 def test_scheduler_memory_does_not_grow_with_the_number_of_replaced_members() -> None:
     world = healthy_cluster(None, agents=5, cluster_size=3)
-    few = replaced(world, MAX_FORMER_TASKS + 2)
-    assert replaced(world, 12) < 1.2 * few
+    initial_size = model_size_after_replacements(world, MAX_FORMER_TASKS + 2)
+    assert model_size_after_replacements(world, 12) < 1.2 * initial_size
     assert world.scheduler.process == 1

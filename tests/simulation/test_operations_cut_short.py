@@ -15,41 +15,41 @@ from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.simulated.backups.storage import UNIX_START
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.quorum_risks import (
-    begin_a_rollout,
     cpus,
     executors_by_member,
     healthy_cluster,
     phase,
     run_until,
     saved_record,
+    start_a_rollout,
     undo_a_rollout,
 )
 
-FOR_GOOD = 1e6
+FOREVER = 1e6
 """A number of seconds that outlasts any test."""
 
 
-def cluster() -> World:
+def cluster_of_three() -> World:
     """Return a healthy cluster of three on five agents, with one scheduler at a time."""
     return healthy_cluster(None, agents=5, cluster_size=3, keeps_sandboxes=True)
 
 
-def drained(world: World) -> None:
+def drain_first_members_agent(world: World) -> None:
     world.mesos.drain_agent(executors_by_member(world)["etcd-1"].container.host.name)
 
 
-def silent(world: World) -> None:
+def freeze_first_member(world: World) -> None:
     """Freeze the process of etcd-1, which Mesos does not notice."""
     etcd = executors_by_member(world)["etcd-1"].etcd
     assert etcd is not None
     etcd.pause()
 
 
-def without_the_first(world: World) -> bool:
+def first_member_stopped(world: World) -> bool:
     return "etcd-1" not in executors_by_member(world)
 
 
-def repaired(world: World) -> bool:
+def first_member_replaced(world: World) -> bool:
     names = [member.name for member in saved_record(world).members]
     return len(names) == 3 and "etcd-1" not in names
 
@@ -61,11 +61,11 @@ def pause_has_ended(world: World) -> bool:
     return pause is None or (restarted and pause.until <= UNIX_START + world.clock.now)
 
 
-def _repairs(record: Record) -> bool:
+def _has_membership_change(record: Record) -> bool:
     return record.change is not None
 
 
-def _in_another_task(record: Record) -> bool:
+def _first_member_restarted(record: Record) -> bool:
     return record.members[0].tasks[-1].id == "etcd-1-2"
 
 
@@ -79,17 +79,17 @@ class Operation:
     done: Callable[[World], bool]
 
 
-def _marked(record: Record) -> bool:
+def _has_marked_member(record: Record) -> bool:
     return any(member.replace_reason or member.restart_reason for member in record.members)
 
 
 OPERATIONS = {
     "ended member": Operation(
         lambda world: executors_by_member(world)["etcd-1"].kill(),
-        _in_another_task,
-        lambda world: _in_another_task(saved_record(world)),
+        _first_member_restarted,
+        lambda world: _first_member_restarted(saved_record(world)),
     ),
-    "silent member": Operation(silent, _repairs, repaired),
+    "silent member": Operation(freeze_first_member, _has_membership_change, first_member_replaced),
     "more members": Operation(
         lambda world: world.operator.resize(5),
         lambda record: record.target_size == 5,
@@ -100,14 +100,16 @@ OPERATIONS = {
         lambda record: record.target_size == 1,
         lambda world: len(saved_record(world).members) == 1,
     ),
-    "replace": Operation(lambda world: world.operator.replace(0), _marked, without_the_first),
+    "replace": Operation(
+        lambda world: world.operator.replace(0), _has_marked_member, first_member_stopped
+    ),
     "restart": Operation(
         lambda world: world.operator.restart(0),
-        _marked,
-        lambda world: _in_another_task(saved_record(world)),
+        _has_marked_member,
+        lambda world: _first_member_restarted(saved_record(world)),
     ),
     "rollout": Operation(
-        begin_a_rollout,
+        start_a_rollout,
         lambda record: record.rollout,
         lambda world: cpus(world) == [REDUCED_CPUS] * 3,
     ),
@@ -123,11 +125,11 @@ OPERATIONS = {
         lambda record: record.pause,
         pause_has_ended,
     ),
-    "drained agent": Operation(drained, _marked, without_the_first),
+    "drained agent": Operation(drain_first_members_agent, _has_marked_member, first_member_stopped),
     "maintenance": Operation(
-        lambda world: world.inject(MachineScheduled(pick=0, seconds=FOR_GOOD)),
-        _marked,
-        without_the_first,
+        lambda world: world.inject(MachineScheduled(pick=0, seconds=FOREVER)),
+        _has_marked_member,
+        first_member_stopped,
     ),
 }
 
@@ -140,22 +142,22 @@ SLOW = ("more members", "rollout", "undone rollout", "drained agent", "maintenan
 )
 def test_an_operation_finishes_if_the_scheduler_is_killed_at_any_save(name: str) -> None:
     """The scheduler is killed right before each save, and in another run right after it."""
-    write = 1
-    while all([_killed(name, write, None), _killed(name, write, 0.0)]):
-        write += 1
-    assert write > 1
+    save = 1
+    while all([_run_with_crash(name, save, None), _run_with_crash(name, save, 0.0)]):
+        save += 1
+    assert save > 1
 
 
-def _killed(name: str, write: int, seconds: float | None) -> bool:
-    """Run and check the operation with a crash at save number `write`.
+def _run_with_crash(name: str, save: int, seconds: float | None) -> bool:
+    """Run and check the operation with a crash at save number `save`.
 
-    Return whether it got as far as that save.
+    Return whether the scheduler reached that save.
     """
-    operation, world = OPERATIONS[name], cluster()
+    operation, world = OPERATIONS[name], cluster_of_three()
     operation.begin(world)
     run_until(world, lambda: operation.recorded(saved_record(world)))
     process = world.scheduler.process
-    world.scheduler.crash_at_save(write, seconds)
+    world.scheduler.crash_at_save(save, seconds)
     run_until(world, lambda: operation.done(world) and phase(world) == "healthy")
     killed = world.scheduler.process != process
     settle(world)

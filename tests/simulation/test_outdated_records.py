@@ -14,7 +14,7 @@ from tests.simulation.scenarios.lost_records import (
     RESEED_TIMEOUT,
     cluster_on_volumes,
     member_hosts,
-    reseed_without_two,
+    reseed_without_two_members,
 )
 from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
 
@@ -49,7 +49,7 @@ def test_a_scheduler_with_stale_state_does_not_restart_replaced_members(
     """A new master knows the later members only after their agents have returned."""
     world = cluster_on_volumes(agents=5, volume_size=volume_size)
     save = len(world.records.history) - 1
-    back = reseed_without_two(world) + (member_hosts(world) if new_master else [])
+    back = reseed_without_two_members(world) + (member_hosts(world) if new_master else [])
     cluster_id = saved_record(world).cluster_id
     roll_back_in_power_cut(world, save, back, new_master=new_master)
     assert_only_this_cluster_returns(world, cluster_id)
@@ -59,10 +59,10 @@ def test_a_scheduler_with_stale_state_does_not_restart_replaced_members(
 def test_a_scheduler_detects_from_backups_that_its_state_is_stale(
     volume_size: float,
 ) -> None:
-    """With sandboxes the master keeps running, because a new master may not show the seed's."""
+    """The master keeps running if data is in sandboxes: a new one may not show the seed's."""
     world = cluster_on_volumes(volume_size=volume_size, backup_interval=1800.0)
     save = len(world.records.history) - 1
-    former = reseed_without_two(world)
+    former = reseed_without_two_members(world)
     cluster_id = saved_record(world).cluster_id
     roll_back_in_power_cut(world, save, former, new_master=bool(volume_size))
     assert_only_this_cluster_returns(world, cluster_id)
@@ -83,7 +83,7 @@ def test_scheduler_state_from_before_a_restore_does_not_revive_the_old_cluster()
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
 def test_a_member_whose_first_start_was_never_saved_restarts_with_its_data(volume_size):
-    """Its vote is needed, because one machine does not return."""
+    """The member's vote is needed, because one machine does not return."""
     world = cluster_on_volumes(volume_size=volume_size)
     cluster_id = saved_record(world).cluster_id
     history = [decode(saved.znode.data) for saved in world.records.history]

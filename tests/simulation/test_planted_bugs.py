@@ -19,7 +19,7 @@ from etcdmesos.simulation.planted import PlantedBug, registered
 from etcdmesos.simulation.planted.registry import with_patched_module
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.recorded_seeds import COMMAND, read_seeds, without_comparisons
+from tests.simulation.recorded_seeds import COMMAND, options_for_recorded_seed, read_seeds
 from tests.simulation.scenarios import (
     change_log_cases,
     corruption,
@@ -42,16 +42,16 @@ from tests.simulation.scenarios.lost_records import (
     the_operator_waits_for_advice,
 )
 from tests.simulation.scenarios.migrations import (
-    a_cluster_is_taken_in,
-    the_last_one_outside_is_away,
+    a_cluster_is_adopted,
+    the_last_external_member_is_down,
 )
 from tests.simulation.scenarios.misleading_reports import (
     a_machine_vanishes,
     a_member_with_a_certificate_is_lost,
     a_namesake_is_hidden,
     a_schedule_is_posted_again,
-    nobody_asks_to_leave_a_machine,
-    users_meet_certificates,
+    authentication_is_enabled_with_tls,
+    maintenance_without_an_inverse_offer,
 )
 from tests.simulation.scenarios.quorum_risks import (
     a_member_dies_before_the_rollout,
@@ -66,22 +66,22 @@ from tests.simulation.scenarios.quorum_risks import (
 )
 from tests.simulation.scenarios.rare_timings import (
     a_joiner_loses_its_agent,
-    a_seed_finds_no_room,
     a_takeover_is_contested,
-    another_dies_when_one_is_added,
-    machines_are_lost_with_what_was_launched,
+    a_voter_dies_while_a_member_is_added,
+    an_abandoned_bootstrap_returns,
+    machines_are_lost_during_the_first_launch,
     members_find_each_other_late,
-    mesos_fails_over_while_one_is_added,
+    mesos_fails_over_while_a_member_is_added,
     the_majority_is_back_in_time,
     the_master_is_gone_for_a_moment,
     the_newest_backup_is_damaged,
-    the_record_is_out_of_reach,
-    two_are_dead,
-    what_was_given_up_comes_back,
+    the_seeds_disk_is_full,
+    two_members_die,
+    zookeeper_is_down_during_a_takeover,
 )
 from tests.simulation.scenarios.returning_data import (
     disks_are_mounted_late,
-    the_declared_dead_return_after_a_restore,
+    members_declared_dead_return_after_a_restore,
     volumes_return_after_the_record_is_lost,
     volumes_return_during_a_restore,
 )
@@ -91,14 +91,14 @@ from tests.simulation.scenarios.rollbacks import a_busy_cluster_is_rolled_back
 SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "a_failed_update_is_not_repeated": a_joiner_loses_its_agent,
     "a_refusal_is_silence": etcd_denies_all_probes,
-    "adds_before_the_dead_are_removed": two_are_dead,
-    "adds_beside_a_learner": two_are_dead,
-    "an_unanswered_launch_is_waited_for": machines_are_lost_with_what_was_launched,
-    "asks_as_nobody_how_members_are": users_meet_certificates,
-    "asks_once_to_end": what_was_given_up_comes_back,
+    "adds_before_the_dead_are_removed": two_members_die,
+    "adds_beside_a_learner": two_members_die,
+    "an_unanswered_launch_is_waited_for": machines_are_lost_during_the_first_launch,
+    "asks_as_nobody_how_members_are": authentication_is_enabled_with_tls,
+    "asks_once_to_end": an_abandoned_bootstrap_returns,
     "believes_a_peer_that_replays_its_log": etcds_crash_in_turn,
     "certifies_the_healthy_alone": a_member_with_a_certificate_is_lost,
-    "clears_away_what_was_set_aside": a_seed_finds_no_room,
+    "clears_away_what_was_set_aside": the_seeds_disk_is_full,
     "discards_a_seed_that_serves": data_losses.the_master_is_away_while_a_seed_serves,
     "knows_machines_only_by_address": the_newest_copies_are_readdressed,
     "prefers_its_own_file": a_successor_lacks_the_applied_option,
@@ -121,18 +121,18 @@ SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "trusts_the_tail": data_losses.a_deposed_leader_survives,
     "reseeds_members_that_hang": data_losses.all_members_hang,
     "a_reseed_request_accepts_every_loss": data_losses.the_operator_reseeds_beside_a_newer_backup,
-    "lost_writes_expire": data_losses.nobody_looks_at_the_lost_writes,
+    "lost_writes_expire": data_losses.lost_writes_are_ignored_for_two_days,
     "trusts_an_old_record": data_losses.an_old_record_returns,
     "adds_beside_a_disagreement": corruption.a_follower_dies_beside_a_damaged_leader,
-    "backs_up_without_comparing": corruption.a_value_changes_before_a_backup,
+    "backs_up_without_comparing": corruption.a_value_is_corrupted_before_a_backup,
     "compares_only_hashes": corruption.an_idle_member_loses_a_write,
-    "disarms_at_once": corruption.the_alarm_names_a_sound_member,
-    "discards_corrupt_data": corruption.a_value_changes,
+    "disarms_at_once": corruption.the_alarm_names_an_intact_member,
+    "discards_corrupt_data": corruption.a_value_is_corrupted,
     "forgets_the_marks_without_a_quorum": corruption.only_the_corrupt_member_survives,
-    "never_confirms_a_difference": corruption.a_value_changes,
-    "trusts_the_first_hash": corruption.a_value_changes,
+    "never_confirms_a_difference": corruption.a_value_is_corrupted,
+    "trusts_the_first_hash": corruption.a_value_is_corrupted,
     "trusts_the_log_of_a_corrupt_leader": corruption.a_corrupt_leader_is_followed,
-    "trusts_the_name_in_the_alarm": corruption.the_alarm_names_a_sound_member,
+    "trusts_the_name_in_the_alarm": corruption.the_alarm_names_an_intact_member,
     "deletes_the_log_with_a_newer_backup": change_log_cases.backups_follow_each_other,
     "every_log_is_too_long": change_log_cases.nothing_goes_wrong,
     "goes_on_after_a_gap": change_log_cases.the_history_is_compacted_meanwhile,
@@ -140,8 +140,8 @@ SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "reopens_before_the_mark_is_gone": change_log_cases.the_target_is_away_at_a_reopening,
     "reseeds_without_the_log": change_log_cases.the_survivor_lags,
     "restores_the_snapshot_alone": change_log_cases.all_data_is_lost,
-    "rounds_moments_down": change_log_cases.every_second_is_fetched,
-    "rounds_moments_up": change_log_cases.every_second_is_fetched,
+    "rounds_moments_down": change_log_cases.data_is_fetched_for_every_second,
+    "rounds_moments_up": change_log_cases.data_is_fetched_for_every_second,
     "stores_empty_segments_all_the_time": change_log_cases.nothing_goes_wrong,
     "checks_only_the_cluster_name": proxy_discovery.schedulers_swap_addresses,
     "believes_a_scheduler_without_a_record": proxy_discovery.a_proxy_starts_without_a_record,
@@ -164,35 +164,35 @@ SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "drops_updates_without_an_agent": a_joiner_loses_its_agent,
     "forgets_the_change_in_flight": a_removal_is_in_progress,
     "forgets_voters_added_by_hand": a_voter_is_added_by_hand,
-    "forgets_voters_outside": the_last_one_outside_is_away,
+    "forgets_voters_outside": the_last_external_member_is_down,
     "gives_the_next_one_what_was_given_up": a_rollout_was_undone,
     "gives_up_on_a_full_disk": all_disks_are_full,
     "gives_up_a_quorum": members_find_each_other_late,
     "holds_though_a_survivor_knows_a_leader": the_majority_is_back_in_time,
-    "keeps_offers_of_an_old_subscription": mesos_fails_over_while_one_is_added,
+    "keeps_offers_of_an_old_subscription": mesos_fails_over_while_a_member_is_added,
     "launches_by_the_flags_on_the_way_back": a_rollout_is_undone,
-    "leaves_only_when_asked": nobody_asks_to_leave_a_machine,
+    "leaves_only_when_asked": maintenance_without_an_inverse_offer,
     "looks_only_once": disks_are_mounted_late,
-    "releases_the_declared_dead": the_declared_dead_return_after_a_restore,
+    "releases_the_declared_dead": members_declared_dead_return_after_a_restore,
     "overlooks_the_volumes_of_a_lost_record": volumes_return_after_the_record_is_lost,
     "cannot_cancel_a_restore": volumes_return_during_a_restore,
-    "never_loads_again": the_record_is_out_of_reach,
+    "never_loads_again": zookeeper_is_down_during_a_takeover,
     "never_subscribes_again": the_master_is_gone_for_a_moment,
     "only_a_refusal_is_silence": a_machine_vanishes,
     "drops_former_members_while_down": only_former_members_are_left,
     "overlooks_new_agent_ids": mesos_deletes_the_sandboxes_of_former_agents,
     "refuses_the_advised_reseed": a_reseed_needs_the_operator,
-    "removes_beside_the_unstarted": another_dies_when_one_is_added,
+    "removes_beside_the_unstarted": a_voter_dies_while_a_member_is_added,
     "restarts_whoever_is_to": a_restart_would_cost_the_quorum,
     "restores_again_and_again": the_newest_backup_is_damaged,
     "forgets_who_was_lost": the_newest_backup_is_damaged,
     "takes_an_undone_rollout_for_a_stopped_one": a_rollout_is_undone,
     "takes_an_unknown_epoch_for_its_own": a_takeover_is_contested,
     "takes_the_first_survivor": one_survivor_lags,
-    "takes_the_last_outsider_unasked": a_cluster_is_taken_in,
+    "takes_the_last_outsider_unasked": a_cluster_is_adopted,
     "takes_the_one_before_unasked": the_newest_backup_is_damaged,
     "takes_the_undo_before_the_stop": a_busy_cluster_is_rolled_back,
-    "waits_for_the_unreachable": machines_are_lost_with_what_was_launched,
+    "waits_for_the_unreachable": machines_are_lost_during_the_first_launch,
     "what_is_rescinded_is_called_off": a_schedule_is_posted_again,
     "what_is_shown_is_all_there_is": a_namesake_is_hidden,
 }
@@ -259,7 +259,7 @@ def test_an_expected_oracle_catches_each_bug_with_its_recorded_seed(bug: Planted
     seed = read_seeds().get(bug.name)
     if seed is None:
         pytest.fail(f"no seed is recorded: {advice}", pytrace=False)
-    oracle = schedule.run(without_comparisons(seed), bug.cores()).oracle
+    oracle = schedule.run(options_for_recorded_seed(seed), bug.cores()).oracle
     if oracle not in bug.oracles:
         pytest.fail(
             f"seed {seed} is stale ({oracle or 'no oracle'} failed): {advice}", pytrace=False
@@ -268,4 +268,4 @@ def test_an_expected_oracle_catches_each_bug_with_its_recorded_seed(bug: Planted
 
 def test_random_seeds_that_expose_deliberate_bugs_pass_on_the_correct_code() -> None:
     for seed in sorted(set(read_seeds().values()))[:5]:
-        assert schedule.run(without_comparisons(seed)).violation == ""
+        assert schedule.run(options_for_recorded_seed(seed)).violation == ""

@@ -9,8 +9,8 @@ from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import lose_data
 from tests.simulation.scenarios.proxy_discovery import (
     a_proxy_starts_without_a_record,
-    behind_a_proxy,
-    next_write,
+    cluster_behind_a_proxy,
+    cluster_of_next_write,
     schedulers_swap_addresses,
     the_cluster_is_replaced_behind_a_firewall,
 )
@@ -24,31 +24,31 @@ def test_the_proxy_stays_with_its_cluster_when_schedulers_swap_addresses(
     admin_urls: bool,
 ) -> None:
     world = schedulers_swap_addresses(proxy_has_admin_urls=admin_urls)
-    assert next_write(world) == saved_record(world).cluster_id
+    assert cluster_of_next_write(world) == saved_record(world).cluster_id
     world.inject(RESTART)
-    assert next_write(world) == saved_record(world).cluster_id
+    assert cluster_of_next_write(world) == saved_record(world).cluster_id
     assert not world.proxy.staging.member.raft.state.keys
 
 
 def test_a_new_proxy_serves_clients_while_the_schedulers_saved_state_is_lost() -> None:
     world = a_proxy_starts_without_a_record()
-    cluster = next_write(world)
+    cluster = cluster_of_next_write(world)
     assert phase(world) != "healthy"
     settle(world)
     assert saved_record(world).cluster_id == cluster
 
 
 def test_proxy_stays_with_the_reseeded_cluster_when_scheduler_state_is_reverted() -> None:
-    world = behind_a_proxy()
+    world = cluster_behind_a_proxy()
     before_the_reseed = world.records.history[-1]
     lose_data(world, 2)
     run_until(world, lambda: bool(saved_record(world).reseeds) and phase(world) == "healthy")
-    cluster = next_write(world)
+    cluster = cluster_of_next_write(world)
     world.records.restore(before_the_reseed)
     world.run(10.0)
-    assert next_write(world) == cluster
+    assert cluster_of_next_write(world) == cluster
     world.inject(RESTART)
-    assert next_write(world) == cluster != saved_record(world).cluster_id
+    assert cluster_of_next_write(world) == cluster != saved_record(world).cluster_id
 
 
 @pytest.mark.parametrize("restore", [False, True], ids=["reseed", "restore"])
@@ -56,14 +56,14 @@ def test_proxy_finds_the_replacement_cluster_even_if_the_scheduler_is_unreachabl
     restore: bool,
 ) -> None:
     world = the_cluster_is_replaced_behind_a_firewall(restore=restore)
-    assert next_write(world) == saved_record(world).cluster_id
+    assert cluster_of_next_write(world) == saved_record(world).cluster_id
     assert world.proxy.model.scheduler_failure
     assert bool(saved_record(world).restores) is restore
 
 
 def test_a_client_that_keeps_its_connection_is_moved_off_a_frozen_member() -> None:
-    world = behind_a_proxy()
+    world = cluster_behind_a_proxy()
     frozen = world.proxy.connected_member()
     frozen.pause()
-    next_write(world)
+    cluster_of_next_write(world)
     assert frozen.running

@@ -25,7 +25,7 @@ from tests.simulation.scenarios.quorum_risks import (
 def test_a_reseed_uses_the_survivor_with_the_most_writes() -> None:
     world = one_survivor_lags()
     settle(world)
-    assert [one.member for one in saved_record(world).reseeds] == [AHEAD]
+    assert [reseed.member for reseed in saved_record(world).reseeds] == [AHEAD]
     assert phase(world) == "healthy"
 
 
@@ -33,7 +33,7 @@ def test_a_reseed_during_a_member_removal_is_flagged_as_a_split_brain_risk() -> 
     """The scheduler waits until Mesos marks the others unreachable, and reports that they may
     serve."""
     world = a_removal_is_in_progress()
-    assert [(one.member, one.proven_stopped) for one in saved_record(world).reseeds] == [
+    assert [(reseed.member, reseed.proven_stopped) for reseed in saved_record(world).reseeds] == [
         ("etcd-5", False)
     ]
     settle(world)
@@ -46,7 +46,9 @@ def test_a_voter_that_was_added_by_hand_blocks_an_automatic_reseed() -> None:
     assert saved_record(world).reseeds == ()
     model = world.scheduler.model
     assert model is not None
-    assert Code.MESOS_STILL_VOUCHES in [one.code for one in reasons(model, world.scheduler.now)]
+    assert Code.MESOS_STILL_VOUCHES in [
+        reason.code for reason in reasons(model, world.scheduler.now)
+    ]
     settle(world)
     assert phase(world) == "healthy"
     assert saved_record(world).reseeds == ()
@@ -70,7 +72,7 @@ def test_a_restart_waits_until_the_other_members_form_a_quorum() -> None:
     settle(world)
     assert phase(world) == "healthy"
     last = saved_record(world).members[-1]
-    assert [one.id for one in last.tasks] == [f"{AHEAD}-2"]
+    assert [task.id for task in last.tasks] == [f"{AHEAD}-2"]
 
 
 def test_undoing_a_rollout_completes_even_if_a_member_dies() -> None:

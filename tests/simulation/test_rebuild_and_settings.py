@@ -10,13 +10,18 @@ from etcdmesos.simulation.facts import Stepped
 from etcdmesos.simulation.faults.machines import EverybodyEnds
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.schedule import settle
+from tests.simulation.scenarios.applied_settings import (
+    apply_settings,
+    finding_text,
+    restart_with_flags,
+    running_cluster,
+)
 from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
-from tests.simulation.test_applied_settings import apply, cluster, finding, restart
 
 
 def grow_to_five(world):
     """Apply a larger size and another setting, and return what `config export` would save."""
-    apply(world, cluster_size=5, member_timeout=90.0)
+    apply_settings(world, cluster_size=5, member_timeout=90.0)
     run_until(world, lambda: len(member_names(world)) == 5 and phase(world) == "healthy")
     return saved_record(world).config
 
@@ -25,7 +30,7 @@ def member_names(world):
     return [member.name for member in saved_record(world).members]
 
 
-def rebuild_warnings(world):
+def collect_rebuild_warnings(world):
     """Return a list to which each later history entry about a finished rebuild is added."""
     entries = []
 
@@ -38,9 +43,9 @@ def rebuild_warnings(world):
     return entries
 
 
-def rebuild(world):
+def rebuild_record(world):
     """Start a scheduler with -rebuild-record, and return its warning once it is healthy."""
-    warnings = rebuild_warnings(world)
+    warnings = collect_rebuild_warnings(world)
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     run_until(world, lambda: warnings and phase(world) == "healthy")
     [warning] = warnings
@@ -48,7 +53,7 @@ def rebuild(world):
     return warning.text
 
 
-def apply_export(world, exported):
+def assert_export_can_be_applied(world, exported):
     """Take the runbook's remaining steps: apply the exported file, and run a rollout."""
     world.operator.send(ApplyConfigAsked, settings=exported)
     world.run(1.0)
@@ -57,55 +62,55 @@ def apply_export(world, exported):
     world.operator.send(RolloutAsked, action="start")
     world.run(1.0)
     run_until(world, lambda: saved_record(world).rollout is None and phase(world) == "healthy")
-    assert finding(world) == ""
+    assert finding_text(world) == ""
 
 
 @pytest.mark.parametrize("has_quorum", [True, False])
 def test_reports_the_lost_settings_and_accepts_the_exported_file(has_quorum):
-    world = cluster()
+    world = running_cluster()
     exported, members = grow_to_five(world), member_names(world)
     if not has_quorum:
         world.inject(EverybodyEnds(pick=0, seconds=0.0))
     world.records.restore(None)
 
-    warning = rebuild(world)
+    warning = rebuild_record(world)
     assert "cluster size of 5; any applied settings were lost" in warning
     assert "config apply with the file from config export" in warning
     assert world.scheduler.model.settings.config.member_timeout != 90.0
-    apply_export(world, exported)
+    assert_export_can_be_applied(world, exported)
     assert member_names(world) == members
 
 
 def test_the_smaller_size_in_the_file_does_not_shrink_the_cluster_after_a_rebuild():
-    world = cluster()
+    world = running_cluster()
     grow_to_five(world)
     members = member_names(world)
     world.records.restore(None)
-    rebuild(world)
+    rebuild_record(world)
 
-    later_warnings = rebuild_warnings(world)
-    restart(world, run_mode=RunMode.RUN, cluster_size=3, cluster_size_given=True)
+    later_warnings = collect_rebuild_warnings(world)
+    restart_with_flags(world, run_mode=RunMode.RUN, cluster_size=3, cluster_size_given=True)
     world.run(120.0)
     assert member_names(world) == members
-    assert finding(world).startswith("-cluster-size=3 is not in effect")
+    assert finding_text(world).startswith("-cluster-size=3 is not in effect")
     assert later_warnings == []
 
 
 def test_reports_that_an_outdated_record_has_left_its_settings():
-    world = cluster()
-    apply(world, cluster_size=3, member_timeout=70.0)
+    world = running_cluster()
+    apply_settings(world, cluster_size=3, member_timeout=70.0)
     outdated = world.records.history[-1]
     exported, members = grow_to_five(world), member_names(world)
     world.records.restore(outdated)
 
-    assert "cluster size of 5; the applied settings come from the record" in rebuild(world)
+    assert "cluster size of 5; the applied settings come from the record" in rebuild_record(world)
     assert saved_record(world).config.cluster_size == 5
-    apply_export(world, exported)
+    assert_export_can_be_applied(world, exported)
     assert member_names(world) == members
 
 
 def test_the_simulated_operator_returns_to_the_size_that_it_wants():
-    world = cluster()
+    world = running_cluster()
     grow_to_five(world)
     world.inject(RecordLost(pick=0, seconds=0.0))
     settle(world)

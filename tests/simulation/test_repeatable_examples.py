@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 
-def examples() -> list[int]:
+def draw_examples() -> list[int]:
     drawn: list[int] = []
 
     @settings(max_examples=50)
@@ -28,11 +28,11 @@ def examples() -> list[int]:
 def test_hypothesis_draws_the_same_examples_whichever_modules_are_imported(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    before = examples()
+    before = draw_examples()
     # Not `tmp_path`: hypothesis ignores modules whose path looks like that of a test.
     with tempfile.TemporaryDirectory() as folder:
         module = ModuleType("many_constants")
         module.__file__ = f"{folder}/many_constants.py"
         Path(module.__file__).write_text(f"NUMBERS = {list(range(5000, 6000))}\n")
         monkeypatch.setitem(sys.modules, module.__name__, module)
-        assert examples() == before
+        assert draw_examples() == before

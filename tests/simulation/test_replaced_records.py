@@ -9,7 +9,7 @@ from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.corruption import a_value_changes
+from tests.simulation.scenarios.corruption import a_value_is_corrupted
 from tests.simulation.scenarios.quorum_risks import (
     executors_by_member,
     healthy_cluster,
@@ -19,17 +19,18 @@ from tests.simulation.scenarios.quorum_risks import (
 )
 
 
-def give_up_exited_tasks(world: World) -> None:
+def allow_empty_start(world: World) -> None:
+    """Restart the schedulers with permission to abandon this framework's data."""
     world.restart_schedulers(start_empty=(origin_of(saved_record(world).framework_id),))
 
 
 def test_a_new_framework_may_reuse_the_task_id_of_a_removed_member() -> None:
-    world = a_value_changes()
+    world = a_value_is_corrupted()
     [removed] = saved_record(world).leftovers
     for executor in list(world.executors.running):
         executor.kill()
     world.run(30.0)
-    give_up_exited_tasks(world)
+    allow_empty_start(world)
     world.records.restore(None)
     settle(world, 300.0)
     assert saved_record(world).member_of_task(removed.task.id) is not None
@@ -57,7 +58,7 @@ def test_bootstrap_waits_if_the_existing_backups_need_a_newer_etcd() -> None:
     run_until(world, lambda: phase(world) == "healthy" and bool(world.storage.manifests()))
     lose_data(world, 3)
     world.run(20.0)
-    give_up_exited_tasks(world)
+    allow_empty_start(world)
     world.inject(RecordLost(pick=0, seconds=0.0))
     world.run(30.0)
     settle(world, 60.0)

@@ -12,6 +12,7 @@ from etcdmesos.cluster.tasks.launch import LEFTOVER_NAME
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation.facts import CommandSent
 from etcdmesos.simulation.simulated.etcd.boot import Boot
+from tests.simulation.scenarios.applied_settings import apply_settings, running_cluster
 from tests.simulation.scenarios.quorum_risks import (
     executors_by_member,
     phase,
@@ -19,19 +20,18 @@ from tests.simulation.scenarios.quorum_risks import (
     saved_record,
 )
 from tests.simulation.scenarios.returning_members import the_power_returns
-from tests.simulation.test_applied_settings import apply, cluster
 
-COUNT = 4321
-OPTION = f"snapshot-count={COUNT}"
+SNAPSHOT_COUNT = 4321
+OPTION = f"snapshot-count={SNAPSHOT_COUNT}"
 
 
 @pytest.fixture
 def break_option(monkeypatch):
-    """Return a function after whose call an etcd that starts with OPTION exits."""
+    """Return a function that makes every later start of an etcd with OPTION fail."""
     load = Boot._load
 
     def load_or_exit(boot):
-        if boot._process.options.snapshot_count == COUNT:
+        if boot._process.options.snapshot_count == SNAPSHOT_COUNT:
             boot._process.exit(1, "open token.key: no such file or directory")
         else:
             load(boot)
@@ -39,21 +39,26 @@ def break_option(monkeypatch):
     return lambda: monkeypatch.setattr(Boot, "_load", load_or_exit)
 
 
-def configs(world):
+def launch_configs(world):
     return {member.name: member.launch_config for member in saved_record(world).members}
 
 
-def having_option(world):
-    return [name for name, config in configs(world).items() if OPTION in config.get("options", "")]
+def members_with_option(world):
+    return [
+        name
+        for name, config in launch_configs(world).items()
+        if OPTION in config.get("options", "")
+    ]
 
 
-def hosts(world, names=None):
+def member_hosts(world, names=None):
     executors = executors_by_member(world)
     return [executors[name].container.host.name for name in names or executors]
 
 
 def cut_power(world, names=None):
-    machines = hosts(world, names)
+    """Power these members' machines off for 5 s.  By default, all members are affected."""
+    machines = member_hosts(world, names)
     for machine in machines:
         world.mesos.power_off(machine)
     world.run(5.0)
@@ -62,57 +67,57 @@ def cut_power(world, names=None):
     world.run(10.0)
 
 
-def codes(world):
+def reason_codes(world):
     return [reason.code for reason in reasons(world.scheduler.model, world.scheduler.now)]
 
 
-def advised_member(world):
+def member_advised_to_restart(world):
     current = reasons(world.scheduler.model, world.scheduler.now)
     return next((r.about["member"] for r in current if r.code is Code.OPTIONS_KEPT), None)
 
 
-def follow_advice(world):
+def restart_advised_members(world):
     """Restart each member that the status names, until the cluster is healthy."""
     for _ in range(60):
-        if name := advised_member(world):
+        if name := member_advised_to_restart(world):
             world.operator.send(RestartAsked, member=name)
         world.run(2.0)
         if phase(world) == "healthy":
             return
-    raise AssertionError([code.name for code in codes(world)])
+    raise AssertionError([code.name for code in reason_codes(world)])
 
 
 def cluster_with_option(size, **options):
     """Return a cluster whose members all have OPTION."""
-    world = cluster(size=size, **options)
-    apply(world, etcd_option=(OPTION,))
+    world = running_cluster(size=size, **options)
+    apply_settings(world, etcd_option=(OPTION,))
     world.operator.send(RolloutAsked, action="start")
-    run_until(world, lambda: having_option(world) and saved_record(world).rollout is None)
+    run_until(world, lambda: members_with_option(world) and saved_record(world).rollout is None)
     world.run(world.settings.retry_most)  # the rollout's restarts no longer count as attempts
     return world
 
 
 @pytest.mark.parametrize("size", [1, 3])
 def test_settings_that_await_a_rollout_are_not_used_after_power_cuts(break_option, size):
-    world = cluster(size=size)
-    before = configs(world)
+    world = running_cluster(size=size)
+    before = launch_configs(world)
     break_option()
     options = (OPTION, "quota-backend-bytes=100000000")
-    apply(world, etcd_option=options, auto_compaction_retention="30m", plain_metrics=True)
+    apply_settings(world, etcd_option=options, auto_compaction_retention="30m", plain_metrics=True)
     differences = outdated_voters(world.scheduler.model)
     cut_power(world)
     cut_power(world)
     run_until(world, lambda: phase(world) == "healthy")
     assert {member.tasks[-1].id[-2:] for member in saved_record(world).members} == {"-3"}
-    assert configs(world) == before
+    assert launch_configs(world) == before
     assert not any(member.metrics_port for member in saved_record(world).members)
     assert outdated_voters(world.scheduler.model) == differences
 
 
 def test_the_task_that_keeps_a_former_members_data_has_that_members_options():
-    """It becomes the seed if only former members are left."""
+    """The task becomes the seed if only former members are left."""
     world = the_power_returns()
-    apply(world, etcd_option=(OPTION,))
+    apply_settings(world, etcd_option=(OPTION,))
     tasks = []
 
     def note_leftover_tasks(fact):
@@ -131,15 +136,17 @@ def test_the_task_that_keeps_a_former_members_data_has_that_members_options():
 def test_the_advised_restarts_end_an_outage_that_an_old_option_causes(break_option, size, down):
     """No reseed starts meanwhile, even with a short timeout."""
     world = cluster_with_option(size, reseed_timeout=10.0)
-    names = list(configs(world))
+    names = list(launch_configs(world))
     break_option()
-    apply(world)
+    apply_settings(world)
     cut_power(world, names[:down])
     world.run(200.0)
-    assert codes(world).index(Code.OPTIONS_KEPT) < codes(world).index(Code.ETCD_CRASHES)
+    assert reason_codes(world).index(Code.OPTIONS_KEPT) < reason_codes(world).index(
+        Code.ETCD_CRASHES
+    )
     assert "ctl restart" in forecast(world.scheduler.model, world.scheduler.now).text
-    follow_advice(world)
-    assert (list(configs(world)), having_option(world)) == (names, names[down:])
+    restart_advised_members(world)
+    assert (list(launch_configs(world)), members_with_option(world)) == (names, names[down:])
     assert saved_record(world).reseeds == ()
 
 
@@ -149,7 +156,7 @@ def test_a_crashing_member_keeps_its_task_if_a_new_one_would_have_the_same_optio
     cut_power(world)
     world.run(60.0)
     members = saved_record(world).members
-    apply(world)
+    apply_settings(world)
     world.run(60.0)
     assert saved_record(world).members == members
 
@@ -159,36 +166,36 @@ def test_a_rollout_that_was_started_during_the_outage_does_not_defeat_the_advice
     break_option()
     cut_power(world)
     world.run(60.0)
-    apply(world)
+    apply_settings(world)
     world.operator.send(RolloutAsked, action="start")
-    follow_advice(world)
-    assert having_option(world) == []
+    restart_advised_members(world)
+    assert members_with_option(world) == []
 
 
 @pytest.mark.parametrize("delay", [0.0, 70.0])
 def test_the_advised_restart_prevents_a_replacement(break_option, delay):
     world = cluster_with_option(3)
     break_option()
-    apply(world)
+    apply_settings(world)
     executors_by_member(world)["etcd-1"].etcd.kill()
-    run_until(world, lambda: advised_member(world))
+    run_until(world, lambda: member_advised_to_restart(world))
     world.run(delay)
-    follow_advice(world)
-    assert list(configs(world)) == ["etcd-1", "etcd-2", "etcd-3"]
-    assert having_option(world) == ["etcd-2", "etcd-3"]
+    restart_advised_members(world)
+    assert list(launch_configs(world)) == ["etcd-1", "etcd-2", "etcd-3"]
+    assert members_with_option(world) == ["etcd-2", "etcd-3"]
 
 
 @pytest.mark.parametrize("reverts", [False, True])
 def test_a_member_that_a_failed_rollout_updated_returns_to_its_former_options(
     break_option, reverts
 ):
-    world = cluster()
-    before = configs(world)
+    world = running_cluster()
+    before = launch_configs(world)
     break_option()
-    apply(world, etcd_option=(OPTION,), auto_compaction_retention="30m")
+    apply_settings(world, etcd_option=(OPTION,), auto_compaction_retention="30m")
     world.operator.send(RolloutAsked, action="start")
-    run_until(world, lambda: having_option(world))
+    run_until(world, lambda: members_with_option(world))
     if reverts:
-        apply(world, auto_compaction_retention="1h")
-    run_until(world, lambda: not having_option(world) and phase(world) == "healthy")
-    assert configs(world) == before
+        apply_settings(world, auto_compaction_retention="1h")
+    run_until(world, lambda: not members_with_option(world) and phase(world) == "healthy")
+    assert launch_configs(world) == before

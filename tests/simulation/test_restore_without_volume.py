@@ -7,13 +7,13 @@ from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation import schedule
 from etcdmesos.simulation.faults.machines import VolumeDestroyed
 from etcdmesos.simulation.swarm import draw
+from tests.simulation.scenarios.applied_settings import running_cluster
 from tests.simulation.scenarios.quorum_risks import phase, run_until
-from tests.simulation.test_applied_settings import cluster
 
 
 @pytest.mark.parametrize("automatic", [False, True])
 def test_the_status_advises_a_release_and_does_not_say_that_the_data_is_back(automatic):
-    world = cluster(
+    world = running_cluster(
         agents=1,
         size=1,
         volume_size=4096.0,

@@ -20,54 +20,59 @@ from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.quorum_risks import healthy_cluster, phase, run_until, saved_record
 
-WITHIN = 120.0
-FETCHING = 2
+DEADLINE = 120.0
+FETCHING_STAGE = 2
 
 
-def lost(**options: Any) -> World:
+def lost_cluster(**options: Any) -> World:
     """Return a world whose members have all died after their first backup was verified."""
     world = World(Options(seed=1, backup_interval=1800.0, **options))
     world.start()
-    counted = world.ledger.checks
+    checks = world.ledger.checks
 
-    def unfinished() -> bool:
-        return not counted["only_the_sound_count"]
+    def no_backup_yet() -> bool:
+        return not checks["only_the_sound_count"]
 
-    world.clock.run_while(unfinished, WITHIN)
-    assert not unfinished()
+    world.clock.run_while(no_backup_yet, DEADLINE)
+    assert not no_backup_yet()
     # If they died one by one, the scheduler might add a learner in between.
     kill_all_containers(world, within=0.0)
     return world
 
 
-def ended(world: World) -> tuple[str, int, dict[Code, str]]:
+def settle_and_summarize(world: World) -> tuple[str, int, dict[Code, str]]:
     """Settle the world, and return the phase, the number of restores, and the wait reasons."""
     settle(world)
     model = world.scheduler.model
     assert model is not None
-    told = {reason.code: str(reason) for reason in reasons(model, world.scheduler.now)}
-    return model.phase, len(model.record.restores), told
+    waits = {reason.code: str(reason) for reason in reasons(model, world.scheduler.now)}
+    return model.phase, len(model.record.restores), waits
+
+
+def assert_restored_once(world: World) -> None:
+    """Assert that the cluster becomes healthy through exactly one restore."""
+    assert settle_and_summarize(world)[:2] == ("healthy", 1)
 
 
 def test_a_lost_cluster_is_restored_automatically_if_that_is_enabled() -> None:
-    assert ended(lost(restore_automatic=True))[:2] == ("healthy", 1)
+    assert_restored_once(lost_cluster(restore_automatic=True))
 
 
 def test_a_lost_cluster_is_restored_when_the_operator_requests_it() -> None:
-    assert ended(lost(restore_answered=True))[:2] == ("healthy", 1)
+    assert_restored_once(lost_cluster(restore_answered=True))
 
 
 def test_a_lost_cluster_waits_for_the_operator_by_default() -> None:
-    phase, restores, waits = ended(lost(operator=False))
+    phase, restores, waits = settle_and_summarize(lost_cluster(operator=False))
     assert (phase, restores) == ("lost", 0)
     assert Code.RESTORE_NOT_AUTOMATIC in waits
 
 
 def test_a_damaged_backup_is_rejected_and_named_in_the_status() -> None:
-    world = lost(restore_automatic=True, operator=False)
+    world = lost_cluster(restore_automatic=True, operator=False)
     newest = world.operator.restorable_backups()[-1].name
     world.inject(BackupRots(pick=1))
-    phase, restores, waits = ended(world)
+    phase, restores, waits = settle_and_summarize(world)
     assert (phase, restores) == ("lost", 0)
     assert f"{newest} is damaged" in waits[Code.RESTORE_GIVEN_UP]
 
@@ -80,10 +85,10 @@ def test_a_damaged_backup_is_rejected_and_named_in_the_status() -> None:
     ],
 )
 def test_restore_falls_back_from_a_damaged_backup_to_the_previous_one_if_allowed(options) -> None:
-    world = lost(**options)
+    world = lost_cluster(**options)
     before = world.operator.restorable_backups()[-2].name
     world.inject(BackupRots(pick=1))
-    assert ended(world)[:2] == ("healthy", 1)
+    assert_restored_once(world)
     assert world.ledger.saved_record is not None
     assert world.ledger.saved_record.restores[0].source == before
 
@@ -91,7 +96,7 @@ def test_restore_falls_back_from_a_damaged_backup_to_the_previous_one_if_allowed
 @pytest.mark.parametrize("seconds", [0.0, 1.0])
 def test_a_restore_continues_on_the_same_member_after_a_scheduler_failover(seconds: float) -> None:
     """The download URL dies with the scheduler that issued it, and the next one issues another."""
-    world = lost(restore_automatic=True)
+    world = lost_cluster(restore_automatic=True)
     killed: list[str] = []
 
     def kill(task_id: str) -> None:
@@ -99,12 +104,12 @@ def test_a_restore_continues_on_the_same_member_after_a_scheduler_failover(secon
         killed.append(task_id)
         world.clock.call_after(seconds, world.scheduler.kill)
 
-    on_restore_stage(world, FETCHING, kill)
-    world.clock.run_while(lambda: not killed, WITHIN)
+    on_restore_stage(world, FETCHING_STAGE, kill)
+    world.clock.run_while(lambda: not killed, DEADLINE)
     world.run(seconds + 0.1)
     assert world.storage is not None
     assert not world.storage.downloads
-    assert ended(world)[:2] == ("healthy", 1)
+    assert_restored_once(world)
     assert world.ledger.saved_record is not None
     assert killed == [f"{world.ledger.saved_record.restores[0].member}-1"]
 
@@ -112,7 +117,7 @@ def test_a_restore_continues_on_the_same_member_after_a_scheduler_failover(secon
 def test_a_new_cluster_starts_from_another_clusters_backup() -> None:
     world = World(Options(seed=1, backup_interval=1800.0, restore_from=True))
     world.start()
-    assert ended(world)[:2] == ("healthy", 1)
+    assert_restored_once(world)
     keys = world.observer.final_state().keys
     assert keys is not None
     assert any(key.startswith("before-") for key in keys)
@@ -125,7 +130,7 @@ def test_a_new_cluster_does_not_start_empty_if_its_backup_is_unavailable() -> No
     world.network.cut("scheduler-b", BACKUP_ENDPOINT)
     world.start()
     world.run(10.0)
-    phase, restores, waits = ended(world)
+    phase, restores, waits = settle_and_summarize(world)
     assert (phase, restores) == ("bootstrapping", 0)
     assert Code.RESTORE_GIVEN_UP in waits
 

@@ -13,10 +13,15 @@ from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios import returning_data as scenarios
 from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
-from tests.simulation.scenarios.returning_data import FULL_AGENTS, VOLUMES, mount_all, without_disks
+from tests.simulation.scenarios.returning_data import (
+    FULL_AGENTS,
+    VOLUMES,
+    cluster_without_disks,
+    mount_all_disks,
+)
 
 
-def assert_restarted(world: World) -> None:
+def assert_original_cluster_recovers(world: World) -> None:
     """Assert that the original cluster becomes healthy.  The oracles check its writes."""
     settle(world, 200.0)
     record = saved_record(world)
@@ -24,6 +29,7 @@ def assert_restarted(world: World) -> None:
 
 
 def assert_writes_recoverable(world: World) -> None:
+    """Assert that the scheduler finds a leftover with writes that the cluster lacks."""
     run_until(
         world,
         lambda: any(kept.revision > kept.shared_revision for kept in saved_record(world).leftovers),
@@ -34,28 +40,28 @@ def assert_writes_recoverable(world: World) -> None:
 def test_members_restart_with_their_data_when_their_disks_are_mounted_late(
     options: dict[str, Any],
 ) -> None:
-    assert_restarted(scenarios.disks_are_mounted_late(**options))
+    assert_original_cluster_recovers(scenarios.disks_are_mounted_late(**options))
 
 
 def test_scheduler_keeps_looking_for_missing_member_data_after_a_failover() -> None:
-    world = without_disks()
+    world = cluster_without_disks()
     world.scheduler.kill()
     run_until(world, lambda: phase(world) == "lost")
     world.clock.run_while(lambda: phase(world) == "lost", world.clock.now + 80.0)
     assert (phase(world), saved_record(world).members[0].tasks[-1].id) == ("lost", "etcd-1-4")
-    assert_restarted(mount_all(world))
+    assert_original_cluster_recovers(mount_all_disks(world))
 
 
 def test_members_declared_dead_restart_with_their_data_when_their_hosts_come_back() -> None:
-    world = scenarios.declared_dead()
+    world = scenarios.cluster_declared_dead()
     for host in world.mesos.agents:
         world.mesos.power_on(host)
         world.run(25.0)
-    assert_restarted(world)
+    assert_original_cluster_recovers(world)
 
 
 def test_a_new_scheduler_waits_for_the_offers_of_declared_dead_members_before_it_reseeds() -> None:
-    world = scenarios.declared_dead()
+    world = scenarios.cluster_declared_dead()
     first, *others = (member.hostname for member in saved_record(world).members)
     world.mesos.power_on(first)
     run_until(world, lambda: bool(world.etcd.processes))
@@ -65,11 +71,11 @@ def test_a_new_scheduler_waits_for_the_offers_of_declared_dead_members_before_it
         world.mesos.power_on(host)
     world.run(10.0)
     world.scheduler.kill()
-    assert_restarted(world)
+    assert_original_cluster_recovers(world)
 
 
 def test_a_majority_that_returns_during_a_reseed_is_restarted_when_the_seed_fails() -> None:
-    world = scenarios.cluster_with_writes(size=5, write_pause=1000.0)
+    world = scenarios.cluster_with_recent_writes(size=5, write_pause=1000.0)
     majority = hosts_with_executors(world)[2:]
     for host in majority:
         world.mesos.power_off(host)
@@ -80,26 +86,26 @@ def test_a_majority_that_returns_during_a_reseed_is_restarted_when_the_seed_fail
         world.mesos.power_on(host)
     run_until(world, lambda: saved_record(world).reseed is None)
     world.mesos.power_on(seed_host)
-    assert_restarted(world)
+    assert_original_cluster_recovers(world)
 
 
 @pytest.mark.parametrize("mounted", [True, False])
 def test_scheduler_checks_again_for_missing_member_data_before_it_reseeds(mounted: bool) -> None:
-    world, late = scenarios.a_majority_is_not_found(auto_reseed=False)
+    world, late = scenarios.a_majority_boots_without_disks(auto_reseed=False)
     world.run(12.0)
     for host in late if mounted else ():
         mount_data_disk(world, host)
     world.operator.reseed()
     world.run(15.0)
     if mounted:
-        assert_restarted(world)
+        assert_original_cluster_recovers(world)
     else:
         assert [kept.task.id[-2:] for kept in saved_record(world).leftovers] == ["-3", "-3"]
 
 
 def test_a_reseed_completes_if_returning_agents_turn_out_to_have_no_member_data() -> None:
     """The agents have new IDs, so the members' earlier tasks stay unreachable."""
-    world = scenarios.cluster_with_writes(**VOLUMES)
+    world = scenarios.cluster_with_recent_writes(**VOLUMES)
     for host in hosts_with_executors(world)[1:]:
         world.mesos.power_off(host)
         world.hosts[host].disk.unmount()
@@ -115,25 +121,25 @@ def test_a_reseed_completes_if_returning_agents_turn_out_to_have_no_member_data(
 def test_writes_on_a_disk_that_is_remounted_after_a_restore_can_be_recovered(
     options: dict[str, Any],
 ) -> None:
-    world = without_disks(size=1, backup_interval=1800.0, restore_automatic=True, **options)
+    world = cluster_without_disks(size=1, backup_interval=1800.0, restore_automatic=True, **options)
     run_until(world, lambda: phase(world) == "healthy")
     # The searches in this time exceed the three launches that an unreadable leftover gets.
     world.run(130.0)
-    assert_writes_recoverable(mount_all(world))
+    assert_writes_recoverable(mount_all_disks(world))
 
 
 def test_writes_of_a_member_wrongly_declared_dead_stay_recoverable() -> None:
-    assert_writes_recoverable(scenarios.the_declared_dead_return_after_a_restore())
+    assert_writes_recoverable(scenarios.members_declared_dead_return_after_a_restore())
 
 
 @pytest.mark.parametrize("mounted", [True, False])
 def test_a_restore_rechecks_that_volumes_are_empty_before_destroying_them(mounted: bool) -> None:
-    world = without_disks(**FULL_AGENTS)
+    world = cluster_without_disks(**FULL_AGENTS)
     world.operator.restore()
     run_until(world, lambda: phase(world) == "restoring")
     if mounted:
-        run_until(mount_all(world), lambda: phase(world) == "healthy")
-        assert_restarted(world)
+        run_until(mount_all_disks(world), lambda: phase(world) == "healthy")
+        assert_original_cluster_recovers(world)
         return
     run_until(world, lambda: saved_record(world).deferred_restore is not None)
     world.scheduler.kill()
@@ -141,7 +147,7 @@ def test_a_restore_rechecks_that_volumes_are_empty_before_destroying_them(mounte
 
 
 def test_a_restore_waits_until_the_running_check_for_missing_member_data_ends() -> None:
-    world = without_disks(size=1, backup_interval=1800.0)
+    world = cluster_without_disks(size=1, backup_interval=1800.0)
     run_until(world, lambda: saved_record(world).members[0].tasks[-1].id == "etcd-1-3")
     world.operator.restore()
     run_until(world, lambda: saved_record(world).deferred_restore is not None)
@@ -149,8 +155,8 @@ def test_a_restore_waits_until_the_running_check_for_missing_member_data_ends() 
 
 
 def test_operator_can_cancel_a_restore_when_the_members_volumes_reappear() -> None:
-    assert_restarted(scenarios.volumes_return_during_a_restore())
+    assert_original_cluster_recovers(scenarios.volumes_return_during_a_restore())
 
 
 def test_members_restart_from_volumes_that_reappear_after_scheduler_state_loss() -> None:
-    assert_restarted(scenarios.volumes_return_after_the_record_is_lost())
+    assert_original_cluster_recovers(scenarios.volumes_return_after_the_record_is_lost())

@@ -79,8 +79,8 @@ def test_the_trace_does_not_depend_on_pythons_hash_seed() -> None:
     def trace(hash_seed: str) -> bytes:
         command = [sys.executable, "-m", "etcdmesos.cli.sim", "-seed=0"]
         environment = dict(os.environ, PYTHONHASHSEED=hash_seed)
-        done = subprocess.run(command, env=environment, capture_output=True, check=True)
-        return done.stdout
+        result = subprocess.run(command, env=environment, capture_output=True, check=True)
+        return result.stdout
 
     assert trace("1") == trace("2")
 
@@ -96,21 +96,21 @@ def test_the_step_function_is_deterministic(seed: int) -> None:
     cores = real_cores()
 
     def step(model: Model, event: Event, now: float) -> Step[Model, Record]:
-        done = cores.step(model, event, now)
-        assert cores.step(model, event, now) == done
-        return done
+        result = cores.step(model, event, now)
+        assert cores.step(model, event, now) == result
+        return result
 
     assert schedule.run(draw(seed, registered()), evolve(cores, step=step)).violation == ""
 
 
 def test_random_seeds_vary_the_cluster_size_etcd_version_and_faults() -> None:
     drawn = [draw(seed, registered()) for seed in range(200)]
-    assert {one.cluster_size for one in drawn} == {1, 3, 5, 7}
-    assert {one.etcd_version for one in drawn} == {"3.4.23", "3.5.30"}
-    assert {one.elected for one in drawn} == {True, False}
-    assert {name for one in drawn for name in one.faults} == set(registered())
-    for one in drawn:
-        assert not one.single_instance or one.agents >= one.cluster_size
+    assert {options.cluster_size for options in drawn} == {1, 3, 5, 7}
+    assert {options.etcd_version for options in drawn} == {"3.4.23", "3.5.30"}
+    assert {options.elected for options in drawn} == {True, False}
+    assert {name for options in drawn for name in options.faults} == set(registered())
+    for options in drawn:
+        assert not options.single_instance or options.agents >= options.cluster_size
 
 
 @pytest.mark.slow

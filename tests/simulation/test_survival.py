@@ -16,10 +16,10 @@ DAY = 86400
 BACKUPS = {"backup_url": "s3://backups/etcd"}
 ZOOKEEPER = {"zk_framework_persist": "zk://zk1:2181/etcd"}
 # Fewer probes make a long run cheaper.
-CALM = {"probe_interval_seconds": 5.0}
+FEW_PROBES = {"probe_interval_seconds": 5.0}
 
 
-def row(failure, *, agents=6, zones=3, seeds=1, advise=True, **settings):
+def survival_of(failure, *, agents=6, zones=3, seeds=1, advise=True, **settings):
     """Return the survival report's result for one failure under these scheduler settings."""
     config = SchedulerConfig(master="zk://zk1:2181/mesos", **settings)
     world = {"agents": agents, "zones": zones, "seeds": seeds}
@@ -37,7 +37,7 @@ def row(failure, *, agents=6, zones=3, seeds=1, advise=True, **settings):
     ],
 )
 def test_a_minor_failure_needs_no_operator_and_loses_nothing(failure, seconds_back):
-    result = row(failure, **ZOOKEEPER)
+    result = survival_of(failure, **ZOOKEEPER)
     assert result.seconds_without_writes < 10
     assert seconds_back[0] <= result.seconds_until_members_back <= seconds_back[1]
     assert not (result.lost_writes)
@@ -48,7 +48,7 @@ def test_a_minor_failure_needs_no_operator_and_loses_nothing(failure, seconds_ba
 
 def test_simulated_recovery_times_are_within_25_percent_of_those_on_real_mesos():
     """The figures are those of bench/outage.py in docs/reference/benchmarks.md."""
-    machine, majority = row("machine", advise=False), row("majority", advise=False)
+    machine, majority = survival_of("machine", advise=False), survival_of("majority", advise=False)
     assert machine.seconds_without_writes == 0
     assert machine.seconds_until_members_back == pytest.approx(68, rel=0.25)
     assert majority.seconds_without_writes == pytest.approx(323, rel=0.25)
@@ -57,18 +57,21 @@ def test_simulated_recovery_times_are_within_25_percent_of_those_on_real_mesos()
 
 
 def test_without_auto_reseed_a_lost_majority_waits_for_the_operator():
-    result = row("majority", auto_reseed=False, reseed_timeout=30, **BACKUPS, **CALM)
+    result = survival_of("majority", auto_reseed=False, reseed_timeout=30, **BACKUPS, **FEW_PROBES)
     assert "reseed" in result.operator_actions
     assert 600 < result.seconds_without_writes < 700
     assert result.advice is None  # the partition row would advise the opposite of -auto-reseed
 
 
 def test_a_partition_causes_split_brain_only_with_automatic_reseed_after_a_timeout():
-    result = row("partition", **CALM)
+    result = survival_of("partition", **FEW_PROBES)
     assert result.two_clusters
     assert result.lost_writes > 400
     assert result.advice.flags == "-reseed-policy=proven"
-    for safe in result.advice.effects, row("partition", advise=False, auto_reseed=False, **CALM):
+    for safe in (
+        result.advice.effects,
+        survival_of("partition", advise=False, auto_reseed=False, **FEW_PROBES),
+    ):
         assert not (safe.two_clusters)
         assert not (safe.lost_writes)
         assert not (safe.operator_actions)
@@ -76,7 +79,7 @@ def test_a_partition_causes_split_brain_only_with_automatic_reseed_after_a_timeo
 
 
 def test_report_shows_total_data_loss_if_all_disks_are_lost_without_backups():
-    result = row("all-data", **CALM)
+    result = survival_of("all-data", **FEW_PROBES)
     assert result.all_data_lost
     assert result.seconds_without_writes == math.inf
     assert result.advice.flags == "-backup-url=URL"
@@ -87,7 +90,7 @@ def test_report_shows_total_data_loss_if_all_disks_are_lost_without_backups():
 def test_automatic_restore_works_with_volumes_and_tls_enabled():
     tls = {"ca_cert_file": "ca.crt", "ca_key_file": "ca.key", "tls_optional": True}
     volumes = {"mesos_role": "etcd", "volume_size": 4096}
-    result = row(
+    result = survival_of(
         "all-data", advise=False, **BACKUPS, **ZOOKEEPER, **tls, **volumes, restore_policy="auto"
     )
     assert result.seconds_without_writes < 30
@@ -96,13 +99,13 @@ def test_automatic_restore_works_with_volumes_and_tls_enabled():
 
 
 def test_without_a_change_log_the_writes_since_the_last_backup_are_lost():
-    result = row(
+    result = survival_of(
         "all-data",
         **BACKUPS,
         restore_policy="auto",
         change_log_interval=0,
         backup_interval=DAY,
-        **CALM,
+        **FEW_PROBES,
     )
     assert DAY - 10 < result.lost_writes <= result.max_seconds_of_lost_writes == DAY
     assert not (result.all_data_lost)
@@ -118,21 +121,21 @@ def test_without_a_change_log_the_writes_since_the_last_backup_are_lost():
     ],
 )
 def test_a_zone_outage_loses_all_data_if_all_members_are_in_that_zone(world, advice):
-    result = row("zone", **world, **CALM)
+    result = survival_of("zone", **world, **FEW_PROBES)
     assert result.all_data_lost
     assert result.advice.flags == advice
     assert result.advice.effects.seconds_without_writes < 10
 
 
 def test_the_report_on_a_zone_outage_assumes_that_the_zone_does_not_come_back():
-    result = row("zone", constraints=("rack:UNIQUE",), **CALM)
+    result = survival_of("zone", constraints=("rack:UNIQUE",), **FEW_PROBES)
     assert result.seconds_without_writes < 10
     assert result.seconds_until_members_back == math.inf
     assert result.advice.flags == "-zones=4"
 
 
 def test_without_zookeeper_a_power_cut_requires_manual_recovery():
-    result = row("power-cut", auto_reseed=False, **CALM)
+    result = survival_of("power-cut", auto_reseed=False, **FEW_PROBES)
     assert result.operator_actions == ("-rebuild-record",)
     assert result.advice.flags == "-zk-framework-persist=URL"
     assert result.advice.effects.seconds_without_writes == pytest.approx(24 * 60, abs=30)
@@ -140,14 +143,14 @@ def test_without_zookeeper_a_power_cut_requires_manual_recovery():
 
 
 def test_losing_scheduler_state_causes_no_downtime_or_lost_writes():
-    result = row("record", advise=False, **CALM, **ZOOKEEPER)
+    result = survival_of("record", advise=False, **FEW_PROBES, **ZOOKEEPER)
     assert (result.seconds_without_writes, result.lost_writes) == (0, 0)
     assert result.operator_actions == ("-rebuild-record",)
 
 
 @pytest.mark.parametrize("timeout", [120, DAY])
 def test_mesos_kills_the_cluster_if_schedulers_are_down_beyond_the_failover_timeout(timeout):
-    result = row("schedulers", failover_timeout_seconds=timeout, **ZOOKEEPER, **CALM)
+    result = survival_of("schedulers", failover_timeout_seconds=timeout, **ZOOKEEPER, **FEW_PROBES)
     assert result.seconds_without_writes < math.inf
     assert result.operator_actions == ("-rebuild-record",)
     assert result.advice.flags == "-failover-timeout-seconds=7d"
@@ -155,14 +158,14 @@ def test_mesos_kills_the_cluster_if_schedulers_are_down_beyond_the_failover_time
 
 @pytest.mark.parametrize(("failure", "size"), [("zone", 4), ("slow-member", 1)])
 def test_an_even_size_or_a_single_member_is_advised_three_members(failure, size):
-    result = row(failure, cluster_size=size, **CALM)
+    result = survival_of(failure, cluster_size=size, **FEW_PROBES)
     assert not result.operator_actions
     assert result.advice.flags == "-cluster-size=3"
     assert result.advice.effects.seconds_without_writes < 10
 
 
 def test_a_zone_takes_a_scheduler_with_its_record_file():
-    result = row("zone", zk_framework_persist="file:///var/lib/record", **CALM)
+    result = survival_of("zone", zk_framework_persist="file:///var/lib/record", **FEW_PROBES)
     assert result.operator_actions == ("new scheduler", "-rebuild-record")
     assert result.advice.flags == "-zk-framework-persist=URL"
 
@@ -179,13 +182,13 @@ def test_following_all_advice_gives_the_promised_results():
 
 
 def test_a_longer_election_timeout_means_a_longer_outage():
-    result = row("leader-machine", advise=False, etcd_option=("election-timeout=8000",))
+    result = survival_of("leader-machine", advise=False, etcd_option=("election-timeout=8000",))
     assert result.seconds_without_writes > 7
 
 
 def test_simulating_a_cluster_with_too_few_agents_raises_an_error():
     with pytest.raises(DoesNotStart, match=r"-agents=2 .* 2 of 3 members"):
-        row("member", agents=2)
+        survival_of("member", agents=2)
 
 
 def test_the_examples_in_the_manual_pass():
@@ -197,4 +200,4 @@ def test_the_examples_in_the_manual_pass():
 
 def test_an_unknown_failure_scenario_name_is_rejected():
     with pytest.raises(BadUsage, match="names from: member, machine"):
-        row("flood")
+        survival_of("flood")

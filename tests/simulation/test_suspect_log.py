@@ -17,14 +17,14 @@ from tests.simulation.scenarios.quorum_risks import (
 )
 
 
-def has_marks(world):
+def log_is_marked_suspect(world):
     folders = world.storage.segments.files.values()
     return any(file.endswith(".suspect") for files in folders for file in files)
 
 
 def test_reading_changes_from_a_corrupt_leader_triggers_a_new_backup():
     world = scenarios.a_corrupt_leader_is_followed()
-    assert has_marks(world)
+    assert log_is_marked_suspect(world)
     assert world.storage.intact_backups()[-1].reason == FOR_CHANGE_LOG
     assert len(restorable_windows(world.scheduler.model)) == 1
     settle(world, 300.0)
@@ -32,21 +32,21 @@ def test_reading_changes_from_a_corrupt_leader_triggers_a_new_backup():
 
 def test_the_change_log_stays_trusted_if_it_was_not_read_from_the_corrupt_member():
     world = cluster_with_change_log(compare_interval=20.0)
-    scenarios.damage(next(one for one in world.etcd.processes if one.raft.leadership is None))
+    scenarios.damage(next(etcd for etcd in world.etcd.processes if etcd.raft.leadership is None))
     scenarios.run_until_marked_corrupt(world)
     settle(world, 300.0)
-    assert not has_marks(world)
+    assert not log_is_marked_suspect(world)
 
 
-@pytest.mark.parametrize("found", [False, True], ids=["before the verdict", "before the marks"])
-def test_the_next_scheduler_marks_a_change_log_from_a_corrupt_member_as_suspect(found):
+@pytest.mark.parametrize("detected", [False, True], ids=["before the verdict", "before the marks"])
+def test_the_next_scheduler_marks_a_change_log_from_a_corrupt_member_as_suspect(detected):
     world = scenarios.a_wrong_history_is_stored()
-    if found:
+    if detected:
         scenarios.run_until_marked_corrupt(world)
-    assert not has_marks(world)
+    assert not log_is_marked_suspect(world)
     world.scheduler.kill()
     world.run(120.0)
-    assert has_marks(world)
+    assert log_is_marked_suspect(world)
     scenarios.fetch_every_revision(world)
     settle(world, 300.0)
 
@@ -57,7 +57,7 @@ def test_changes_read_from_a_possibly_corrupt_leader_are_marked_suspect():
     [leader] = world.scheduler.model.comparison.last_result.differing
     executors_by_member(world)[leader].kill()
     world.run(120.0)
-    assert has_marks(world)
+    assert log_is_marked_suspect(world)
     scenarios.fetch_every_revision(world)
 
 
@@ -80,11 +80,12 @@ def test_a_recovery_does_not_replay_changes_that_were_read_from_a_corrupt_member
     for other in others:
         world.network.cut(lagging.container.host.name, other.container.host.name)
     world.operator.pause(300)
-    scenarios.the_leader_loses_a_write(world)
+    scenarios.make_the_leader_lose_a_write(world)
     scenarios.run_until_marked_corrupt(world)
     world.storage.full = full
     run_until(
-        world, lambda: has_marks(world) or (full and world.scheduler.model.follower.discarded)
+        world,
+        lambda: log_is_marked_suspect(world) or (full and world.scheduler.model.follower.discarded),
     )
     history = dict(others[0].etcd.raft.state.keys)
     for executor in (lagging, *others)[survivors:]:
@@ -94,4 +95,4 @@ def test_a_recovery_does_not_replay_changes_that_were_read_from_a_corrupt_member
     world.operator.resume()
     assert all(history.get(key, at) == at for key, at in recovered_keys(world).items())
     settle(world, 300.0)
-    assert has_marks(world)
+    assert log_is_marked_suspect(world)

@@ -8,9 +8,9 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.simulation import sweep
 from etcdmesos.simulation.planted import registered
 
-EVERY = 29
+SAMPLE_STEP = 29
 """A prime, so that the sample has every fault, at different saves."""
-EVERY_WITH_LOG = 89
+SAMPLE_STEP_WITH_LOG = 89
 """Cases with a change log take twice as long."""
 
 
@@ -19,8 +19,12 @@ def test_a_sample_of_faults_injected_during_each_operation_breaks_no_invariant(
     operation: str,
 ) -> None:
     first = list(sweep.OPERATIONS).index(operation)
-    every = EVERY_WITH_LOG if sweep.OPERATIONS[operation].options.change_log_interval else EVERY
-    for case in list(sweep.cases(operation))[first::every]:
+    step = (
+        SAMPLE_STEP_WITH_LOG
+        if sweep.OPERATIONS[operation].options.change_log_interval
+        else SAMPLE_STEP
+    )
+    for case in list(sweep.cases(operation))[first::step]:
         assert sweep.run(case).violation == "", f"etcd-mesos-sim -case={case}"
 
 
@@ -59,7 +63,7 @@ def test_a_fault_scenario_detects_a_deliberate_bug_in_the_scheduler() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "says"),
+    ("text", "message"),
     [
         ("pause", "is not a valid case"),
         ("pause/x/MasterAway/long", "is not a valid case"),
@@ -68,6 +72,6 @@ def test_a_fault_scenario_detects_a_deliberate_bug_in_the_scheduler() -> None:
         ("pause/1/MasterAway/endless", "must be one of short, long"),
     ],
 )
-def test_an_invalid_fault_scenario_name_is_rejected(text: str, says: str) -> None:
-    with pytest.raises(BadUsage, match=says):
+def test_an_invalid_fault_scenario_name_is_rejected(text: str, message: str) -> None:
+    with pytest.raises(BadUsage, match=message):
         sweep.parse(text)

@@ -35,12 +35,12 @@ def test_the_tests_of_the_documented_example_pass(example):
 def test_events_reach_the_controller_only_while_it_runs(example):
     """`faulty_world` behaves the same way."""
     world = example["Databases"]()
-    asked = importlib.import_module("failover").FailoverAsked()
-    world.hear(asked)
+    request = importlib.import_module("failover").FailoverAsked()
+    world.hear(request)
     world.program.start()
     world.run(3.0)
     assert world.model.primary == "db-1"
-    world.hear(asked)
+    world.hear(request)
     world.run(30.0)
     assert (world.model.phase, world.model.primary) == ("serving", "db-2")
 

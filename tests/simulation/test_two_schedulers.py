@@ -18,13 +18,13 @@ from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
 
-SESSION = 4.0
-TAKEOVER = 1.5 * SESSION + 2.0
+SESSION_SECONDS = 4.0
+TAKEOVER_SECONDS = 1.5 * SESSION_SECONDS + 2.0
 """Seconds for ZooKeeper's periodic check to expire a session, and for the standby to take over."""
 
 
 def healthy_world() -> World:
-    world = World(Options(seed=1, session_timeout=SESSION))
+    world = World(Options(seed=1, session_timeout=SESSION_SECONDS))
     world.start()
     world.run(20.0)
     model = world.scheduler.model
@@ -48,7 +48,7 @@ def test_the_standby_takes_over_and_no_executor_is_restarted(fault: Fault) -> No
     before, running = world.scheduler, world.mesos.executors()
     epoch = before.epoch
     world.inject(fault)
-    world.run(TAKEOVER)
+    world.run(TAKEOVER_SECONDS)
     after = world.scheduler.model
     assert world.scheduler is not before
     assert after is not None
@@ -58,7 +58,7 @@ def test_the_standby_takes_over_and_no_executor_is_restarted(fault: Fault) -> No
 
 
 def test_a_scheduler_that_was_replaced_while_cut_off_exits_and_changes_nothing() -> None:
-    """There is no election.
+    """The schedulers run without an election.
 
     The second scheduler replaces a member before the first one returns.
     """

@@ -41,7 +41,9 @@ def assert_undo_is_complete(world: World) -> None:
 
 def host_of(world: World, order: orders.Order):
     containers = (executor.container for executor in world.executors.running)
-    return next(each.host for each in containers if each.executor_id == order.task_id)
+    return next(
+        container.host for container in containers if container.executor_id == order.task_id
+    )
 
 
 @pytest.mark.parametrize(

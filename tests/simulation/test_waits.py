@@ -22,8 +22,8 @@ from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.address_changes import (
-    cluster_with_writes,
-    readdress,
+    change_addresses,
+    cluster_without_spare_agent,
     the_newest_copies_are_readdressed,
 )
 from tests.simulation.scenarios.quorum_risks import (
@@ -33,11 +33,11 @@ from tests.simulation.scenarios.quorum_risks import (
     saved_record,
 )
 
-AT_ONCE = 50.0
+SHORT_WAIT = 50.0
 """Seconds: far less than -reseed-timeout."""
 
 
-def status(world: World) -> str:
+def status_text(world: World) -> str:
     assert world.scheduler.model is not None
     return why(world.scheduler.model, world.scheduler.now)
 
@@ -56,10 +56,10 @@ def status(world: World) -> str:
 def test_scheduler_reseeds_at_once_if_most_members_ip_addresses_change(
     size: int, count: int, new_ids: bool, options: dict[str, Any]
 ) -> None:
-    world = cluster_with_writes(size, **options)
-    readdress(world, count, new_ids=new_ids)
-    world.run(AT_ONCE)
-    assert [reseed.proven_stopped for reseed in saved_record(world).reseeds] == [True], status(
+    world = cluster_without_spare_agent(size, **options)
+    change_addresses(world, count, new_ids=new_ids)
+    world.run(SHORT_WAIT)
+    assert [reseed.proven_stopped for reseed in saved_record(world).reseeds] == [True], status_text(
         world
     )
     settle(world, 300.0)
@@ -75,33 +75,33 @@ def test_a_reseed_uses_the_member_with_the_newest_data_even_if_its_address_chang
 
 
 def test_cluster_heals_at_once_without_a_reseed_if_one_members_ip_address_changes() -> None:
-    world = cluster_with_writes(3)
-    readdress(world, 1)
-    world.run(AT_ONCE)
+    world = cluster_without_spare_agent(3)
+    change_addresses(world, 1)
+    world.run(SHORT_WAIT)
     assert (phase(world), saved_record(world).generation) == ("healthy", 1)
 
 
 def test_status_still_reports_changed_member_addresses_after_a_failover() -> None:
-    world = cluster_with_writes(3, auto_reseed=False)
-    readdress(world, 2)
-    world.run(AT_ONCE)
+    world = cluster_without_spare_agent(3, auto_reseed=False)
+    change_addresses(world, 2)
+    world.run(SHORT_WAIT)
     world.restart_schedulers()
     world.run(300.0)
     assert saved_record(world).generation == 1
-    assert status(world).count("its address changed") == 2
-    assert "resources" not in status(world)
+    assert status_text(world).count("its address changed") == 2
+    assert "resources" not in status_text(world)
 
 
 def test_missing_backups_block_an_automatic_reseed_after_scheduler_state_loss() -> None:
-    world = cluster_with_writes(
+    world = cluster_without_spare_agent(
         3, reseed_policy=ReseedPolicy.PROVEN, operator=False, backup_interval=1800.0
     )
     world.storage.bare = True
     world.inject(RecordLost(pick=0, seconds=0.0))
     world.run(30.0)
-    readdress(world, 3)
-    world.run(AT_ONCE)
-    assert "if this cluster had a backup, it is missing" in status(world)
+    change_addresses(world, 3)
+    world.run(SHORT_WAIT)
+    assert "if this cluster had a backup, it is missing" in status_text(world)
     settled, model = world.observer.final_state(), world.scheduler.model
     assert not liveness_problem(settled, model)
     assert "data is usable" in liveness_problem(evolve(settled, operator=True), model)
@@ -110,19 +110,19 @@ def test_missing_backups_block_an_automatic_reseed_after_scheduler_state_loss() 
 
 
 def test_a_reseed_waits_for_a_member_whose_host_is_rebooting() -> None:
-    world = cluster_with_writes(3)
+    world = cluster_without_spare_agent(3)
     late = hosts_with_executors(world)[0]
-    readdress(world, 2)
+    change_addresses(world, 2)
     world.mesos.power_off(late)
-    world.run(2 * AT_ONCE)
+    world.run(2 * SHORT_WAIT)
     assert saved_record(world).attempted_generation == 1
     world.mesos.power_on(late)
-    world.run(AT_ONCE)
-    assert saved_record(world).reseed_count == 1, status(world)
+    world.run(SHORT_WAIT)
+    assert saved_record(world).reseed_count == 1, status_text(world)
 
 
 def test_the_data_of_former_members_is_inspected_after_their_addresses_change() -> None:
-    world = cluster_with_writes(3, reseed_timeout=20.0)
+    world = cluster_without_spare_agent(3, reseed_timeout=20.0)
     world.inject(AddressesChanged(pick=3, seconds=100.0))
     run_until(world, lambda: len(saved_record(world).leftovers) == 2)
     run_until(world, lambda: all(leftover.revision for leftover in saved_record(world).leftovers))
@@ -134,11 +134,11 @@ def test_cluster_recovers_if_all_addresses_change_and_scheduler_state_is_lost(
     lost_after: float,
 ) -> None:
     """The record is lost while the machines are off, or when tasks already hold their data."""
-    world = cluster_with_writes(3, volume_size=1024.0)
-    readdress(world, 3)
+    world = cluster_without_spare_agent(3, volume_size=1024.0)
+    change_addresses(world, 3)
     world.run(lost_after)
     world.inject(RecordLost(pick=0, seconds=0.0))
-    world.run(AT_ONCE)
+    world.run(SHORT_WAIT)
     settle(world, 400.0)
     assert (phase(world), saved_record(world).reseed_count) == ("healthy", 1)
 
@@ -148,33 +148,35 @@ def test_cluster_recovers_if_all_addresses_change_and_scheduler_state_is_lost(
 def test_a_reseed_caused_by_an_ip_address_change_finishes_despite_an_interruption(
     command: type[orders.Order], victim: str
 ) -> None:
-    world = cluster_with_writes(1)
+    world = cluster_without_spare_agent(1)
     on_executor_command(
         world,
         command,
         lambda sent: world.clock.call_after(0.01, cause_failure, world, victim, sent.task_id, 10.0),
     )
-    readdress(world, 1)
-    world.run(AT_ONCE)
+    change_addresses(world, 1)
+    world.run(SHORT_WAIT)
     settle(world, 900.0)
     assert (phase(world), saved_record(world).reseed_count) == ("healthy", 1)
 
 
 def test_an_earlier_restart_of_the_surviving_member_does_not_delay_a_reseed() -> None:
-    world = cluster_with_writes(3)
+    world = cluster_without_spare_agent(3)
     executors_by_member(world)["etcd-3"].kill()
     world.run(20.0)
     assert phase(world) == "healthy"
     lose_data(world, 2)
-    world.run(AT_ONCE)
-    assert [reseed.member for reseed in saved_record(world).reseeds] == ["etcd-3"], status(world)
+    world.run(SHORT_WAIT)
+    assert [reseed.member for reseed in saved_record(world).reseeds] == ["etcd-3"], status_text(
+        world
+    )
 
 
 def test_status_says_a_restarted_member_waits_for_quorum_not_for_resources() -> None:
-    world = cluster_with_writes(3)
+    world = cluster_without_spare_agent(3)
     first, *_ = machines = hosts_with_executors(world)
     for machine in machines:
         world.mesos.power_off(machine)
     world.mesos.power_on(first)
-    run_until(world, lambda: "waiting for a quorum" in status(world))
-    assert "resources" not in status(world)
+    run_until(world, lambda: "waiting for a quorum" in status_text(world))
+    assert "resources" not in status_text(world)

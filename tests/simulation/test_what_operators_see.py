@@ -1,4 +1,4 @@
-"""What `status`, dry runs and the history say, compared with what clients experience.
+"""`status`, dry runs and the history agree with what clients experience.
 
 The scheduler and Mesos have their default timeouts.
 """
@@ -23,19 +23,19 @@ from etcdmesos.simulation.invariants import Violation
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.simulated.backups.storage import UNIX_START
 from tests.simulation.scenarios.quorum_risks import REDUCED_CPUS, phase, run_until
-from tests.simulation.test_history import WorldWithHistory
+from tests.simulation.world_with_history import WorldWithHistory
 
-PROBE = 3.0
+PROBE_SECONDS = 3.0
 """Seconds: the interval of the probes, and the client's pause between two writes."""
 
 
-class Watched(WorldWithHistory):
+class ObservedWorld(WorldWithHistory):
     """A healthy cluster with a client that writes twice a second."""
 
     def __init__(self, folder, **options):
-        usual = {"seed": 1, "agents": 6, "keeps_sandboxes": True, "backup_interval": 1800.0}
-        super().__init__(Options(**usual | options, write_pause=0.5), folder)
-        self.morning = datetime.fromtimestamp(UNIX_START, UTC)
+        defaults = {"seed": 1, "agents": 6, "keeps_sandboxes": True, "backup_interval": 1800.0}
+        super().__init__(Options(**defaults | options, write_pause=0.5), folder)
+        self.started_at = datetime.fromtimestamp(UNIX_START, UTC)
         self.writes = []
         self.listeners.append(self._note_write)
         self.start()
@@ -43,26 +43,27 @@ class Watched(WorldWithHistory):
 
     def _note_write(self, fact):
         if isinstance(fact, WriteAcknowledged):
-            self.writes.append(self.unix)
+            self.writes.append(self.unix_time)
 
     @property
-    def unix(self):
+    def unix_time(self):
         return UNIX_START + self.clock.now
 
     def status(self):
         return v1.status(self.scheduler.model, self.scheduler.now)
 
-    def screen(self, verbose=False):
-        now = datetime.fromtimestamp(self.unix, UTC)
+    def status_lines(self, verbose=False):
+        """Return the lines that `etcd-mesos-ctl status` prints on a terminal of 80 columns."""
+        now = datetime.fromtimestamp(self.unix_time, UTC)
         return [line.text for line in overview(self.status(), now, 80, verbose=verbose)]
 
     def history(self):
         return [entry.to_v1_json() for entry in self.events.since(None)[0]]
 
     def incidents(self):
-        return incidents(self.history(), self.ledger.saved_record, self.unix)
+        return incidents(self.history(), self.ledger.saved_record, self.unix_time)
 
-    def switch_off(self, *names):
+    def power_off_members(self, *names):
         for name in names:
             self.mesos.power_off(self.scheduler.model.record.member(name).hostname)
 
@@ -70,7 +71,7 @@ class Watched(WorldWithHistory):
         """Return the times of the writes before and after the longest gap between writes."""
         return max(pairwise(self.writes), key=lambda pair: pair[1] - pair[0])
 
-    def statuses(self, seconds):
+    def watch_status(self, seconds):
         """Yield the status once a second, and within 50 ms of each change of the model."""
         for tick in range(1, seconds * 20 + 1):
             before = self.scheduler.model
@@ -78,31 +79,31 @@ class Watched(WorldWithHistory):
             if self.scheduler.model is not before or tick % 20 == 0:
                 yield self.status()
 
-    def fail_over(self):
+    def fail_over_scheduler(self):
         self.run(5.0)
         self.scheduler.kill()
         self.run(30.0)
 
 
-def unix(text):
+def parse_time(text):
     return datetime.fromisoformat(text).timestamp()
 
 
 @pytest.fixture
 def world(tmp_path):
-    return Watched(tmp_path)
+    return ObservedWorld(tmp_path)
 
 
 @pytest.mark.parametrize("name", ["etcd-1", "etcd-2", "etcd-3"])
 def test_a_lost_member_is_replaced_at_the_time_that_the_status_predicts(world, name):
-    """One of them is the leader, and the scheduler sends its test writes to one."""
-    lost_at, host = world.unix, world.scheduler.model.record.member(name).hostname
-    world.switch_off(name)
-    assert all(status["verdict"]["writable"] for status in world.statuses(20))
-    status, (first, second, *_) = world.status(), world.screen()
+    """One of the members is the leader, and one receives the scheduler's test writes."""
+    lost_at, host = world.unix_time, world.scheduler.model.record.member(name).hostname
+    world.power_off_members(name)
+    assert all(status["verdict"]["writable"] for status in world.watch_status(20))
+    status, (first, second, *_) = world.status(), world.status_lines()
     assert re.fullmatch(r"\w+: at risk since .*  Clients can write: 2 of 3 members up\.", first)
     assert re.fullmatch(rf"Next, in 4\ds: replace {name}, unless it returns first", second)
-    assert unix(status["verdict"]["since"]) == pytest.approx(lost_at, abs=PROBE)
+    assert parse_time(status["verdict"]["since"]) == pytest.approx(lost_at, abs=PROBE_SECONDS)
     world.run(120.0)
     (incident,) = world.incidents()
     assert [action["text"] for action in incident["actions"]] == [
@@ -110,8 +111,8 @@ def test_a_lost_member_is_replaced_at_the_time_that_the_status_predicts(world, n
         "added etcd-4 as a learner",
         "promoted etcd-4 to voter",
     ]
-    removed_at = unix(incident["actions"][0]["time"])
-    assert removed_at == pytest.approx(unix(status["next"]["at"]), abs=PROBE)
+    removed_at = parse_time(incident["actions"][0]["time"])
+    assert removed_at == pytest.approx(parse_time(status["next"]["at"]), abs=PROBE_SECONDS)
     assert (incident["severity"], incident["seconds_without_writes"]) == ("at_risk", 0)
     assert (incident["data"], incident["data_lost"]) == ("No data was lost.", False)
     assert f"- Cause: {name} on {host} " in incident["report"]
@@ -132,9 +133,9 @@ def test_member_whose_sandbox_is_known_to_be_empty_is_replaced_without_a_restart
 
 
 def test_predicted_and_recorded_outage_times_match_what_clients_experienced(world):
-    world.switch_off("etcd-1", "etcd-2")
+    world.power_off_members("etcd-1", "etcd-2")
     world.run(15.0)
-    early, (first, second, *_) = world.status(), world.screen()
+    early, (first, second, *_) = world.status(), world.status_lines()
     assert re.fullmatch(r"\w+: DOWN since .*  Clients cannot write: no quorum\.", first)
     assert second.startswith("Next, in 5m")
     world.run(100.0)
@@ -143,12 +144,16 @@ def test_predicted_and_recorded_outage_times_match_what_clients_experienced(worl
     began, ended = world.longest_outage()
     assert ended - began > 310
     # Mesos takes 75 to 90 s, and the reseed itself a few.
-    assert unix(early["next"]["at"]) == pytest.approx(ended, abs=20)
-    assert unix(later["next"]["at"]) == pytest.approx(ended, abs=6)
-    for said in (early["verdict"]["since"], later["verdict"]["since"], later["quorum_lost_at"]):
-        assert unix(said) == pytest.approx(began, abs=PROBE)
+    assert parse_time(early["next"]["at"]) == pytest.approx(ended, abs=20)
+    assert parse_time(later["next"]["at"]) == pytest.approx(ended, abs=6)
+    for reported_time in (
+        early["verdict"]["since"],
+        later["verdict"]["since"],
+        later["quorum_lost_at"],
+    ):
+        assert parse_time(reported_time) == pytest.approx(began, abs=PROBE_SECONDS)
     (incident,) = world.incidents()
-    assert incident["seconds_without_writes"] == pytest.approx(ended - began, abs=PROBE)
+    assert incident["seconds_without_writes"] == pytest.approx(ended - began, abs=PROBE_SECONDS)
     (recorded,) = re.findall(r"(\d+) s", world.status()["reseeds"][0]["why"])
     assert int(recorded) == pytest.approx(ended - began, abs=6)
     assert (incident["severity"], incident["exact"], incident["data_lost"]) == ("down", True, True)
@@ -160,11 +165,11 @@ def test_predicted_and_recorded_outage_times_match_what_clients_experienced(worl
 @pytest.mark.parametrize("seconds", [15.0, 100.0], ids=["silent", "unreachable"])
 def test_marking_the_suggested_agents_gone_ends_an_outage(world, seconds):
     lost = world.scheduler.model.record.members[:2]
-    world.switch_off(*(member.name for member in lost))
+    world.power_off_members(*(member.name for member in lost))
     world.run(seconds)
-    assert "MARK_AGENT_GONE" not in "\n".join(world.screen())
-    verbose = world.screen(verbose=True)
-    for lines in (world.screen(), verbose):
+    assert "MARK_AGENT_GONE" not in "\n".join(world.status_lines())
+    verbose = world.status_lines(verbose=True)
+    for lines in (world.status_lines(), verbose):
         assert lines[2].startswith("Start ")
         assert all(member.hostname in lines[2] for member in lost)
     assert "every framework" in verbose[3]
@@ -179,30 +184,30 @@ def test_marking_the_suggested_agents_gone_ends_an_outage(world, seconds):
 
 
 def test_an_outage_is_one_incident_across_a_scheduler_failover(world):
-    world.switch_off("etcd-1", "etcd-2")
+    world.power_off_members("etcd-1", "etcd-2")
     world.run(120.0)
     since = world.status()["verdict"]["since"]
-    world.fail_over()
-    assert unix(world.status()["verdict"]["since"]) == pytest.approx(unix(since), abs=1)
-    assert [one["ended_at"] for one in world.incidents()] == [""]
+    world.fail_over_scheduler()
+    assert parse_time(world.status()["verdict"]["since"]) == pytest.approx(parse_time(since), abs=1)
+    assert [entry["ended_at"] for entry in world.incidents()] == [""]
     world.run(300.0)
     began, ended = world.longest_outage()
     (incident,) = world.incidents()
-    assert incident["seconds_without_writes"] == pytest.approx(ended - began, abs=PROBE)
+    assert incident["seconds_without_writes"] == pytest.approx(ended - began, abs=PROBE_SECONDS)
 
 
 def test_incident_report_shows_data_loss_even_if_the_event_history_missed_it(world):
     """A scheduler that is killed loses the events of its last second."""
-    world.switch_off("etcd-1", "etcd-2")
+    world.power_off_members("etcd-1", "etcd-2")
     world.run(400.0)
     stored = [event for event in world.history() if "data" not in event["about"]]
-    (incident,) = incidents(stored, world.ledger.saved_record, world.unix)
+    (incident,) = incidents(stored, world.ledger.saved_record, world.unix_time)
     assert incident["data_lost"]
-    assert [incident["data"]] == [one["data"] for one in world.incidents()]
+    assert [incident["data"]] == [entry["data"] for entry in world.incidents()]
 
 
 def test_incident_report_names_a_requested_restore_as_the_cause(tmp_path):
-    world = Watched(tmp_path, restore_from=True)
+    world = ObservedWorld(tmp_path, restore_from=True)
     world.operator.restore(over_living=True)
     world.run(90.0)
     assert [(incident["cause"], incident["data_lost"]) for incident in world.incidents()] == [
@@ -218,31 +223,31 @@ def test_incident_report_names_a_requested_restore_as_the_cause(tmp_path):
 
 
 def test_incident_report_names_an_unfinished_resize_as_the_cause(tmp_path):
-    world = Watched(tmp_path, agents=3)
+    world = ObservedWorld(tmp_path, agents=3)
     world.operator.resize(5)
-    world.fail_over()
+    world.fail_over_scheduler()
     (incident,) = world.incidents()
     assert incident["cause"] == "the cluster is growing from 3 to 5 members"
 
 
 def test_status_shows_the_command_to_run_and_no_countdown_if_an_operator_must_act(tmp_path):
-    world = Watched(tmp_path, auto_reseed=False)
-    world.switch_off("etcd-1", "etcd-2")
+    world = ObservedWorld(tmp_path, auto_reseed=False)
+    world.power_off_members("etcd-1", "etcd-2")
     world.run(15.0)
-    assert re.fullmatch("Now: .*etcd-mesos-ctl reseed.*", world.screen()[1])
+    assert re.fullmatch("Now: .*etcd-mesos-ctl reseed.*", world.status_lines()[1])
 
 
 def test_status_shows_a_dead_cluster_as_down_after_a_master_failover(world):
-    world.switch_off("etcd-1", "etcd-2", "etcd-3")
+    world.power_off_members("etcd-1", "etcd-2", "etcd-3")
     world.mesos.fail_over()
     for seconds in (20.0, 300.0):
         world.run(seconds)
         assert world.status()["phase"] == "recovering"
-        assert re.search("DOWN .* Clients cannot write: no member answers", world.screen()[0])
+        assert re.search("DOWN .* Clients cannot write: no member answers", world.status_lines()[0])
 
 
 def test_losing_the_master_or_the_scheduler_is_no_incident(world):
-    world.fail_over()
+    world.fail_over_scheduler()
     world.scheduler.pause()
     world.run(2.0)
     world.scheduler.resume()
@@ -253,16 +258,18 @@ def test_losing_the_master_or_the_scheduler_is_no_incident(world):
 
 
 def test_reseed_dry_run_and_status_list_the_same_unresponsive_members(world):
-    world.switch_off("etcd-1", "etcd-2")
+    world.power_off_members("etcd-1", "etcd-2")
     world.run(65.0)
-    silent = [one["member"] for one in world.status()["findings"] if one["name"] == "silent"]
+    silent = [
+        finding["member"] for finding in world.status()["findings"] if finding["name"] == "silent"
+    ]
     plan = dry_run_of_reseed(world.scheduler.model, world.scheduler.now)
     assert silent == plan["may_serve"] == ["etcd-1", "etcd-2"]
     assert (plan["in_reach"], plan["proven_once_held"]) == (["etcd-3"], False)
     assert all(re.search(r"silent for 6\d s", line) for line in plan["lines"][:2])
 
 
-def restart_two(world):
+def restart_two_members(world):
     for number in (1, 2):
         world.scheduler.post(RestartAsked(number=number, member=f"etcd-{number}"))
 
@@ -273,34 +280,34 @@ def roll_out(world):
     world.scheduler.post(RolloutAsked(number=1, action="start"))
 
 
-PLANNED = {
+PLANNED_OPERATIONS = {
     "rollout": roll_out,
-    "restarting": restart_two,
+    "restarting": restart_two_members,
     "replacing": lambda world: world.operator.replace(0),
     "adding": lambda world: world.operator.apply_config(cluster_size=5),
     "freeing": lambda world: world.operator.defragment(),
 }
 
 
-@pytest.mark.parametrize("name", PLANNED)
+@pytest.mark.parametrize("name", PLANNED_OPERATIONS)
 def test_status_names_a_planned_operation_in_progress_and_shows_no_warning(tmp_path, name):
-    world = Watched(tmp_path, elected=False)
-    PLANNED[name](world)
+    world = ObservedWorld(tmp_path, elected=False)
+    PLANNED_OPERATIONS[name](world)
     earlier = len(world.history())
-    seen = list(world.statuses(60))
-    assert {status["verdict"]["state"] for status in seen} == {"healthy"}
-    assert [status["findings"] for status in seen if status["findings"]] == []
+    statuses = list(world.watch_status(60))
+    assert {status["verdict"]["state"] for status in statuses} == {"healthy"}
+    assert [status["findings"] for status in statuses if status["findings"]] == []
     assert [event["text"] for event in world.history()[earlier:] if event["warning"]] == []
-    doing = [status["next"]["text"] for status in seen if status["under_way"]]
-    assert {re.split("[ ,]", text)[0] for text in doing} == {name}
-    assert len({re.search(r"step \d of (\d)", text)[1] for text in doing}) == 1
-    assert seen[-1]["next"] is None
+    steps_in_progress = [status["next"]["text"] for status in statuses if status["under_way"]]
+    assert {re.split("[ ,]", text)[0] for text in steps_in_progress} == {name}
+    assert len({re.search(r"step \d of (\d)", text)[1] for text in steps_in_progress}) == 1
+    assert statuses[-1]["next"] is None
 
 
 def test_status_announces_each_step_of_a_rolling_update_before_it_starts(tmp_path):
-    world = Watched(tmp_path, elected=False)
+    world = ObservedWorld(tmp_path, elected=False)
     roll_out(world)
-    lines = [world.screen()[1] for _ in world.statuses(60)]
+    lines = [world.status_lines()[1] for _ in world.watch_status(60)]
     pattern = r"(Next|Now).*?: rollout, step (\d) of 3: update.*"
     steps = (re.sub(pattern, r"\1 \2", line) for line in lines if line)
     assert [key for key, _ in groupby(steps)] == [
@@ -314,9 +321,9 @@ def test_losing_a_member_during_a_planned_restart_is_reported_as_an_incident(wor
     assert world.clock.run_while(
         lambda: not world.scheduler.model.member_view("etcd-1").restart, deadline
     )
-    world.switch_off("etcd-1")
+    world.power_off_members("etcd-1")
     world.run(180.0)
-    assert [one["severity"] for one in world.incidents()] == ["at_risk"]
+    assert [incident["severity"] for incident in world.incidents()] == ["at_risk"]
 
 
 def test_shrinking_the_cluster_is_no_incident(world):
@@ -327,7 +334,7 @@ def test_shrinking_the_cluster_is_no_incident(world):
 
 @pytest.mark.parametrize("size", [2, 3, 4])
 def test_moving_the_leader_logs_no_outage(tmp_path, size):
-    world = Watched(tmp_path, cluster_size=size)
+    world = ObservedWorld(tmp_path, cluster_size=size)
     earlier, leader = len(world.history()), world.status()["leader"]
     world.operator.move_leader()
     world.run(20.0)
@@ -341,13 +348,13 @@ def test_moving_the_leader_logs_no_outage(tmp_path, size):
 
 def test_status_warns_of_possible_data_loss_until_the_operator_acknowledges_it(world):
     """The warning and the acknowledgement both survive a failover, which repeats no event."""
-    world.switch_off("etcd-1", "etcd-2")
+    world.power_off_members("etcd-1", "etcd-2")
     world.run(400.0)
-    world.fail_over()
-    assert re.match("WARNING: the reseed at .* may have lost writes", world.screen()[1])
-    assert [one["name"] for one in world.status()["findings"]] == ["data_loss"]
+    world.fail_over_scheduler()
+    assert re.match("WARNING: the reseed at .* may have lost writes", world.status_lines()[1])
+    assert [finding["name"] for finding in world.status()["findings"]] == ["data_loss"]
     world.scheduler.post(AcknowledgeAsked(number=1, by="alice"))
-    world.fail_over()
+    world.fail_over_scheduler()
     assert (world.status()["data_loss"], world.status()["findings"]) == (None, [])
     texts = [event["text"] for event in world.history()]
     assert sum("reseeded from" in text for text in texts) == 1
@@ -358,30 +365,35 @@ def test_status_warns_of_possible_data_loss_until_the_operator_acknowledges_it(w
 @pytest.mark.parametrize("automatic", [True, False])
 def test_event_history_names_the_right_etcd_leader_across_a_restore(tmp_path, automatic):
     """The new cluster's terms are lower.  Only an automatic restore needs an acknowledgement."""
-    world = Watched(tmp_path, keeps_sandboxes=False, restore_automatic=automatic)
+    world = ObservedWorld(tmp_path, keeps_sandboxes=False, restore_automatic=automatic)
     for _ in range(3):
         world.operator.move_leader()
         world.run(10.0)
-    earlier, killed_at = len(world.history()), world.unix
+    earlier, killed_at = len(world.history()), world.unix_time
     for member in world.status()["members"]:
-        world.switch_off(member["name"])
+        world.power_off_members(member["name"])
         world.mesos.mark_agent_gone(member["hostname"])
     world.run(30.0)
     world.operator.restore()
     world.run(60.0)
-    none, new = (event for event in world.history()[earlier:] if event["kind"] == "leader")
-    assert (none["about"]["member"], new["about"]["member"]) == ("", world.status()["leader"])
-    assert unix(none["time"]) == pytest.approx(killed_at, abs=10)
+    no_leader, new_leader = (
+        event for event in world.history()[earlier:] if event["kind"] == "leader"
+    )
+    assert (no_leader["about"]["member"], new_leader["about"]["member"]) == (
+        "",
+        world.status()["leader"],
+    )
+    assert parse_time(no_leader["time"]) == pytest.approx(killed_at, abs=10)
     assert bool(world.status()["data_loss"]) is automatic
-    world.fail_over()
+    world.fail_over_scheduler()
     assert sum("data" in event["about"] for event in world.history()) == 1
 
 
 def test_status_fits_an_80_by_24_terminal_with_four_of_seven_members_down(tmp_path):
-    world = Watched(tmp_path, cluster_size=7, agents=7, change_log_interval=10.0)
-    world.switch_off("etcd-1", "etcd-2", "etcd-3", "etcd-4")
+    world = ObservedWorld(tmp_path, cluster_size=7, agents=7, change_log_interval=10.0)
+    world.power_off_members("etcd-1", "etcd-2", "etcd-3", "etcd-4")
     world.run(100.0)
-    lines = world.screen()
+    lines = world.status_lines()
     assert sum(len(line) // 81 + 1 for line in lines) < 24
     assert max(map(len, lines[:2])) <= 80
     assert any(line.endswith("more: run status -v") for line in lines)
@@ -401,6 +413,6 @@ def test_the_simulation_detects_a_deliberate_bug_in_the_reported_availability(
     world, monkeypatch, function, bug, lost
 ):
     monkeypatch.setattr(availability, function, bug)
-    world.switch_off(*lost)
+    world.power_off_members(*lost)
     with pytest.raises(Violation, match="the_headline_is_true"):
         world.run(30.0)

@@ -22,13 +22,13 @@ PREPARE_UPLOAD = c.PrepareUpload(origin=OWN_ORIGIN, generation=1, epoch=1, size=
 SERVED = evolve(make.SERVED, highest_revision=1)
 
 
-def name(hour: int = 12, origin: str = OWN_ORIGIN) -> str:
+def backup_name(hour: int = 12, origin: str = OWN_ORIGIN) -> str:
     return make_backup_name(f"20261122T{hour:02}0000Z", origin, 1, 1)
 
 
 def manifest(hour: int = 12, **changes: Any) -> Manifest:
     default = Manifest(
-        name=name(hour),
+        name=backup_name(hour),
         cluster="simulated",
         cluster_id="c1",
         generation=1,
@@ -57,7 +57,7 @@ def backup_requested(hour: int = 12, number: int = 1, kept: Kept | None = None) 
     fields: dict[str, Any] = {
         "task_id": f"etcd-{number}-1",
         "epoch": 1,
-        "name": name(hour),
+        "name": backup_name(hour),
         "way": UPLOAD_TARGET,
         "seconds": 60.0,
         "idle_seconds": 5.0,
@@ -68,8 +68,9 @@ def backup_requested(hour: int = 12, number: int = 1, kept: Kept | None = None) 
 
 
 def removed(hour: int = 9, origin: str = OWN_ORIGIN, **changes: Any) -> f.BackupRemoved:
+    """Return the fact that a backup is deleted, by default an old one that has a successor."""
     default = f.BackupRemoved(
-        name=name(hour, origin),
+        name=backup_name(hour, origin),
         age=7200.0,
         was_verified=True,
         abandoned=False,
@@ -79,6 +80,7 @@ def removed(hour: int = 9, origin: str = OWN_ORIGIN, **changes: Any) -> f.Backup
 
 
 def settled(**view: Any) -> f.Settled:
+    """Return the fact that ends a run, with these fields in the scheduler's view of the backups."""
     return make.settled(model=make.model(SERVED, "healthy", backups=BackupView(**view)))
 
 
@@ -87,7 +89,7 @@ ALL_LEARNERS = evolve(
     SERVED, members=tuple(evolve(member, role=Role.LEARNER) for member in SERVED.members)
 )
 KEPT = Kept(path="reseed/2/snapshot.db", sha256="ab", revision=1, term=1)
-ABANDONED = make.sent(c.AbandonBackup(name=name(12), way=UPLOAD_TARGET))
+ABANDONED = make.sent(c.AbandonBackup(name=backup_name(12), way=UPLOAD_TARGET))
 VERIFIED = make.stepped(e.BackupVerified(manifest=manifest()))
 RECORD_SAVED = make.stored(SERVED)
 

@@ -17,6 +17,7 @@ UNINSTALLS = f.LossAccepted(request="uninstall")
 def began(
     cluster: str, *keys: str, copies: tuple[f.Copy, ...] = (), majority: tuple[str, ...] = ()
 ) -> f.ClusterBegan:
+    """Return the fact that `cluster` starts with `keys`, while these `copies` of the data exist."""
     census = f.Census(now=20.0, copies=copies, majority=majority)
     return f.ClusterBegan(cluster=cluster, keys=frozenset(keys), census=census)
 

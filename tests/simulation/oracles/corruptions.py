@@ -23,13 +23,14 @@ def damaged(*numbers: int, voters: tuple[int, ...] = (1, 2, 3)) -> f.DamageChang
     )
 
 
-def marked(number: int, reseed: Reseed | None = None) -> f.Stored:
+def marked_corrupt(number: int, reseed: Reseed | None = None) -> f.Stored:
     """Return the save of a record that marks etcd-<number> as corrupt."""
     members = tuple(make.member(n, id=f"id-{n}", corrupt=n == number) for n in (1, 2, 3))
     return make.stored(evolve(make.SERVED, members=members, reseed=reseed))
 
 
-def hashed(*values: int) -> f.Stepped:
+def hashes_received(*values: int) -> f.Stepped:
+    """Return the step in which etcd-1, etcd-2 and so on report these hashes."""
     hashes = {
         f"etcd-{number}": DataHash(revision=1, compact_revision=0, value=value)
         for number, value in enumerate(values, 1)
@@ -43,15 +44,15 @@ ADDING = make.stored(
 SERVED = make.stored(make.SERVED)
 ALARM = Alarm("id-2", "CORRUPT")
 DISARM = make.sent(c.DisarmAlarm(member="etcd-2", client_url="http://b:1", alarm=ALARM))
-SEEDED = marked(1, evolve(reseedings.MEASURING, stage=ReseedStage.SEEDING, seed="etcd-1"))
+SEEDED = marked_corrupt(1, evolve(reseedings.MEASURING, stage=ReseedStage.SEEDING, seed="etcd-1"))
 NAMED = make.stepped(e.ReseedAsked(number=1, member="etcd-1"))
-REMOVED = (marked(1), make.sent(make.remove(1)))
+REMOVED = (marked_corrupt(1), make.sent(make.remove(1)))
 WRONG_BACKUP = evolve(backed_up.completed(), damaged_id="id-1")
 
 CASES = {
     "only_the_damaged_are_marked": (
-        (damaged(1), marked(1), damaged(1, 2), marked(3)),
-        (damaged(1), marked(2)),
+        (damaged(1), marked_corrupt(1), damaged(1, 2), marked_corrupt(3)),
+        (damaged(1), marked_corrupt(2)),
         "etcd-2 is marked as corrupt, but its data is intact",
     ),
     "alarms_outlast_the_damage": (
@@ -60,8 +61,8 @@ CASES = {
         "while id-1 votes with a wrong value",
     ),
     "disagreements_are_not_outvoted": (
-        (SERVED, damaged(1), hashed(7, 7), ADDING),
-        (SERVED, damaged(1), hashed(7, 8), ADDING),
+        (SERVED, damaged(1), hashes_received(7, 7), ADDING),
+        (SERVED, damaged(1), hashes_received(7, 8), ADDING),
         "etcd-4 is being added while the voters' data differs",
     ),
     "damaged_members_leave": (
@@ -75,8 +76,8 @@ CASES = {
         "an intact majority was available for comparison",
     ),
     "the_marked_are_no_seeds": (
-        (marked(1), NAMED, SEEDED),
-        (marked(1), SEEDED),
+        (marked_corrupt(1), NAMED, SEEDED),
+        (marked_corrupt(1), SEEDED),
         "etcd-1 is chosen as the seed member, but was marked as corrupt",
     ),
     "damaged_data_is_kept": (

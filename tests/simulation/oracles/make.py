@@ -38,7 +38,7 @@ STATE_WITHOUT_TASKS = MasterState(
 )
 
 
-def verdict(oracle: str, *facts: f.Fact, settings: Settings = SETTINGS) -> str:
+def violation_of(oracle: str, *facts: f.Fact, settings: Settings = SETTINGS) -> str:
     """Run one oracle over a trace, and return the violation's message, or "" if there is none."""
     (chosen,) = [candidate for candidate in registered() if candidate.name == oracle]
     judge = Judge(Ledger(settings), [chosen])

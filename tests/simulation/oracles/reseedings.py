@@ -57,13 +57,11 @@ def sent_to_executor(order: orders.Order) -> f.CommandSent:
     return make.sent(c.SendMessage(executor_id="x", agent_id="a", data=data))
 
 
-def reported(
-    number: int, standing: ExecutorState = ExecutorState.HELD, index: int = 8
-) -> f.Stepped:
+def reported(number: int, state: ExecutorState = ExecutorState.HELD, index: int = 8) -> f.Stepped:
     """Return the step in which the executor of etcd-<number> reports its state in the reseed."""
     saved = SavedSnapshot(sha256="ab", size=1, revision=5, applied_index=index, path="s")
     report = Report(
-        task_id=f"etcd-{number}-1", epoch=1, generation=2, standing=standing, snapshot=saved
+        task_id=f"etcd-{number}-1", epoch=1, generation=2, standing=state, snapshot=saved
     )
     event = e.ExecutorSaid(agent_id="a", executor_id="x", data=orders.encode(report))
     return make.stepped(event)

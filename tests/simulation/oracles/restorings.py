@@ -20,7 +20,7 @@ from tests.cluster.make import restored
 from tests.simulation.oracles import backed_up, make
 from tests.simulation.oracles.reseedings import sent_to_executor
 
-NAME = backed_up.name()
+NAME = backed_up.backup_name()
 POINT = RestorePoint(name=NAME, revision=1, taken_at=0.0, size=1, sha256="ab")
 CHOOSING = Restore(
     source=Source(),
@@ -101,7 +101,7 @@ def launched(record: Record) -> f.CommandSent:
     return make.sent(make.launch(record))
 
 
-def ended(
+def run_ended(
     options: Options = make.OPTIONS,
     record: Record = SERVED,
     phase: str = "lost",
@@ -111,7 +111,7 @@ def ended(
 ) -> f.Settled:
     """Return the end of a run in which all members died, and the operator requests restores."""
     record = evolve(record, restore=restore or record.restore)
-    dead = {task.id: status(task.id) for m in record.members for task in m.tasks}
+    dead = {task.id: failed_status(task.id) for m in record.members for task in m.tasks}
     model = make.model(record, phase, tasks=dead, settings=options.settings())
     return make.settled(
         record,
@@ -123,12 +123,12 @@ def ended(
     )
 
 
-def status(task_id: str) -> TaskStatus:
+def failed_status(task_id: str) -> TaskStatus:
     return TaskStatus(task_id=task_id, state=TaskState.FAILED, agent_id="a")
 
 
 AUTOMATIC = evolve(make.OPTIONS, restore_automatic=True)
-FROM = evolve(make.OPTIONS, restore_from=True)
+RESTORE_FROM = evolve(make.OPTIONS, restore_from=True)
 BEGINS = make.stepped(
     before=make.model(SERVED), after=make.model(restoring(CHOOSING)), save=restoring(CHOOSING)
 )
@@ -147,7 +147,7 @@ BEGUN = (*LOST, REQUESTED, BACKED_UP, stored(CHOOSING))
 SEEDED = (*BEGUN, CHECKED, stored(FETCHING, SEED), stored(SEEDING, SEED))
 RESTORED = (*SEEDED, restored(), started(), make.stored(NEW))
 
-UNDO_BACKUP = backed_up.name(13)
+UNDO_BACKUP = backed_up.backup_name(13)
 ROLLBACK = Reseed(
     generation=2,
     stage=ReseedStage.HOLDING,
@@ -192,7 +192,7 @@ CASES = {
     "older_ones_are_allowed": (
         (*BEGUN, CHECKED, stored(CHOSEN)),
         (*BEGUN, backed_up.completed(hour=13), CHECKED, stored(CHOSEN)),
-        f"but {backed_up.name(13)} is newer",
+        f"but {backed_up.backup_name(13)} is newer",
     ),
     "nothing_begins_empty": (
         (*BEGUN, stored(FETCHING, SEED), launched(restoring(FETCHING, SEED))),
@@ -237,9 +237,9 @@ CASES = {
 }
 """By oracle: a passing trace, a failing trace, and a part of the violation's message."""
 
-UNASKED = evolve(CHOOSING, by_operator=False)
-NEXT_YEAR = evolve(UNASKED, began=1e9)
-AGAIN = make.stored(evolve(NEW, restores=(evolve(COMPLETED, at=50.0),)))
+UNREQUESTED = evolve(CHOOSING, by_operator=False)
+NEXT_YEAR = evolve(UNREQUESTED, began=1e9)
+RESTORED_EARLIER = make.stored(evolve(NEW, restores=(evolve(COMPLETED, at=50.0),)))
 REFUSED = (
     ("only_the_lost_are_restored", (*DEAD, REQUESTED, BEGINS), "is not connected"),
     (
@@ -259,7 +259,7 @@ REFUSED = (
     ),
     (
         "restores_are_wanted",
-        (*LOST, stored(UNASKED)),
+        (*LOST, stored(UNREQUESTED)),
         "a lost cluster is restored without a request",
     ),
     (
@@ -299,7 +299,7 @@ REFUSED = (
     ),
     (
         "restores_are_wanted",
-        (make.stored(make.record()), stored(UNASKED)),
+        (make.stored(make.record()), stored(UNREQUESTED)),
         "a new cluster is restored from latest, which was not requested",
     ),
     (
@@ -314,12 +314,16 @@ REFUSED = (
     ),
     (
         "only_what_was_read_back_is_restored",
-        (*BEGUN, CHECKED, stored(evolve(CHOSEN, source=Source(name=backed_up.name(13))))),
+        (*BEGUN, CHECKED, stored(evolve(CHOSEN, source=Source(name=backed_up.backup_name(13))))),
         "was requested",
     ),
     (
         "older_ones_are_allowed",
-        (*BEGUN, CHECKED, stored(evolve(CHOSEN, refused={backed_up.name(13): "is damaged"}))),
+        (
+            *BEGUN,
+            CHECKED,
+            stored(evolve(CHOSEN, refused={backed_up.backup_name(13): "is damaged"})),
+        ),
         "is chosen for a restore instead of",
     ),
     ("nothing_begins_empty", (abandoned(), launched(make.LAUNCHING)), "is failed"),
@@ -368,13 +372,13 @@ REFUSED = (
         RESTORED,
         "etcd-4 is announced, but has not reported a new cluster ID",
     ),
-    ("it_ends_well", (ended(phase="restoring"),), "still restoring"),
+    ("it_ends_well", (run_ended(phase="restoring"),), "still restoring"),
     (
         "it_ends_well",
-        (ended(restorable=True),),
+        (run_ended(restorable=True),),
         "still lost, although the operator has a backup to restore",
     ),
-    ("it_ends_well", (ended(AUTOMATIC),), "still lost, although an automatic restore is due"),
+    ("it_ends_well", (run_ended(AUTOMATIC),), "still lost, although an automatic restore is due"),
 )
 """More failing traces, as (oracle, trace, part of the message)."""
 SURVIVOR = f.BackupCompleted(
@@ -391,8 +395,8 @@ ACCEPTED = (
     ("executors_obey_the_highest_epoch", (*SEEDED, started(epoch_seen=3))),
     ("the_removed_stay_out", (*BEGUN, abandoned())),
     ("only_the_lost_are_restored", (*LOST, REQUESTED, BEGINS)),
-    ("it_ends_well", (ended(),)),
-    ("it_ends_well", (ended(AUTOMATIC, restore=FAILED),)),
-    ("it_ends_well", (ended(FROM, make.record(restore=FAILED), "bootstrapping"),)),
+    ("it_ends_well", (run_ended(),)),
+    ("it_ends_well", (run_ended(AUTOMATIC, restore=FAILED),)),
+    ("it_ends_well", (run_ended(RESTORE_FROM, make.record(restore=FAILED), "bootstrapping"),)),
 )
 """More passing traces, as (oracle, trace)."""

@@ -42,7 +42,11 @@ EXCUSED = {
     "an operator asked for the backup": (RESTORES, *RESTORED),
     "it returned after the operator asked for a restore": (LATEST, *RESTORED),
     "the seed failed before clients used it": (began("c2", copies=(COPY,)), at_rest("c1", "k")),
-    "it was given up before": (*replaced(LONG_AWAY), began("c3", copies=(COPY,)), announced("c3")),
+    "an earlier recovery had already lost it": (
+        *replaced(LONG_AWAY),
+        began("c3", copies=(COPY,)),
+        announced("c3"),
+    ),
     "a cluster that was cut off took it": (
         began("c2", "k"),
         wrote("late", "c1", 3, at=30.0),
@@ -75,23 +79,27 @@ REFUSED = {
 def test_oracle_allows_data_loss_that_was_unavoidable_or_that_the_operator_accepted(
     why: str,
 ) -> None:
-    assert make.verdict(KEPT, *SERVES, *EXCUSED[why]) == ""
+    assert make.violation_of(KEPT, *SERVES, *EXCUSED[why]) == ""
 
 
-@pytest.mark.parametrize("says", REFUSED)
-def test_oracle_rejects_an_avoidable_loss_of_acknowledged_writes(says: str) -> None:
-    assert says in make.verdict(KEPT, *SERVES, *REFUSED[says])
+@pytest.mark.parametrize("message_part", REFUSED)
+def test_oracle_rejects_an_avoidable_loss_of_acknowledged_writes(message_part: str) -> None:
+    assert message_part in make.violation_of(KEPT, *SERVES, *REFUSED[message_part])
 
 
 @pytest.mark.parametrize("accepted", [ACCEPTED, evolve(ACCEPTED, member="etcd-1"), RESTORES])
 def test_oracle_rejects_data_loss_other_than_the_one_the_operator_accepted(accepted) -> None:
-    assert "1 of 1 acknowledged writes" in make.verdict(KEPT, *SERVES, accepted, *replaced(COPY))
-    assert "the last copy" in make.verdict("last_copies_are_kept", *SERVES, accepted, DESTROYED)
+    assert "1 of 1 acknowledged writes" in make.violation_of(
+        KEPT, *SERVES, accepted, *replaced(COPY)
+    )
+    assert "the last copy" in make.violation_of(
+        "last_copies_are_kept", *SERVES, accepted, DESTROYED
+    )
 
 
 def test_a_former_members_last_copy_must_stay_although_the_seed_once_had_the_write() -> None:
     reseeded = (*SERVES, began("c2", "k"), announced("c2"))
-    assert "the last copy" in make.verdict("last_copies_are_kept", *reseeded, FORMER)
+    assert "the last copy" in make.violation_of("last_copies_are_kept", *reseeded, FORMER)
 
 
 @pytest.mark.parametrize(("copy", "refused"), [(BRIEFLY_AWAY, False), (COPY, True)])
@@ -101,7 +109,8 @@ def test_oracle_rejects_an_automatic_restore_that_loses_writes_that_are_still_re
     settings = evolve(make.OPTIONS, restore_automatic=True).settings()
     restored = evolve(began("c2", copies=(copy,)), from_backup=True)
     assert (
-        bool(make.verdict(KEPT, *SERVES, restored, announced("c2"), settings=settings)) is refused
+        bool(make.violation_of(KEPT, *SERVES, restored, announced("c2"), settings=settings))
+        is refused
     )
 
 
@@ -111,13 +120,15 @@ def test_restoring_over_a_live_cluster_must_back_up_reachable_writes(
 ) -> None:
     restored = evolve(RESTORED[0], census=evolve(RESTORED[0].census, **excuse))
     facts = (*SERVES, f.LossAccepted(request="restore -over-living"), restored, announced("c2"))
-    assert bool(make.verdict(KEPT, *facts)) is not bool(excuse)
-    assert bool(make.verdict("last_copies_are_kept", *facts, DESTROYED)) is not bool(excuse)
+    assert bool(make.violation_of(KEPT, *facts)) is not bool(excuse)
+    assert bool(make.violation_of("last_copies_are_kept", *facts, DESTROYED)) is not bool(excuse)
 
 
 def test_a_revision_that_is_issued_twice_is_a_violation() -> None:
-    said = make.verdict("revisions_never_go_back", *SERVES, began("c2"), wrote("l", "c2", 2))
-    assert said == "revision 2 was issued twice: for k and for l"
+    message = make.violation_of(
+        "revisions_never_go_back", *SERVES, began("c2"), wrote("l", "c2", 2)
+    )
+    assert message == "revision 2 was issued twice: for k and for l"
 
 
 @pytest.mark.parametrize(("certified_by", "refused"), [(2, False), (1, True)])
@@ -127,5 +138,5 @@ def test_starting_etcd_with_a_former_schedulers_certificate_is_a_violation(
     certificate = evolve(make.command_received(certified_by, recorded=False), certifies=True)
     trace = (certificate, make.etcd_started(1, epoch=1, epoch_seen=2))
     settings = evolve(make.OPTIONS, tls=True).settings()
-    said = make.verdict("executors_obey_the_highest_epoch", *trace, settings=settings)
-    assert bool(said) is refused
+    message = make.violation_of("executors_obey_the_highest_epoch", *trace, settings=settings)
+    assert bool(message) is refused

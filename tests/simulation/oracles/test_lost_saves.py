@@ -12,30 +12,30 @@ LAUNCH = (make.stored(make.LAUNCHING), make.sent(make.launch()))
 
 
 def test_cluster_generation_numbers_may_skip_only_after_state_recovery() -> None:
-    assert make.verdict("served_is_for_ever", *rebuilt()) == ""
+    assert make.violation_of("served_is_for_ever", *rebuilt()) == ""
     later = make.stored(evolve(REBUILT, generation=201), process=2)
-    assert "201 begins after 101" in make.verdict("served_is_for_ever", *rebuilt(), later)
+    assert "201 begins after 101" in make.violation_of("served_is_for_ever", *rebuilt(), later)
 
 
 def test_oracle_rejects_rebuilt_scheduler_state_that_lists_a_running_member_as_dead() -> None:
     member = make.member(1)
     dead = evolve(member, tasks=(evolve(member.tasks[0], final_state="TASK_GONE"),))
     trace = (make.etcd_started(1), *rebuilt(evolve(REBUILT, members=(dead,))))
-    assert "etcd-1-1 has exited" in make.verdict("rebuilt_records_fit_what_runs", *trace)
+    assert "etcd-1-1 has exited" in make.violation_of("rebuilt_records_fit_what_runs", *trace)
 
 
 def test_a_task_id_forgotten_in_a_state_rollback_may_be_reused_once() -> None:
     trace = (*LAUNCH, f.RecordReplaced(record=make.record()), *LAUNCH)
-    assert make.verdict("launches_are_on_record", *trace) == ""
-    assert "a second time" in make.verdict("launches_are_on_record", *trace, *LAUNCH)
+    assert make.violation_of("launches_are_on_record", *trace) == ""
+    assert "a second time" in make.violation_of("launches_are_on_record", *trace, *LAUNCH)
 
 
 def test_reusing_a_known_task_id_after_a_state_rollback_is_a_violation() -> None:
     trace = (*LAUNCH, f.RecordReplaced(record=make.LAUNCHING), *LAUNCH)
-    assert "a second time" in make.verdict("launches_are_on_record", *trace)
+    assert "a second time" in make.violation_of("launches_are_on_record", *trace)
 
 
 def test_a_reused_task_id_is_detected_even_if_another_framework_ran_in_between() -> None:
     other = make.stored(evolve(make.LAUNCHING, framework_id="other"))
     trace = (*LAUNCH, f.RecordReplaced(record=None), other, f.RecordReplaced(record=make.LAUNCHING))
-    assert "a second time" in make.verdict("launches_are_on_record", *trace, *LAUNCH)
+    assert "a second time" in make.violation_of("launches_are_on_record", *trace, *LAUNCH)

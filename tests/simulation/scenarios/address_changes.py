@@ -11,14 +11,14 @@ from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.quorum_risks import healthy_cluster, run_until
 
 
-def cluster_with_writes(size: int, cores: Cores | None = None, **options: Any) -> World:
+def cluster_without_spare_agent(size: int, cores: Cores | None = None, **options: Any) -> World:
     """Return a cluster with some writes, and without a spare agent."""
     world = healthy_cluster(cores, size, size, keeps_sandboxes=True, ping_timeout=5.0, **options)
     world.run(10.0)
     return world
 
 
-def readdress(world: World, count: int, *, new_ids: bool = False) -> None:
+def change_addresses(world: World, count: int, *, new_ids: bool = False) -> None:
     """Reboot the last `count` machines that run executors, and give them new addresses."""
     unchanged = len(hosts_with_executors(world)) - count
     world.inject(AddressesChanged(pick=2 * unchanged + new_ids, seconds=5.0))
@@ -26,12 +26,12 @@ def readdress(world: World, count: int, *, new_ids: bool = False) -> None:
 
 def the_newest_copies_are_readdressed(cores: Cores | None = None) -> World:
     """The only member that keeps its address has missed some writes."""
-    world = cluster_with_writes(3, cores, reseed_timeout=40.0)
+    world = cluster_without_spare_agent(3, cores, reseed_timeout=40.0)
     behind, *others = hosts_with_executors(world)
     world.network.partition((behind,), tuple(others))
     written = world.workload.acknowledged
     run_until(world, lambda: world.workload.acknowledged >= written + 3)
-    readdress(world, 2)
+    change_addresses(world, 2)
     world.network.heal_all()
     world.run(100.0)
     return world

@@ -35,7 +35,7 @@ def the_leader_moves(cores: Cores | None = None) -> World:
     return world
 
 
-def every_second_is_fetched(cores: Cores | None = None) -> World:
+def data_is_fetched_for_every_second(cores: Cores | None = None) -> World:
     """The operator fetches the data as of every second, as if looking for the time of a mistake."""
     world = cluster_with_change_log(cores)
     for second in range(int(world.clock.now)):
@@ -97,7 +97,7 @@ def the_target_is_away_at_a_reopening(cores: Cores | None = None) -> World:
 
 ALL = (
     the_leader_moves,
-    every_second_is_fetched,
+    data_is_fetched_for_every_second,
     all_data_is_lost,
     the_survivor_lags,
     backups_follow_each_other,

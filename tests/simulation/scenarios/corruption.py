@@ -47,7 +47,7 @@ def run_until_marked_corrupt(world: World) -> None:
     run_until(world, lambda: any(member.corrupt for member in saved_record(world).members))
 
 
-def a_value_changes(cores: Cores | None = None, **options: Any) -> World:
+def a_value_is_corrupted(cores: Cores | None = None, **options: Any) -> World:
     world = cluster_with_comparisons(cores, **options)
     damage(etcd_of(world, DAMAGED))
     world.run(60.0)
@@ -63,7 +63,7 @@ def an_idle_member_loses_a_write(cores: Cores | None = None) -> World:
     return world
 
 
-def the_alarm_names_a_sound_member(cores: Cores | None = None, frozen_for: float = 0.0) -> World:
+def the_alarm_names_an_intact_member(cores: Cores | None = None, frozen_for: float = 0.0) -> World:
     """Raise CORRUPT for an intact member, and freeze the damaged one for `frozen_for` seconds."""
     world = cluster_with_comparisons(cores)
     damaged = etcd_of(world, DAMAGED)
@@ -77,7 +77,7 @@ def the_alarm_names_a_sound_member(cores: Cores | None = None, frozen_for: float
     return world
 
 
-def a_value_changes_before_a_backup(cores: Cores | None = None) -> World:
+def a_value_is_corrupted_before_a_backup(cores: Cores | None = None) -> World:
     """Damage the member that provides the backups, long before the next regular comparison."""
     world = cluster_with_comparisons(cores, compare_interval=300.0, backup_interval=1800.0)
     world.run(60.0)
@@ -114,7 +114,7 @@ def a_follower_dies_beside_a_damaged_leader(cores: Cores | None = None, **option
     return world
 
 
-def the_leader_loses_a_write(world: World) -> None:
+def make_the_leader_lose_a_write(world: World) -> None:
     """The client uses the other members, as the leader would answer with wrong revisions."""
     leader = next(
         process for process in world.etcd.processes if process.raft.leadership is not None
@@ -131,7 +131,7 @@ def a_wrong_history_is_stored(cores: Cores | None = None) -> World:
     """
     world = cluster_with_change_log(cores, compare_interval=60.0)
     world.run(40.0)
-    the_leader_loses_a_write(world)
+    make_the_leader_lose_a_write(world)
     world.run(20.0)
     return world
 

@@ -180,7 +180,7 @@ def _run_until_next_write(world: World) -> None:
 
 
 def all_members_hang(cores: Cores | None = None) -> World:
-    """Their executors still answer."""
+    """Every etcd is frozen, but the executors still respond."""
     world = _cluster_with_writes(cores, agents=3)
     _run_until_next_write(world)
     for process in world.etcd.processes:
@@ -253,7 +253,7 @@ def the_change_log_contradicts_the_tail(cores: Cores | None = None) -> World:
     return a_deposed_leader_survives(cores, change_log_interval=10.0)
 
 
-def nobody_looks_at_the_lost_writes(cores: Cores | None = None) -> World:
+def lost_writes_are_ignored_for_two_days(cores: Cores | None = None) -> World:
     """Writes that a reseed left behind are ignored for two days, and there is no backup target."""
     world = the_power_returns(cores, volume_size=4096.0)
     world.restart_schedulers(wall_clock=world.settings.wall_clock + 2 * 86400.0)
@@ -262,7 +262,7 @@ def nobody_looks_at_the_lost_writes(cores: Cores | None = None) -> World:
 
 
 def the_survivors_task_dies_twice(cores: Cores | None = None) -> World:
-    """By then the outage has lasted for longer than -reseed-timeout, and the backup is older."""
+    """The task dies after -reseed-timeout has passed, and the backup is older than its data."""
     world = _cluster_with_writes(
         cores, agents=4, keeps_sandboxes=True, auto_reseed=False, **RESTORES
     )
@@ -281,7 +281,7 @@ ALL = (
     a_deposed_leader_survives,
     a_deposed_leader_is_reseeded_and_the_others_return,
     the_change_log_contradicts_the_tail,
-    nobody_looks_at_the_lost_writes,
+    lost_writes_are_ignored_for_two_days,
     the_survivors_task_dies_twice,
     a_successor_lacks_the_flag,
     an_old_record_returns,

@@ -37,7 +37,7 @@ def the_agent_forgets_its_disks(cores=None, mount_disks=1):
 
 
 def the_neighbours_disk_is_offered_first(cores=None):
-    """That machine returns, and offers both disks as free."""
+    """The only member's machine returns, and its agent offers both disks as free."""
     world = the_agent_forgets_its_disks(cores)
     world.run(30.0)
     return world
@@ -58,7 +58,7 @@ def erase_own_disk(world):
             disk.delete(path)
 
 
-def the_neighbours_disk_takes_the_place_of_ours(cores=None, mount_disks=1):
+def the_neighbours_disk_replaces_the_members(cores=None, mount_disks=1):
     """The member's disk has failed, so the machine boots with the neighbour's in its place."""
     world = the_agent_forgets_its_disks(cores, mount_disks)
     erase_own_disk(world)

@@ -48,7 +48,7 @@ def lose_power_and_record(world: World, off: Iterable[str], back: Iterable[str])
         world.mesos.power_on(host)
 
 
-def reseed_without_two(world: World) -> list[str]:
+def reseed_without_two_members(world: World) -> list[str]:
     """Switch two members' machines off, wait for the new cluster, and return those machines."""
     former = member_hosts(world)[1:]
     for host in former:
@@ -68,7 +68,7 @@ def only_the_volumes_are_left(cores: Cores | None = None, **options: Any) -> Wor
 
 
 def the_operator_waits_for_advice(cores: Cores | None = None) -> World:
-    """A scheduler without the flag runs until the master has given up the agents' former IDs."""
+    """The scheduler runs without -rebuild-record until the master drops the agents' old IDs."""
     world = cluster_on_volumes(cores, agents=6)
     world.inject(PowerCut(pick=15, seconds=10.0))
     world.records.restore(None)
@@ -80,7 +80,7 @@ def the_operator_waits_for_advice(cores: Cores | None = None) -> World:
 def an_old_majority_returns_first(cores: Cores | None = None, agents: int = 3) -> World:
     """The volumes that return first belong to a cluster that a reseed has replaced."""
     world = cluster_on_volumes(cores, agents)
-    former = reseed_without_two(world)
+    former = reseed_without_two_members(world)
     current = member_hosts(world)
     lose_power_and_record(world, current, former)
     world.run(RESEED_TIMEOUT - 10.0)

@@ -26,7 +26,7 @@ def a_schedule_is_posted_again(cores: Cores | None = None) -> World:
     return world
 
 
-def nobody_asks_to_leave_a_machine(cores: Cores | None = None) -> World:
+def maintenance_without_an_inverse_offer(cores: Cores | None = None) -> World:
     """A member's machine is scheduled for maintenance, but Mesos sends no inverse offer."""
     world = healthy_cluster(cores, agents=6)
     world.inject(MachineScheduledSilently(pick=0, seconds=SCHEDULE_READ_SECONDS))
@@ -51,7 +51,7 @@ def a_machine_vanishes(cores: Cores | None = None) -> World:
     return world
 
 
-def users_meet_certificates(cores: Cores | None = None) -> World:
+def authentication_is_enabled_with_tls(cores: Cores | None = None) -> World:
     """etcd's authentication is enabled in a cluster that uses TLS, and stays enabled."""
     world = healthy_cluster(cores, agents=4, cluster_size=3, tls=True, etcd_user=True)
     world.operator.set_auth_enabled(True)

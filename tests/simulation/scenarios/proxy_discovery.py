@@ -14,14 +14,14 @@ from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.quorum_risks import healthy_cluster, run_until, saved_record
 
 
-def behind_a_proxy(cores: Cores | None = None, **options: Any) -> World:
+def cluster_behind_a_proxy(cores: Cores | None = None, **options: Any) -> World:
     """Return a healthy cluster that has acknowledged a write through the proxy."""
     world = healthy_cluster(cores, 4, cluster_size=3, proxy=True, reseed_timeout=10.0, **options)
-    assert next_write(world) == saved_record(world).cluster_id
+    assert cluster_of_next_write(world) == saved_record(world).cluster_id
     return world
 
 
-def next_write(world: World) -> str:
+def cluster_of_next_write(world: World) -> str:
     """Wait for a write through the proxy, and return the ID of the cluster that acknowledged it."""
     application = world.proxy.application
     previous = application.last_served
@@ -30,28 +30,28 @@ def next_write(world: World) -> str:
 
 
 def schedulers_swap_addresses(cores: Cores | None = None, **options: Any) -> World:
-    world = behind_a_proxy(cores, **options)
+    world = cluster_behind_a_proxy(cores, **options)
     assert world.inject(SchedulerAddressTaken(pick=0, seconds=10.0))
     world.run(20.0)
     return world
 
 
 def a_proxy_starts_without_a_record(cores: Cores | None = None) -> World:
-    world = behind_a_proxy(cores, proxy_has_admin_urls=True)
+    world = cluster_behind_a_proxy(cores, proxy_has_admin_urls=True)
     assert world.inject(ProxyRestartedWithoutRecord(pick=0, seconds=0.0))
     world.run(10.0)
     world.proxy.kill()  # the first one may have started before the scheduler
-    next_write(world)
+    cluster_of_next_write(world)
     return world
 
 
 def the_cluster_is_replaced_behind_a_firewall(
     cores: Cores | None = None, *, restore: bool = True
 ) -> World:
-    world = behind_a_proxy(cores, backup_interval=1800.0)
+    world = cluster_behind_a_proxy(cores, backup_interval=1800.0)
     run_until(world, lambda: bool(world.operator.restorable_backups()))
     former = saved_record(world).cluster_id
     assert world.inject(AdminPortBlocked(pick=int(restore), seconds=600.0))
     run_until(world, lambda: saved_record(world).cluster_id != former)
-    next_write(world)
+    cluster_of_next_write(world)
     return world

@@ -29,7 +29,7 @@ from etcdmesos.simulation.world import World
 from etcdmesos.statemachine.step import Command
 
 WAIT_DEADLINE = 400.0
-RESEEDS_WITHIN = 400.0
+RESEED_DEADLINE = 400.0
 """Seconds that cover Mesos's agent timeout plus the reseed timeout."""
 BEHIND, AHEAD = "etcd-1", "etcd-5"
 
@@ -115,10 +115,10 @@ def etcd_denies_all_probes(cores: Cores | None = None) -> World:
     The scheduler has no credentials.  The members keep serving for longer than a reseed would wait.
     """
     world = healthy_cluster(cores, agents=6)
-    world.inject(UsersSwitched(seconds=RESEEDS_WITHIN))
+    world.inject(UsersSwitched(seconds=RESEED_DEADLINE))
     run_until(world, lambda: all(p.raft.state.users for p in world.etcd.processes))
-    world.inject(NothingTold(seconds=RESEEDS_WITHIN))
-    world.run(RESEEDS_WITHIN)
+    world.inject(NothingTold(seconds=RESEED_DEADLINE))
+    world.run(RESEED_DEADLINE)
     assert saved_record(world).generation == 1
     return world
 
@@ -176,7 +176,7 @@ def a_member_dies_before_the_rollout(cores: Cores | None = None) -> World:
     return world
 
 
-def begin_a_rollout(world: World) -> None:
+def start_a_rollout(world: World) -> None:
     """Start a rollout that reduces the members' CPUs."""
     world.settings = evolve(world.settings, cpus=REDUCED_CPUS)
     world.scheduler.kill()
@@ -185,7 +185,7 @@ def begin_a_rollout(world: World) -> None:
 
 def undo_a_rollout(world: World) -> None:
     """Start a rollout, and undo it once it has changed a member."""
-    begin_a_rollout(world)
+    start_a_rollout(world)
     run_until(world, lambda: REDUCED_CPUS in cpus(world) and phase(world) == "healthy")
     world.operator.undo_rollout()
 
@@ -234,5 +234,5 @@ def _partition_during_removal(world: World, hosts: dict[str, str]) -> World:
             if other not in isolated:
                 world.network.cut(host, other)
     assert saved_record(world).change is not None
-    world.run(RESEEDS_WITHIN)
+    world.run(RESEED_DEADLINE)
     return world

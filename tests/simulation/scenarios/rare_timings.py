@@ -36,14 +36,14 @@ SHORT_WAIT_SECONDS = 10.0
 # While a member is added
 
 
-def two_are_dead(cores: Cores | None = None) -> World:
+def two_members_die(cores: Cores | None = None) -> World:
     world = healthy_cluster(cores, agents=8)
     _kill(world, "etcd-1", "etcd-2")
     world.run(100.0)
     return world
 
 
-def another_dies_when_one_is_added(cores: Cores | None = None) -> World:
+def a_voter_dies_while_a_member_is_added(cores: Cores | None = None) -> World:
     world = healthy_cluster(cores, agents=8)
     world.inject(VoterDiesAtChange(pick=1, seconds=SHORT_WAIT_SECONDS))
     _kill(world, "etcd-1")
@@ -60,7 +60,7 @@ def a_joiner_loses_its_agent(cores: Cores | None = None) -> World:
     return world
 
 
-def mesos_fails_over_while_one_is_added(cores: Cores | None = None) -> World:
+def mesos_fails_over_while_a_member_is_added(cores: Cores | None = None) -> World:
     """etcd responds slowly, so the offer for the new member is invalid when the response
     arrives."""
     world = healthy_cluster(cores, agents=6)
@@ -93,7 +93,7 @@ def members_find_each_other_late(cores: Cores | None = None) -> World:
     return world
 
 
-def machines_are_lost_with_what_was_launched(cores: Cores | None = None) -> World:
+def machines_are_lost_during_the_first_launch(cores: Cores | None = None) -> World:
     """Two of three machines lose power just as their tasks are launched.
 
     Their agents return with new IDs, so Mesos never reports what became of the tasks.
@@ -110,7 +110,7 @@ def machines_are_lost_with_what_was_launched(cores: Cores | None = None) -> Worl
     return world
 
 
-def what_was_given_up_comes_back(cores: Cores | None = None) -> World:
+def an_abandoned_bootstrap_returns(cores: Cores | None = None) -> World:
     """Members of an abandoned bootstrap return.
 
     Two of three members are cut off until another cluster serves.  Their executors hang when the
@@ -149,7 +149,7 @@ def _member_hosts(world: World) -> list[str]:
     return [agent for agent in world.mesos.agents if world.mesos.agent_id(agent) in ids]
 
 
-def a_quorum_is_lost_that_nobody_saw(cores: Cores | None = None) -> World:
+def quorum_is_lost_before_any_probe(cores: Cores | None = None) -> World:
     """The scheduler reaches no member before two of three are gone; the third does not answer."""
     world = _bootstrapping_world(cores)
     pairs = [(world.scheduler.host.name, agent) for agent in world.mesos.agents]
@@ -170,7 +170,7 @@ def a_quorum_is_lost_that_nobody_saw(cores: Cores | None = None) -> World:
 # During a reseed or restore
 
 
-def a_seed_finds_no_room(cores: Cores | None = None) -> World:
+def the_seeds_disk_is_full(cores: Cores | None = None) -> World:
     """The disk of the only survivor is full when a snapshot is restored there."""
     world = _cluster_of_three(cores)
 
@@ -226,7 +226,7 @@ def a_takeover_is_contested(cores: Cores | None = None) -> World:
     return world
 
 
-def the_record_is_out_of_reach(cores: Cores | None = None) -> World:
+def zookeeper_is_down_during_a_takeover(cores: Cores | None = None) -> World:
     """When a scheduler takes over, no ZooKeeper server answers for a while."""
     world = _cluster_of_three(cores, probe_interval=SHORT_WAIT_SECONDS)
     world.zookeeper.stop_servers()

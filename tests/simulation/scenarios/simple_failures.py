@@ -59,7 +59,7 @@ def a_third_dies_before_two_are_replaced(cores: Cores | None = None) -> World:
 
 
 def the_volume_of_a_removed_member_returns(cores: Cores | None = None) -> World:
-    """Its agent is the only one with room for the next member."""
+    """The removed member's agent is the only one with room for the next member."""
     world = healthy_cluster(cores, agents=3, cluster_size=3, volume_size=1024.0)
     world.mesos.power_off(executors_by_member(world)["etcd-1"].container.host.name)
     run_until(world, lambda: saved_record(world).member("etcd-1") is None)

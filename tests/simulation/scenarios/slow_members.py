@@ -35,7 +35,7 @@ def member_names(world: World) -> list[str]:
 
 
 def a_followers_disk_hangs(cores: Cores | None = None) -> World:
-    """The operator then asks for a restart of the other follower."""
+    """While one follower's disk hangs, the operator requests a restart of the other."""
     world = stable_cluster(cores)
     stuck, other = followers(world)
     delay_disks(world, [stuck.host], math.inf, UNTIL_HEALED)

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.simulation.simulated.etcd.contract import Cluster
-from tests.simulation.simulated.etcd.contract_real import Real
-from tests.simulation.simulated.etcd.contract_simulated import Simulated
+from tests.simulation.simulated.etcd.contract_real import RealEtcdCluster
+from tests.simulation.simulated.etcd.contract_simulated import SimulatedEtcdCluster
 from tests.support.real_etcd import VERSIONS
 
 
@@ -22,6 +22,8 @@ from tests.support.real_etcd import VERSIONS
 )
 def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]:
     kind, version = request.param
-    cluster = Simulated(version) if kind == "simulated" else Real(version, tmp_path)
+    cluster = (
+        SimulatedEtcdCluster(version) if kind == "simulated" else RealEtcdCluster(version, tmp_path)
+    )
     yield cluster
     cluster.close()

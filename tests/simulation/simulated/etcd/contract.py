@@ -77,7 +77,7 @@ class Cluster(Protocol):
     def move_leader(self, number: int, to: str) -> GatewayError | None: ...
     def disarm(self, number: int, member_id: str) -> object: ...
 
-    def switch_users(self, number: int, on: bool) -> None:
+    def set_auth_enabled(self, number: int, on: bool) -> None:
         """Enable or disable authentication.  All other calls are sent without credentials."""
         ...
 
@@ -112,13 +112,13 @@ def health(cluster: Cluster, number: int) -> MemberHealth:
     return answer
 
 
-def settled(cluster: Cluster, number: int) -> bool:
+def has_applied_all(cluster: Cluster, number: int) -> bool:
     """Return whether the member has applied all committed entries."""
     answer = health(cluster, number)
     return answer.applied_index == answer.commit_index
 
 
-def silent(cluster: Cluster, number: int) -> bool:
+def is_silent(cluster: Cluster, number: int) -> bool:
     """Return whether the member accepts connections but does not respond, even to Status."""
     answer = cluster.status(number, SILENCE_TIMEOUT)
     return isinstance(answer, GatewayError) and answer.outcome is Outcome.UNKNOWN
@@ -171,13 +171,13 @@ def wait_for_exit(cluster: Cluster, number: int) -> int:
     return status
 
 
-def error(answer: object) -> tuple[Outcome, str]:
+def failure_of(answer: object) -> tuple[Outcome, str]:
     """Assert that a call has failed, and return its outcome and message."""
     assert isinstance(answer, GatewayError), answer
     return answer.outcome, str(answer)
 
 
-def listed(answer: MemberList | GatewayError) -> tuple[ListedMember, ...]:
+def members_of(answer: MemberList | GatewayError) -> tuple[ListedMember, ...]:
     """Assert that a MemberList call has succeeded, and return the members."""
     assert isinstance(answer, MemberList), answer
     return answer.members

@@ -24,7 +24,7 @@ T = TypeVar("T")
 ROOT = "root:secret"
 
 
-class Real:
+class RealEtcdCluster:
     """Real etcd processes on loopback ports."""
 
     def __init__(self, version: str, folder: Path) -> None:
@@ -148,7 +148,7 @@ class Real:
         request = {"action": "DEACTIVATE", "memberID": str(int(member_id, 16)), "alarm": "NOSPACE"}
         return _value_or_error(lambda: self._gateway(number).call("/v3/maintenance/alarm", request))
 
-    def switch_users(self, number: int, on: bool) -> None:
+    def set_auth_enabled(self, number: int, on: bool) -> None:
         url = self._process(number).client_url
         if on and not self._has_root:
             enable_users(self.version, url, ROOT)

@@ -14,7 +14,7 @@ from tests.simulation.simulated.etcd.contract import CALL_TIMEOUT, ELECTION, HEA
 from tests.simulation.simulated.etcd.simulated import World
 
 
-class Simulated:
+class SimulatedEtcdCluster:
     """The simulated etcd."""
 
     def __init__(self, version: str, seed: int = 1) -> None:
@@ -68,13 +68,15 @@ class Simulated:
         self.world.etcd.check()
 
     def _call(
-        self, number: int, call: str, *arguments: Any, timeout: float | None = None, **more: Any
+        self, number: int, call: str, *arguments: Any, timeout: float | None = None, **options: Any
     ) -> Any:
         """Call the client method named `call` on a member, and return its value or error."""
         client = self.world.client_with_timeout(timeout or self.timeout)
         url = f"http://h{number}:2379"
-        return self.world.ask(
-            lambda *rest, **named: getattr(client, call)(url, *rest, **named), *arguments, **more
+        return self.world.call_and_wait(
+            lambda *rest, **keywords: getattr(client, call)(url, *rest, **keywords),
+            *arguments,
+            **options,
         )
 
     def status(self, number: int, timeout: float = CALL_TIMEOUT) -> MemberHealth | GatewayError:
@@ -109,10 +111,10 @@ class Simulated:
         alarms = self._call(number, "alarms")
         return [self._call(number, "disarm", alarm) for alarm in alarms]
 
-    def switch_users(self, number: int, on: bool) -> None:
+    def set_auth_enabled(self, number: int, on: bool) -> None:
         root = evolve(self.world.client_with_timeout(self.timeout), user=True)
         url = f"http://h{number}:2379"
-        assert self.world.ask(lambda done: root.set_auth_enabled(url, on, done)) is None
+        assert self.world.call_and_wait(lambda done: root.set_auth_enabled(url, on, done)) is None
 
     def snapshot(self, number: int) -> object:
         return self._call(number, "snapshot")

@@ -103,7 +103,7 @@ class Schedule:
             "snapshot_count": self.random.choice([100_000, 8]),
         }
         self.world.network.retransmit_probability = self.random.choice([0.0, 0.3])
-        self.watch = InvariantChecker(self.world)
+        self.checker = InvariantChecker(self.world)
         self.initial = range(self.size)
         for number in self.initial:
             self.world.start(number, self.initial, **self.options)
@@ -111,9 +111,10 @@ class Schedule:
         self.writes = 0
         self.faults = [
             self.kill, self.restart, self.restart, self.pause, self.resume, self.cut, self.heal,
-            self.stall, self.terminate, self.power, self.move_leader,
-            self.change_list, self.change_list, self.change_list, self.slow, self.crash_in_write,
-            self.change_twice,
+            self.stall_disk, self.terminate, self.switch_power, self.move_leader,
+            self.change_membership, self.change_membership, self.change_membership,
+            self.slow_down_link, self.crash_in_write,
+            self.change_membership_twice,
             self.crash_in_election,
         ]  # fmt: skip
 
@@ -122,11 +123,11 @@ class Schedule:
         for _ in range(actions):
             self.act()
             self.world.etcd.check()
-            self.watch.check_logs()
+            self.checker.check_logs()
         self.heal_everything()
         self.world.run(40.0)
-        self.watch.check_logs()
-        self.watch.check_acknowledged()
+        self.checker.check_logs()
+        self.checker.check_acknowledged()
 
     def act(self) -> None:
         """Send a few writes, maybe inject a fault, and advance the time."""
@@ -138,13 +139,13 @@ class Schedule:
             self.random.choice([0.001, 0.01, 0.1, 1.0, 3.0, 6.0]) * self.random.random() * 2
         )
 
-    def running(self) -> EtcdProcess | None:
+    def random_process(self) -> EtcdProcess | None:
         """Return a random running process, or None."""
         processes = self.world.etcd.processes
         return self.random.choice(processes) if processes else None
 
     def put(self) -> None:
-        process = self.running()
+        process = self.random_process()
         if process is None:
             return
         self.writes += 1
@@ -152,24 +153,24 @@ class Schedule:
 
         def done(answer: Any) -> None:
             if not isinstance(answer, GatewayError):
-                self.watch.acknowledged[key] = answer
+                self.checker.acknowledged[key] = answer
 
         self.world.client.put(process.options.client_url, key, done)
 
     def kill(self) -> None:
-        if process := self.running():
+        if process := self.random_process():
             process.kill()
 
     def terminate(self) -> None:
-        if process := self.running():
+        if process := self.random_process():
             process.terminate()
 
     def pause(self) -> None:
-        if process := self.running():
+        if process := self.random_process():
             process.pause()
 
     def resume(self) -> None:
-        if process := self.running():
+        if process := self.random_process():
             process.resume()
 
     def restart(self) -> None:
@@ -190,7 +191,7 @@ class Schedule:
         elif number < self.size:
             self.world.start(number, self.initial, **self.options)
 
-    def power(self) -> None:
+    def switch_power(self) -> None:
         host = self.random.choice(self.world.hosts.all())
         if host.up and self.random.random() < 0.5:
             host.power_off()
@@ -208,11 +209,11 @@ class Schedule:
     def heal(self) -> None:
         self.world.network.heal_all()
 
-    def stall(self) -> None:
+    def stall_disk(self) -> None:
         disk = self.random.choice(self.world.hosts.all()).disk
         disk.stalled_until = self.world.clock.now + self.random.random() * 4
 
-    def slow(self) -> None:
+    def slow_down_link(self) -> None:
         """Set a random delay between two hosts, which may outlast a whole election."""
         hosts = self.world.hosts.all()
         a, b = self.random.choice(hosts), self.random.choice(hosts)
@@ -240,32 +241,32 @@ class Schedule:
             return
         for host in self.world.hosts.all():
             host.disk.slowness = 100.0
-        self.slow()
-        self.slow()
+        self.slow_down_link()
+        self.slow_down_link()
         leader.kill()
         self.world.run(1.0 + 1.2 * self.random.random())
-        if voter := self.running():
+        if voter := self.random_process():
             voter.kill()
             self.start_again(voter)
         self.world.run(0.3)
         for host in self.world.hosts.all():
             host.disk.slowness = 1.0
 
-    def change_twice(self) -> None:
+    def change_membership_twice(self) -> None:
         """Request two membership changes at once, and then cut the network."""
-        self.change_list()
-        self.change_list()
+        self.change_membership()
+        self.change_membership()
         self.world.run(0.01 * self.random.random())
         self.cut()
 
     def move_leader(self) -> None:
         leader = self.world.leader()
-        target = self.running()
+        target = self.random_process()
         if leader is not None and target is not None and target.member_id:
             url = leader.options.client_url
             self.world.client.move_leader(url, f"{target.member_id:016x}", lambda _: None)
 
-    def change_list(self) -> None:
+    def change_membership(self) -> None:
         """Add a member, remove one, or promote the learners, at random."""
         leader = self.world.leader()
         if leader is None:

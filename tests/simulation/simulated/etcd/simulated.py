@@ -34,7 +34,7 @@ class World:
     def _add_to_trace(self, process: EtcdProcess, message: str) -> None:
         self.trace.append(f"{self.clock.now:.6f} {process.options.name} {message}")
 
-    def options(self, number: int, initial: Sequence[int] = (), **more: Any) -> EtcdOptions:
+    def options(self, number: int, initial: Sequence[int] = (), **keywords: Any) -> EtcdOptions:
         """Return the options that start member `number` on a host of its own."""
         return EtcdOptions(
             name=f"m{number}",
@@ -42,22 +42,22 @@ class World:
             peer_url=f"http://h{number}:2380",
             client_url=f"http://h{number}:2379",
             initial_cluster=",".join(f"m{n}=http://h{n}:2380" for n in initial),
-            **more,
+            **keywords,
         )
 
-    def start(self, number: int, initial: Sequence[int] = (), **more: Any) -> EtcdProcess:
+    def start(self, number: int, initial: Sequence[int] = (), **keywords: Any) -> EtcdProcess:
         """Start or restart member `number`."""
         name = f"h{number}"
         if name not in self.network.endpoints:
             self.hosts.add(name)
-        options = self.options(number, initial, **more)
+        options = self.options(number, initial, **keywords)
         process = self.etcd.start(self.hosts[name], options, self.version)
         self.processes[options.name] = process
         return process
 
-    def bootstrap(self, size: int, **more: Any) -> list[EtcdProcess]:
+    def bootstrap(self, size: int, **keywords: Any) -> list[EtcdProcess]:
         """Start a new cluster, and wait until every member serves."""
-        processes = [self.start(number, range(size), **more) for number in range(size)]
+        processes = [self.start(number, range(size), **keywords) for number in range(size)]
         self.until(lambda: all(process.ready for process in processes))
         return processes
 
@@ -70,10 +70,10 @@ class World:
         until = self.clock.now + seconds
         assert self.clock.run_while(lambda: not condition(), until), f"not within {seconds} s"
 
-    def ask(self, call: Callable[..., None], *arguments: Any, **more: Any) -> Any:
+    def call_and_wait(self, call: Callable[..., None], *arguments: Any, **keywords: Any) -> Any:
         """Make a client's call and wait for its value or GatewayError."""
         answers: list[Any] = []
-        call(*arguments, answers.append, **more)
+        call(*arguments, answers.append, **keywords)
         self.until(lambda: answers, 20.0)
         return answers[0]
 

@@ -27,8 +27,8 @@ class Echo:
 @pytest.fixture
 def network() -> Network:
     network = Network(Clock(), Random(1))
-    for party in ("a", "b", "c"):
-        network.add_endpoint(party)
+    for endpoint in ("a", "b", "c"):
+        network.add_endpoint(endpoint)
     return network
 
 
@@ -53,10 +53,10 @@ def test_callbacks_run_in_the_order_of_their_due_times() -> None:
 def test_clock_raises_an_error_on_an_endless_loop_of_callbacks() -> None:
     clock = Clock()
 
-    def again() -> None:
-        clock.call_after(0.0, again)
+    def reschedule() -> None:
+        clock.call_after(0.0, reschedule)
 
-    again()
+    reschedule()
     with pytest.raises(Runaway):
         clock.run_until(1.0, calls_max=1000)
 
@@ -69,7 +69,7 @@ def test_cutting_a_link_drops_new_messages_and_those_in_transit(network: Network
     seen: list[str] = []
     network.deliver("a", "b", seen.append, "before")
     network.clock.run_until(1.0)
-    network.deliver("a", "b", seen.append, "under way")
+    network.deliver("a", "b", seen.append, "in transit")
     network.cut("a", "b", one_way=True)
     network.deliver("a", "b", seen.append, "cut")
     network.deliver("b", "a", seen.append, "the other way")

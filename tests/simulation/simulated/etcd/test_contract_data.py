@@ -12,12 +12,12 @@ from etcdmesos.simulation.simulated.etcd import Version
 from tests.simulation.simulated.etcd.contract import (
     Cluster,
     bootstrap,
-    error,
+    failure_of,
     health,
+    is_silent,
     leader_of,
-    listed,
+    members_of,
     serves,
-    silent,
     until,
     wait_for_exit,
 )
@@ -28,18 +28,18 @@ def test_a_new_cluster_token_changes_the_ids_only_if_the_member_has_no_data(
 ) -> None:
     cluster.start(0, [0], token="one")
     until(cluster, lambda: serves(cluster, 0))
-    one = health(cluster, 0)
+    first = health(cluster, 0)
     cluster.kill(0)
     cluster.start(0, [0], token="ignored where there is data")
     until(cluster, lambda: serves(cluster, 0))
-    assert health(cluster, 0).cluster_id == one.cluster_id
+    assert health(cluster, 0).cluster_id == first.cluster_id
     cluster.kill(0)
     cluster.wipe(0)
     cluster.start(0, [0], token="two")
     until(cluster, lambda: serves(cluster, 0))
-    two = health(cluster, 0)
-    assert two.member_id != one.member_id
-    assert two.cluster_id != one.cluster_id
+    second = health(cluster, 0)
+    assert second.member_id != first.member_id
+    assert second.cluster_id != first.cluster_id
 
 
 def test_a_member_with_a_wiped_data_directory_cannot_rejoin_its_cluster(
@@ -87,15 +87,15 @@ def test_restoring_a_snapshot_with_a_new_cluster_token_creates_a_separate_cluste
     assert seed.cluster_id != old.cluster_id
     assert seed.member_id != old.member_id
     assert seed.revision == 3
-    assert [member.name for member in listed(cluster.members(0, linearizable=True))] == ["m0"]
+    assert [member.name for member in members_of(cluster.members(0, linearizable=True))] == ["m0"]
     assert cluster.get(0, "b", serializable=False) == 3
     assert cluster.put(0, "c") == 4
     # An old member that returns finds no peer of its own cluster.
     cluster.start(1, range(3))
-    until(cluster, lambda: silent(cluster, 1))
-    assert silent(cluster, 1)
+    until(cluster, lambda: is_silent(cluster, 1))
+    assert is_silent(cluster, 1)
     assert cluster.exit_status(1) is None
-    assert len(listed(cluster.members(0, linearizable=True))) == 1
+    assert len(members_of(cluster.members(0, linearizable=True))) == 1
     cluster.kill(1)
     learner = cluster.add(0, 2)
     assert isinstance(learner, ListedMember)
@@ -106,7 +106,7 @@ def test_restoring_a_snapshot_with_a_new_cluster_token_creates_a_separate_cluste
     # publish again.
     until(cluster, lambda: cluster.promote(0, learner.id) is None)
     until(cluster, lambda: cluster.progress(0) is None)
-    names = [member.name for member in listed(cluster.members(0, linearizable=True))]
+    names = [member.name for member in members_of(cluster.members(0, linearizable=True))]
     assert sorted(names) == ["m0", "m2"]
 
 
@@ -129,7 +129,7 @@ def test_a_snapshot_can_be_restored_under_a_new_name_and_address(cluster: Cluste
     seed = health(cluster, 8)
     assert seed.cluster_id != old.cluster_id
     assert seed.revision == 3 + bump
-    assert [member.name for member in listed(cluster.members(8, linearizable=True))] == ["m8"]
+    assert [member.name for member in members_of(cluster.members(8, linearizable=True))] == ["m8"]
     assert cluster.get(8, "b", serializable=False) == 3
     assert cluster.get(8, "missing", serializable=False) == 0
     assert cluster.put(8, "c") == 4 + bump
@@ -149,7 +149,7 @@ def test_force_new_cluster_keeps_the_cluster_id(cluster: Cluster) -> None:
     until(cluster, lambda: serves(cluster, 1))
     forced = health(cluster, 1)
     assert (forced.cluster_id, forced.member_id) == (old.cluster_id, old.member_id)
-    assert [member.name for member in listed(cluster.members(1, linearizable=True))] == ["m1"]
+    assert [member.name for member in members_of(cluster.members(1, linearizable=True))] == ["m1"]
     # The backend had been written, so nothing is missing even if raft's log is cut short.
     assert cluster.get(1, "k39", serializable=False) == 41
     assert cluster.put(1, "new") == 42
@@ -194,8 +194,8 @@ def test_an_exceeded_quota_rejects_writes_but_not_reads_or_progress_probes(
 
     until(cluster, refused)
     no_space = Outcome.REFUSED, "etcdserver: mvcc: database space exceeded"
-    assert error(answers[-1])[1] == no_space[1]
-    assert error(cluster.put(0, "small"))[1] == no_space[1]
+    assert failure_of(answers[-1])[1] == no_space[1]
+    assert failure_of(cluster.put(0, "small"))[1] == no_space[1]
     full = health(cluster, 0)
     assert full.alarms == (Alarm(full.member_id, "NOSPACE"),)
     assert full.is_serving_voter
@@ -204,5 +204,5 @@ def test_an_exceeded_quota_rejects_writes_but_not_reads_or_progress_probes(
     assert cluster.get(0, "k0", serializable=False) == 2
     cluster.disarm(0, full.member_id)
     assert health(cluster, 0).alarms == ()
-    assert error(cluster.put(0, "again", 300_000))[1] == no_space[1]
+    assert failure_of(cluster.put(0, "again", 300_000))[1] == no_space[1]
     assert health(cluster, 0).alarms == full.alarms

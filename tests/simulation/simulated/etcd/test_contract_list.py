@@ -14,12 +14,12 @@ from tests.simulation.simulated.etcd.contract import (
     NOTICED_AFTER,
     Cluster,
     bootstrap,
-    error,
+    failure_of,
     health,
+    is_silent,
     leader_of,
-    listed,
+    members_of,
     serves,
-    silent,
     until,
     wait_for_exit,
 )
@@ -36,11 +36,11 @@ def test_a_learner_joins_and_is_promoted(cluster: Cluster) -> None:
     learner = cluster.add(0, 1)
     assert isinstance(learner, ListedMember)
     assert (learner.name, learner.learner) == ("", True)
-    assert error(cluster.add(0, 2)) == (
+    assert failure_of(cluster.add(0, 2)) == (
         Outcome.REFUSED,
         "etcdserver: too many learner members in cluster",
     )
-    assert error(cluster.promote(0, learner.id)) == (
+    assert failure_of(cluster.promote(0, learner.id)) == (
         Outcome.REFUSED,
         "etcdserver: can only promote a learner member which is in sync with leader",
     )
@@ -48,26 +48,30 @@ def test_a_learner_joins_and_is_promoted(cluster: Cluster) -> None:
     assert cluster.progress(0) is None
     cluster.start(1, [0, 1], state="existing")
     until(cluster, lambda: serves(cluster, 1))
-    one = health(cluster, 1)
-    assert (one.member_id, one.learner, one.is_serving_voter) == (learner.id, True, False)
-    not_here = Outcome.REFUSED, "etcdserver: rpc not supported for learner"
-    assert error(cluster.put(1, "no")) == not_here
-    assert error(cluster.members(1, linearizable=False)) == not_here
+    learner_health = health(cluster, 1)
+    assert (learner_health.member_id, learner_health.learner, learner_health.is_serving_voter) == (
+        learner.id,
+        True,
+        False,
+    )
+    unsupported = Outcome.REFUSED, "etcdserver: rpc not supported for learner"
+    assert failure_of(cluster.put(1, "no")) == unsupported
+    assert failure_of(cluster.members(1, linearizable=False)) == unsupported
     until(cluster, lambda: cluster.get(1, "k19", serializable=True) == 21)
     until(cluster, lambda: cluster.promote(0, learner.id) is None)
     until(cluster, lambda: health(cluster, 1).is_serving_voter)
-    assert error(cluster.promote(0, learner.id)) == (
+    assert failure_of(cluster.promote(0, learner.id)) == (
         Outcome.REFUSED,
         "etcdserver: can only promote a learner member",
     )
     names = {
-        member.name: member.learner for member in listed(cluster.members(1, linearizable=True))
+        member.name: member.learner for member in members_of(cluster.members(1, linearizable=True))
     }
     assert names == {"m0": False, "m1": False}
 
 
 def test_a_learner_keeps_reporting_a_dead_leader(cluster: Cluster) -> None:
-    """A learner never campaigns, so it never notices.  The leader it reports proves nothing."""
+    """A learner never campaigns, so it never notices.  Its reported leader proves nothing."""
     bootstrap(cluster, 1)
     learner = cluster.add(0, 1)
     assert isinstance(learner, ListedMember)
@@ -81,23 +85,23 @@ def test_a_learner_keeps_reporting_a_dead_leader(cluster: Cluster) -> None:
 NOT_FOUND = Outcome.REFUSED, "etcdserver: member not found"
 
 
-def forget(cluster: Cluster, asked: int, member: str) -> None:
+def remove_member(cluster: Cluster, via: int, member: str) -> None:
     """Remove `member` through member `asked`, with retries: an election may drop the proposal."""
 
     def gone() -> bool:
-        answer = cluster.remove(asked, member)
-        return answer is None or error(answer) == NOT_FOUND
+        answer = cluster.remove(via, member)
+        return answer is None or failure_of(answer) == NOT_FOUND
 
     until(cluster, gone)
 
 
-def add_learner(cluster: Cluster, asked: int, number: int) -> None:
-    """Add a learner, and ask again if there is no answer: raft may drop a proposal."""
+def add_learner(cluster: Cluster, via: int, number: int) -> None:
+    """Add a learner through member `via`, with retries: raft may drop a proposal."""
 
     def added() -> bool:
-        if any(member.learner for member in listed(cluster.members(asked, linearizable=False))):
+        if any(member.learner for member in members_of(cluster.members(via, linearizable=False))):
             return True
-        answer = cluster.add(asked, number)
+        answer = cluster.add(via, number)
         assert isinstance(answer, ListedMember) or answer.outcome is Outcome.UNKNOWN, answer
         return False
 
@@ -112,14 +116,14 @@ def test_membership_changes_need_connected_voters_and_removed_members_cannot_rej
     unhealthy = Outcome.REFUSED, "etcdserver: unhealthy cluster"
     answer = cluster.add(0, 5)
     if time.monotonic() - began < HEALTHY_AFTER - 1.0:
-        assert error(answer) == unhealthy, "not connected for long enough"
+        assert failure_of(answer) == unhealthy, "not connected for long enough"
     elif isinstance(answer, ListedMember):  # A busy machine took so long.
-        forget(cluster, 0, answer.id)
+        remove_member(cluster, 0, answer.id)
     cluster.wait(HEALTHY_AFTER)
-    assert error(cluster.remove(0, "00000000000000ff")) == NOT_FOUND
+    assert failure_of(cluster.remove(0, "00000000000000ff")) == NOT_FOUND
     taken = Outcome.REFUSED, "etcdserver: Peer URLs already exists"
     # Retry, because on a busy machine an election sometimes drops a proposal.
-    until(cluster, lambda: error(cluster.add(0, 1)) == taken)
+    until(cluster, lambda: failure_of(cluster.add(0, 1)) == taken)
     leader = leader_of(cluster, range(5))
     dead, removed, dead_too, last = ((leader + n) % 5 for n in range(1, 5))
     ids = [health(cluster, number).member_id for number in range(5)]
@@ -129,17 +133,17 @@ def test_membership_changes_need_connected_voters_and_removed_members_cannot_rej
     cluster.wait(NOTICED_AFTER)
     answer = cluster.add(leader, 5)
     if cluster.version.startswith("3.4"):
-        assert error(answer) == unhealthy
+        assert failure_of(answer) == unhealthy
     else:
         assert isinstance(answer, ListedMember)
-        forget(cluster, leader, answer.id)
-    forget(cluster, leader, ids[dead])
+        remove_member(cluster, leader, answer.id)
+    remove_member(cluster, leader, ids[dead])
 
     # One of four is removed while it runs, and exits.
-    forget(cluster, leader, ids[removed])
+    remove_member(cluster, leader, ids[removed])
     assert wait_for_exit(cluster, removed) == 0
     assert cluster.logged(removed, "the member has been permanently removed from the cluster")
-    assert error(cluster.remove(leader, ids[removed])) == NOT_FOUND
+    assert failure_of(cluster.remove(leader, ids[removed])) == NOT_FOUND
     cluster.start(removed, range(5))
     assert wait_for_exit(cluster, removed) in (
         (0,) if cluster.version.startswith("3.4") else (0, 1)
@@ -152,16 +156,16 @@ def test_membership_changes_need_connected_voters_and_removed_members_cannot_rej
     # One of three is dead: no version adds, because three of the four would have to be connected.
     cluster.kill(dead_too)
     cluster.wait(NOTICED_AFTER)
-    assert error(cluster.add(leader, 6)) == unhealthy
-    assert error(cluster.remove(leader, ids[last])) == unhealthy
-    forget(cluster, leader, ids[dead_too])
+    assert failure_of(cluster.add(leader, 6)) == unhealthy
+    assert failure_of(cluster.remove(leader, ids[last])) == unhealthy
+    remove_member(cluster, leader, ids[dead_too])
     add_learner(cluster, leader, 6)
     assert cluster.progress(leader) is None
 
     # Without quorum the refusal comes at once: the member that is asked looks at its own links.
     cluster.kill(last)
     until(cluster, lambda: health(cluster, leader).leader == "")
-    assert error(cluster.add(leader, 7)) == unhealthy
+    assert failure_of(cluster.add(leader, 7)) == unhealthy
 
 
 def test_member_killed_right_after_removing_its_only_peer_hangs_on_restart(
@@ -179,5 +183,5 @@ def test_member_killed_right_after_removing_its_only_peer_hangs_on_restart(
     assert wait_for_exit(cluster, 1 - last) == 0
     cluster.kill(last)
     cluster.start(last)
-    until(cluster, lambda: silent(cluster, last))
-    assert silent(cluster, last)
+    until(cluster, lambda: is_silent(cluster, last))
+    assert is_silent(cluster, last)

@@ -11,14 +11,14 @@ from tests.simulation.simulated.etcd.contract import (
     CALL_TIMEOUT,
     Cluster,
     bootstrap,
-    error,
+    failure_of,
+    has_applied_all,
     health,
+    is_silent,
     leader_of,
-    listed,
+    members_of,
     put_until_acknowledged,
     serves,
-    settled,
-    silent,
     until,
     wait_for_exit,
 )
@@ -28,7 +28,7 @@ def test_a_new_single_member_cluster_serves_reads_and_writes(cluster: Cluster) -
     """Status and writes work, and a progress probe does not change the revision."""
     bootstrap(cluster, 1)
     # The cluster's version is agreed on through raft, too, a moment after the first leader.
-    until(cluster, lambda: settled(cluster, 0))
+    until(cluster, lambda: has_applied_all(cluster, 0))
     before = health(cluster, 0)
     assert before.is_serving_voter
     assert before.leader == before.member_id
@@ -55,7 +55,7 @@ def test_a_killed_leader_is_replaced_and_catches_up_after_a_restart(cluster: Clu
     until(cluster, lambda: health(cluster, others[0]).leader not in ("", gone))
     revision = put_until_acknowledged(cluster, others[0], "b")
     assert health(cluster, others[0]).term > term
-    assert error(cluster.status(old))[0] is Outcome.UNREACHABLE
+    assert failure_of(cluster.status(old))[0] is Outcome.UNREACHABLE
     cluster.start(old, range(3))
     until(cluster, lambda: serves(cluster, old))
     until(cluster, lambda: cluster.get(old, "b", serializable=True) == revision)
@@ -76,21 +76,21 @@ def test_without_a_quorum_a_member_serves_only_local_requests(cluster: Cluster) 
     assert alone.revision == 4
     assert cluster.get(0, "k2", serializable=True) == 4
     cluster.timeout = 0.7
-    assert error(cluster.progress(0))[0] is Outcome.UNKNOWN
-    assert error(cluster.put(0, "lost"))[0] is Outcome.UNKNOWN
-    assert len(listed(cluster.members(0, linearizable=False))) == 3
+    assert failure_of(cluster.progress(0))[0] is Outcome.UNKNOWN
+    assert failure_of(cluster.put(0, "lost"))[0] is Outcome.UNKNOWN
+    assert len(members_of(cluster.members(0, linearizable=False))) == 3
     answer = cluster.members(0, linearizable=True)
     if cluster.version.startswith("3.4"):
-        assert len(listed(answer)) == 3
+        assert len(members_of(answer)) == 3
     else:
-        assert error(answer)[0] is Outcome.UNKNOWN
+        assert failure_of(answer)[0] is Outcome.UNKNOWN
     assert health(cluster, 0).term == alone.term
     cluster.snapshot(0)
     cluster.timeout = CALL_TIMEOUT
     cluster.kill(0)
     cluster.start(0, range(3))
-    until(cluster, lambda: silent(cluster, 0))
-    assert silent(cluster, 0)
+    until(cluster, lambda: is_silent(cluster, 0))
+    assert is_silent(cluster, 0)
     cluster.start(1, range(3))
     until(cluster, lambda: serves(cluster, 0) and serves(cluster, 1))
     assert cluster.get(1, "k2", serializable=False) == 4
@@ -105,7 +105,7 @@ def test_a_frozen_leader_is_replaced_and_resumes_as_a_follower(cluster: Cluster)
     old_id = health(cluster, old).member_id
     cluster.pause(old)
     until(cluster, lambda: health(cluster, other).leader not in ("", old_id))
-    assert silent(cluster, old)
+    assert is_silent(cluster, old)
     revision = put_until_acknowledged(cluster, other, "a")
     cluster.resume(old)
     until(cluster, lambda: serves(cluster, old) and health(cluster, old).leader != old_id)
@@ -119,9 +119,9 @@ def test_the_leader_transfers_its_leadership_on_request_and_on_sigterm(cluster: 
     new = (old + 1) % 3
     new_id = health(cluster, new).member_id
     refusal = Outcome.REFUSED, "etcdserver: not leader"
-    assert error(cluster.move_leader(new, new_id)) == refusal
+    assert failure_of(cluster.move_leader(new, new_id)) == refusal
     bad = Outcome.REFUSED, "etcdserver: bad leader transferee"
-    assert error(cluster.move_leader(old, "00000000000000ff")) == bad
+    assert failure_of(cluster.move_leader(old, "00000000000000ff")) == bad
     assert cluster.move_leader(old, new_id) is None
     until(cluster, lambda: leader_of(cluster, range(3)) == new)
     cluster.terminate(new)
@@ -135,19 +135,19 @@ def test_authentication_rejects_anonymous_requests_except_status(cluster: Cluste
     So without a quorum it times out instead of being rejected.
     """
     bootstrap(cluster, 3)
-    cluster.switch_users(0, True)
-    nobody = Outcome.REFUSED, "etcdserver: user name is empty"
+    cluster.set_auth_enabled(0, True)
+    denied = Outcome.REFUSED, "etcdserver: user name is empty"
     until(cluster, lambda: isinstance(cluster.get(1, "a", serializable=True), GatewayError))
-    assert error(cluster.get(1, "a", serializable=True)) == nobody
-    assert error(cluster.put(0, "a")) == nobody
-    assert error(cluster.get(0, "a", serializable=False)) == nobody
-    assert error(cluster.remove(0, health(cluster, 1).member_id)) == nobody
+    assert failure_of(cluster.get(1, "a", serializable=True)) == denied
+    assert failure_of(cluster.put(0, "a")) == denied
+    assert failure_of(cluster.get(0, "a", serializable=False)) == denied
+    assert failure_of(cluster.remove(0, health(cluster, 1).member_id)) == denied
     assert all(health(cluster, number).is_serving_voter for number in range(3))
-    cluster.switch_users(0, False)
+    cluster.set_auth_enabled(0, False)
     assert cluster.put(0, "a") == 2
-    cluster.switch_users(0, True)
+    cluster.set_auth_enabled(0, True)
     for number in (1, 2):
         cluster.kill(number)
     until(cluster, lambda: health(cluster, 0).leader == "")
     cluster.timeout = 0.7
-    assert error(cluster.get(0, "a", serializable=False))[0] is Outcome.UNKNOWN
+    assert failure_of(cluster.get(0, "a", serializable=False))[0] is Outcome.UNKNOWN

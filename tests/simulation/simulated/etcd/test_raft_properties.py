@@ -40,13 +40,13 @@ def test_votes_and_entries_are_on_disk_before_they_are_acknowledged(
     world: World
     counted = {"votes": 0, "appends": 0}
 
-    def directory_of(one: int) -> DataDirectory:
+    def directory_of(member_id: int) -> DataDirectory:
         # Search the disks, because a restarting process may not know its member ID yet.
         for host in world.hosts.all():
             directory = host.disk.read("/data")
-            if isinstance(directory, DataDirectory) and directory.member_id == one:
+            if isinstance(directory, DataDirectory) and directory.member_id == member_id:
                 return directory
-        raise AssertionError(f"{one:x} has no disk")
+        raise AssertionError(f"{member_id:x} has no disk")
 
     def vote(raft: Raft, sender: int, term: int, granted: bool, pre: bool) -> None:
         if granted and not pre:
@@ -78,9 +78,9 @@ def test_random_fault_runs_produce_many_elections_membership_changes_and_writes(
     for seed in range(20):
         schedule = Schedule(seed)
         schedule.run()
-        elections += len(schedule.watch.leaders)
-        acknowledged += len(schedule.watch.acknowledged)
-        entries = schedule.watch.applied.values()
+        elections += len(schedule.checker.leaders)
+        acknowledged += len(schedule.checker.acknowledged)
+        entries = schedule.checker.applied.values()
         changes += sum(e.kind in CONFIGURATION_KINDS and e.term > 1 for e in entries)
     assert elections > 60
     assert changes > 10
@@ -103,7 +103,7 @@ def test_the_trace_does_not_depend_on_pythons_hash_seed() -> None:
         "for seed in range(8):\n"
         "    schedule = Schedule(seed)\n"
         "    schedule.run()\n"
-        "    print('\\n'.join(schedule.world.trace), schedule.watch.acknowledged)\n"
+        "    print('\\n'.join(schedule.world.trace), schedule.checker.acknowledged)\n"
     )
     traces = {
         subprocess.run(

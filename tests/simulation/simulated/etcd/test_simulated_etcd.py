@@ -43,22 +43,22 @@ def test_a_write_whose_reply_is_lost_is_applied_with_an_unknown_outcome() -> Non
     world = World()
     world.bootstrap(3)
     world.network.fate = lambda message, *_: None if message is Message.REPLY else 0.0
-    answer = world.ask(world.client.put, url(0), "a")
+    answer = world.call_and_wait(world.client.put, url(0), "a")
     assert isinstance(answer, GatewayError)
     assert (answer.outcome, str(answer)) == (Outcome.UNKNOWN, "no answer within 2 s")
     world.network.fate = None
-    assert world.ask(world.client.get, url(1), "a") == 2
+    assert world.call_and_wait(world.client.get, url(1), "a") == 2
 
 
 def test_a_write_whose_request_is_lost_is_dropped_with_an_unknown_outcome() -> None:
     world = World()
     world.bootstrap(3)
     world.network.fate = lambda message, *_: None if message is Message.REQUEST else 0.0
-    answer = world.ask(world.client.put, url(0), "a")
+    answer = world.call_and_wait(world.client.put, url(0), "a")
     assert isinstance(answer, GatewayError)
     assert answer.outcome is Outcome.UNKNOWN
     world.network.fate = None
-    assert world.ask(world.client.get, url(1), "a") == 0
+    assert world.call_and_wait(world.client.get, url(1), "a") == 0
 
 
 def test_a_write_without_quorum_commits_when_quorum_comes_back() -> None:
@@ -77,7 +77,7 @@ def test_a_write_without_quorum_commits_when_quorum_comes_back() -> None:
         world.start(other)
     world.until(lambda: all(process.ready for process in world.processes.values()))
     world.run(3.0)
-    assert world.ask(world.client.get, url(others[0]), "late") == 2
+    assert world.call_and_wait(world.client.get, url(others[0]), "late") == 2
 
 
 def test_refused_unreachable_and_unanswered_calls_have_different_errors() -> None:
@@ -86,7 +86,7 @@ def test_refused_unreachable_and_unanswered_calls_have_different_errors() -> Non
     client = world.client
 
     def outcome() -> tuple[Outcome, str]:
-        answer = world.ask(client.status, url(0))
+        answer = world.call_and_wait(client.status, url(0))
         assert isinstance(answer, GatewayError)
         return answer.outcome, str(answer)
 
@@ -119,7 +119,7 @@ def test_only_the_first_of_two_concurrent_membership_changes_is_applied() -> Non
     world.run(3.0)
     assert [type(answer) for answer in answers] == [ListedMember, GatewayError]
     assert answers[1].outcome is Outcome.UNKNOWN
-    listed = world.ask(world.client.list_members, url(leader)).members
+    listed = world.call_and_wait(world.client.list_members, url(leader)).members
     assert sum(member.learner for member in listed) == 1
 
 
@@ -138,11 +138,11 @@ def test_a_leader_whose_disk_stalls_is_replaced() -> None:
     assert leader_and_followers(world)[0] in others
     world.run(3.0)
     assert world.processes[f"m{leader}"].raft.leadership is None
-    assert isinstance(world.ask(world.client.put, url(leader), "b"), int)
+    assert isinstance(world.call_and_wait(world.client.put, url(leader), "b"), int)
 
 
 def test_an_idle_leader_whose_disk_stalls_stays_the_leader() -> None:
-    """Nothing is written, so nothing waits."""
+    """The leader has nothing to write, so the stall does not delay its heartbeats."""
     world = World()
     world.bootstrap(3)
     leader, _ = leader_and_followers(world)
@@ -162,9 +162,9 @@ def test_without_pre_vote_a_member_back_from_a_partition_forces_a_new_election()
         world.run(20.0)
         world.network.heal_all()
         world.run(5.0)
-        now = world.leader()
-        assert now is not None
-        assert (now.raft.term > term) is deposed
+        current_leader = world.leader()
+        assert current_leader is not None
+        assert (current_leader.raft.term > term) is deposed
 
 
 def test_a_member_removed_during_a_partition_exits_only_after_the_partition_heals() -> None:
@@ -172,29 +172,29 @@ def test_a_member_removed_during_a_partition_exits_only_after_the_partition_heal
     world.bootstrap(3)
     world.run(6.0)
     leader, others = leader_and_followers(world)
-    gone = world.processes[f"m{others[0]}"]
-    world.network.isolate(gone.host.name)
+    removed = world.processes[f"m{others[0]}"]
+    world.network.isolate(removed.host.name)
     world.run(7.0)
-    member_id = hex_id(gone.member_id)
-    assert world.ask(world.client.remove_member, url(leader), member_id) is None
+    member_id = hex_id(removed.member_id)
+    assert world.call_and_wait(world.client.remove_member, url(leader), member_id) is None
     world.run(30.0)
-    assert gone.running
+    assert removed.running
     world.network.heal_all()
     world.run(1.0)
-    assert gone.status == 0
-    assert "permanently removed" in gone.log[-1]
+    assert removed.status == 0
+    assert "permanently removed" in removed.log[-1]
 
 
 def test_a_member_with_no_data_and_a_different_cluster_token_starts_a_second_cluster() -> None:
-    """Nothing in etcd prevents this."""
+    """etcd does nothing to prevent this."""
     world = World()
     world.bootstrap(1)
     other = world.start(5, [5], token="another")
     world.until(lambda: other.ready)
-    health = world.ask(world.client.status, url(5))
+    health = world.call_and_wait(world.client.status, url(5))
     assert isinstance(health, MemberHealth)
     assert health.is_serving_voter
-    assert health.cluster_id != world.ask(world.client.status, url(0)).cluster_id
+    assert health.cluster_id != world.call_and_wait(world.client.status, url(0)).cluster_id
 
 
 def test_a_process_on_another_members_directory_takes_that_members_id() -> None:
@@ -208,13 +208,13 @@ def test_a_process_on_another_members_directory_takes_that_members_id() -> None:
     directory = victim.host.disk.read("/data")
     assert isinstance(directory, DataDirectory)
     world.hosts["h9"].disk.write("/data", directory.copy())
-    thief = world.start(9, [9])
-    world.until(lambda: thief.ready)
-    assert thief.member_id == victim.member_id
-    assert isinstance(world.ask(world.client.put, url(9), "a"), int)
-    again = world.start(others[0])
+    impostor = world.start(9, [9])
+    world.until(lambda: impostor.ready)
+    assert impostor.member_id == victim.member_id
+    assert isinstance(world.call_and_wait(world.client.put, url(9), "a"), int)
+    restarted = world.start(others[0])
     world.run(5.0)
-    assert not again.ready or not thief.running
+    assert not restarted.ready or not impostor.running
 
 
 def test_two_etcd_processes_cannot_share_a_data_directory_or_port() -> None:
@@ -257,19 +257,19 @@ def test_a_damaged_directory_cannot_be_started() -> None:
     directory = process.host.disk.read("/data")
     assert isinstance(directory, DataDirectory)
     directory.damaged = True
-    again = world.start(0)
+    restarted = world.start(0)
     world.run(1.0)
-    assert again.status == 1
+    assert restarted.status == 1
 
 
-def restored(snapshot: Snapshot, version: str = "3.5.30", **more: Any) -> DataDirectory:
+def restore_snapshot(snapshot: Snapshot, version: str = "3.5.30", **options: Any) -> DataDirectory:
     return restore(
         snapshot,
         version=Version(version),
         name="m5",
         initial_cluster="m5=http://h5:2380",
         token="g2",
-        **more,
+        **options,
     )
 
 
@@ -277,14 +277,16 @@ def test_a_restore_bumps_revisions_only_if_the_version_supports_it() -> None:
     """3.4.23 does not know the flag."""
     world = World()
     world.bootstrap(1)
-    snapshot = world.ask(world.client.snapshot, url(0))
-    assert restored(snapshot, bump_revision=1000).state().revision == snapshot.revision + 1000
+    snapshot = world.call_and_wait(world.client.snapshot, url(0))
+    assert (
+        restore_snapshot(snapshot, bump_revision=1000).state().revision == snapshot.revision + 1000
+    )
     with pytest.raises(OfflineFailure, match="unknown flag"):
-        restored(snapshot, "3.4.23", bump_revision=1000)
+        restore_snapshot(snapshot, "3.4.23", bump_revision=1000)
 
 
 def test_a_member_that_joins_by_raft_snapshot_often_serves_clients_only_after_a_delay() -> None:
-    """Its published attributes arrive inside the snapshot, so it publishes again after a timeout.
+    """The snapshot contains the member's attributes, so it publishes them again after a timeout.
 
     Meanwhile it is listed by name and votes.  That took 7 s with real etcd 3.4.23 and 3.5.30.
     """
@@ -292,16 +294,16 @@ def test_a_member_that_joins_by_raft_snapshot_often_serves_clients_only_after_a_
     for seed in range(20):
         world = World(seed)
         world.bootstrap(1)
-        snapshot = world.ask(world.client.snapshot, url(0))
+        snapshot = world.call_and_wait(world.client.snapshot, url(0))
         world.hosts.add("h5")
-        world.hosts["h5"].disk.write("/data", restored(snapshot))
+        world.hosts["h5"].disk.write("/data", restore_snapshot(snapshot))
         world.start(5)
         world.until(lambda world=world: world.processes["m5"].ready)  # type: ignore[misc]
-        learner = world.ask(world.client.add_member, url(5), ("http://h6:2380",))
+        learner = world.call_and_wait(world.client.add_member, url(5), ("http://h6:2380",))
         joined = world.start(6, [5, 6], initial_cluster_state="existing")
         world.run(1.0)
-        assert world.ask(world.client.promote, url(5), learner.id) is None
-        names = [m.name for m in world.ask(world.client.list_members, url(5)).members]
+        assert world.call_and_wait(world.client.promote, url(5), learner.id) is None
+        names = [m.name for m in world.call_and_wait(world.client.list_members, url(5)).members]
         assert sorted(names) == ["m5", "m6"]
         late += not joined.ready
         world.run(8.0)
@@ -315,8 +317,8 @@ def test_a_leader_that_removes_its_only_peer_serves_alone_at_once() -> None:
     world.run(6.0)
     leader, others = leader_and_followers(world)
     member_id = hex_id(world.processes[f"m{others[0]}"].member_id)
-    assert world.ask(world.client.remove_member, url(leader), member_id) is None
-    assert world.ask(world.client.prove_progress, url(leader)) is None
+    assert world.call_and_wait(world.client.remove_member, url(leader), member_id) is None
+    assert world.call_and_wait(world.client.prove_progress, url(leader)) is None
 
 
 def test_a_member_removal_survives_sigkill_only_once_another_raft_entry_is_committed() -> None:
@@ -331,13 +333,13 @@ def test_a_member_removal_survives_sigkill_only_once_another_raft_entry_is_commi
         world.run(6.0)
         leader, others = leader_and_followers(world)
         member_id = hex_id(world.processes[f"m{others[0]}"].member_id)
-        assert world.ask(world.client.remove_member, url(leader), member_id) is None
+        assert world.call_and_wait(world.client.remove_member, url(leader), member_id) is None
         if probed:
-            assert world.ask(world.client.prove_progress, url(leader)) is None
+            assert world.call_and_wait(world.client.prove_progress, url(leader)) is None
         world.processes[f"m{leader}"].kill()
-        again = world.start(leader)
+        restarted = world.start(leader)
         world.run(10.0)
-        assert again.ready is probed
+        assert restarted.ready is probed
 
 
 def test_member_add_succeeds_until_the_leader_notices_that_a_follower_is_dead() -> None:
@@ -348,7 +350,7 @@ def test_member_add_succeeds_until_the_leader_notices_that_a_follower_is_dead() 
         leader, others = leader_and_followers(world)
         world.processes[f"m{others[0]}"].kill()
         world.run(pause)
-        answer = world.ask(world.client.add_member, url(leader), ("http://h5:2380",))
+        answer = world.call_and_wait(world.client.add_member, url(leader), ("http://h5:2380",))
         assert isinstance(answer, ListedMember) is passes
 
 
@@ -397,15 +399,15 @@ def test_hashing_blocks_a_member_for_a_second_per_million_keys() -> None:
     started_at = world.clock.now
     world.client_with_timeout(20.0).hash_at(url(leader), 0, hashes.append)
     world.run(0.1)
-    assert world.ask(world.client.put, url(follower), "a") == 2
-    status = world.ask(world.client.status, url(leader))
+    assert world.call_and_wait(world.client.put, url(follower), "a") == 2
+    status = world.call_and_wait(world.client.status, url(leader))
     assert status.database_blocked
     assert status.applied_index < status.commit_index
-    read = world.ask(world.client.get, url(leader), "a", serializable=True)
+    read = world.call_and_wait(world.client.get, url(leader), "a", serializable=True)
     assert isinstance(read, GatewayError)
     world.until(lambda: hashes)
     assert round(world.clock.now - started_at) == 9
-    assert world.ask(world.client.get, url(leader), "a") == 2
+    assert world.call_and_wait(world.client.get, url(leader), "a") == 2
 
 
 def test_a_new_member_receives_a_large_database_at_the_rate_of_the_link() -> None:
@@ -413,7 +415,7 @@ def test_a_new_member_receives_a_large_database_at_the_rate_of_the_link() -> Non
     world.etcd.bulk_data = BulkData(size=400_000_000, link_rate=10e6)
     world.bootstrap(3)
     world.run(6.0)
-    world.ask(world.client.add_member, url(0), ("http://h3:2380",))
+    world.call_and_wait(world.client.add_member, url(0), ("http://h3:2380",))
     learner = world.start(3, range(4), initial_cluster_state="existing")
     world.run(39.0)
     assert learner.receiving_snapshot

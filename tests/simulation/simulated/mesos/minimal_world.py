@@ -62,7 +62,7 @@ class EtcdPort:
             self._client.prove_progress(command.client_url, proved)
 
     def close(self) -> None:
-        """Nothing is held open."""
+        """Do nothing: this port has no open connection."""
 
 
 class MinimalWorld:
@@ -93,7 +93,7 @@ class MinimalWorld:
             wall_clock=UNIX_START,
             artifacts=Artifacts(executor_uri="http://s/e", etcd_uri="http://s/b", etcd_sha256="0"),
         )
-        self.place = MemoryBackend()
+        self.backend = MemoryBackend()
         self.mesos.start()
         self.start_scheduler()
 
@@ -103,7 +103,7 @@ class MinimalWorld:
             self.clock,
             CONTROLLER.step,
             CONTROLLER.start(self.settings),
-            ImmediateStore(MemoryStore(self.place)),
+            ImmediateStore(MemoryStore(self.backend)),
         )
         info = FrameworkInfo(name=self.settings.framework_name)
         port = self.mesos.scheduler_port(SCHEDULER, self.scheduler.post, info)
@@ -115,10 +115,17 @@ class MinimalWorld:
     def phase(self) -> str:
         return self.scheduler.model.phase
 
-    def until(self, phase: str, within: float) -> bool:
+    def run_until_phase(self, phase: str, within: float) -> bool:
         """Let time pass until the controller is in this phase."""
         return self.clock.run_while(lambda: self.phase != phase, self.clock.now + within)
 
     def run(self, seconds: float) -> None:
         """Let time pass."""
         self.clock.run_until(self.clock.now + seconds)
+
+
+def healthy_world(seed: int) -> MinimalWorld:
+    """Return a world whose cluster has become healthy."""
+    world = MinimalWorld(seed)
+    assert world.run_until_phase("healthy", within=60.0), world.phase
+    return world

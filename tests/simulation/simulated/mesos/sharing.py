@@ -42,8 +42,8 @@ class IdleExecutor:
 class SharedMesos:
     """One master, agents with room for a member of every cluster, and a scheduler for each."""
 
-    def __init__(self, seed: int, sizes: Sequence[int], agents: int, apart: float) -> None:
-        """Start one scheduler for each of `sizes`, at random times within `apart` seconds."""
+    def __init__(self, seed: int, sizes: Sequence[int], agents: int, start_spread: float) -> None:
+        """Start a scheduler for each of `sizes`, at random times within `start_spread` seconds."""
         self.random = Random(seed)
         self.clock = Clock()
         self.network = Network(self.clock, self.random)
@@ -58,11 +58,11 @@ class SharedMesos:
         )
         self.mesos.start()
         self.run(1.0)
-        self.held_longest = 0.0
+        self.longest_offer_hold = 0.0
         self.schedulers: list[Scheduler] = []
         for size in sizes:
-            self.clock.call_after(self.random.uniform(0.0, apart), self.start, size)
-        self.run(apart)
+            self.clock.call_after(self.random.uniform(0.0, start_spread), self.start, size)
+        self.run(start_spread)
 
     def start(self, size: int) -> Scheduler:
         """Start and return the scheduler of another cluster with `size` members."""
@@ -103,7 +103,7 @@ class SharedMesos:
         """Return whether all `schedulers` have launched, and track how long offers are held."""
         for scheduler in self.schedulers:
             for offer in scheduler.model.offers.values():
-                self.held_longest = max(self.held_longest, scheduler.now - offer.since)
+                self.longest_offer_hold = max(self.longest_offer_hold, scheduler.now - offer.since)
         return all(scheduler.model.counters.launched for scheduler in schedulers)
 
     def why(self) -> list[str]:

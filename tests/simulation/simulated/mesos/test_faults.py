@@ -14,7 +14,7 @@ STEPS = 25
 PAUSES = (0.05, 1.0, 5.0, 20.0)
 
 
-class Trouble:
+class FaultInjector:
     """Injects random faults into a simulated Mesos."""
 
     def __init__(self, world: MinimalWorld, seed: int) -> None:
@@ -82,13 +82,13 @@ class Trouble:
         self.world.scheduler.kill()
         self.world.start_scheduler()
 
-    def go(self) -> None:
+    def inject_one(self) -> None:
         """Inject one random fault, and advance the time."""
         self.random.choice(self.faults)()
         self.world.run(self.random.choice(PAUSES))
 
     def heal(self) -> None:
-        """Undo all that can be undone."""
+        """Undo every fault that can be undone."""
         world = self.world
         world.network.fate = None
         world.network.heal_all()
@@ -104,17 +104,17 @@ class Trouble:
 @pytest.mark.parametrize("seed", [*range(12), 148, 249])
 def test_simulated_mesos_stays_consistent_under_random_faults(seed: int) -> None:
     world = MinimalWorld(seed)
-    world.until("healthy", within=60.0)
-    trouble = Trouble(world, seed)
+    world.run_until_phase("healthy", within=60.0)
+    injector = FaultInjector(world, seed)
     for _ in range(STEPS):
-        trouble.go()
+        injector.inject_one()
         world.mesos.check()
         world.etcd.check()
-    trouble.heal()
-    assert world.clock.run_while(lambda: not whole(world), world.clock.now + 200.0)
+    injector.heal()
+    assert world.clock.run_while(lambda: not fully_connected(world), world.clock.now + 200.0)
 
 
-def whole(world: MinimalWorld) -> bool:
+def fully_connected(world: MinimalWorld) -> bool:
     """Return whether all agents are registered and the scheduler is subscribed."""
     mesos = world.mesos
     registered = [agent for agent in mesos.master.records.agents.values() if agent.connected]

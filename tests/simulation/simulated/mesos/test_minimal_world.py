@@ -5,25 +5,18 @@ from __future__ import annotations
 import pytest
 
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
-from tests.simulation.simulated.mesos.minimal_world import MinimalWorld
-
-
-def healthy(seed: int) -> MinimalWorld:
-    """Return a world whose cluster has become healthy."""
-    world = MinimalWorld(seed)
-    assert world.until("healthy", within=60.0), world.phase
-    return world
+from tests.simulation.simulated.mesos.minimal_world import healthy_world
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_a_cluster_of_three_becomes_healthy_on_three_hosts(seed: int) -> None:
-    world = healthy(seed)
+    world = healthy_world(seed)
     assert len({process.host.name for process in world.etcd.processes}) == 3
     world.etcd.check()
 
 
 def test_an_etcd_that_was_killed_is_started_again_in_place() -> None:
-    world = healthy(1)
+    world = healthy_world(1)
     task = world.scheduler.model.record.members[0].tasks[0].id
     executor = world.executors.find_by_task(task)
     assert executor is not None
@@ -37,7 +30,7 @@ def test_an_etcd_that_was_killed_is_started_again_in_place() -> None:
 
 
 def test_killing_an_executor_stops_its_etcd_and_keeps_its_data() -> None:
-    world = healthy(2)
+    world = healthy_world(2)
     member = world.scheduler.model.record.members[0]
     executor = world.executors.find_by_task(member.tasks[0].id)
     assert executor is not None
@@ -54,25 +47,25 @@ def test_killing_an_executor_stops_its_etcd_and_keeps_its_data() -> None:
 
 
 def test_the_cluster_is_healthy_again_after_a_master_failover() -> None:
-    world = healthy(3)
+    world = healthy_world(3)
     world.mesos.fail_over(down=5.0, agents_after=10.0)
-    assert world.until("recovering", within=1.0)
-    assert world.until("healthy", within=60.0), world.phase
+    assert world.run_until_phase("recovering", within=1.0)
+    assert world.run_until_phase("healthy", within=60.0), world.phase
     assert len(world.etcd.processes) == 3
 
 
 def test_a_new_scheduler_takes_the_cluster_over() -> None:
-    world = healthy(4)
+    world = healthy_world(4)
     world.scheduler.kill()
     world.run(3.0)
     world.start_scheduler()
-    assert world.until("healthy", within=60.0), world.phase
+    assert world.run_until_phase("healthy", within=60.0), world.phase
     assert len(world.etcd.processes) == 3
     assert world.scheduler.model.record.epoch == 2
 
 
 def test_the_cluster_is_healthy_after_all_agent_daemons_restart() -> None:
-    world = healthy(5)
+    world = healthy_world(5)
     for agent in world.mesos.agents:
         world.mesos.restart_agent(agent, down=1.0)
     world.run(60.0)

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from tests.simulation.simulated.mesos.sharing import SharedMesos
 
-WITHIN = 120.0
+PLACEMENT_SECONDS = 120.0
 """Seconds of virtual time within which all clusters must launch their members."""
 MAX_HOLD_SECONDS = 1.0
 """The longest time for which a scheduler may hold an unused offer."""
@@ -22,16 +22,16 @@ MAX_HOLD_SECONDS = 1.0
 def test_all_clusters_are_placed_if_there_is_room_for_all(
     seed: int, sizes: list[int], agents: int, together: bool
 ) -> None:
-    world = SharedMesos(seed, sizes, agents, apart=0.0 if together else 2.0)
-    assert world.run_until_placed(WITHIN), world.why()
-    assert world.held_longest < MAX_HOLD_SECONDS
+    world = SharedMesos(seed, sizes, agents, start_spread=0.0 if together else 2.0)
+    assert world.run_until_placed(PLACEMENT_SECONDS), world.why()
+    assert world.longest_offer_hold < MAX_HOLD_SECONDS
 
 
-@given(seed=st.integers(0, 10**6), gangs=st.integers(1, 6))
-def test_clusters_that_do_not_fit_do_not_block_one_that_fits(seed: int, gangs: int) -> None:
+@given(seed=st.integers(0, 10**6), oversized=st.integers(1, 6))
+def test_clusters_that_do_not_fit_do_not_block_one_that_fits(seed: int, oversized: int) -> None:
     """The clusters that lack an agent keep asking for offers for ever."""
-    world = SharedMesos(seed, [4] * gangs, agents=3, apart=0.5)
+    world = SharedMesos(seed, [4] * oversized, agents=3, start_spread=0.5)
     world.run(30.0)
     late = world.start(3)
-    assert world.run_until_placed(WITHIN, [late]), world.why()
-    assert world.held_longest < MAX_HOLD_SECONDS
+    assert world.run_until_placed(PLACEMENT_SECONDS, [late]), world.why()
+    assert world.longest_offer_hold < MAX_HOLD_SECONDS

@@ -18,11 +18,11 @@ from etcdmesos.simulation.simulated.zookeeper.record_store import Election
 from etcdmesos.simulation.simulated.zookeeper.service import ADDRESS, Create, Transaction, ZooKeeper
 from etcdmesos.statemachine.step import Event
 
-SESSION = 3.0
+SESSION_SECONDS = 3.0
 PATH = "/election"
 
 
-class Stand:
+class Ensemble:
     """A simulated ZooKeeper, with each contender on its own machine."""
 
     def __init__(self) -> None:
@@ -33,7 +33,7 @@ class Stand:
         self._channels = Channels(self.network)
         self.count = 0
 
-    def contender(self) -> Contender:
+    def add_contender(self) -> Contender:
         self.count += 1
         return Contender(self, self._channels, self.count)
 
@@ -44,94 +44,96 @@ class Stand:
 class Contender:
     """One scheduler's side of the election."""
 
-    def __init__(self, stand: Stand, channels: Channels, number: int) -> None:
+    def __init__(self, ensemble: Ensemble, channels: Channels, number: int) -> None:
         self.host = f"host-{number}"
-        stand.network.add_endpoint(self.host)
-        self.clock = ProcessClock(stand.clock)
-        self.client = Client(stand.service, channels, self.clock, self.host, number, SESSION)
-        self._heard: list[Event] = []
-        self._told = 0
+        ensemble.network.add_endpoint(self.host)
+        self.clock = ProcessClock(ensemble.clock)
+        self.client = Client(
+            ensemble.service, channels, self.clock, self.host, number, SESSION_SECONDS
+        )
+        self._events: list[Event] = []
+        self._events_read = 0
         self.client.start()
-        Election(self.client, self.clock, PATH, f"c{number}", self._heard.append).start()
-        stand.run(0.5)
+        Election(self.client, self.clock, PATH, f"c{number}", self._events.append).start()
+        ensemble.run(0.5)
 
-    def heard(self) -> list[type[Event]]:
+    def new_events(self) -> list[type[Event]]:
         """Return the types of the events received since the last call."""
-        new, self._told = self._heard[self._told :], len(self._heard)
+        new, self._events_read = self._events[self._events_read :], len(self._events)
         return [type(event) for event in new]
 
 
-def two() -> tuple[Stand, Contender, Contender]:
+def leader_and_standby() -> tuple[Ensemble, Contender, Contender]:
     """Return a ZooKeeper with an elected contender and a standby."""
-    stand = Stand()
-    first, second = stand.contender(), stand.contender()
-    assert (first.heard(), second.heard()) == ([LeadershipGained], [LeaderSeen])
-    return stand, first, second
+    ensemble = Ensemble()
+    first, second = ensemble.add_contender(), ensemble.add_contender()
+    assert (first.new_events(), second.new_events()) == ([LeadershipGained], [LeaderSeen])
+    return ensemble, first, second
 
 
 def test_the_standby_is_elected_as_soon_as_the_leader_closes_its_session() -> None:
-    stand, first, second = two()
-    stand.run(60.0)
-    assert (first.heard(), second.heard()) == ([], [])
+    ensemble, first, second = leader_and_standby()
+    ensemble.run(60.0)
+    assert (first.new_events(), second.new_events()) == ([], [])
     first.client.close()
-    stand.run(0.1)
-    assert second.heard() == [LeadershipGained]
+    ensemble.run(0.1)
+    assert second.new_events() == [LeadershipGained]
 
 
 def test_a_killed_leader_is_replaced_only_after_its_session_expires() -> None:
-    stand, first, second = two()
+    ensemble, first, second = leader_and_standby()
     first.client.abandon()
-    stand.run(SESSION - 1.0)
-    assert second.heard() == []
-    stand.run(3.0)
-    assert second.heard() == [LeadershipGained]
+    ensemble.run(SESSION_SECONDS - 1.0)
+    assert second.new_events() == []
+    ensemble.run(3.0)
+    assert second.new_events() == [LeadershipGained]
 
 
 def test_a_partitioned_leader_loses_leadership_before_the_standby_gains_it() -> None:
-    stand, first, second = two()
-    stand.network.cut(first.host, ADDRESS[0])
+    ensemble, first, second = leader_and_standby()
+    ensemble.network.cut(first.host, ADDRESS[0])
     lost_at = gained_at = None
-    said: list[type[Event]] = []
+    events: list[type[Event]] = []
     for _ in range(80):
-        stand.run(0.1)
-        said += first.heard()
-        lost_at = lost_at or (stand.clock.now if LeadershipLost in said else None)
-        gained_at = gained_at or (stand.clock.now if second.heard() else None)
-    assert said == [LeadershipSuspended, LeadershipLost]
+        ensemble.run(0.1)
+        events += first.new_events()
+        lost_at = lost_at or (ensemble.clock.now if LeadershipLost in events else None)
+        gained_at = gained_at or (ensemble.clock.now if second.new_events() else None)
+    assert events == [LeadershipSuspended, LeadershipLost]
     assert lost_at is not None
     assert gained_at is not None
     assert lost_at <= gained_at
-    stand.network.heal(first.host, ADDRESS[0])
-    stand.run(2.0)
-    assert first.heard() == [LeaderSeen]
+    ensemble.network.heal(first.host, ADDRESS[0])
+    ensemble.run(2.0)
+    assert first.new_events() == [LeaderSeen]
 
 
 def test_the_leading_scheduler_regains_leadership_after_a_short_partition() -> None:
-    stand, first, second = two()
-    stand.network.cut(first.host, ADDRESS[0])
-    stand.run(SESSION * 0.6)
-    stand.network.heal(first.host, ADDRESS[0])
-    stand.run(2.0)
-    assert first.heard() == [LeadershipSuspended, LeadershipGained]
-    assert second.heard() == []
+    ensemble, first, second = leader_and_standby()
+    ensemble.network.cut(first.host, ADDRESS[0])
+    ensemble.run(SESSION_SECONDS * 0.6)
+    ensemble.network.heal(first.host, ADDRESS[0])
+    ensemble.run(2.0)
+    assert first.new_events() == [LeadershipSuspended, LeadershipGained]
+    assert second.new_events() == []
 
 
 def test_sessions_survive_a_short_outage_of_all_servers() -> None:
-    stand, first, second = two()
-    stand.service.stop_servers()
-    stand.run(1.0)
-    stand.service.start_servers()
-    stand.run(2.0)
-    assert first.heard() == [LeadershipSuspended, LeadershipGained]
-    assert second.heard() == []
+    ensemble, first, second = leader_and_standby()
+    ensemble.service.stop_servers()
+    ensemble.run(1.0)
+    ensemble.service.start_servers()
+    ensemble.run(2.0)
+    assert first.new_events() == [LeadershipSuspended, LeadershipGained]
+    assert second.new_events() == []
 
 
 def test_a_frozen_leader_detects_its_expired_session_by_its_own_clock() -> None:
-    stand, first, second = two()
+    ensemble, first, second = leader_and_standby()
     first.clock.pause()
-    stand.run(60.0)
-    assert (first.heard(), second.heard()) == ([], [LeadershipGained])
+    ensemble.run(60.0)
+    assert (first.new_events(), second.new_events()) == ([], [LeadershipGained])
     first.clock.resume()
-    assert first.heard() == [LeadershipLost]
-    stand.run(2.0)
-    assert first.heard() == [LeaderSeen]
+    assert first.new_events() == [LeadershipLost]
+    ensemble.run(2.0)
+    assert first.new_events() == [LeaderSeen]
