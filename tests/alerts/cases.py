@@ -31,7 +31,12 @@ CLUSTER = Options(
     change_log_interval=10.0,
 )
 """The default simulated cluster, which has an active scheduler and a standby."""
-HOURS = {"minutes": 130, "probe_interval": 60.0, "session_timeout": 600.0, "write_pause": 600.0}
+LASTS_HOURS = {
+    "minutes": 130,
+    "probe_interval": 60.0,
+    "session_timeout": 600.0,
+    "write_pause": 600.0,
+}
 """Options for a case that lasts hours.  Few probes and writes keep it cheap."""
 FOR_EVER = 86400
 
@@ -49,11 +54,11 @@ class Case:
 CASES: dict[str, Case] = {}
 
 
-def shows(page: str, verdict: str, phase: str) -> bool:
+def page_shows_state(page: str, verdict: str, phase: str) -> bool:
     return f'{{verdict="{verdict}"}} 1' in page and f'{{phase="{phase}"}} 1' in page
 
 
-def simulated(verdict, phase, *, pages="", tickets="", minutes=6, **options):
+def simulated_case(verdict, phase, *, pages="", tickets="", minutes=6, **options):
     """Add a case whose function disturbs a simulated cluster, which is then scraped."""
 
     def add(disturb):
@@ -94,7 +99,9 @@ def _scrape_world(world: World, disturb, minutes: int, wanted: tuple[str, str]) 
     return Job(scrapes=scrapes, start=UNIX_START + start, interval=interval)
 
 
-def story(name, directives, verdict, phase, *, pages="", tickets="", minutes=6, proxies=()):
+def add_story_case(
+    name, directives, verdict, phase, *, pages="", tickets="", minutes=6, proxies=()
+):
     """Add a case in which the scheduler stays in the state that `directives` lead to."""
 
     def scrape() -> Job:
@@ -114,47 +121,49 @@ def power_off(world: World, count: int) -> None:
 # Schedulers, ZooKeeper and Mesos
 
 
-@simulated("healthy", "healthy", minutes=17)
+@simulated_case("healthy", "healthy", minutes=17)
 def active_and_standby(world):
     assert all(host.running for host in world.schedulers)
 
 
-@simulated("unknown", "recovering")
+@simulated_case("unknown", "recovering")
 def takeover(world):
     world.scheduler.kill()
 
 
-@simulated("healthy", "healthy", tickets="EtcdNoStandby")
+@simulated_case("healthy", "healthy", tickets="EtcdNoStandby")
 def standby_down(world):
     (standby,) = (host for host in world.schedulers if host is not world.scheduler)
     standby.supervised = False
     standby.kill()
 
 
-@simulated("healthy", "healthy", pages="EtcdNobodyActs")
+@simulated_case("healthy", "healthy", pages="EtcdNobodyActs")
 def all_schedulers_down(world):
     for host in world.schedulers:
         host.supervised = False
         host.kill()
 
 
-@simulated("unknown", "recovering", pages="EtcdNobodyActs", minutes=17)
+@simulated_case("unknown", "recovering", pages="EtcdNobodyActs", minutes=17)
 def zookeeper_down(world):
     world.inject(StoreAway(pick=0, seconds=FOR_EVER))
 
 
-@simulated("healthy", "recovering", tickets="EtcdSchedulerRecovering", minutes=12)
+@simulated_case("healthy", "recovering", tickets="EtcdSchedulerRecovering", minutes=12)
 def mesos_down(world):
     world.mesos.kill_master()
 
 
-@simulated("healthy", "recovering", tickets="EtcdSchedulerRecovering", minutes=12)
+@simulated_case("healthy", "recovering", tickets="EtcdSchedulerRecovering", minutes=12)
 def takeover_while_mesos_is_down(world):
     world.mesos.kill_master()
     world.scheduler.kill()
 
 
-@simulated("unknown", "degraded", pages="EtcdClusterDoesNotServe EtcdVerdictUnknown", minutes=10)
+@simulated_case(
+    "unknown", "degraded", pages="EtcdClusterDoesNotServe EtcdVerdictUnknown", minutes=10
+)
 def scheduler_cut_off_from_members(world):
     """For three minutes, this looks like the loss of all machines."""
     for member in world.scheduler.model.record.members:
@@ -164,12 +173,12 @@ def scheduler_cut_off_from_members(world):
 # Failures of members
 
 
-@simulated("at_risk", "reconfiguring", minutes=12)
+@simulated_case("at_risk", "reconfiguring", minutes=12)
 def member_replaced(world):
     power_off(world, 1)
 
 
-@simulated(
+@simulated_case(
     "at_risk",
     "degraded",
     pages="EtcdClusterAtRisk",
@@ -181,7 +190,7 @@ def member_cannot_be_replaced(world):
     power_off(world, 1)
 
 
-@simulated(
+@simulated_case(
     "down",
     "reseeding",
     pages="EtcdClusterDoesNotServe EtcdQuorumLost EtcdDataMayBeMissing",
@@ -191,19 +200,19 @@ def majority_lost(world):
     power_off(world, 2)
 
 
-@simulated("down", "recovering", pages="EtcdClusterDoesNotServe")
+@simulated_case("down", "recovering", pages="EtcdClusterDoesNotServe")
 def majority_lost_with_mesos_and_the_active_scheduler(world):
     power_off(world, 2)
     world.mesos.kill_master()
     world.scheduler.kill()
 
 
-@simulated("down", "lost", pages="EtcdClusterDoesNotServe EtcdQuorumLost")
+@simulated_case("down", "lost", pages="EtcdClusterDoesNotServe EtcdQuorumLost")
 def all_data_lost(world):
     lose_data(world, 3)
 
 
-@simulated(
+@simulated_case(
     "down",
     "restoring",
     pages="EtcdQuorumLost EtcdDataMayBeMissing",
@@ -214,17 +223,17 @@ def automatic_restore(world):
     lose_data(world, 3)
 
 
-@simulated("down", "healthy", pages="EtcdClusterDoesNotServe EtcdWritesRefused")
+@simulated_case("down", "healthy", pages="EtcdClusterDoesNotServe EtcdWritesRefused")
 def quota_reached(world):
     world.inject(SpaceAlarm(pick=0, seconds=FOR_EVER))
 
 
-@simulated("at_risk", "reconfiguring", pages="EtcdCorrupt", compare_interval=60.0)
+@simulated_case("at_risk", "reconfiguring", pages="EtcdCorrupt", compare_interval=60.0)
 def member_corrupt(world):
     world.inject(DataDiffers(pick=0, seconds=0.0))
 
 
-@simulated(
+@simulated_case(
     "starting",
     "bootstrapping",
     pages="EtcdDoesNotStart",
@@ -239,24 +248,24 @@ def too_few_agents_to_start(world):
 # Backups
 
 
-@simulated("healthy", "healthy", pages="EtcdChangeLogBehind", minutes=9)
+@simulated_case("healthy", "healthy", pages="EtcdChangeLogBehind", minutes=9)
 def change_log_not_stored(world):
     world.storage.refusing = True
 
 
-@simulated(
+@simulated_case(
     "healthy",
     "healthy",
     pages="EtcdWritesNotBackedUp",
     tickets="EtcdBackupsFail EtcdBackupsOld",
     change_log_interval=0.0,
-    **HOURS,
+    **LASTS_HOURS,
 )
 def backups_fail_without_a_change_log(world):
     world.storage.refusing = True
 
 
-@simulated("healthy", "healthy", pages="EtcdProtectionWeakened")
+@simulated_case("healthy", "healthy", pages="EtcdProtectionWeakened")
 def next_scheduler_takes_no_backups(world):
     world.restart_schedulers(backups=None)
 
@@ -264,56 +273,62 @@ def next_scheduler_takes_no_backups(world):
 # Planned work
 
 
-@simulated("healthy", "degraded")
+@simulated_case("healthy", "degraded")
 def rollout(world):
     OPERATIONS["rollout"].begin(world)
 
 
-@simulated("healthy", "degraded", tickets="EtcdNotComplete", minutes=17, agents=3)
+@simulated_case("healthy", "degraded", tickets="EtcdNotComplete", minutes=17, agents=3)
 def too_few_agents_to_grow(world):
     world.operator.resize(5)
 
 
-@simulated("down", "restoring", tickets="EtcdRestored", minutes=9)
+@simulated_case("down", "restoring", tickets="EtcdRestored", minutes=9)
 def planned_restore(world):
     world.operator.restore(over_living=True)
 
 
-@simulated("healthy", "paused", tickets="EtcdPaused", **HOURS)
+@simulated_case("healthy", "paused", tickets="EtcdPaused", **LASTS_HOURS)
 def paused(world):
     world.operator.pause(FOR_EVER)
 
 
-@simulated("closed", "closed", tickets="EtcdClosed", **HOURS)
+@simulated_case("closed", "closed", tickets="EtcdClosed", **LASTS_HOURS)
 def closed(world):
     world.operator.close()
 
 
-story("planned_move", opening("restore_of_a_closed_cluster", 1), "at_risk", "degraded")
-story("uninstall", opening("uninstall", 1), "uninstalled", "uninstalling", minutes=17)
+add_story_case("planned_move", opening("restore_of_a_closed_cluster", 1), "at_risk", "degraded")
+add_story_case("uninstall", opening("uninstall", 1), "uninstalled", "uninstalling", minutes=17)
 
 
 # Findings while clients can write
 
-finding = partial(story, verdict="healthy", phase="healthy")
-finding("drill_fails", opening("drill_fails", 2), pages="EtcdBackupDoesNotRestore")
-finding("drill_cannot_run", opening("drill_cannot_run", 2), tickets="EtcdBackupDoesNotRestore")
-SLOW = "given healthy\netcd etcd-1 etcd-2 etcd-3 {}-etcd-2=300\ntick 40"
-story("slow_disk", SLOW.format("fsync"), "at_risk", "healthy", tickets="EtcdSlowDisk")
-story("slow_member", SLOW.format("delay"), "at_risk", "healthy", tickets="EtcdSlowMember")
-finding("open_files", opening("open_files", 2), tickets="EtcdManyOpenFiles")
-story(
+add_finding_case = partial(add_story_case, verdict="healthy", phase="healthy")
+add_finding_case("drill_fails", opening("drill_fails", 2), pages="EtcdBackupDoesNotRestore")
+add_finding_case(
+    "drill_cannot_run", opening("drill_cannot_run", 2), tickets="EtcdBackupDoesNotRestore"
+)
+SLOW_MEMBER = "given healthy\netcd etcd-1 etcd-2 etcd-3 {}-etcd-2=300\ntick 40"
+add_story_case(
+    "slow_disk", SLOW_MEMBER.format("fsync"), "at_risk", "healthy", tickets="EtcdSlowDisk"
+)
+add_story_case(
+    "slow_member", SLOW_MEMBER.format("delay"), "at_risk", "healthy", tickets="EtcdSlowMember"
+)
+add_finding_case("open_files", opening("open_files", 2), tickets="EtcdManyOpenFiles")
+add_story_case(
     "out_of_connections",
     opening("open_files", 3),
     "at_risk",
     "healthy",
     tickets="EtcdManyOpenFiles",
 )
-finding("near_quota", opening("defrag_early", 2), tickets="EtcdNearQuota")
-finding("no_etcd_user", opening("users_on", 1), tickets="EtcdRefusesItsScheduler")
-finding("other_etcd", opening("heal_with_another_etcd", 1), tickets="EtcdOfAnotherVersion")
+add_finding_case("near_quota", opening("defrag_early", 2), tickets="EtcdNearQuota")
+add_finding_case("no_etcd_user", opening("users_on", 1), tickets="EtcdRefusesItsScheduler")
+add_finding_case("other_etcd", opening("heal_with_another_etcd", 1), tickets="EtcdOfAnotherVersion")
 EXPIRED = ProxyReport(framework="etcd-c", host="a", listen="a:1", version="1", certificate_expiry=1)
-finding(
+add_finding_case(
     "proxy_certificate",
     opening("slow_disk", 1),
     tickets="EtcdProxyNeedsCertificate",
@@ -321,7 +336,7 @@ finding(
 )
 
 
-@simulated("healthy", "healthy", tickets="EtcdCertificatesEnd", tls=True)
+@simulated_case("healthy", "healthy", tickets="EtcdCertificatesEnd", tls=True)
 def ca_expires_soon(world):
     tls = world.settings.tls
     world.restart_schedulers(tls=evolve(tls, until=UNIX_START + 1.5 * tls.lifetime))

@@ -29,7 +29,7 @@ def metrics_page(model: Model, now: float, *proxies: SeenProxy) -> str:
 
 @frozen(kw_only=True)
 class Job:
-    """A job has the scrapes of one cluster's schedulers."""
+    """The scrapes of one cluster's schedulers, as one Prometheus job."""
 
     scrapes: Mapping[str, Sequence[str | None]]
     """Each instance has one page for each interval.
@@ -37,7 +37,7 @@ class Job:
     The page is "" if the scrape failed, and None if service discovery did not list the instance.
     """
     start: float
-    """The first scrape has this Unix time."""
+    """The Unix time of the first scrape."""
     interval: int
     name: str = "etcd-shop"
     target_labels: Mapping[str, str] = {}

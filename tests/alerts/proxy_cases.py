@@ -15,7 +15,7 @@ from tests.locator.make import cluster
 from tests.proxy.test_controller import STAYS, Stage
 
 
-def page(condition=Condition.SERVING, scheduler_failure="", **certificate) -> str:
+def proxy_metrics_page(condition=Condition.SERVING, scheduler_failure="", **certificate) -> str:
     """Return the /metrics page of a proxy whose three members are all in `condition`."""
     stage = Stage(evolve(STAYS, kind=FrontKind.TCP))
     stage.hear(TimerFired())
@@ -43,21 +43,26 @@ class ProxyCase:
         return Job(scrapes=scrapes, start=0.0, interval=30, name="etcd-shop-proxies")
 
 
-HEALTHY = page(certificate_expiry=CLIENT_WARNING_SECONDS + DAY)
+HEALTHY = proxy_metrics_page(certificate_expiry=CLIENT_WARNING_SECONDS + DAY)
 PROXY_CASES = {
-    "healthy_with_and_without_tls": ProxyCase([HEALTHY, page()]),
-    "brief_failures": ProxyCase([page(Condition.NO_LEADER, "a takeover"), ""], minutes=1),
-    "no_member": ProxyCase([HEALTHY, page(Condition.DOWN)], pages="EtcdProxyHasNoMember"),
+    "healthy_with_and_without_tls": ProxyCase([HEALTHY, proxy_metrics_page()]),
+    "brief_failures": ProxyCase(
+        [proxy_metrics_page(Condition.NO_LEADER, "a takeover"), ""], minutes=1
+    ),
+    "no_member": ProxyCase(
+        [HEALTHY, proxy_metrics_page(Condition.DOWN)], pages="EtcdProxyHasNoMember"
+    ),
     "all_down": ProxyCase(["", ""], pages="EtcdProxyDown"),
     "expires": ProxyCase(
-        [HEALTHY, page(certificate_expiry=CLIENT_WARNING_SECONDS)],
+        [HEALTHY, proxy_metrics_page(certificate_expiry=CLIENT_WARNING_SECONDS)],
         tickets="EtcdProxyNeedsCertificate",
     ),
     "unreadable": ProxyCase(
-        [HEALTHY, page(certificate_expiry=365 * DAY, certificate_problem="no key")],
+        [HEALTHY, proxy_metrics_page(certificate_expiry=365 * DAY, certificate_problem="no key")],
         tickets="EtcdProxyNeedsCertificate",
     ),
     "no_scheduler": ProxyCase(
-        [HEALTHY, page(scheduler_failure="refused")], tickets="EtcdProxyCannotReachScheduler"
+        [HEALTHY, proxy_metrics_page(scheduler_failure="refused")],
+        tickets="EtcdProxyCannotReachScheduler",
     ),
 }

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.state.availability import State
 from tests.adapters.admin.test_metrics import PHASES
-from tests.alerts.cases import CASES, shows
+from tests.alerts.cases import CASES, page_shows_state
 from tests.alerts.prometheus import RULE_FILE, Job, assert_alerts, assert_result, promtool
 from tests.alerts.proxy_cases import PROXY_CASES
 from tests.alerts.restart_cases import RESTART_CASES, scrape_timelines
@@ -30,7 +30,7 @@ def test_each_scenario_fires_exactly_its_expected_alerts(name):
     job = case.scrape()
     assert_alerts(job, pages=case.pages, tickets=case.tickets)
     pages = (page for pages in job.scrapes.values() for page in pages)
-    assert any(shows(page, case.verdict, case.phase) for page in pages)
+    assert any(page_shows_state(page, case.verdict, case.phase) for page in pages)
 
 
 @pytest.mark.parametrize("name", PROXY_CASES)

@@ -62,7 +62,7 @@ def ensure_fetched() -> Path:
         missing = [name for name in REQUIRED_LIBRARIES if not can_load(name)]
         if missing:
             raise UnsupportedMachine(
-                f"{missing[0]} is missing, and no package of Debian can be had ({no_apt})"
+                f"{missing[0]} is missing, and Debian's packages are unavailable ({no_apt})"
             )
     # We hold the lock, so any partial folder was left by an interrupted run.
     for left_over in CACHE.glob(".mesos-*"):

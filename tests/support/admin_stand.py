@@ -37,7 +37,7 @@ class Scheduler:
     runtime: Runtime[Model, Record]
     address: str
 
-    def asked(
+    def http_request(
         self, method: str, path: str, body: str = "", headers: Mapping[str, str] | None = None
     ) -> tuple[int, str]:
         """Send a request to the admin interface, and return the response's status and body."""

@@ -48,7 +48,7 @@ class Browser:
     def close(self):
         self._call("DELETE", self._session)
 
-    def look(self, *, width=1280, height=900, scheme="light"):
+    def set_viewport(self, *, width=1280, height=900, scheme="light"):
         """Set the window's size and its colour scheme."""
         size = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600}
         self.cdp("Emulation.setDeviceMetricsOverride", **size)
@@ -145,7 +145,7 @@ class Browser:
         entries = self._call("POST", f"{self._session}/se/log", {"type": "browser"})
         return [entry["message"] for entry in entries if entry["level"] == "SEVERE"]
 
-    def picture(self, path, *, whole=True):
+    def save_screenshot(self, path, *, whole=True):
         """Save the whole page, or only its visible part, as a PNG."""
         shot = self.cdp("Page.captureScreenshot", captureBeyondViewport=whole)
         path.write_bytes(base64.b64decode(shot["data"]))

@@ -22,11 +22,11 @@ class NameServers:
         self._responding.set()
         self._real_getaddrinfo = socket.getaddrinfo
 
-    def fall_silent(self) -> None:
-        """Make lookups of the known names hang, until `speak` is called or the test ends."""
+    def hang_lookups(self) -> None:
+        """Make lookups of the known names hang, until `resume_lookups` or the end of the test."""
         self._responding.clear()
 
-    def speak(self) -> None:
+    def resume_lookups(self) -> None:
         """Answer lookups again, including those that hang."""
         self._responding.set()
 
@@ -54,4 +54,4 @@ def name_servers(monkeypatch: pytest.MonkeyPatch, **known: list[str]) -> Iterato
     try:
         yield servers
     finally:
-        servers.speak()
+        servers.resume_lookups()

@@ -1,4 +1,4 @@
-"""An etcd that is to be adopted, and its certificates."""
+"""An external etcd that a test adopts, and its certificates."""
 
 import time
 from collections.abc import Iterator
@@ -10,7 +10,7 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider, identity_
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.certificates.contents import DAY, client_contents, with_server_hosts
-from tests.support.real_etcd import PATIENCE, EtcdProcess, etcd_cluster
+from tests.support.real_etcd import REQUEST_TIMEOUT, EtcdProcess, etcd_cluster
 from tests.support.waiting import until
 
 
@@ -29,12 +29,14 @@ def old_member(
 
         def serves() -> bool:
             try:
-                GrpcGateway(member.client_url, PATIENCE, tls_identity=tls_identity).confirm_quorum()
+                GrpcGateway(
+                    member.client_url, REQUEST_TIMEOUT, tls_identity=tls_identity
+                ).confirm_quorum()
             except GatewayError:
                 return False
             return True
 
-        until(serves, "it serves")
+        until(serves, "the member serves")
         yield member
 
 

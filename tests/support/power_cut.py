@@ -73,12 +73,12 @@ class _Disk:
         return self._content(path) == self._synced.get(_inode(path))
 
     def contents(self, *roots):
-        found = {}
+        by_path = {}
         for path in filter(self.matters, roots):
-            found[path] = self._content(path)
+            by_path[path] = self._content(path)
             if path.is_dir():
-                found |= self.contents(*path.iterdir())
-        return found
+                by_path |= self.contents(*path.iterdir())
+        return by_path
 
     def _content(self, path):
         """Return a folder's entries or a hash of a file, or None if it is empty.

@@ -23,11 +23,11 @@ from tests.support.fetching import PROJECT, fetched, missing_server
 from tests.support.free_ports import free_port
 from tests.support.waiting import LIMIT, TimedOut, until
 
-_OWN_FOLDER = os.environ.get("ETCD_MESOS_TEST_ETCD")
-STORE = Path(_OWN_FOLDER or PROJECT / ".cache" / "etcd")
+_FOLDER_OVERRIDE = os.environ.get("ETCD_MESOS_TEST_ETCD")
+STORE = Path(_FOLDER_OVERRIDE or PROJECT / ".cache" / "etcd")
 VERSIONS = tuple((STORE / version).resolve().name for version in ("3.4.23", "3.5.30"))
 """These are links to later patch releases once Debian has replaced them."""
-PATIENCE = 30.0
+REQUEST_TIMEOUT = 30.0
 """The timeout of one request, in seconds, for tests that are not about timing."""
 
 
@@ -36,7 +36,7 @@ def timeouts(seconds: float) -> tuple[str, str]:
     return f"--dial-timeout={seconds:g}s", f"--command-timeout={seconds:g}s"
 
 
-PATIENT = timeouts(PATIENCE)
+ETCDCTL_TIMEOUT_FLAGS = timeouts(REQUEST_TIMEOUT)
 
 
 def binary(version: str, name: str = "etcd") -> Path:
@@ -45,7 +45,7 @@ def binary(version: str, name: str = "etcd") -> Path:
     If that fails, `missing_server` ends the test.
     """
     path = STORE / version / name
-    if not path.exists() and not _OWN_FOLDER:
+    if not path.exists() and not _FOLDER_OVERRIDE:
         fetched("--no-substitute", version, script="packaging/fetch_etcd.py")
     if not path.exists():
         missing_server(f"{path} does not exist")
@@ -59,7 +59,12 @@ def make_run_version() -> str:
 
 def etcdctl(version: str, endpoints: str, *arguments: str, user: str = "") -> str:
     """Run etcdctl as `user` (name:password), and return its output.  An error fails the test."""
-    command = [str(binary(version, "etcdctl")), f"--endpoints={endpoints}", *PATIENT, *arguments]
+    command = [
+        str(binary(version, "etcdctl")),
+        f"--endpoints={endpoints}",
+        *ETCDCTL_TIMEOUT_FLAGS,
+        *arguments,
+    ]
     result = subprocess.run(
         [*command, *([f"--user={user}"] if user else [])],
         capture_output=True,
@@ -92,7 +97,7 @@ def wait_until_idle(client_url: str) -> None:
     etcd acknowledges a write before its status shows the entry as applied.  A new cluster also
     writes its version to the log, which can be seconds after it starts to serve.
     """
-    gateway = Gateway(client_url, PATIENCE)
+    gateway = Gateway(client_url, REQUEST_TIMEOUT)
 
     def applied_all() -> bool:
         status = gateway.status()
@@ -174,7 +179,7 @@ class EtcdProcess:
 
     def status(self) -> MemberHealth:
         """Return the member's status, with a long timeout.  Raises GatewayError."""
-        return Gateway(self.client_url, PATIENCE).status()
+        return Gateway(self.client_url, REQUEST_TIMEOUT).status()
 
     def leader(self) -> str:
         """Return the leader's ID according to this member, or "" if it has none or is silent."""
@@ -218,7 +223,7 @@ class EtcdCluster:
     def add_learner(self) -> EtcdProcess:
         """Add and start a learner, and return it once it knows a leader."""
         new = self.new_member()
-        Gateway(self.members[0].client_url, PATIENCE).add_learner([new.peer_url])
+        Gateway(self.members[0].client_url, REQUEST_TIMEOUT).add_learner([new.peer_url])
         self.members.append(new)
         initial = ",".join(f"{m.name}={m.peer_url}" for m in self.members)
         new.start(initial, state="existing", options=self.options)
@@ -235,7 +240,7 @@ class EtcdCluster:
         for member in self.members:
             member.kill()
             # Shown only for a test that fails.
-            print(f"{member.name} said at last:", *member.log().splitlines()[-10:], sep="\n")
+            print(f"{member.name} last log lines:", *member.log().splitlines()[-10:], sep="\n")
         shutil.rmtree(self.folder, ignore_errors=True)
 
 

@@ -82,7 +82,7 @@ def mesos(
             # Shown only for a test that fails.
             for daemon in (real.master, *real.agents):
                 print(
-                    f"{daemon.folder.name} said at last:",
+                    f"{daemon.folder.name} last log lines:",
                     *daemon.log().splitlines()[-30:],
                     sep="\n",
                 )

@@ -99,7 +99,7 @@ class ZooKeeperServer:
         assert self.process is not None
         self.process.send_signal(signal.SIGCONT)
 
-    def say(self, command: str) -> str:
+    def four_letter_command(self, command: str) -> str:
         """Send a four-letter command, and return the response, or "" on an error.
 
         The timeout is one second, for polling: a server that is starting may never answer.
@@ -114,7 +114,7 @@ class ZooKeeperServer:
     @property
     def mode(self) -> str:
         """Return "standalone", "leader" or "follower", or "" if the server is not serving."""
-        for line in self.say("srvr").splitlines():
+        for line in self.four_letter_command("srvr").splitlines():
             if line.startswith("Mode: "):
                 return line.removeprefix("Mode: ")
         return ""
@@ -180,12 +180,12 @@ def zookeeper(size: int, folder: Path, *, tick_ms: int = 500) -> Iterator[ZooKee
     finally:
         for server in servers.servers:
             # Shown only for a test that fails.
-            print(f"server {server.number} said at last:", server.log()[-2000:], sep="\n")
+            print(f"server {server.number} last log lines:", server.log()[-2000:], sep="\n")
         servers.close()
 
 
 @cache
-def shared(size: int) -> ZooKeeperServers:
+def shared_servers(size: int) -> ZooKeeperServers:
     """Return servers that tests share.  Each test must use its own path, and not disrupt them."""
     servers = ZooKeeperServers(size, Path(tempfile.mkdtemp(prefix="etcd-mesos-zookeeper-")))
     atexit.register(servers.close)

@@ -57,7 +57,7 @@ def main(etcd: str) -> None:
             admin = daemon.wait_for("dashboard: http://").partition("/")[0]
             with client(admin):
                 time.sleep(CALM_SECONDS)
-                example = lose_the_leader(admin, control)
+                example = power_off_leader(admin, control)
                 time.sleep(CALM_SECONDS)
                 visible_text = take_screenshot(admin, folder)
         for private in (name, str(PROJECT), socket.gethostname()):
@@ -104,7 +104,7 @@ def client(admin: str) -> Iterator[None]:
         thread.join()
 
 
-def lose_the_leader(admin: str, control: str) -> str:
+def power_off_leader(admin: str, control: str) -> str:
     """Switch off the leader's machine, and wait for the repair.
 
     Return what `etcd-mesos-ctl status` printed during the incident.
@@ -123,13 +123,13 @@ def lose_the_leader(admin: str, control: str) -> str:
 def take_screenshot(admin: str, folder: Path) -> str:
     """Save the dashboard, down to its incidents, in `folder`.  Return the text in the picture."""
     with browser(folder / "profile") as window:
-        window.look(width=WIDTH)
+        window.set_viewport(width=WIDTH)
         window.open(f"http://{admin}/")
         for selector in (".incident", ".graph canvas", ".restore path"):
             window.wait("document.querySelector(arguments[0])", selector)
         bottom = "return document.getElementById('incidents').getBoundingClientRect().bottom"
-        window.look(width=WIDTH, height=round(window.run(bottom)) + 10)
-        window.picture(folder / PICTURE.name, whole=False)
+        window.set_viewport(width=WIDTH, height=round(window.run(bottom)) + 10)
+        window.save_screenshot(folder / PICTURE.name, whole=False)
         return window.run(VISIBLE_TEXT)
 
 

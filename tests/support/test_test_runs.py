@@ -37,7 +37,7 @@ def first_run(name):
 GIB = 2**30
 
 
-def run(project, files, *flags, **environment):
+def run_pytest(project, files, *flags, **environment):
     """Run pytest on `files`, which maps paths below tests/ to their text."""
     (project / "tests" / "end_to_end").mkdir(parents=True, exist_ok=True)
     (project / "pytest.ini").write_text(SETTINGS)
@@ -69,7 +69,8 @@ def test_{name}(tmp_path):
 """
 
 
-def runs(project):
+def started_tests(project):
+    """Return the names that the project's tests have passed to `first_run`, in order."""
     return (project / "runs").read_text().split()
 
 
@@ -77,12 +78,12 @@ def runs(project):
 def test_a_timed_out_test_is_retried_at_the_end_and_listed_as_flaky_if_it_passes(tmp_path, workers):
     """The run passes, and what the first failure printed and logged is kept."""
     tests = fails_once("slow", "raise TimedOut('no leader')") + fails_once("other", "pass")
-    done = run(tmp_path, {"test_it.py": tests}, "-n", workers)
-    assert done.returncode == 0, done.stdout
-    assert runs(tmp_path) == ["slow", "other", "slow"]
-    assert "1 passed, 1 flaky" in done.stdout
+    result = run_pytest(tmp_path, {"test_it.py": tests}, "-n", workers)
+    assert result.returncode == 0, result.stdout
+    assert started_tests(tmp_path) == ["slow", "other", "slow"]
+    assert "1 passed, 1 flaky" in result.stdout
     [kept] = (tmp_path / ".cache" / "flaky").iterdir()
-    assert f"FLAKY tests/test_it.py::test_slow: see {kept}" in done.stdout
+    assert f"FLAKY tests/test_it.py::test_slow: see {kept}" in result.stdout
     output = (kept / "call" / "output.txt").read_text()
     assert "TimedOut: no leader" in output
     assert "--- Captured stdout call\nprinted in the first run" in output
@@ -98,10 +99,10 @@ def test_more_than_three_flaky_tests_fail_the_run(tmp_path, count, status):
         fails_once("socket", "raise OSError('no answer') from TimeoutError()"),
         fails_once("queue", "queue.Queue().get(timeout=0.01)"),
     ]
-    done = run(tmp_path, {"test_it.py": "".join(kinds[:count])})
-    assert done.returncode == status, done.stdout
-    assert done.stdout.count("FLAKY ") == count
-    assert ("more than 3 flaky tests fail the run" in done.stdout) == bool(status)
+    result = run_pytest(tmp_path, {"test_it.py": "".join(kinds[:count])})
+    assert result.returncode == status, result.stdout
+    assert result.stdout.count("FLAKY ") == count
+    assert ("more than 3 flaky tests fail the run" in result.stdout) == bool(status)
 
 
 def test_only_tests_marked_real_are_retried_and_only_after_a_timeout(tmp_path):
@@ -115,29 +116,29 @@ def test_only_tests_marked_real_are_retried_and_only_after_a_timeout(tmp_path):
         + fails_once("pure", "raise TimedOut", "usefixtures('tmp_path')")
         + "@pytest.fixture\ndef hangs():\n    yield\n    raise TimedOut\n"
     )
-    done = run(tmp_path, {"test_it.py": tests}, "-n", "1")
-    assert done.returncode == 1
-    assert runs(tmp_path) == ["assertion", "fail", "error", "finally", "teardown", "pure"]
-    assert "6 failed, 1 error" in done.stdout
+    result = run_pytest(tmp_path, {"test_it.py": tests}, "-n", "1")
+    assert result.returncode == 1
+    assert started_tests(tmp_path) == ["assertion", "fail", "error", "finally", "teardown", "pure"]
+    assert "6 failed, 1 error" in result.stdout
 
 
 def test_a_test_that_times_out_again_on_retry_fails_the_run(tmp_path):
     """Both failures are shown."""
     test = "@pytest.mark.real\ndef test_it():\n    raise TimedOut(f'first: {first_run(\"it\")}')\n"
-    done = run(tmp_path, {"test_it.py": test}, "-n", "1")
-    assert done.returncode == 1
-    assert runs(tmp_path) == ["it", "it"]
-    assert "TimedOut: first: True" in done.stdout
-    assert "TimedOut: first: False" in done.stdout
-    assert "FAILED tests/test_it.py::test_it" in done.stdout
+    result = run_pytest(tmp_path, {"test_it.py": test}, "-n", "1")
+    assert result.returncode == 1
+    assert started_tests(tmp_path) == ["it", "it"]
+    assert "TimedOut: first: True" in result.stdout
+    assert "TimedOut: first: False" in result.stdout
+    assert "FAILED tests/test_it.py::test_it" in result.stdout
 
 
 def test_a_timed_out_test_is_not_retried_if_pytest_stops_at_the_first_failure(tmp_path):
     tests = fails_once("slow", "raise TimedOut") + fails_once("wrong", "assert 1 == 2")
-    done = run(tmp_path, {"test_it.py": tests}, "-x")
-    assert done.returncode == 1
-    assert runs(tmp_path) == ["slow", "wrong"]
-    assert "2 failed" in done.stdout
+    result = run_pytest(tmp_path, {"test_it.py": tests}, "-x")
+    assert result.returncode == 1
+    assert started_tests(tmp_path) == ["slow", "wrong"]
+    assert "2 failed" in result.stdout
 
 
 def test_all_tests_that_generate_load_run_on_the_same_pytest_worker(tmp_path):
@@ -148,9 +149,9 @@ def test_it(worker_id):
     first_run(worker_id)
 """
     files = {f"end_to_end/test_{number}.py": tests for number in range(6)}
-    done = run(tmp_path, {**files, "end_to_end/load.py": ""}, "-n4")
-    assert done.returncode == 0, done.stdout
-    assert runs(tmp_path) == runs(tmp_path)[:1] * 6
+    result = run_pytest(tmp_path, {**files, "end_to_end/load.py": ""}, "-n4")
+    assert result.returncode == 0, result.stdout
+    assert started_tests(tmp_path) == started_tests(tmp_path)[:1] * 6
 
 
 @pytest.mark.parametrize(("workers", "with_clusters"), [(3, 2), (4, 3)])
@@ -162,9 +163,9 @@ def test_it(number, worker_id):
     first_run(worker_id)
 """
     files = {"end_to_end/test_clusters.py": test, "test_light.py": "def test_it(): pass"}
-    done = run(tmp_path, files, f"-n{workers}")
-    assert "9 passed" in done.stdout
-    assert len(set(runs(tmp_path))) == with_clusters
+    result = run_pytest(tmp_path, files, f"-n{workers}")
+    assert "9 passed" in result.stdout
+    assert len(set(started_tests(tmp_path))) == with_clusters
 
 
 @pytest.mark.parametrize(
@@ -176,10 +177,10 @@ def test_the_number_of_pytest_workers_depends_on_cores_and_memory(cores, memory,
 
 
 def test_cgroup_limits_reduce_the_usable_cores_and_memory(tmp_path):
-    whole = parallel.machine(tmp_path)
+    unlimited = parallel.machine(tmp_path)
     (tmp_path / "cpu.max").write_text("max 100000\n")
     (tmp_path / "memory.max").write_text("max\n")
-    assert parallel.machine(tmp_path) == whole
+    assert parallel.machine(tmp_path) == unlimited
     (tmp_path / "cpu.max").write_text("50000 100000\n")
     (tmp_path / "memory.max").write_text("1000000\n")
     assert parallel.machine(tmp_path) == (1, 1000000)
@@ -206,9 +207,9 @@ def test_the_suite_flag_applies_unless_tests_are_selected_explicitly(tmp_path, f
         + fails_once("marked", "pass", "slow"),
         "test_other.py": "@pytest.mark.real\ndef test_it(): first_run('other')",
     }
-    done = run(tmp_path, files, *flags.split())
-    assert (done.returncode, runs(tmp_path)) == (0, expected), done.stdout
-    assert done.stdout.endswith(f"{suites.THE_REST}\n") == (expected == ["core"])
+    result = run_pytest(tmp_path, files, *flags.split())
+    assert (result.returncode, started_tests(tmp_path)) == (0, expected), result.stdout
+    assert result.stdout.endswith(f"{suites.THE_REST}\n") == (expected == ["core"])
 
 
 @pytest.mark.parametrize("flags", ["", "--suite=rest", "-m real", "-k test_it", "tests"])
@@ -218,8 +219,8 @@ def test_no_suite_includes_the_tests_in_the_apps_folder(tmp_path, flags):
         "apps/test_events.py": "@pytest.mark.real\ndef test_it(): first_run('apps')",
         "test_other.py": "@pytest.mark.real\ndef test_it(): first_run('other')",
     }
-    done = run(tmp_path, files, *flags.split())
-    assert (done.returncode, runs(tmp_path)) == (0, ["other"]), done.stdout
+    result = run_pytest(tmp_path, files, *flags.split())
+    assert (result.returncode, started_tests(tmp_path)) == (0, ["other"]), result.stdout
 
 
 @pytest.mark.ci
@@ -243,10 +244,10 @@ def pytest_runtest_logfinish(nodeid):
         os.kill(os.getpid(), 9)
 """
     files = {"test_it.py": tests, "killer.py": killer}
-    done = run(tmp_path, files, "-n", workers, "-p", "tests.killer")
-    assert done.returncode == -9
-    assert "\nfailed: tests/test_it.py::test_wrong\n" in done.stdout
-    assert "\ntimed out: tests/test_it.py::test_late\n" in done.stdout
+    result = run_pytest(tmp_path, files, "-n", workers, "-p", "tests.killer")
+    assert result.returncode == -9
+    assert "\nfailed: tests/test_it.py::test_wrong\n" in result.stdout
+    assert "\ntimed out: tests/test_it.py::test_late\n" in result.stdout
 
 
 def test_the_summary_lists_a_test_whose_child_process_used_much_cpu_time(tmp_path):
@@ -258,8 +259,8 @@ def test_busy():
 
 def test_idle(): pass
 """
-    done = run(tmp_path, {"test_it.py": tests}, "-n1")
-    summary = done.stdout.partition("CPU time: ci ")[2]
+    result = run_pytest(tmp_path, {"test_it.py": tests}, "-n1")
+    summary = result.stdout.partition("CPU time: ci ")[2]
     assert " s  tests/test_it.py::test_busy" in summary
     assert "test_idle" not in summary
 
@@ -281,7 +282,7 @@ def test_etcd(version):
 def test_zookeeper():
     real_zookeeper.program()
 """
-    done = run(tmp_path, {"test_it.py": tests}, "tests", PATH="/nonexistent", CI=ci)
-    assert (done.returncode, summary in done.stdout) == (int(bool(ci)), True), done.stdout
-    assert "3.4.23 comes from Debian's packages only, and there is no apt-get" in done.stdout
-    assert "zookeeper: there is no apt-get" in done.stdout
+    result = run_pytest(tmp_path, {"test_it.py": tests}, "tests", PATH="/nonexistent", CI=ci)
+    assert (result.returncode, summary in result.stdout) == (int(bool(ci)), True), result.stdout
+    assert "3.4.23 comes from Debian's packages only, and there is no apt-get" in result.stdout
+    assert "zookeeper: there is no apt-get" in result.stdout

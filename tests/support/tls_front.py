@@ -78,13 +78,13 @@ def tls_front(
     address: str,
     folder: Path,
     *,
-    anybody: bool = False,
+    client_cert_optional: bool = False,
     places: Sequence[str] = (HOST, "localhost"),
 ) -> Iterator[TlsFront]:
     """Run a TLS proxy for the server at `address` (host:port).
 
     Its certificate is valid for the hosts in `places`.  It requires a client certificate, unless
-    `anybody` is set.
+    `client_cert_optional` is set.
     """
     paths = [str(folder / f"front-{name}") for name in ("ca.crt", "ca.key", "own.crt", "own.key")]
     now = time.time()
@@ -97,7 +97,7 @@ def tls_front(
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(paths[2], paths[3])
     context.load_verify_locations(paths[0])
-    context.verify_mode = ssl.CERT_NONE if anybody else ssl.CERT_REQUIRED
+    context.verify_mode = ssl.CERT_NONE if client_cert_optional else ssl.CERT_REQUIRED
     host, _, port = address.rpartition(":")
     with _Server((HOST, 0), _Handler) as server:
         server.context, server.target = context, (host, int(port))
