@@ -33,18 +33,18 @@ def test_an_adoption_dry_run_requires_allow_mixed_versions_once_etcd_auth_is_ena
             finder = Finder(user=EtcdUser(lambda: ("root", "secret")))
             return inspect_cluster(setup.settings(ARTIFACTS), finder)
 
-        def refused() -> bool:
+        def is_refused() -> bool:
             possible, lines = dry_run()
             return not possible and "confirm with -allow-mixed-versions" in "".join(lines)
 
         until(lambda: dry_run().possible, "the dry run passes without authentication")
         enable_users("3.4.23", url, "root:secret")
-        until(refused, "the dry run is refused")
+        until(is_refused, "the dry run is refused")
         until(lambda: dry_run("-allow-mixed-versions").possible, "the confirmed dry run passes")
 
 
 def test_an_adoption_dry_run_notes_that_tls_is_not_yet_enforced(tmp_path: Path) -> None:
-    """It is a note, not a blocker."""
+    """The note does not block the adoption."""
     with etcd_cluster("3.5.30", 1, tmp_path) as cluster:
         flags = ["-master=127.0.0.1:1", f"-adopt={cluster.members[0].client_url}"]
         plain = setup_of(flags).settings(ARTIFACTS)

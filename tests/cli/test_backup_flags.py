@@ -21,28 +21,28 @@ NAME = "20261122T204500Z-0a0b0c0d-g1-e4"
 ARTIFACTS = Artifacts(executor_uri="", etcd_uri="", etcd_sha256="")
 
 
-def settings(*arguments: str) -> object:
+def backup_settings(*arguments: str) -> object:
     return setup_of(["-master=m:5050", *arguments]).settings(ARTIFACTS).backups
 
 
 def test_backups_are_off_without_a_backup_url() -> None:
-    assert settings() is None
+    assert backup_settings() is None
 
 
 def test_backup_flags_are_parsed_into_settings_whose_repr_shows_no_credentials(
     tmp_path: Path,
 ) -> None:
     (tmp_path / "s3").write_text("KEY:planted\n")
-    found = settings(
+    settings = backup_settings(
         "-backup-url=s3://bucket/x/",
         f"-backup-credentials-file={tmp_path}/s3",
         "-backup-interval=600",
         "-backup-keep=3,2d",
     )
-    assert "planted" not in repr(found)
-    assert getattr(found, "target", "") == "s3://bucket/x"
-    assert getattr(found, "interval", 0) == 600
-    assert getattr(found, "keep", None) == Keep(count=3, seconds=172800.0)
+    assert "planted" not in repr(settings)
+    assert getattr(settings, "target", "") == "s3://bucket/x"
+    assert getattr(settings, "interval", 0) == 600
+    assert getattr(settings, "keep", None) == Keep(count=3, seconds=172800.0)
 
 
 def test_executors_inherit_the_proxy_unless_its_url_has_a_password(
@@ -53,14 +53,14 @@ def test_executors_inherit_the_proxy_unless_its_url_has_a_password(
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HTTPS_PROXY", "http://proxy:3128")
     monkeypatch.setenv("NO_PROXY", "minio")
-    told = (("HTTPS_PROXY", "http://proxy:3128"), ("NO_PROXY", "minio"))
-    assert getattr(settings("-backup-url=s3://b"), "environment", None) == told
+    proxy_variables = (("HTTPS_PROXY", "http://proxy:3128"), ("NO_PROXY", "minio"))
+    assert getattr(backup_settings("-backup-url=s3://b"), "environment", None) == proxy_variables
     monkeypatch.setenv("HTTPS_PROXY", "http://me:planted@proxy:3128")
-    assert getattr(settings("-backup-url=s3://b"), "environment", None) == ()
+    assert getattr(backup_settings("-backup-url=s3://b"), "environment", None) == ()
 
 
 @pytest.mark.parametrize(
-    ("arguments", "says"),
+    ("arguments", "error"),
     [
         (["-backup-url=ftp://x"], "-backup-url: must begin with"),
         (["-backup-url=https://a:planted@x"], "-backup-url: contains credentials"),
@@ -80,16 +80,16 @@ def test_executors_inherit_the_proxy_unless_its_url_has_a_password(
     ],
 )
 def test_invalid_backup_flags_are_refused_without_showing_secrets(
-    arguments: list[str], says: str
+    arguments: list[str], error: str
 ) -> None:
     with pytest.raises(BadUsage) as caught:
-        settings(*arguments)
-    assert says in str(caught.value)
+        backup_settings(*arguments)
+    assert error in str(caught.value)
     assert "planted" not in str(caught.value)
 
 
 @pytest.mark.parametrize(
-    ("arguments", "says"),
+    ("arguments", "error"),
     [
         (["backup", "burn"], "must be one of list, now, verify, fetch"),
         (["backup", "now"], "this command needs the token"),
@@ -114,10 +114,10 @@ def test_invalid_backup_flags_are_refused_without_showing_secrets(
         (["release", "etcd-2"], "this command needs the token"),
     ],
 )
-def test_invalid_backup_and_restore_commands_are_refused(arguments: list[str], says: str) -> None:
+def test_invalid_backup_and_restore_commands_are_refused(arguments: list[str], error: str) -> None:
     with pytest.raises(BadUsage) as caught:
         ctl.run(arguments, {})
-    assert says in str(caught.value)
+    assert error in str(caught.value)
 
 
 def test_verify_asks_for_the_backup_url_if_no_scheduler_responds() -> None:
@@ -125,32 +125,32 @@ def test_verify_asks_for_the_backup_url_if_no_scheduler_responds() -> None:
         ctl.run(["backup", "verify", "-admin=127.0.0.1:1"], {})
 
 
-def restoring(*arguments: str) -> RestoreSettings:
+def restore_settings(*arguments: str) -> RestoreSettings:
     return setup_of(["-master=m:5050", *arguments]).settings(ARTIFACTS).restore
 
 
 def test_nothing_is_restored_by_default() -> None:
-    assert restoring() == RestoreSettings()
+    assert restore_settings() == RestoreSettings()
 
 
 def test_restore_flags_reach_the_settings() -> None:
-    found = restoring("-backup-url=s3://b", "-restore-from=latest", "-restore-older")
-    assert (found.source, found.older, found.automatic) == (Source(), True, False)
-    assert restoring("-restore-from=file:///srv/x").source == Source(path="/srv/x")
-    assert restoring("-backup-url=s3://b", "-restore-policy=auto").automatic
+    settings = restore_settings("-backup-url=s3://b", "-restore-from=latest", "-restore-older")
+    assert (settings.source, settings.older, settings.automatic) == (Source(), True, False)
+    assert restore_settings("-restore-from=file:///srv/x").source == Source(path="/srv/x")
+    assert restore_settings("-backup-url=s3://b", "-restore-policy=auto").automatic
 
 
 def test_the_restore_at_flag_applies_only_together_with_the_restore_from_flag() -> None:
-    given = ("-backup-url=s3://b", "-restore-from=latest")
-    assert restoring(*given, "-restore-at=7").source == Source(at=Moment(revision=7))
-    assert restoring(*given, "-restore-at=").source == Source()
-    assert "10m before now is" in restoring(*given, "-restore-at", "-10m").meaning
-    assert restoring(*given, "-restore-at=-10m").typed_at == "-10m"
-    assert restoring("-restore-at=-10m") == RestoreSettings()
+    flags = ("-backup-url=s3://b", "-restore-from=latest")
+    assert restore_settings(*flags, "-restore-at=7").source == Source(at=Moment(revision=7))
+    assert restore_settings(*flags, "-restore-at=").source == Source()
+    assert "10m before now is" in restore_settings(*flags, "-restore-at", "-10m").meaning
+    assert restore_settings(*flags, "-restore-at=-10m").typed_at == "-10m"
+    assert restore_settings("-restore-at=-10m") == RestoreSettings()
 
 
 @pytest.mark.parametrize(
-    ("arguments", "says"),
+    ("arguments", "error"),
     [
         (
             ["-restore-from=file:///x", "-restore-at=soon"],
@@ -168,11 +168,11 @@ def test_the_restore_at_flag_applies_only_together_with_the_restore_from_flag() 
     ],
 )
 def test_invalid_restore_flags_are_refused_without_showing_secrets(
-    arguments: list[str], says: str
+    arguments: list[str], error: str
 ) -> None:
     with pytest.raises(BadUsage) as caught:
-        restoring(*arguments)
-    assert says in str(caught.value)
+        restore_settings(*arguments)
+    assert error in str(caught.value)
     assert "planted" not in str(caught.value)
 
 
@@ -180,16 +180,16 @@ def test_backup_credentials_are_reused_only_for_the_same_server(tmp_path: Path) 
     """A source on another server needs -restore-credentials-file."""
     (tmp_path / "own").write_text("Bearer own\n")
     (tmp_path / "theirs").write_text("Bearer theirs\n")
-    own = ["-backup-url=https://h/etcd", f"-backup-credentials-file={tmp_path}/own"]
-    theirs = f"-restore-credentials-file={tmp_path}/theirs"
+    backup_flags = ["-backup-url=https://h/etcd", f"-backup-credentials-file={tmp_path}/own"]
+    restore_credentials = f"-restore-credentials-file={tmp_path}/theirs"
 
     def secrets(folder: str, *arguments: str) -> tuple[str, ...]:
-        config = config_of(["-master=m:5050", *own, *arguments])
+        config = config_of(["-master=m:5050", *backup_flags, *arguments])
         return source_access(config, folder)[0].secrets
 
     assert secrets("https://h/old/cluster") == ("Bearer own",)
     assert secrets("https://other/etcd/cluster") == ()
-    assert secrets("https://other/etcd/cluster", theirs) == ("Bearer theirs",)
+    assert secrets("https://other/etcd/cluster", restore_credentials) == ("Bearer theirs",)
 
 
 def test_a_restore_can_read_from_a_different_s3_server_than_backups_are_written_to() -> None:

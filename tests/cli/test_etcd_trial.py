@@ -24,14 +24,15 @@ DERIVED = etcd_trial.MemberSettings(
 )
 
 
-def check(version: str, *options: str) -> None:
-    number = tuple(int(part) for part in version.split("."))
-    etcd_trial.check_options(binary(version), number, options, DERIVED)
+def try_options(version: str, *options: str) -> None:
+    """Try `options` on a real etcd.  Raises BadUsage if etcd rejects them."""
+    release = tuple(int(part) for part in version.split("."))
+    etcd_trial.check_options(binary(version), release, options, DERIVED)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize(
-    ("options", "says"),
+    ("options", "error"),
     [
         ("--heartbeat-intervall=200", "flag provided but not defined: -heartbeat-intervall"),
         ("--heartbeat-interval=often", 'invalid value "often" for flag -heartbeat-interval'),
@@ -45,11 +46,11 @@ def check(version: str, *options: str) -> None:
     ],
 )
 def test_options_that_keep_etcd_from_starting_are_refused(
-    version: str, options: str, says: str
+    version: str, options: str, error: str
 ) -> None:
     """Otherwise the members would fail one after the other."""
-    with pytest.raises(BadUsage, match=says):
-        check(version, *options.split())
+    with pytest.raises(BadUsage, match=error):
+        try_options(version, *options.split())
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -59,9 +60,11 @@ def test_valid_options_are_accepted_and_leave_no_files(
     """Key files that exist only on agents, and ETCD_* variables, do not fail the trial."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("ETCD_ELECTION_TIMEOUT", "1")
-    check(version)
-    check(version, "--heartbeat-interval=500", "--election-timeout=5000", "--log-level=error")
-    check(version, "--log-level=panic", "--auth-token=jwt,pub-key=/on/agents,sign-method=RS256")
+    try_options(version)
+    try_options(version, "--heartbeat-interval=500", "--election-timeout=5000", "--log-level=error")
+    try_options(
+        version, "--log-level=panic", "--auth-token=jwt,pub-key=/on/agents,sign-method=RS256"
+    )
     assert not list(tmp_path.iterdir())
 
 
@@ -72,7 +75,7 @@ def test_derived_raft_log_options_are_accepted_and_fit_the_memory_limit(
 ) -> None:
     """The retained entries fit even if each has the maximum size of 1.5 MiB."""
     options = raft_log_arguments(memory * MEBIBYTE, 0, version, large_values=True)
-    check(version, *options)
+    try_options(version, *options)
     kept = sum(int(option.partition("=")[2]) for option in options)
     assert 0 < kept * 1.5 < memory * 2 / 3
 
@@ -91,7 +94,7 @@ def test_early_releases_of_3_5_get_only_options_that_they_have(release) -> None:
 
 
 @pytest.mark.parametrize(
-    ("version", "own", "names"),
+    ("version", "operator_options", "names"),
     [
         ("3.5.13", (), []),
         ("3.5.14", (), ["--experimental-snapshot-catchup-entries"]),
@@ -104,20 +107,20 @@ def test_early_releases_of_3_5_get_only_options_that_they_have(release) -> None:
     ],
 )
 def test_etcd_gets_the_snapshot_catchup_option_once_under_a_name_its_version_knows(
-    version, own, names
+    version, operator_options, names
 ) -> None:
     """3.6 refuses the old and the new name together."""
-    spec = evolve(SPEC, options=own)
-    given = command_line(spec, "data", key_file="", memory=1 << 31, disk=0, version=version)
-    assert [one.partition("=")[0] for one in given if "catchup" in one] == names
+    spec = evolve(SPEC, options=operator_options)
+    arguments = command_line(spec, "data", key_file="", memory=1 << 31, disk=0, version=version)
+    assert [argument.partition("=")[0] for argument in arguments if "catchup" in argument] == names
 
 
 @pytest.fixture(scope="module")
 def authority(tmp_path_factory) -> Authority:
     folder, now = tmp_path_factory.mktemp("authority"), time.time()
-    made = new_authority(now - DAY, now + DAY)
-    (folder / "ca.crt").write_bytes(made.certificate)
-    (folder / "ca.key").write_bytes(made.key)
+    ca = new_authority(now - DAY, now + DAY)
+    (folder / "ca.crt").write_bytes(ca.certificate)
+    (folder / "ca.key").write_bytes(ca.key)
     return Authority.read(f"{folder}/ca.crt", f"{folder}/ca.key")
 
 
@@ -125,13 +128,13 @@ def authority(tmp_path_factory) -> Authority:
 # Python's ssl module does not close a socket that the peer resets just before it is wrapped.
 @pytest.mark.filterwarnings("ignore:unclosed <ssl.SSLSocket:ResourceWarning")
 def test_an_option_that_keeps_a_member_from_serving_is_refused_by_name(version, authority) -> None:
-    number = tuple(map(int, version.split(".")))
-    for options, tls_identity, said in (
+    release = tuple(map(int, version.split(".")))
+    for options, tls_identity, error in (
         (["--enable-grpc-gateway=false"], None, "not an etcd response"),
         (["--cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA"], authority, "is missing"),
     ):
-        with pytest.raises(BadUsage, match=f"^-etcd-option={options[0][2:]}: .*{said}"):
-            etcd_trial.check_member(binary(version), number, options, DERIVED, tls_identity)
+        with pytest.raises(BadUsage, match=f"^-etcd-option={options[0][2:]}: .*{error}"):
+            etcd_trial.check_member(binary(version), release, options, DERIVED, tls_identity)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -143,12 +146,12 @@ def test_a_trial_start_of_etcd_with_valid_options_succeeds_with_and_without_tls(
     The member is probed at its own address, whichever host names clients use.
     """
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    number = tuple(map(int, version.split(".")))
-    of_agents = "--auth-token=jwt,pub-key=/on/agents,sign-method=RS256"
+    release = tuple(map(int, version.split(".")))
+    option_with_agent_files = "--auth-token=jwt,pub-key=/on/agents,sign-method=RS256"
     slow = ["--election-timeout=50000", "--heartbeat-interval=5000"]
-    for options in ([], [*slow, of_agents, "--host-whitelist=etcd.example.com"]):
+    for options in ([], [*slow, option_with_agent_files, "--host-whitelist=etcd.example.com"]):
         for tls_identity in (None, authority):
-            etcd_trial.check_member(binary(version), number, options, DERIVED, tls_identity)
+            etcd_trial.check_member(binary(version), release, options, DERIVED, tls_identity)
     assert not list(tmp_path.iterdir())
     warnings = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
     untested = "-etcd-option=auth-token was not tested, because /on/agents is missing"
@@ -160,8 +163,8 @@ def test_the_trial_start_of_etcd_is_skipped_without_a_temporary_folder(
 ) -> None:
     """This is not an error, because members run on other machines."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
-    number = tuple(map(int, VERSIONS[-1].split(".")))
-    etcd_trial.check_member(binary(VERSIONS[-1]), number, [], DERIVED, authority)
+    release = tuple(map(int, VERSIONS[-1].split(".")))
+    etcd_trial.check_member(binary(VERSIONS[-1]), release, [], DERIVED, authority)
     assert [r.msg for r in caplog.records] == ["could not test etcd on this machine"]
 
 
@@ -174,10 +177,10 @@ def test_the_trial_runs_an_etcd_with_a_relative_path() -> None:
 
 def test_a_request_limit_of_10_mib_is_refused_for_etcd_3_4() -> None:
     """3.4 writes entries of more than 10 MiB to its log, and refuses to read them."""
-    check("3.5.30", f"--max-request-bytes={32 * MEBIBYTE}")
-    check("3.4.23", f"--max-request-bytes={8 * MEBIBYTE}")
+    try_options("3.5.30", f"--max-request-bytes={32 * MEBIBYTE}")
+    try_options("3.4.23", f"--max-request-bytes={8 * MEBIBYTE}")
     with pytest.raises(BadUsage, match=r"must be at most 10484736 with etcd 3\.4\.23"):
-        check("3.4.23", f"--max-request-bytes={10 * MEBIBYTE}")
+        try_options("3.4.23", f"--max-request-bytes={10 * MEBIBYTE}")
 
 
 def test_a_request_limit_above_that_of_grpc_proxy_gets_a_warning() -> None:

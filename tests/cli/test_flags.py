@@ -95,14 +95,14 @@ def test_a_repeatable_flag_collects_its_values_in_order() -> None:
     assert parse("-option=c=3", ETCD_MESOS_OPTION="a=1 b=2")["option"] == ("c=3",)
 
 
-@pytest.mark.parametrize("word", ["true", "True", "1", "t", "T"])
-def test_go_spellings_of_true_are_accepted(word: str) -> None:
-    assert parse(f"-single={word}")["single"] is True
+@pytest.mark.parametrize("spelling", ["true", "True", "1", "t", "T"])
+def test_go_spellings_of_true_are_accepted(spelling: str) -> None:
+    assert parse(f"-single={spelling}")["single"] is True
 
 
-@pytest.mark.parametrize("word", ["false", "FALSE", "0", "f"])
-def test_go_spellings_of_false_are_accepted(word: str) -> None:
-    assert parse(f"-single={word}")["single"] is False
+@pytest.mark.parametrize("spelling", ["false", "FALSE", "0", "f"])
+def test_go_spellings_of_false_are_accepted(spelling: str) -> None:
+    assert parse(f"-single={spelling}")["single"] is False
 
 
 def test_a_boolean_flag_without_a_value_is_true() -> None:
@@ -111,7 +111,7 @@ def test_a_boolean_flag_without_a_value_is_true() -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "environment", "said"),
+    ("arguments", "environment", "error"),
     [
         (("-unknown=1",), {}, "-unknown"),
         (("--cluster-siz=1",), {}, "--cluster-siz"),
@@ -132,19 +132,19 @@ def test_a_boolean_flag_without_a_value_is_true() -> None:
     ],
 )
 def test_a_usage_error_is_one_line_that_names_the_flag_or_variable(
-    arguments: tuple[str, ...], environment: dict[str, str], said: str
+    arguments: tuple[str, ...], environment: dict[str, str], error: str
 ) -> None:
     with pytest.raises(BadUsage) as caught:
         parse(*arguments, **environment)
-    assert said in str(caught.value)
+    assert error in str(caught.value)
     assert "\n" not in str(caught.value)
 
 
-@pytest.mark.parametrize("word", ["-h", "-help", "--help"])
-def test_help_lists_the_flags(word: str, capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize("spelling", ["-h", "-help", "--help"])
+def test_help_lists_the_flags(spelling: str, capsys: pytest.CaptureFixture[str]) -> None:
     """Help names every flag with its default and its variable, and ends with status 0."""
     with pytest.raises(SystemExit) as caught:
-        parse(word)
+        parse(spelling)
     assert caught.value.code == 0
     text = capsys.readouterr().out
     for flag in FLAGS:
@@ -166,7 +166,7 @@ def test_help_lists_flags_under_one_heading_per_group(capsys: pytest.CaptureFixt
     with pytest.raises(SystemExit):
         parse_flags("program", "Does things.", flags, ["-help"], {})
     text = capsys.readouterr().out
-    wanted = ("Cluster:", "-size=NUMBER", "-name=", "that of the host", "Times:", "(default: 4m)")
-    places = [text.index(one) for one in wanted]
-    assert places == sorted(places)
+    expected = ("Cluster:", "-size=NUMBER", "-name=", "that of the host", "Times:", "(default: 4m)")
+    positions = [text.index(part) for part in expected]
+    assert positions == sorted(positions)
     assert text.count("Cluster:") == 1

@@ -43,7 +43,7 @@ def test_backup_credentials_used_only_for_a_restore_cause_no_warning(tmp_path: P
 
 def test_an_unknown_variable_gets_a_warning_that_omits_its_value() -> None:
     """The warning suggests a similar name, if there is one."""
-    misspelt, unknown, small = warnings(
+    misspelt, unknown, lower_case = warnings(
         ETCD_MESOS_RESEED_TIMOUT="5m",
         ETCD_MESOS_SECRET="hush",
         ETCD_MESOS_LISTEN_CLIENT_URLS="http://127.0.0.1:2379",
@@ -53,4 +53,4 @@ def test_an_unknown_variable_gets_a_warning_that_omits_its_value() -> None:
     assert misspelt.startswith("ETCD_MESOS_RESEED_TIMOUT in the environment has no effect")
     assert misspelt.endswith("did you mean ETCD_MESOS_RESEED_TIMEOUT?")
     assert unknown == "ETCD_MESOS_SECRET in the environment has no effect"
-    assert small.endswith("did you mean ETCD_MESOS_CLUSTER_SIZE?")
+    assert lower_case.endswith("did you mean ETCD_MESOS_CLUSTER_SIZE?")

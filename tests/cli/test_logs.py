@@ -15,23 +15,9 @@ from etcdmesos.adapters.admin.step_log import MINOR_REASON_SECONDS, WaitLogLimit
 from etcdmesos.cli.logs import print_line
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.loggers import get_logger
+from tests.cli.logging_program import LOGGING_PROGRAM
 
-DAEMON = """
-import sys
-from etcdmesos.cli.logs import configure_logging
-from etcdmesos.loggers import get_logger
-configure_logging("daemon", *sys.argv[1:])
-log = get_logger("x")
-log.warning("failed", extra={"reason": "a\\nb\\x1b[2K\\x9b1A"})
-log.info("phase", extra={"said": "it serves", "code": "all_healthy"})
-try:
-    raise ValueError("c\\x9b1A")
-except ValueError:
-    log.exception("a bug")
-"""
-
-
-MOVED = """
+ROTATING_PROGRAM = """
 import logging, os, sys
 from etcdmesos.cli.logs import configure_logging
 configure_logging("daemon", ".")
@@ -42,13 +28,13 @@ for text in ("one", "two", "three"):
 """
 
 
-def logged(folder: Path, *line_format: str) -> list[str]:
+def logged_lines(folder: Path, *line_format: str) -> list[str]:
     """Run the daemon and return its log lines, which must be equal on stderr and in the file."""
-    command = [sys.executable, "-c", DAEMON, folder, *line_format]
-    ended = subprocess.run(command, capture_output=True, check=True, timeout=60)
-    kept = (folder / "daemon.log").read_text()
-    assert ended.stderr.decode() == kept
-    return kept.removesuffix("\n").split("\n")
+    command = [sys.executable, "-c", LOGGING_PROGRAM, folder, *line_format]
+    result = subprocess.run(command, capture_output=True, check=True, timeout=60)
+    file_text = (folder / "daemon.log").read_text()
+    assert result.stderr.decode() == file_text
+    return file_text.removesuffix("\n").split("\n")
 
 
 @pytest.mark.parametrize("line_format", [(), ("logfmt",), ("json",)])
@@ -56,36 +42,36 @@ def test_each_entry_is_one_line_without_control_characters(
     line_format: tuple[str, ...], tmp_path: Path
 ) -> None:
     """This includes stderr, which supervisors forward."""
-    lines = logged(tmp_path, *line_format)
+    lines = logged_lines(tmp_path, *line_format)
     assert len(lines) == 3
     assert all(line.isprintable() for line in lines)
 
 
 def test_the_default_log_format_is_stable(tmp_path: Path) -> None:
     """Existing scripts parse it."""
-    _, happened, _ = logged(tmp_path)
+    _, info_entry, _ = logged_lines(tmp_path)
     assert re.fullmatch(
         r'at=\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z level=INFO where=x msg=phase said="it serves"',
-        happened,
+        info_entry,
     )
 
 
 def test_logfmt_uses_the_conventional_keys(tmp_path: Path) -> None:
-    _, happened, _ = logged(tmp_path, "logfmt")
+    _, info_entry, _ = logged_lines(tmp_path, "logfmt")
     assert re.fullmatch(
-        r'ts=\S+Z level=info logger=x event=phase msg="it serves" code=all_healthy', happened
+        r'ts=\S+Z level=info logger=x event=phase msg="it serves" code=all_healthy', info_entry
     )
 
 
 def test_json_has_the_same_keys_as_logfmt(tmp_path: Path) -> None:
-    failed, happened, bug = map(json.loads, logged(tmp_path, "json"))
+    failed, info_entry, bug = map(json.loads, logged_lines(tmp_path, "json"))
     assert (failed["level"], failed["msg"], failed["reason"]) == (
         "warn",
         "failed",
         "a\nb\x1b[2K\x9b1A",
     )
-    del happened["ts"]
-    assert happened == {
+    del info_entry["ts"]
+    assert info_entry == {
         "level": "info",
         "logger": "x",
         "event": "phase",
@@ -125,17 +111,17 @@ def test_characters_that_the_terminal_cannot_encode_are_replaced(monkeypatch):
 
 def test_the_log_file_is_reopened_after_logrotate_moves_it(tmp_path: Path) -> None:
     """No signal is needed.  Otherwise entries would go to a file that is soon deleted."""
-    subprocess.run([sys.executable, "-c", MOVED], cwd=tmp_path, check=True, timeout=60)
-    found = {path.name: path.read_text().split()[-1] for path in tmp_path.iterdir()}
-    assert found == {"one.log": "msg=one", "two.log": "msg=two", "three.log": "msg=three"}
+    subprocess.run([sys.executable, "-c", ROTATING_PROGRAM], cwd=tmp_path, check=True, timeout=60)
+    last_words = {path.name: path.read_text().split()[-1] for path in tmp_path.iterdir()}
+    assert last_words == {"one.log": "msg=one", "two.log": "msg=two", "three.log": "msg=three"}
 
 
 def test_a_full_disk_is_reported_once_on_stderr(tmp_path: Path) -> None:
-    """There is no traceback for each entry, because the journal may be on the same disk."""
+    """Tracebacks are omitted, because the journal may be on the same disk."""
     (tmp_path / "daemon.log").symlink_to("/dev/full")
-    command = [sys.executable, "-c", MOVED.replace("os.rename", "print")]
-    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, check=True, timeout=60)
-    lines = [line.split(" msg=")[1] for line in ended.stderr.decode().splitlines()]
+    command = [sys.executable, "-c", ROTATING_PROGRAM.replace("os.rename", "print")]
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, check=True, timeout=60)
+    lines = [line.split(" msg=")[1] for line in result.stderr.decode().splitlines()]
     file, reason = f"{tmp_path}/daemon.log", '"No space left on device"'
     full = f'"a log file cannot be written" file={file} reason={reason}'
     assert lines == ["one", full, "two", "three"]

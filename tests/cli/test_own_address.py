@@ -23,7 +23,7 @@ Debian's /etc/hosts maps the machine's own name to a loopback address.
 """
 
 
-class Routed(socket.socket):
+class FakeRoutedSocket(socket.socket):
     """A socket that resolves only the hosts in ROUTES, and sends nothing."""
 
     def connect(self, address: Any) -> None:
@@ -40,7 +40,7 @@ def test_an_address_that_is_not_loopback_is_preferred(monkeypatch: pytest.Monkey
 
     Its first server may be this machine, or may be missing from DNS.
     """
-    monkeypatch.setattr(socket, "socket", Routed)
+    monkeypatch.setattr(socket, "socket", FakeRoutedSocket)
     assert address_towards_any(["node1:2181", "gone:2181", "node2:2181"]) == "10.0.0.5"
     assert address_towards_any(["gone:2181", "node3:2181"]) == "10.0.0.5"
     assert address_towards_any(["gone:2181", "node1:2181"]) == "127.0.0.1"
@@ -56,11 +56,11 @@ def test_the_local_address_chosen_to_reach_an_ipv6_peer_is_ipv6() -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "reached", "ends"),
+    ("address_flag", "guessed_address", "stops"),
     [("", "10.9.0.5", True), ("", "10.0.0.5", False), ("10.9.0.5", "10.9.0.5", False)],
 )
 def test_the_scheduler_stops_if_its_autodetected_address_turns_out_wrong(
-    given: str, reached: str, ends: bool, monkeypatch: pytest.MonkeyPatch
+    address_flag: str, guessed_address: str, stops: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a power cut, it may start before any master and guess its address from ZooKeeper.
 
@@ -68,46 +68,49 @@ def test_the_scheduler_stops_if_its_autodetected_address_turns_out_wrong(
     """
     session = ZooKeeperSession(ZooKeeperUrl.parse("zk://127.0.0.1:1/mesos"))
     session.close()
-    monkeypatch.setattr(socket, "socket", Routed)
+    monkeypatch.setattr(socket, "socket", FakeRoutedSocket)
     detector, posted = ZooKeeperMaster(session, "/mesos"), list[object]()
-    monkeypatch.setitem(ROUTES, "earlier", reached)
-    config = SchedulerConfig(master="earlier:5050", address=given)
+    monkeypatch.setitem(ROUTES, "earlier", guessed_address)
+    config = SchedulerConfig(master="earlier:5050", address=address_flag)
     addresses = choose_addresses(config, FixedMaster(config.master))
     check = AddressCheck(addresses, detector, lambda: posted.append("stop"))
     detector._set_leader("node2:5050")
-    assert posted == ["stop"] * ends
-    assert ("10.0.0.5" in check.error) == ends
+    assert posted == ["stop"] * stops
+    assert ("10.0.0.5" in check.error) == stops
 
 
 @pytest.mark.parametrize(
-    ("given", "told"), [("0.0.0.0", "127.0.0.1"), ("::", "127.0.0.1"), ("[::1]", "::1")]
+    ("address_flag", "advertised"),
+    [("0.0.0.0", "127.0.0.1"), ("::", "127.0.0.1"), ("[::1]", "::1")],
 )
-def test_the_advertised_address_is_specific_and_accepts_connections(given: str, told: str) -> None:
+def test_the_advertised_address_is_specific_and_accepts_connections(
+    address_flag: str, advertised: str
+) -> None:
     """Listening on `::` includes IPv4."""
-    config = SchedulerConfig(master="127.0.0.1:5050", address=given)
+    config = SchedulerConfig(master="127.0.0.1:5050", address=address_flag)
     addresses = choose_addresses(config, FixedMaster(config.master))
-    assert addresses.advertised == told
-    with listen(addresses.listen, 0) as door:
-        socket.create_connection((told, door.getsockname()[1])).close()
+    assert addresses.advertised == advertised
+    with listen(addresses.listen, 0) as listener:
+        socket.create_connection((advertised, listener.getsockname()[1])).close()
 
 
 def test_listening_on_a_host_name_prefers_its_ipv4_address(monkeypatch: pytest.MonkeyPatch) -> None:
     """Agents use IPv4, even if the name resolves to an IPv6 address first."""
-    found = [
+    results = [
         (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("::1", 0, 0, 0)),
         (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", 0)),
     ]
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: found)
-    with listen("localhost", 0) as door:
-        assert door.getsockname()[0] == "127.0.0.1"
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: results)
+    with listen("localhost", 0) as listener:
+        assert listener.getsockname()[0] == "127.0.0.1"
 
 
 def test_a_temporary_dns_failure_is_a_retryable_error(monkeypatch: pytest.MonkeyPatch) -> None:
     """The exit status is 1 instead of 2, so the supervisor retries."""
 
-    def late(*_: object, **__: object) -> None:
+    def fail_temporarily(*_: object, **__: object) -> None:
         raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
 
-    monkeypatch.setattr(socket, "getaddrinfo", late)
+    monkeypatch.setattr(socket, "getaddrinfo", fail_temporarily)
     with pytest.raises(Unavailable, match="no name server answers yet"):
         listen("node1", 0)

@@ -13,26 +13,26 @@ from etcdmesos.errors import BadUsage, Unavailable
 from tests.support.real_etcd import VERSIONS, binary
 
 
-def executable(path: Path) -> Path:
+def write_executable(path: Path) -> Path:
     path.write_text("#!/bin/sh\n")
     path.chmod(0o755)
     return path
 
 
 def test_a_binary_is_found_next_to_the_running_program(tmp_path: Path) -> None:
-    beside = executable(tmp_path / "etcd")
-    assert programs.find_binary("etcd-bin", "", "etcd", tmp_path) == beside
+    etcd = write_executable(tmp_path / "etcd")
+    assert programs.find_binary("etcd-bin", "", "etcd", tmp_path) == etcd
 
 
 def test_a_program_is_found_on_the_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """PATH is searched if there is no such file next to the running program."""
-    found = executable(tmp_path / "etcd")
+    etcd = write_executable(tmp_path / "etcd")
     monkeypatch.setenv("PATH", f"{tmp_path / 'empty'}{os.pathsep}{tmp_path}")
-    assert programs.find_binary("etcd-bin", "", "etcd", tmp_path / "elsewhere") == found
+    assert programs.find_binary("etcd-bin", "", "etcd", tmp_path / "elsewhere") == etcd
 
 
 def test_a_wrong_explicit_path_is_refused_without_a_fallback(tmp_path: Path) -> None:
-    executable(tmp_path / "etcd")
+    write_executable(tmp_path / "etcd")
     with pytest.raises(BadUsage, match="-etcd-bin"):
         programs.find_binary("etcd-bin", str(tmp_path / "other"), "etcd", tmp_path)
     with pytest.raises(BadUsage, match="-etcd-bin"):
@@ -59,10 +59,10 @@ def test_the_error_for_a_missing_binary_lists_the_searched_places(
 def test_an_etcdutl_or_etcdctl_that_cannot_restore_snapshots_is_never_used(
     version: str, tmp_path: Path
 ) -> None:
-    """It is refused if a flag names it, and ignored if it is found next to etcd."""
+    """The tool is refused if a flag names it, and ignored if it is found next to etcd."""
     name = "etcdutl" if version >= "3.5" else "etcdctl"
     flag, release = f"{name}_bin", tuple(int(part) for part in version.split("."))
-    etcd, tool = tmp_path / "etcd", executable(tmp_path / name)
+    etcd, tool = tmp_path / "etcd", write_executable(tmp_path / name)
     assert programs.find_restore_tool(etcd, release, **{flag: ""}) is None
     with pytest.raises(BadUsage, match=f"-{name}-bin={tool}: .* does not support"):
         programs.find_restore_tool(etcd, release, **{flag: str(tool)})
@@ -74,7 +74,7 @@ def test_a_slow_restore_tool_is_an_error_instead_of_being_ignored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The scheduler exits and is restarted, rather than running without the ability to reseed."""
-    executable(tmp_path / "etcdutl").write_text("#!/bin/sh\nexec sleep 60\n")
+    write_executable(tmp_path / "etcdutl").write_text("#!/bin/sh\nexec sleep 60\n")
     monkeypatch.setattr(programs, "VERSION_LIMIT", 0.2)
     with pytest.raises(Unavailable, match="is this machine overloaded"):
         programs.find_restore_tool(tmp_path / "etcd", (3, 5, 30), etcdutl_bin="")
@@ -85,18 +85,18 @@ def test_the_previous_etcd_binary_is_kept_across_scheduler_upgrades(
 ) -> None:
     """Members that still use that etcd need it to restart after a power cut."""
 
-    def starts_with(scheduler: int, etcd: int) -> list[str]:
+    def start_scheduler(scheduler: int, etcd: int) -> list[str]:
         """Simulate a start, and return the etcd of each earlier archive, newest first."""
         files = {"etcd": tmp_path / "etcd", "executor": tmp_path / "executor"}
         files["etcd"].write_text(f"{etcd}")
         files["executor"].write_text(f"{scheduler}")
-        found = archive_programs(tmp_path / "kept", files)
-        for one in found:  # age the archives, so that their order is unambiguous
-            os.utime(one, ns=(0, one.stat().st_mtime_ns - 10**12))
-        return [(one / "etcd").read_text() for one in found]
+        archives = archive_programs(tmp_path / "kept", files)
+        for archive in archives:  # age the archives, so that their order is unambiguous
+            os.utime(archive, ns=(0, archive.stat().st_mtime_ns - 10**12))
+        return [(archive / "etcd").read_text() for archive in archives]
 
-    starts = [starts_with(n, etcd=0 if n == 0 else 1) for n in range(9)]
+    starts = [start_scheduler(n, etcd=0 if n == 0 else 1) for n in range(9)]
     assert starts[:4] == [[], ["0"], ["1", "0"], ["1", "1", "0"]]
     assert starts[-1] == ["1", "1", "0"]
-    assert [starts_with(10 + n, etcd=2 + n) for n in range(3)][-1] == ["3", "2"]
+    assert [start_scheduler(10 + n, etcd=2 + n) for n in range(3)][-1] == ["3", "2"]
     assert len(list((tmp_path / "kept").iterdir())) == 3

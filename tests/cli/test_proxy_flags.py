@@ -13,7 +13,7 @@ from etcdmesos.daemons.proxy import Proxy, fronts
 from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.flags import to_config
 from etcdmesos.proxy.model import FrontKind
-from tests.cli.test_saved_files import proxy_tls_flags
+from tests.cli.tls_files import proxy_tls_flags
 
 
 def parse(*arguments: str, **environment: str) -> ProxyConfig:
@@ -23,7 +23,7 @@ def parse(*arguments: str, **environment: str) -> ProxyConfig:
     return to_config(ProxyConfig, values)
 
 
-def etcd_of_version(folder: Path, version: str) -> Path:
+def write_fake_etcd(folder: Path, version: str) -> Path:
     etcd = folder / "etcd"
     etcd.write_text(f"#!/bin/sh\necho 'etcd Version: {version}'\n")
     etcd.chmod(0o755)
@@ -65,7 +65,7 @@ def test_flags_and_variables_reach_the_config() -> None:
 
 
 @pytest.mark.parametrize(
-    ("flag", "says"),
+    ("flag", "error"),
     [
         ("-master=", "-master is missing"),
         ("-cluster-name=a b", "-cluster-name"),
@@ -82,24 +82,24 @@ def test_flags_and_variables_reach_the_config() -> None:
         ("-mesos-authentication-secret-file=/nonexistent", "-mesos-authentication-principal"),
     ],
 )
-def test_invalid_flags_are_refused_with_a_usage_error(flag: str, says: str) -> None:
-    with pytest.raises(BadUsage, match=says):
+def test_invalid_flags_are_refused_with_a_usage_error(flag: str, error: str) -> None:
+    with pytest.raises(BadUsage, match=error):
         parse(flag)
 
 
 @pytest.mark.parametrize(
-    ("settings", "says"),
+    ("settings", "error"),
     [({"front": "nginx"}, "front must be one of"), ({"admin_urls": "host"}, "must be a tuple")],
 )
 def test_the_config_validates_values_that_bypass_the_flag_parser(
-    settings: dict[str, str], says: str
+    settings: dict[str, str], error: str
 ) -> None:
-    with pytest.raises(BadUsage, match=says):
+    with pytest.raises(BadUsage, match=error):
         ProxyConfig(master="m:5050", **settings)
 
 
 def test_the_v2_proxy_is_refused_with_etcd_3_6(tmp_path: Path) -> None:
-    config = parse("-front=v2-proxy", f"-etcd-bin={etcd_of_version(tmp_path, '3.6.0')}")
+    config = parse("-front=v2-proxy", f"-etcd-bin={write_fake_etcd(tmp_path, '3.6.0')}")
     with pytest.raises(BadUsage, match=r"not available in etcd 3\.6 and newer; use gateway"):
         Proxy(config)
 
@@ -108,7 +108,7 @@ def test_a_proxy_that_listens_on_a_wildcard_address_advertises_a_specific_host(
     tmp_path: Path,
 ) -> None:
     config = parse("-front=gateway", "-listen-client-urls=http://0.0.0.0:4001")
-    front = fronts.front_settings(config, etcd_of_version(tmp_path, "3.5.30"))
+    front = fronts.front_settings(config, write_fake_etcd(tmp_path, "3.5.30"))
     assert front.listen == "0.0.0.0:4001"
     assert front.advertise.endswith(":4001")
     assert not front.advertise.startswith("0.0.0.0")
@@ -129,10 +129,10 @@ def test_an_unusable_temporary_folder_asks_for_the_data_dir_flag(
 def test_a_proxy_with_a_client_certificate_warns_if_it_listens_on_all_interfaces(
     tmp_path: Path,
 ) -> None:
-    ca, *own = proxy_tls_flags(tmp_path)
+    ca, *certificate_flags = proxy_tls_flags(tmp_path)
     (tmp_path / "own.key").chmod(0o600)
     exposed = "-listen-client-urls=http://0.0.0.0:4001"
-    [warning] = warnings(parse("-front=tcp", exposed, ca, *own))
+    [warning] = warnings(parse("-front=tcp", exposed, ca, *certificate_flags))
     assert "via this proxy's certificate" in warning
-    assert warnings(parse("-front=tcp", ca, *own)) == []
+    assert warnings(parse("-front=tcp", ca, *certificate_flags)) == []
     assert warnings(parse("-front=tcp", exposed, ca)) == []

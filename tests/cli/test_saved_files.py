@@ -40,8 +40,8 @@ from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.flags import to_config
 from etcdmesos.units import iso
 from tests.cli.scheduler_setups import config_of, setup_of
+from tests.cli.tls_files import CA, proxy_tls_flags, setup_with_ca
 
-MADE = new_authority(time.time() - DAY, time.time() + 100 * DAY)
 PARAMETERS = b"""-----BEGIN EC PARAMETERS-----
 BggqhkjOPQMBBw==
 -----END EC PARAMETERS-----
@@ -53,7 +53,7 @@ def indented(saved: bytes) -> bytes:
     return b"".join(b"    " + line for line in saved.splitlines(keepends=True))
 
 
-SAVED = {
+SAVED_FORMS = {
     "with a byte-order mark": lambda saved: b"\xef\xbb\xbf" + saved,
     "by PowerShell's >": lambda saved: saved.decode().replace("\n", "\r\n").encode("utf-16"),
     "with CR LF": lambda saved: saved.replace(b"\n", b"\r\n"),
@@ -61,47 +61,39 @@ SAVED = {
     "with a note of another code page": lambda saved: NOTE.encode("latin-1") + saved,
     "out of a YAML file": indented,
     "by openssl ecparam": lambda saved: PARAMETERS + saved,
-    "beside each other": lambda _: MADE.key + MADE.certificate,
+    "beside each other": lambda _: CA.key + CA.certificate,
 }
 
 
-def parse(folder: Path, certificate: bytes, key: bytes):
-    """Save a CA's certificate and key, and return the scheduler's setup with that CA."""
-    (folder / "ca.crt").write_bytes(certificate)
-    (folder / "ca.key").write_bytes(key)
-    files = (f"-ca-cert-file={folder}/ca.crt", f"-ca-key-file={folder}/ca.key")
-    return setup_of(["-master=127.0.0.1:5050", *files])
-
-
-@pytest.mark.parametrize("how", SAVED)
-def test_ca_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, how) -> None:
+@pytest.mark.parametrize("form_name", SAVED_FORMS)
+def test_ca_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, form_name) -> None:
     """Members get only its certificate, without the rest of the file."""
-    authority = parse(
-        tmp_path, SAVED[how](MADE.certificate), SAVED[how](MADE.key)
+    authority = setup_with_ca(
+        tmp_path, SAVED_FORMS[form_name](CA.certificate), SAVED_FORMS[form_name](CA.key)
     ).certificates.authority
-    assert authority.certificates == MADE.certificate
-    assert authority.issue(member()).certificate.count(b"BEGIN") == 1
+    assert authority.certificates == CA.certificate
+    assert authority.issue(contents_for_member()).certificate.count(b"BEGIN") == 1
 
 
-@pytest.mark.parametrize("how", SAVED)
-def test_client_tls_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, how) -> None:
-    """These are the files of -mesos-ca-file, -zk-cert-file and similar flags."""
+@pytest.mark.parametrize("form_name", SAVED_FORMS)
+def test_client_tls_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, form_name) -> None:
+    """The flags -mesos-ca-file, -zk-cert-file and similar ones name such files."""
     files = [str(tmp_path / name) for name in ("ca.crt", "own.crt", "own.key")]
-    for path, content in zip(files, (MADE.certificate, MADE.certificate, MADE.key), strict=True):
-        Path(path).write_bytes(SAVED[how](content))
+    for path, content in zip(files, (CA.certificate, CA.certificate, CA.key), strict=True):
+        Path(path).write_bytes(SAVED_FORMS[form_name](content))
     identity = identity_from_files(*files)()
-    assert identity.authorities == identity.certificate == MADE.certificate
+    assert identity.authorities == identity.certificate == CA.certificate
     assert len(identity.context.get_ca_certs()) == 1
 
 
 @pytest.mark.parametrize(
-    ("days", "said"), [(40.0, []), (30.0, ["expires"]), (-1.0, ["has expired"])]
+    ("days", "warnings"), [(40.0, []), (30.0, ["expires"]), (-1.0, ["has expired"])]
 )
 def test_an_expiring_certificate_is_logged_once_however_often_it_is_used(
-    tmp_path, caplog, days, said
+    tmp_path, caplog, days, warnings
 ) -> None:
     """The warning is daily.  For a one-year certificate, it starts over a month ahead."""
-    authority = parse(tmp_path, *still_good()).certificates.authority
+    authority = setup_with_ca(tmp_path, *two_year_old_ca()).certificates.authority
     until = time.time() + days * DAY
     issued = authority.issue(client_contents("shop", until - 365 * DAY, 365 * DAY))
     path = tmp_path / "shop.crt"
@@ -113,75 +105,75 @@ def test_an_expiring_certificate_is_logged_once_however_often_it_is_used(
     for _ in range(3):
         tls_identity()
         identity_from_files(*files)()
-    assert [one.getMessage() for one in caplog.records] == [
-        f"{path} {w}: {iso(until)}" for w in said
+    assert [record.getMessage() for record in caplog.records] == [
+        f"{path} {warning}: {iso(until)}" for warning in warnings
     ]
 
 
 def test_a_certificate_whose_times_lack_seconds_is_accepted(tmp_path, caplog) -> None:
     """etcd accepts it too.  It gets no expiry warning."""
-    whole = ssl.PEM_cert_to_DER_cert(MADE.certificate.decode())
+    whole = ssl.PEM_cert_to_DER_cert(CA.certificate.decode())
     moment = rb"\x17\r(\d{10})\d\dZ"
-    short = re.sub(moment, lambda found: b"\x17\x0b" + found[1] + b"Z", whole)
+    short = re.sub(moment, lambda match: b"\x17\x0b" + match[1] + b"Z", whole)
     short = short.replace(b"0\x1e\x17\x0b", b"0\x1a\x17\x0b")
     for start in (2, 6):  # the length fields of the certificate and its signed part
         length = int.from_bytes(short[start : start + 2]) - 4
         short = short[:start] + length.to_bytes(2) + short[start + 2 :]
     (tmp_path / "own.crt").write_text(ssl.DER_cert_to_PEM_cert(short))
-    (tmp_path / "own.key").write_bytes(MADE.key)
+    (tmp_path / "own.key").write_bytes(CA.key)
     identity_from_files(
         str(tmp_path / "own.crt"), str(tmp_path / "own.crt"), str(tmp_path / "own.key")
     )()
     assert not caplog.records
 
 
-def still_good() -> tuple[bytes, bytes]:
-    made = new_authority(time.time() - 2 * 365 * DAY, time.time() + 100 * DAY)
-    return made.certificate, made.key
+def two_year_old_ca() -> tuple[bytes, bytes]:
+    ca = new_authority(time.time() - 2 * 365 * DAY, time.time() + 100 * DAY)
+    return ca.certificate, ca.key
 
 
 def test_a_ca_file_with_the_wrong_content_is_refused_with_the_reason(tmp_path) -> None:
-    key = serialization.load_pem_private_key(MADE.key, None)
+    key = serialization.load_pem_private_key(CA.key, None)
     password = serialization.BestAvailableEncryption(b"password")
-    certificate = x509.load_pem_x509_certificate(MADE.certificate)
+    certificate = x509.load_pem_x509_certificate(CA.certificate)
     encoding, form = serialization.Encoding.PEM, serialization.PrivateFormat
-    for saved, said in (
-        (ssl.PEM_cert_to_DER_cert(MADE.certificate.decode()), "only binary data"),
+    for saved, error in (
+        (ssl.PEM_cert_to_DER_cert(CA.certificate.decode()), "only binary data"),
         (pkcs12.serialize_key_and_certificates(b"x", key, certificate, None, password), "binary"),
         (public_pem(key), r"no PEM certificate \(found: public key\)"),
-        (MADE.certificate.replace(b"MII", b"M*I", 1), "is damaged"),
-        (MADE.certificate.replace(b"MII", b"MIIM", 1)[:-1], "is damaged"),
+        (CA.certificate.replace(b"MII", b"M*I", 1), "is damaged"),
+        (CA.certificate.replace(b"MII", b"MIIM", 1)[:-1], "is damaged"),
     ):
-        with pytest.raises(BadUsage, match=f"^-ca-cert-file=.*{said}"):
-            parse(tmp_path, saved, MADE.key)
+        with pytest.raises(BadUsage, match=f"^-ca-cert-file=.*{error}"):
+            setup_with_ca(tmp_path, saved, CA.key)
     for style in (form.PKCS8, form.TraditionalOpenSSL):
         with pytest.raises(BadUsage, match=r"^-ca-key-file=.*is encrypted"):
-            parse(tmp_path, MADE.certificate, key.private_bytes(encoding, style, password))
+            setup_with_ca(tmp_path, CA.certificate, key.private_bytes(encoding, style, password))
 
 
 def test_the_error_for_a_missing_key_file_names_the_flag_and_the_path(tmp_path) -> None:
-    (tmp_path / "ca.crt").write_bytes(MADE.certificate)
+    (tmp_path / "ca.crt").write_bytes(CA.certificate)
     files = (f"-ca-cert-file={tmp_path}/ca.crt", f"-ca-key-file={tmp_path}/ca.key")
     with pytest.raises(BadUsage, match=r"^-ca-key-file=.*/ca\.key: No such file"):
         setup_of(["-master=127.0.0.1:5050", *files])
 
 
-def member(*places: str):
-    return member_contents(framework="f", member="m", hosts=places, now=time.time(), lifetime=DAY)
+def contents_for_member(*hosts: str):
+    return member_contents(framework="f", member="m", hosts=hosts, now=time.time(), lifetime=DAY)
 
 
-def name(text: str) -> x509.Name:
+def common_name(text: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
 
 
-def authority(*extensions, days: tuple[int, int] = (-1, 30), above=None, key=None):
-    """Return the certificate and key of a new CA, self-signed or signed by the CA `above`."""
+def make_ca(*extensions, days: tuple[int, int] = (-1, 30), parent=None, key=None):
+    """Return the certificate and key of a new CA, self-signed or signed by the CA `parent`."""
     key = key or new_key()
-    issuer, issuers_key = above or (None, key)
+    issuer, issuers_key = parent or (None, key)
     builder = (
         x509.CertificateBuilder()
-        .subject_name(name("below" if above else "top"))
-        .issuer_name(issuer.subject if issuer else name("top"))
+        .subject_name(common_name("below" if parent else "top"))
+        .issuer_name(issuer.subject if issuer else common_name("top"))
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(datetime.fromtimestamp(time.time() + days[0] * DAY, UTC))
@@ -197,7 +189,7 @@ def pem(certificate: x509.Certificate) -> bytes:
     return certificate.public_bytes(serialization.Encoding.PEM)
 
 
-def usage(*, signs: bool) -> x509.KeyUsage:
+def key_usage(*, signs: bool) -> x509.KeyUsage:
     others = dict.fromkeys(
         ("content_commitment", "key_encipherment", "data_encipherment", "key_agreement",
          "crl_sign", "encipher_only", "decipher_only"), False,
@@ -205,44 +197,46 @@ def usage(*, signs: bool) -> x509.KeyUsage:
     return x509.KeyUsage(digital_signature=True, key_cert_sign=signs, **others)
 
 
-def constraints(*names: x509.GeneralName) -> x509.NameConstraints:
+def name_constraints(*names: x509.GeneralName) -> x509.NameConstraints:
     return x509.NameConstraints(permitted_subtrees=list(names), excluded_subtrees=None)
 
 
 @pytest.mark.parametrize(
-    ("extension", "said"),
+    ("extension", "error"),
     [
         (x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), "certificate purpose"),
         (x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), "certificate purpose"),
-        (usage(signs=False), "invalid CA certificate"),
-        (constraints(x509.DNSName("example.com")), "permitted subtree violation"),
+        (key_usage(signs=False), "invalid CA certificate"),
+        (name_constraints(x509.DNSName("example.com")), "permitted subtree violation"),
     ],
     ids=["servers alone", "clients alone", "no certificates", "names of a company"],
 )
-def test_a_ca_that_cannot_sign_for_members_is_refused(tmp_path, extension, said) -> None:
+def test_a_ca_that_cannot_sign_for_members_is_refused(tmp_path, extension, error) -> None:
     """Otherwise members would reject each other forever, and only their logs would say why."""
-    certificate, key = authority(extension)
-    with pytest.raises(BadUsage, match=f"^-ca-cert-file=.*members would reject.*{said}"):
-        parse(tmp_path, pem(certificate), private_pem(key))
+    certificate, key = make_ca(extension)
+    with pytest.raises(BadUsage, match=f"^-ca-cert-file=.*members would reject.*{error}"):
+        setup_with_ca(tmp_path, pem(certificate), private_pem(key))
 
 
 def test_a_ca_that_is_expired_or_not_yet_valid_is_refused(tmp_path) -> None:
     """Only "not yet valid" is retryable, because the clock may be wrong."""
-    certificate, key = authority(days=(-3, -1))
+    certificate, key = make_ca(days=(-3, -1))
     with pytest.raises(BadUsage, match="has expired"):
-        parse(tmp_path, pem(certificate), private_pem(key))
-    certificate, key = authority(days=(1, 3))
+        setup_with_ca(tmp_path, pem(certificate), private_pem(key))
+    certificate, key = make_ca(days=(1, 3))
     with pytest.raises(Unavailable, match="clock"):
-        parse(tmp_path, pem(certificate), private_pem(key))
+        setup_with_ca(tmp_path, pem(certificate), private_pem(key))
 
 
 def test_a_ca_with_ip_constraints_accepts_only_members_in_its_range(tmp_path) -> None:
     """The CA is accepted at startup, because no agent is known yet."""
-    certificate, key = authority(constraints(x509.IPAddress(ip_network("10.0.0.0/8"))))
-    signing: Authority = parse(tmp_path, pem(certificate), private_pem(key)).certificates.authority
-    signing.check_accepted(member("10.1.2.3"))
+    certificate, key = make_ca(name_constraints(x509.IPAddress(ip_network("10.0.0.0/8"))))
+    authority: Authority = setup_with_ca(
+        tmp_path, pem(certificate), private_pem(key)
+    ).certificates.authority
+    authority.check_accepted(contents_for_member("10.1.2.3"))
     with pytest.raises(NotAccepted, match="permitted subtree violation"):
-        signing.check_accepted(member("192.168.1.1"))
+        authority.check_accepted(contents_for_member("192.168.1.1"))
 
 
 def test_names_that_the_ca_may_not_sign_are_omitted_from_certificates(tmp_path) -> None:
@@ -251,26 +245,26 @@ def test_names_that_the_ca_may_not_sign_are_omitted_from_certificates(tmp_path) 
     Members then serve without their agent's host name, and the admin interface only at its IP
     addresses.
     """
-    certificate, key = authority(constraints(x509.DNSName("members.etcd-mesos")))
-    signing = parse(tmp_path, pem(certificate), private_pem(key))
-    said: queue.SimpleQueue[Event] = queue.SimpleQueue()
+    certificate, key = make_ca(name_constraints(x509.DNSName("members.etcd-mesos")))
+    setup = setup_with_ca(tmp_path, pem(certificate), private_pem(key))
+    events: queue.SimpleQueue[Event] = queue.SimpleQueue()
     port, public = (
-        CertificatePort(said.put, signing.certificates.authority),
+        CertificatePort(events.put, setup.certificates.authority),
         public_pem(new_key()).decode(),
     )
-    contents = member("10.1.2.3", "agent1.example.com")
+    contents = contents_for_member("10.1.2.3", "agent1.example.com")
     port.submit(SignCertificate(task_id="t", public_key=public, contents=contents))
-    signed = said.get(timeout=60.0)
+    signed = events.get(timeout=60.0)
     port.close()
     assert isinstance(signed, CertificateSigned)
-    assert places(signed.certificate.encode()) == ["10.1.2.3", contents.names[0]]
-    serving = admin_identity(signing.certificates.authority, "0.0.0.0", "10.1.2.3")
-    assert places(serving.certificate) == ["0.0.0.0", "10.1.2.3", "127.0.0.1", "::1"]
+    assert alternative_names(signed.certificate.encode()) == ["10.1.2.3", contents.names[0]]
+    serving = admin_identity(setup.certificates.authority, "0.0.0.0", "10.1.2.3")
+    assert alternative_names(serving.certificate) == ["0.0.0.0", "10.1.2.3", "127.0.0.1", "::1"]
     with pytest.raises(BadUsage, match=r"^-admin-tls: .* not allowed to sign for node1: permitted"):
-        admin_identity(signing.certificates.authority, "0.0.0.0", "node1")
+        admin_identity(setup.certificates.authority, "0.0.0.0", "node1")
 
 
-def places(certificate: bytes) -> list[str]:
+def alternative_names(certificate: bytes) -> list[str]:
     """Return the certificate's subject alternative names."""
     extensions = x509.load_pem_x509_certificate(certificate).extensions
     names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -279,37 +273,37 @@ def places(certificate: bytes) -> list[str]:
 
 def test_a_renewed_ca_certificate_is_preferred_to_the_expired_one(tmp_path) -> None:
     """Both are in one file and have the same key."""
-    certificate, key = authority(days=(-30, -1))
-    renewed = authority(key=key)[0]
-    signing = parse(
+    certificate, key = make_ca(days=(-30, -1))
+    renewed = make_ca(key=key)[0]
+    authority = setup_with_ca(
         tmp_path, pem(certificate) + pem(renewed), private_pem(key)
     ).certificates.authority
-    assert signing.until == renewed.not_valid_after_utc.timestamp()
+    assert authority.until == renewed.not_valid_after_utc.timestamp()
 
 
-@pytest.mark.parametrize("with_the_top", [True, False])
-def test_an_intermediate_ca_is_included_in_the_members_chain(tmp_path, with_the_top) -> None:
+@pytest.mark.parametrize("with_root", [True, False])
+def test_an_intermediate_ca_is_included_in_the_members_chain(tmp_path, with_root) -> None:
     """Clients that trust only the root CA then accept the members too."""
-    top = authority()
-    certificate, key = authority(above=top)
-    saved = pem(certificate) + (pem(top[0]) if with_the_top else b"")
-    signing: Authority = parse(tmp_path, saved, private_pem(key)).certificates.authority
-    shown = x509.load_pem_x509_certificates(signing.issue(member()).certificate)
-    assert shown[1:] == [certificate]
-    assert isinstance(shown[0].public_key(), ec.EllipticCurvePublicKey)
+    root = make_ca()
+    certificate, key = make_ca(parent=root)
+    saved = pem(certificate) + (pem(root[0]) if with_root else b"")
+    authority: Authority = setup_with_ca(tmp_path, saved, private_pem(key)).certificates.authority
+    chain = x509.load_pem_x509_certificates(authority.issue(contents_for_member()).certificate)
+    assert chain[1:] == [certificate]
+    assert isinstance(chain[0].public_key(), ec.EllipticCurvePublicKey)
 
 
 def test_the_error_for_a_bad_tls_key_names_the_flag_of_the_key(tmp_path) -> None:
-    for file, content in (("ca.crt", MADE.certificate), ("other.key", private_pem(new_key()))):
+    for file, content in (("ca.crt", CA.certificate), ("other.key", private_pem(new_key()))):
         (tmp_path / file).write_bytes(content)
-    given = (f"-mesos-ca-file={tmp_path}/ca.crt", f"-mesos-cert-file={tmp_path}/ca.crt")
-    for key, said in (("other.key", "does not match"), ("none", "No such file")):
-        arguments = ["-master=127.0.0.1:5050", *given, f"-mesos-key-file={tmp_path}/{key}"]
-        with pytest.raises(BadUsage, match=f"^-mesos-key-file={tmp_path}/{key}: {said}"):
+    flags = (f"-mesos-ca-file={tmp_path}/ca.crt", f"-mesos-cert-file={tmp_path}/ca.crt")
+    for key, error in (("other.key", "does not match"), ("none", "No such file")):
+        arguments = ["-master=127.0.0.1:5050", *flags, f"-mesos-key-file={tmp_path}/{key}"]
+        with pytest.raises(BadUsage, match=f"^-mesos-key-file={tmp_path}/{key}: {error}"):
             setup_of(arguments)
 
 
-def secret_file(folder: Path, content: str) -> Path:
+def write_secret(folder: Path, content: str) -> Path:
     file = folder / "secret"
     file.write_text(content)
     return file
@@ -321,7 +315,7 @@ def secret_file(folder: Path, content: str) -> Path:
 )
 def test_comments_in_a_credentials_file_are_ignored(tmp_path, content) -> None:
     """Otherwise the user would be called `# of the cluster`."""
-    file = secret_file(tmp_path, content)
+    file = write_secret(tmp_path, content)
     setup = setup_of(["-master=m:1", f"-etcd-credentials-file={file}"])
     assert setup.etcd_user._credentials() == ("root", "p#w")
 
@@ -329,7 +323,7 @@ def test_comments_in_a_credentials_file_are_ignored(tmp_path, content) -> None:
 @pytest.mark.parametrize("content", ["# root:pw", "# a\n# root:pw", "a:b\nc:d"])
 def test_a_credentials_file_with_no_user_or_two_users_is_refused(tmp_path, content) -> None:
     with pytest.raises(BadUsage, match=r"must contain user:password|is a comment"):
-        setup_of(["-master=m:1", f"-etcd-credentials-file={secret_file(tmp_path, content)}"])
+        setup_of(["-master=m:1", f"-etcd-credentials-file={write_secret(tmp_path, content)}"])
 
 
 PRINCIPAL = "-mesos-authentication-principal=etcd"
@@ -345,7 +339,7 @@ PRINCIPAL = "-mesos-authentication-principal=etcd"
     ],
 )
 def test_a_mesos_secret_is_read_plain_or_in_the_formats_of_mesos(tmp_path, content) -> None:
-    file = f"-mesos-authentication-secret-file={secret_file(tmp_path, content)}"
+    file = f"-mesos-authentication-secret-file={write_secret(tmp_path, content)}"
     assert setup_of(["-master=m:1", PRINCIPAL, file]).master.credentials.secret == "#s3cret"
 
 
@@ -354,7 +348,7 @@ def test_a_mesos_secret_is_read_plain_or_in_the_formats_of_mesos(tmp_path, conte
 )
 def test_a_file_without_exactly_one_secret_for_the_principal_is_refused(tmp_path, content) -> None:
     """Mesos would reject every login."""
-    file = f"-mesos-authentication-secret-file={secret_file(tmp_path, content)}"
+    file = f"-mesos-authentication-secret-file={write_secret(tmp_path, content)}"
     with pytest.raises(BadUsage, match=r"^-mesos-authentication-secret-file=") as refused:
         setup_of(["-master=m:1", PRINCIPAL, file])
     assert "s3" not in str(refused.value)
@@ -362,45 +356,35 @@ def test_a_file_without_exactly_one_secret_for_the_principal_is_refused(tmp_path
 
 def test_a_leading_authorization_header_name_is_stripped_from_a_secret(tmp_path) -> None:
     """Operators often copy the whole header."""
-    file = secret_file(tmp_path, "# for the store\nAuthorization: Bearer x\nBearer y\n")
-    given = ["-master=m:1", "-backup-url=https://h/x", f"-backup-credentials-file={file}"]
-    access = target_access(config_of(given))
+    file = write_secret(tmp_path, "# for the store\nAuthorization: Bearer x\nBearer y\n")
+    flags = ["-master=m:1", "-backup-url=https://h/x", f"-backup-credentials-file={file}"]
+    access = target_access(config_of(flags))
     assert access is not None
     assert access.secrets == ("Bearer x", "Bearer y")
 
 
-def proxy_tls_flags(folder: Path, *, as_user: bool = False) -> list[str]:
-    """Write a CA and a client certificate into `folder`, and return the proxy's flags for them."""
-    ca = parse(folder, MADE.certificate, MADE.key).certificates.authority
-    issued = ca.issue(client_contents("shop", time.time(), DAY, as_user=as_user))
-    (folder / "own.crt").write_bytes(issued.certificate)
-    (folder / "own.key").write_bytes(issued.key)
-    files = {"ca-cert-file": "ca.crt", "cert-file": "own.crt", "key-file": "own.key"}
-    return [f"-{flag}={folder}/{file}" for flag, file in files.items()]
-
-
-def read_by_proxy(arguments: list[str]) -> None:
+def read_tls_files_as_proxy(arguments: list[str]) -> None:
     values = parse_flags(proxy.PROGRAM, "", proxy.FLAGS, ["-master=m:1", *arguments], {})
     read_tls_files(to_config(ProxyConfig, values))
 
 
 def test_the_proxy_refuses_a_certificate_that_names_an_etcd_user(tmp_path) -> None:
-    """The etcd that is its front would exit at every start."""
+    """Otherwise the etcd that serves as the proxy's front would exit at every start."""
     with pytest.raises(BadUsage, match=r"own\.crt: names the etcd user shop"):
-        read_by_proxy(proxy_tls_flags(tmp_path, as_user=True))
+        read_tls_files_as_proxy(proxy_tls_flags(tmp_path, as_user=True))
 
 
-@pytest.mark.parametrize("how", SAVED)
-def test_the_proxy_accepts_only_tls_files_that_etcd_can_read(tmp_path, how) -> None:
+@pytest.mark.parametrize("form_name", SAVED_FORMS)
+def test_the_proxy_accepts_only_tls_files_that_etcd_can_read(tmp_path, form_name) -> None:
     """The front opens the files itself.  It tolerates notes and CR LF, but nothing else."""
-    given = proxy_tls_flags(tmp_path)
-    read_by_proxy(given)
-    (tmp_path / "ca.crt").write_bytes(SAVED[how](MADE.certificate))
-    if how in ("with CR LF", "with a note above", "with a note of another code page"):
-        read_by_proxy(given)
+    flags = proxy_tls_flags(tmp_path)
+    read_tls_files_as_proxy(flags)
+    (tmp_path / "ca.crt").write_bytes(SAVED_FORMS[form_name](CA.certificate))
+    if form_name in ("with CR LF", "with a note above", "with a note of another code page"):
+        read_tls_files_as_proxy(flags)
     else:
         with pytest.raises(BadUsage, match=r"^-ca-cert-file=.*ca\.crt: etcd cannot read it"):
-            read_by_proxy(given)
+            read_tls_files_as_proxy(flags)
 
 
 PROFILE = "[default]\naws_access_key_id = AKIA\naws_secret_access_key = a/b+c=\n"
@@ -408,34 +392,36 @@ PROFILE = "[default]\naws_access_key_id = AKIA\naws_secret_access_key = a/b+c=\n
 
 def test_an_aws_credentials_file_with_one_profile_is_accepted(tmp_path) -> None:
     """Several profiles are refused, and so is a session token, which would expire soon."""
-    given = ["-master=m:1", "-backup-url=s3://b", f"-backup-credentials-file={tmp_path}/secret"]
-    secret_file(tmp_path, PROFILE)
-    access = target_access(config_of(given))
+    flags = ["-master=m:1", "-backup-url=s3://b", f"-backup-credentials-file={tmp_path}/secret"]
+    write_secret(tmp_path, PROFILE)
+    access = target_access(config_of(flags))
     assert access is not None
     assert access.key_and_secret() == ("AKIA", "a/b+c=")
     for content in (PROFILE + PROFILE.replace("default", "x"), PROFILE + "aws_session_token = t"):
-        secret_file(tmp_path, content)
+        write_secret(tmp_path, content)
         with pytest.raises(BadUsage, match=r"^-backup-credentials-file="):
-            setup_of(given)
+            setup_of(flags)
 
 
 def test_ctl_refuses_an_admin_ca_file_without_a_certificate(tmp_path) -> None:
-    (tmp_path / "ca.key").write_bytes(MADE.key)
+    (tmp_path / "ca.key").write_bytes(CA.key)
     with pytest.raises(BadUsage, match=r"^-admin-ca-file=.*ca\.key: holds no PEM certificate"):
         ctl.run(["status", f"-admin-ca-file={tmp_path}/ca.key"], {})
 
 
 def test_the_ca_signs_certificates_only_for_addresses_in_its_permitted_range(tmp_path) -> None:
     """The executor checks the validity period."""
-    certificate, key = authority(constraints(x509.IPAddress(ip_network("10.0.0.0/8"))))
-    said: queue.SimpleQueue[Event] = queue.SimpleQueue()
-    signing = parse(tmp_path, pem(certificate), private_pem(key)).certificates.authority
-    port, public = CertificatePort(said.put, signing), public_pem(new_key()).decode()
-    for place, days in (("10.1.2.3", 0), ("10.1.2.3", 5), ("192.168.1.1", 0)):
+    certificate, key = make_ca(name_constraints(x509.IPAddress(ip_network("10.0.0.0/8"))))
+    events: queue.SimpleQueue[Event] = queue.SimpleQueue()
+    authority = setup_with_ca(tmp_path, pem(certificate), private_pem(key)).certificates.authority
+    port, public = CertificatePort(events.put, authority), public_pem(new_key()).decode()
+    for host, days in (("10.1.2.3", 0), ("10.1.2.3", 5), ("192.168.1.1", 0)):
         contents = evolve(
-            member(place), since=time.time() + days * DAY, until=time.time() + 9 * DAY
+            contents_for_member(host),
+            since=time.time() + days * DAY,
+            until=time.time() + 9 * DAY,
         )
         port.submit(SignCertificate(task_id="t", public_key=public, contents=contents))
-    ended = [type(said.get(timeout=60.0)) for _ in range(3)]
+    event_types = [type(events.get(timeout=60.0)) for _ in range(3)]
     port.close()
-    assert ended == [CertificateSigned, CertificateSigned, CommandFailed]
+    assert event_types == [CertificateSigned, CertificateSigned, CommandFailed]

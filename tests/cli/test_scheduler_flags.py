@@ -36,7 +36,7 @@ def settings(*arguments: str) -> Settings:
     return parse(*arguments).settings(ARTIFACTS)
 
 
-def refused(*arguments: str) -> str:
+def usage_error(*arguments: str) -> str:
     """Return the error for `arguments`, which must be a single line."""
     with pytest.raises(BadUsage) as caught:
         settings(*arguments)
@@ -60,8 +60,8 @@ def test_the_command_from_the_original_readme_is_accepted() -> None:
     )
     assert setup.config.framework == "etcd-mycluster"
     assert setup.config.executor_bin == "/x/etcd-mesos-executor"
-    made = setup.settings(ARTIFACTS)
-    assert (made.cluster_name, made.framework_name, made.cluster_size) == (
+    result = setup.settings(ARTIFACTS)
+    assert (result.cluster_name, result.framework_name, result.cluster_size) == (
         "mycluster",
         "etcd-mycluster",
         3,
@@ -73,8 +73,8 @@ def test_the_defaults_are_the_documented_ones() -> None:
     assert (setup.config.admin_port, setup.config.artifact_port) == (23400, 12300)
     assert setup.config.failover_timeout_seconds == 7 * 24 * 3600
     assert setup.config.mesos_offer_refuse_seconds == 15
-    made = setup.settings(ARTIFACTS)
-    assert (made.cluster_size, made.single_instance_per_agent, made.refuse) == (3, True, 15)
+    result = setup.settings(ARTIFACTS)
+    assert (result.cluster_size, result.single_instance_per_agent, result.refuse) == (3, True, 15)
 
 
 def test_the_framework_name_flag_overrides_the_derived_name() -> None:
@@ -85,13 +85,13 @@ def test_the_framework_name_flag_overrides_the_derived_name() -> None:
 @pytest.mark.parametrize("name", ["a/b", "../../etc", "a b", "a\nb", ".", "-x", "a" * 201])
 def test_unsafe_cluster_and_framework_names_are_refused(flag: str, name: str) -> None:
     """Names become folders, znodes, addresses and etcd's flags."""
-    line = refused(f"-{flag}={name}")
+    line = usage_error(f"-{flag}={name}")
     assert line.startswith(f"-{flag}")
     assert len(line) < 300
 
 
 @pytest.mark.parametrize(
-    ("argument", "means"),
+    ("argument", "expected"),
     [
         ("-master=http://Node1:5050/", {"master": "Node1:5050"}),
         ("-master=ZK://ZK1:2181, zk2:2181/a//mesos/", {"master": "zk://zk1:2181,zk2:2181/a/mesos"}),
@@ -106,24 +106,24 @@ def test_unsafe_cluster_and_framework_names_are_refused(flag: str, name: str) ->
     ],
 )
 def test_flag_values_may_use_units_mixed_case_and_alternative_url_forms(
-    argument: str, means: dict[str, object]
+    argument: str, expected: dict[str, object]
 ) -> None:
     flag, _, value = argument.removeprefix("-").partition("=")
     variable = {f"ETCD_MESOS_{flag.replace('-', '_').upper()}": value}
     from_environment = setup_of([] if flag == "master" else [MASTER], variable)
     for setup in (parse(argument), from_environment):
-        assert (asdict(setup.config) | {"master": setup.master.master}).items() >= means.items()
+        assert (asdict(setup.config) | {"master": setup.master.master}).items() >= expected.items()
 
 
 @pytest.mark.parametrize("master", ["nonsense:port", "127.0.0.1:99999", "https://x:port", "a/b"])
 def test_an_invalid_master_address_is_refused(master: str) -> None:
-    assert refused(f"-master={master}").startswith("-master: ")
+    assert usage_error(f"-master={master}").startswith("-master: ")
 
 
 @pytest.mark.parametrize("link", ["foo", "javascript:alert(1)", "ftp://x"])
 def test_a_web_uri_that_is_not_http_is_refused(link: str) -> None:
     """The Mesos UI shows it as a link."""
-    assert "-framework-weburi" in refused(f"-framework-weburi={link}")
+    assert "-framework-weburi" in usage_error(f"-framework-weburi={link}")
 
 
 @pytest.mark.parametrize(
@@ -142,7 +142,7 @@ def test_an_empty_secret_file_is_refused(
     """The operator did not ask to run without credentials."""
     path = tmp_path / "secret"
     path.write_text(content)
-    assert f"{path}: is empty" in refused(*(flag.format(path) for flag in flags))
+    assert f"{path}: is empty" in usage_error(*(flag.format(path) for flag in flags))
 
 
 def test_the_task_user_defaults_to_the_user_of_the_scheduler_process(
@@ -164,7 +164,7 @@ def test_mesos_user_is_required_if_the_uid_has_no_name(
 
     monkeypatch.setattr(getpass, "getuser", getuser)
     monkeypatch.setattr(os, "getuid", lambda: 4_000_000_000)
-    assert refused().startswith("-mesos-user is missing")
+    assert usage_error().startswith("-mesos-user is missing")
     assert parse("-mesos-user=nobody").task_user == "nobody"
 
 
@@ -178,45 +178,45 @@ def test_the_failover_timeout_leaves_time_for_a_takeover() -> None:
 
     The value is raised instead of refused, because a failed upgrade would let it expire.
     """
-    persists = "-zk-framework-persist=file:///x"
-    for given, used in (("0", 70.0), ("69", 70.0), ("70", 70.0), ("100", 100.0)):
-        setup = parse(f"-failover-timeout-seconds={given}", persists)
+    persist_flag = "-zk-framework-persist=file:///x"
+    for value, used in (("0", 70.0), ("69", 70.0), ("70", 70.0), ("100", 100.0)):
+        setup = parse(f"-failover-timeout-seconds={value}", persist_flag)
         assert failover_timeout(setup.config) == used
         raised = [
-            f"-failover-timeout-seconds={given} is raised to 70" in w for w in warnings(setup)
+            f"-failover-timeout-seconds={value} is raised to 70" in w for w in warnings(setup)
         ]
-        assert raised == ([True] if float(given) < used else [])
+        assert raised == ([True] if float(value) < used else [])
     slow = parse("-failover-timeout-seconds=0", "-zk-session-timeout-seconds=60")
     assert failover_timeout(slow.config) == 120.0
 
 
 def test_the_member_timeout_is_raised_to_three_probe_intervals() -> None:
-    flags_ = ("-probe-interval-seconds=30s", "-zk-framework-persist=file:///x")
-    (line,) = warnings(parse(*flags_))
+    arguments = ("-probe-interval-seconds=30s", "-zk-framework-persist=file:///x")
+    (line,) = warnings(parse(*arguments))
     assert line.startswith("-member-timeout=60 is raised to 90: ")
-    assert warnings(parse(*flags_, "-member-timeout=90s")) == []
+    assert warnings(parse(*arguments, "-member-timeout=90s")) == []
 
 
 @pytest.mark.parametrize("value", ["0", "0s", "10s", "1m30s"])
 def test_a_keepalive_limit_that_forbids_the_schedulers_pings_gives_a_warning(value: str) -> None:
     option = "-etcd-option=grpc-keepalive-min-time"
-    flags_ = (f"{option}={value}", "-zk-framework-persist=file:///x")
-    (line,) = warnings(parse(*flags_))
+    arguments = (f"{option}={value}", "-zk-framework-persist=file:///x")
+    (line,) = warnings(parse(*arguments))
     assert line.startswith(f"{option}={value} ")
-    assert warnings(parse(*flags_, f"{option}=9s")) == []
+    assert warnings(parse(*arguments, f"{option}=9s")) == []
 
 
 def test_the_reseed_timeout_is_raised_for_a_long_election_timeout() -> None:
     """A slow election must not be mistaken for a loss of quorum."""
     slow = "-etcd-option=election-timeout=50000"
-    for flags_, used in (((), 240.0), ((slow,), 250.0), ((slow, "-reseed-timeout=300"), 300.0)):
-        assert settings(*flags_).reseed_timeout == used
-        raised = [w for w in warnings(parse(*flags_)) if "is raised to 250" in w]
+    for arguments, used in (((), 240.0), ((slow,), 250.0), ((slow, "-reseed-timeout=300"), 300.0)):
+        assert settings(*arguments).reseed_timeout == used
+        raised = [w for w in warnings(parse(*arguments)) if "is raised to 250" in w]
         assert len(raised) == (used == 250.0)
 
 
 @pytest.mark.parametrize(
-    ("given", "address", "here", "warns"),
+    ("address_flag", "address", "resolved_address", "warns"),
     [
         ("", "127.0.0.1", "127.0.0.1", True),
         ("", "127.0.1.1", "127.0.1.1", True),
@@ -230,19 +230,19 @@ def test_the_reseed_timeout_is_raised_for_a_long_election_timeout() -> None:
     ],
 )
 def test_a_loopback_address_gets_a_warning_unless_it_was_explicit(
-    given: str, address: str, here: str, warns: bool
+    address_flag: str, address: str, resolved_address: str, warns: bool
 ) -> None:
     """Agents cannot reach a loopback address.
 
     It results from -master=localhost:5050, or from Debian mapping the machine's own name to
     127.0.1.1.
     """
-    lines = loopback_warnings(given, address, here)
+    lines = loopback_warnings(address_flag, address, resolved_address)
     assert ["-address" in line for line in lines] == [True] * warns
 
 
 @pytest.mark.parametrize(
-    ("argument", "said"),
+    ("argument", "error"),
     [
         ("-cluster-size=0", "-cluster-size=0: must be 1 to 7"),
         ("-cluster-size=8", "-cluster-size=8: must be 1 to 7"),
@@ -301,12 +301,14 @@ def test_a_loopback_address_gets_a_warning_unless_it_was_explicit(
         ("-etcd-option=quota-backend-bytes=", "must be 1 to"),
     ],
 )
-def test_a_bad_value_is_refused_in_one_line(argument: str, said: str) -> None:
-    assert said in refused(argument)
+def test_a_bad_value_is_refused_in_one_line(argument: str, error: str) -> None:
+    assert error in usage_error(argument)
 
 
 def test_at_most_one_flag_selects_the_run_mode() -> None:
-    assert "set only one of them" in refused("-cluster-name=x", "-uninstall=x", "-rebuild-record")
+    assert "set only one of them" in usage_error(
+        "-cluster-name=x", "-uninstall=x", "-rebuild-record"
+    )
     assert settings().run_mode is RunMode.RUN
     assert settings("-rebuild-record").run_mode is RunMode.REBUILD
     assert settings("-cluster-name=x", "-uninstall=x").run_mode is RunMode.UNINSTALL
@@ -347,25 +349,27 @@ def test_the_master_flag_is_required() -> None:
 )
 @pytest.mark.parametrize("dashes", ["", "-", "--"])
 def test_etcd_options_that_the_framework_sets_are_refused(name: str, dashes: str) -> None:
-    assert f"{name} is set by the framework" in refused(f"-etcd-option={dashes}{name}=x")
+    assert f"{name} is set by the framework" in usage_error(f"-etcd-option={dashes}{name}=x")
 
 
 def test_client_cert_auth_can_only_be_switched_off() -> None:
-    """It is the only TLS option left to the operator.  Members still require certificates."""
-    given = settings("-etcd-option=client-cert-auth=false")
-    assert "--client-cert-auth=false" in given.etcd_options
-    assert "is set by the framework" in refused("-etcd-option=client-cert-auth=true")
+    """The operator can set no other TLS option.  Members still require certificates."""
+    result = settings("-etcd-option=client-cert-auth=false")
+    assert "--client-cert-auth=false" in result.etcd_options
+    assert "is set by the framework" in usage_error("-etcd-option=client-cert-auth=true")
 
 
 def test_listen_metrics_urls_is_refused_in_favour_of_plain_metrics() -> None:
     """Mesos offers ports, so none can be chosen by hand."""
-    assert "use -plain-metrics" in refused("-etcd-option=--listen-metrics-urls=http://0.0.0.0:1")
+    assert "use -plain-metrics" in usage_error(
+        "-etcd-option=--listen-metrics-urls=http://0.0.0.0:1"
+    )
 
 
 def test_etcd_option_flags_are_passed_on_in_order_with_two_dashes() -> None:
-    """They keep their order, and get two dashes."""
-    made = settings("-etcd-option=snapshot-count=5000", "-etcd-option=--heartbeat-interval=50")
-    assert made.etcd_options == ("--snapshot-count=5000", "--heartbeat-interval=50")
+    """The operator may write each option with or without dashes."""
+    result = settings("-etcd-option=snapshot-count=5000", "-etcd-option=--heartbeat-interval=50")
+    assert result.etcd_options == ("--snapshot-count=5000", "--heartbeat-interval=50")
 
 
 @pytest.mark.parametrize(
@@ -382,12 +386,12 @@ def test_etcd_option_flags_are_passed_on_in_order_with_two_dashes() -> None:
 def test_the_default_etcd_quota_is_at_most_a_quarter_of_the_disk_limit(
     disk: int, quota: int
 ) -> None:
-    """By default a quarter of the disk limit, less on a small disk, and at most etcd's default."""
+    """The quota is smaller on a small disk, and never exceeds etcd's own default."""
     assert settings(f"-sandbox-disk-limit={disk}").quota_bytes == quota
 
 
 @pytest.mark.parametrize(
-    ("flags", "says"),
+    ("flags", "error"),
     [
         ("-sandbox-disk-limit=128MB", "-sandbox-disk-limit=128MB is too small.* least 224MB"),
         ("-mesos-role=etcd -volume-size=128MB", "-volume-size=128MB is too small.* least 152MB"),
@@ -397,22 +401,22 @@ def test_the_default_etcd_quota_is_at_most_a_quarter_of_the_disk_limit(
         ),
     ],
 )
-def test_a_disk_that_an_empty_member_would_exceed_is_refused(flags: str, says: str) -> None:
+def test_a_disk_that_an_empty_member_would_exceed_is_refused(flags: str, error: str) -> None:
     """Agents that enforce the limit would kill every member."""
-    assert re.match(says, refused(*flags.split()))
+    assert re.match(error, usage_error(*flags.split()))
 
 
 def test_a_custom_quota_may_be_at_most_a_quarter_of_the_disk_limit() -> None:
-    most = 1024 * MIB
+    max_quota = 1024 * MIB
     option = "-etcd-option=quota-backend-bytes="
-    assert settings(f"{option}{most}").quota_bytes == most
-    assert settings(f"{option}{most}").etcd_options == ()
-    assert f"must be 1 to {most}" in refused(f"{option}{most + 1}")
+    assert settings(f"{option}{max_quota}").quota_bytes == max_quota
+    assert settings(f"{option}{max_quota}").etcd_options == ()
+    assert f"must be 1 to {max_quota}" in usage_error(f"{option}{max_quota + 1}")
     assert settings(f"{option}{4096 * MIB}", "-sandbox-disk-limit=16384").quota_bytes == 4096 * MIB
 
 
 @pytest.mark.parametrize(
-    ("given", "kept"),
+    ("value", "expected"),
     [
         ("1h", "1h"),
         ("12", "12"),
@@ -424,24 +428,26 @@ def test_a_custom_quota_may_be_at_most_a_quarter_of_the_disk_limit() -> None:
         ("90 minutes", "5400s"),
     ],
 )
-def test_the_compaction_retention_is_converted_to_the_syntax_of_etcd(given: str, kept: str) -> None:
+def test_the_compaction_retention_is_converted_to_the_syntax_of_etcd(
+    value: str, expected: str
+) -> None:
     """Without the flag the setting is empty, and the record decides."""
-    assert settings(f"-auto-compaction-retention={given}").auto_compaction == kept
+    assert settings(f"-auto-compaction-retention={value}").auto_compaction == expected
     assert settings().auto_compaction == ""
 
 
-@pytest.mark.parametrize("given", ["300y", "-1h", "1h30", "h", "1ms", "٣", "9" * 12, "1M"])
-def test_an_invalid_compaction_retention_is_refused(given: str) -> None:
+@pytest.mark.parametrize("value", ["300y", "-1h", "1h30", "h", "1ms", "٣", "9" * 12, "1M"])
+def test_an_invalid_compaction_retention_is_refused(value: str) -> None:
     """Otherwise every member would exit at startup."""
-    assert "is neither 0 nor a time" in refused(f"-auto-compaction-retention={given}")
+    assert "is neither 0 nor a time" in usage_error(f"-auto-compaction-retention={value}")
 
 
 def test_custom_etcd_compaction_options_cannot_be_combined_with_the_retention_flag() -> None:
     """The framework then adds no compaction options of its own."""
-    own = "-etcd-option=auto-compaction-mode=revision"
-    made = settings(own, "-etcd-option=auto-compaction-retention=1000")
-    assert made.auto_compaction == "0"
-    assert "set only one" in refused(own, "-auto-compaction-retention=1h")
+    mode_option = "-etcd-option=auto-compaction-mode=revision"
+    result = settings(mode_option, "-etcd-option=auto-compaction-retention=1000")
+    assert result.auto_compaction == "0"
+    assert "set only one" in usage_error(mode_option, "-auto-compaction-retention=1h")
 
 
 def test_the_mesos_secret_is_read_from_a_file_without_the_final_newline(tmp_path: Path) -> None:
@@ -480,7 +486,9 @@ def test_a_missing_or_undecodable_secret_file_is_refused_by_name(
     file = tmp_path / "secret"
     if content is not None:
         file.write_bytes(content)
-    line = refused("-mesos-authentication-principal=p", f"-mesos-authentication-secret-file={file}")
+    line = usage_error(
+        "-mesos-authentication-principal=p", f"-mesos-authentication-secret-file={file}"
+    )
     assert str(file) in line
     assert content is None or "save it as UTF-8" in line
 
@@ -508,23 +516,23 @@ def test_flags_can_come_from_the_environment() -> None:
 
 def test_constraints_are_parsed_from_colon_and_json_forms() -> None:
     """The flag can be repeated.  In the environment, one variable holds all constraints."""
-    made = settings(
+    result = settings(
         "-constraints=hostname:LIKE:n.*,@zone:GROUP_BY:3", '-constraints=["a","UNIQUE"]'
     )
-    assert [str(one) for one in made.constraints] == [
+    assert [str(constraint) for constraint in result.constraints] == [
         "hostname:LIKE:n.*",
         "@zone:GROUP_BY:3",
         "a:UNIQUE",
     ]
-    said = '[["hostname", "UNIQUE"], ["a", "LIKE", "b c"]]'
-    setup = parse(ETCD_MESOS_CONSTRAINTS=said)
-    (one, other) = setup.settings(ARTIFACTS).constraints
-    assert (str(one), str(other)) == ("hostname:UNIQUE", "a:LIKE:b c")
+    variable = '[["hostname", "UNIQUE"], ["a", "LIKE", "b c"]]'
+    setup = parse(ETCD_MESOS_CONSTRAINTS=variable)
+    (first, second) = setup.settings(ARTIFACTS).constraints
+    assert (str(first), str(second)) == ("hostname:UNIQUE", "a:LIKE:b c")
     assert settings().constraints == ()
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "error"),
     [
         ("rack", "-constraints: 'rack': must be FIELD:OPERATOR"),
         ("rack:NEAR:x", "-constraints: 'rack:NEAR:x': 'NEAR' must be one of UNIQUE"),
@@ -532,8 +540,8 @@ def test_constraints_are_parsed_from_colon_and_json_forms() -> None:
         ("rack:MAX_PER:none", "-constraints: rack:MAX_PER:none: MAX_PER needs a whole number"),
     ],
 )
-def test_bad_constraints_are_refused_in_the_flag_and_in_the_variable(text: str, said: str) -> None:
-    assert said in refused(f"-constraints={text}")
+def test_bad_constraints_are_refused_in_the_flag_and_in_the_variable(text: str, error: str) -> None:
+    assert error in usage_error(f"-constraints={text}")
     with pytest.raises(BadUsage, match="ETCD_MESOS_CONSTRAINTS: "):
         parse(ETCD_MESOS_CONSTRAINTS=text)
 
@@ -588,12 +596,12 @@ def test_etcd_credentials_are_read_from_their_file_at_each_use(tmp_path: Path) -
 def test_malformed_etcd_credentials_are_refused_and_not_shown(content: str, tmp_path: Path) -> None:
     file = tmp_path / "user"
     file.write_text(content)
-    line = refused(f"-etcd-credentials-file={file}")
+    line = usage_error(f"-etcd-credentials-file={file}")
     assert line == f"-etcd-credentials-file={file}: must contain user:password on one line"
 
 
 @pytest.mark.parametrize(
-    ("flags", "said"),
+    ("flags", "error"),
     [
         (("-zk-ca-file=/nowhere",), "-zk-ca-file=/nowhere: No such file"),
         (("-zk-ca-file=/dev/null",), "-zk-ca-file=/dev/null: holds no PEM certificate"),
@@ -601,8 +609,8 @@ def test_malformed_etcd_credentials_are_refused_and_not_shown(content: str, tmp_
         (("-zk-cert-file=x", "-zk-key-file=y"), "-zk-cert-file needs -zk-ca-file"),
     ],
 )
-def test_invalid_zookeeper_tls_flags_are_refused(flags: tuple[str, ...], said: str) -> None:
-    assert said in refused(MASTER, *flags)
+def test_invalid_zookeeper_tls_flags_are_refused(flags: tuple[str, ...], error: str) -> None:
+    assert error in usage_error(MASTER, *flags)
 
 
 def test_a_world_readable_secret_file_gets_a_warning(tmp_path: Path) -> None:
@@ -627,7 +635,7 @@ def test_a_world_readable_secret_file_gets_a_warning(tmp_path: Path) -> None:
         ((3, 5, 6), 0, 0),
     ],
 )
-def test_releases_of_etcd_with_known_bugs_are_warned_of(
+def test_etcd_releases_with_known_bugs_get_a_warning(
     version: tuple[int, ...], without_users: int, with_users: int, tmp_path: Path
 ) -> None:
     """With authentication, a new 3.4.16 member rejects the tokens of clients and backups."""

@@ -17,7 +17,7 @@ from tests.support.waiting import until
 
 
 @pytest.mark.parametrize(
-    ("flag", "says"),
+    ("flag", "error"),
     [
         ("-cluster-size=8", "-cluster-size=8: must be at most 7"),
         ("-jobs=20000", "-jobs=20000: must be at most 1000"),
@@ -37,8 +37,8 @@ from tests.support.waiting import until
         ("-restore-policy=auto", "needs -backup-url"),
     ],
 )
-def test_invalid_flags_are_refused_with_a_usage_error(flag: str, says: str) -> None:
-    with pytest.raises(BadUsage, match=says):
+def test_invalid_flags_are_refused_with_a_usage_error(flag: str, error: str) -> None:
+    with pytest.raises(BadUsage, match=error):
         sim.run(flag.split())
 
 

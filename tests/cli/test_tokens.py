@@ -9,16 +9,19 @@ from etcdmesos.adapters.admin_tokens import TokenFile, read_token, read_tokens
 from etcdmesos.errors import BadUsage
 from tests.support.admin_stand import scheduler
 
-ONE, OTHER = "correct-horse-battery", "staple-battery-horse-correct"
+TOKEN, OTHER_TOKEN = "correct-horse-battery", "staple-battery-horse-correct"
 
 
 @pytest.mark.parametrize(
     ("text", "tokens"),
     [
-        (ONE, {"": ONE}),
-        (f"{ONE}:b", {"": f"{ONE}:b"}),  # an unnamed token may contain a colon
-        (f"alice:{ONE}\n", {"alice": ONE}),
-        (f"# of the team\nalice:{ONE}\n\nbob@home:{OTHER}\n", {"alice": ONE, "bob@home": OTHER}),
+        (TOKEN, {"": TOKEN}),
+        (f"{TOKEN}:b", {"": f"{TOKEN}:b"}),  # an unnamed token may contain a colon
+        (f"alice:{TOKEN}\n", {"alice": TOKEN}),
+        (
+            f"# of the team\nalice:{TOKEN}\n\nbob@home:{OTHER_TOKEN}\n",
+            {"alice": TOKEN, "bob@home": OTHER_TOKEN},
+        ),
     ],
 )
 def test_the_admin_token_file_accepts_an_optional_name_before_each_token(
@@ -31,7 +34,13 @@ def test_the_admin_token_file_accepts_an_optional_name_before_each_token(
 
 
 @pytest.mark.parametrize(
-    "text", [f"{ONE}\n{OTHER}", f"alice:{ONE}\nalice:{OTHER}", f"alice:{ONE}\nbob:short", "short"]
+    "text",
+    [
+        f"{TOKEN}\n{OTHER_TOKEN}",
+        f"alice:{TOKEN}\nalice:{OTHER_TOKEN}",
+        f"alice:{TOKEN}\nbob:short",
+        "short",
+    ],
 )
 def test_an_invalid_token_file_is_refused_without_showing_tokens(tmp_path: Path, text: str) -> None:
     """Two unnamed tokens are invalid, because the history could not distinguish them."""
@@ -39,29 +48,29 @@ def test_an_invalid_token_file_is_refused_without_showing_tokens(tmp_path: Path,
     file.write_text(text)
     with pytest.raises(BadUsage) as caught:
         read_tokens("admin-token-file", str(file))
-    said = str(caught.value)
-    assert said.startswith(f"-admin-token-file={file}")
-    assert not any(secret in said for secret in (ONE, OTHER, "short"))
+    message = str(caught.value)
+    assert message.startswith(f"-admin-token-file={file}")
+    assert not any(secret in message for secret in (TOKEN, OTHER_TOKEN, "short"))
 
 
 def test_a_token_can_be_replaced_without_a_restart(tmp_path: Path) -> None:
     """Otherwise a leaked token would stay valid."""
     file = tmp_path / "tokens"
-    file.write_text(ONE)
+    file.write_text(TOKEN)
     tokens = TokenFile("admin-token-file", str(file))
-    for text, known in ((f"alice:{OTHER}", [OTHER]), ("", []), (ONE, [ONE])):
+    for text, valid_tokens in ((f"alice:{OTHER_TOKEN}", [OTHER_TOKEN]), ("", []), (TOKEN, [TOKEN])):
         file.write_text(text)
-        assert [token for _, token in tokens.items()] == known
+        assert [token for _, token in tokens.items()] == valid_tokens
 
 
 @pytest.mark.parametrize(
     ("content", "statuses"),
     [
-        (f"bob:{OTHER}", [401, 200]),
-        (f"bob:{OTHER}\ncarol:short", [401, 200]),
-        (f"#alice:{ONE}\nbob:{OTHER}\nmistake", [401, 200]),
-        (f"#alice:{ONE}\n#bob:{OTHER}", [403, 403]),
-        (f"#alice:{ONE}", [403, 403]),
+        (f"bob:{OTHER_TOKEN}", [401, 200]),
+        (f"bob:{OTHER_TOKEN}\ncarol:short", [401, 200]),
+        (f"#alice:{TOKEN}\nbob:{OTHER_TOKEN}\nmistake", [401, 200]),
+        (f"#alice:{TOKEN}\n#bob:{OTHER_TOKEN}", [403, 403]),
+        (f"#alice:{TOKEN}", [403, 403]),
         ("", [403, 403]),
         (Path.mkdir, [403, 403]),
         (os.mkfifo, [403, 403]),
@@ -73,7 +82,7 @@ def test_a_removed_token_is_refused_even_if_the_token_file_is_now_invalid_or_mis
 ) -> None:
     """A token is always required, and a repaired file works without a restart."""
     link, valid, edited = (tmp_path / name for name in ("tokens", "valid", "edited"))
-    valid.write_text(f"alice:{ONE}\nbob:{OTHER}")
+    valid.write_text(f"alice:{TOKEN}\nbob:{OTHER_TOKEN}")
     if isinstance(content, str):
         edited.write_text(content)
     else:
@@ -82,26 +91,28 @@ def test_a_removed_token_is_refused_even_if_the_token_file_is_now_invalid_or_mis
     with scheduler(tokens=TokenFile("admin-token-file", str(link))) as running:
 
         def status(token: str) -> int:
-            return running.asked("GET", "/v1/whoami", "", {"Authorization": f"Bearer {token}"})[0]
+            return running.http_request(
+                "GET", "/v1/whoami", "", {"Authorization": f"Bearer {token}"}
+            )[0]
 
         for target, expected in ((edited, statuses), (valid, [200, 200])):
             link.unlink()
             link.symlink_to(target)
-            assert [status(ONE), status(OTHER)] == expected
-            assert {status(""), status(f"#alice:{ONE}")} <= {401, 403}
+            assert [status(TOKEN), status(OTHER_TOKEN)] == expected
+            assert {status(""), status(f"#alice:{TOKEN}")} <= {401, 403}
 
 
 def test_a_token_file_that_becomes_invalid_is_logged_once(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     file = tmp_path / "tokens"
-    file.write_text(ONE)
+    file.write_text(TOKEN)
     tokens = TokenFile("admin-token-file", str(file))
-    file.write_text(f"{ONE}\n{OTHER}")
-    assert [dict(tokens.items()) for _ in range(2)] == 2 * [{"": ONE}]
-    (logged,) = (vars(one) for one in caplog.records if "secret file" in one.message)
+    file.write_text(f"{TOKEN}\n{OTHER_TOKEN}")
+    assert [dict(tokens.items()) for _ in range(2)] == 2 * [{"": TOKEN}]
+    (logged,) = (vars(record) for record in caplog.records if "secret file" in record.message)
     assert logged["reason"].startswith(f"-admin-token-file={file}: each line")
-    assert ONE not in str(logged)
+    assert TOKEN not in str(logged)
 
 
 def test_only_the_scheduler_suggests_creating_a_missing_token_file(tmp_path: Path) -> None:

@@ -14,9 +14,8 @@ from etcdmesos.client.admin import Client, ClientConfig
 from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused, WaitTimeout
 from etcdmesos.errors import BadUsage
 from tests.adapters.locator.servers import Server
-from tests.cli.ctl.operating import BACKED_UP, LOST, cluster
-from tests.cli.ctl.test_restore_again import BACKUP, FINISH, UNDO
-from tests.cli.ctl.test_waits import TAKEN_OVER
+from tests.cli.ctl.operating import BACKED_UP, LOST, cluster_after
+from tests.cli.ctl.stories import BACKUP, FINISH_RESTORE, SCHEDULER_FAILOVER, UNDO_BACKUP
 from tests.client import manual
 from tests.support.admin_stand import TOKEN
 from tests.support.waiting import LIMIT
@@ -36,8 +35,8 @@ tick 3"""
 
 
 @contextmanager
-def connected(story, token=TOKEN):
-    with cluster(story) as stage:
+def cluster_and_client(story, token=TOKEN):
+    with cluster_after(story) as stage:
         config = ClientConfig(admin=stage.environment["ETCD_MESOS_ADMIN"], token=token)
         with Client(config) as client:
             yield stage, client
@@ -46,7 +45,7 @@ def connected(story, token=TOKEN):
 def test_the_manuals_example_code_replaces_a_member(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "token").write_text(TOKEN)
-    with cluster("given healthy") as stage:
+    with cluster_after("given healthy") as stage:
         connect = manual.CONNECT.replace("127.0.0.1:23400", stage.environment["ETCD_MESOS_ADMIN"])
         names = manual.run(connect + manual.REQUEST)
         stage.play(REPLACEMENT)
@@ -59,39 +58,44 @@ def test_the_manuals_example_code_replaces_a_member(tmp_path, monkeypatch, capsy
 
 def test_a_wait_can_be_repeated_after_a_timeout(caplog, capsys):
     caplog.set_level(logging.INFO, "etcdmesos.client")
-    with connected(BACKED_UP) as (stage, client):
+    with cluster_and_client(BACKED_UP) as (stage, client):
         operation = client.restore(BACKUP, over_living=True)
         stage.play("tick 1")
         with pytest.raises(WaitTimeout):
             operation.wait(timeout=0)
-        stage.play(FINISH)
+        stage.play(FINISH_RESTORE)
         result = operation.wait(LIMIT)
-    assert UNDO in result
+    assert UNDO_BACKUP in result
     assert operation.wait() == result  # without a scheduler
     assert not [record for record in caplog.records if "trying again" in record.message]
     assert capsys.readouterr() == ("", "")
 
 
 def test_waiting_for_a_cluster_to_become_read_only_or_healthy_respects_the_timeout():
-    with connected("given-logged") as (_, client), pytest.raises(WaitTimeout):
+    with cluster_and_client("given-logged") as (_, client), pytest.raises(WaitTimeout):
         client.close_cluster().wait(timeout=0)
-    with connected(LOST) as (_, client), pytest.raises(WaitTimeout, match="is gone"):
+    with cluster_and_client(LOST) as (_, client), pytest.raises(WaitTimeout, match="is gone"):
         client.wait_until_healthy(timeout=0)
 
 
 def test_waiting_for_a_cancelled_operation_fails():
-    with connected("given healthy") as (_, client):
+    with cluster_and_client("given healthy") as (_, client):
         operation = client.replace("etcd-2")
         client.replace("etcd-2", undo=True).wait(LIMIT)
         with pytest.raises(OperationFailed, match="etcd-2 stays"):
             operation.wait(LIMIT)
 
 
-@pytest.mark.parametrize("earlier_one", ["backup sent\nbackup counted", "backup failed no room"])
-def test_waiting_for_a_backup_ignores_one_that_started_before_the_request(earlier_one):
-    with connected("given healthy backups=yes\ncatalogue\nbackup opened") as (stage, client):
+@pytest.mark.parametrize(
+    "earlier_backup_end", ["backup sent\nbackup counted", "backup failed no room"]
+)
+def test_waiting_for_a_backup_ignores_one_that_started_before_the_request(earlier_backup_end):
+    with cluster_and_client("given healthy backups=yes\ncatalogue\nbackup opened") as (
+        stage,
+        client,
+    ):
         operation = client.backup()
-        stage.play(f"{earlier_one}\ntick 2")
+        stage.play(f"{earlier_backup_end}\ntick 2")
         with pytest.raises(WaitTimeout):
             operation.wait(timeout=0)
         stage.play("backup opened\nbackup sent\nbackup counted")
@@ -101,7 +105,7 @@ def test_waiting_for_a_backup_ignores_one_that_started_before_the_request(earlie
 
 
 def test_waiting_for_a_replacement_succeeds_even_if_another_member_has_since_failed():
-    with connected("given healthy") as (stage, client):
+    with cluster_and_client("given healthy") as (stage, client):
         operation = client.replace("etcd-2")
         stage.play(REPLACEMENT.removesuffix("etcd etcd-1 etcd-3 etcd-4\ntick 3"))
         stage.play("failed etcd-3\netcd etcd-1 etcd-4\ntick 3")
@@ -113,18 +117,18 @@ def test_waiting_for_a_replacement_succeeds_even_if_another_member_has_since_fai
 
 @pytest.mark.parametrize("history", ["kept", "lost"])
 def test_waiting_for_a_backup_fails_if_another_scheduler_takes_over(history):
-    with connected(BACKED_UP) as (stage, client):
+    with cluster_and_client(BACKED_UP) as (stage, client):
         operation = client.backup()
         if history == "lost":
             stage.events.__init__()
-        stage.play(TAKEN_OVER)
+        stage.play(SCHEDULER_FAILOVER)
         with pytest.raises(OperationFailed, match="another scheduler has taken over"):
             operation.wait(LIMIT)
 
 
 def test_waiting_for_an_operation_fails_if_its_result_has_left_the_event_history(monkeypatch):
     monkeypatch.setattr(event_log, "KEPT", 4)
-    with connected("given healthy") as (_, client):
+    with cluster_and_client("given healthy") as (_, client):
         operation = client.replace("etcd-2")
         for _ in range(6):
             client.replace("etcd-2", undo=True)
@@ -133,7 +137,7 @@ def test_waiting_for_an_operation_fails_if_its_result_has_left_the_event_history
 
 
 def test_waiting_falls_back_to_the_status_if_the_scheduler_returns_no_operation_id(monkeypatch):
-    with connected("given healthy") as (stage, client):
+    with cluster_and_client("given healthy") as (stage, client):
         monkeypatch.setattr(stage.events, "await_order_id", lambda *_: None)
         operation = client.replace("etcd-2")
         stage.play(REPLACEMENT)
@@ -142,7 +146,7 @@ def test_waiting_falls_back_to_the_status_if_the_scheduler_returns_no_operation_
 
 def test_a_restore_point_can_be_given_as_a_revision_a_datetime_or_a_string():
     time = datetime(2020, 1, 2, 3, 4, 5, 250000, timezone(timedelta(hours=2)))
-    with connected(BACKED_UP) as (stage, client):
+    with cluster_and_client(BACKED_UP) as (stage, client):
         for at in (7, time, "end"):
             with pytest.raises(Refused):  # the cluster is running
                 client.restore(at=at)
@@ -154,7 +158,7 @@ def test_a_restore_point_can_be_given_as_a_revision_a_datetime_or_a_string():
 
 
 def test_changes_need_the_admin_token_but_status_and_dry_runs_do_not():
-    with connected(BACKED_UP, token="") as (stage, client):
+    with cluster_and_client(BACKED_UP, token="") as (stage, client):
         status = client.status()
         assert not client.dry_run.defrag().refused
         with pytest.raises(BadUsage, match="set token or token_file"):

@@ -18,10 +18,10 @@ from tests.support.real_etcd import etcd_cluster, etcdctl
 pytestmark = pytest.mark.real
 
 VERSION = "3.5.30"
-DAMAGED = {"/orders/2": "new"}
+KEYS_BEFORE_RESTORE = {"/orders/2": "new"}
 
 
-class Site:
+class EtcdWithSnapshot:
     """An etcd, and a snapshot of three keys that serves as a backup and as a former member."""
 
     def __init__(self, url, folder):
@@ -44,43 +44,45 @@ class Site:
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
+def etcd_site(tmp_path_factory):
     folder = tmp_path_factory.mktemp("site")
     with etcd_cluster(VERSION, 1, folder / "etcd") as etcd:
-        yield Site(etcd.members[0].client_url, folder)
+        yield EtcdWithSnapshot(etcd.members[0].client_url, folder)
 
 
 @pytest.fixture
-def client(site):
-    site.etcdctl("del", "/", "--prefix")
-    site.etcdctl("put", "/orders/2", "new")
-    with closing(Server({"/stats": site.status, "/v1/status": site.status})) as scheduler:
+def client(etcd_site):
+    etcd_site.etcdctl("del", "/", "--prefix")
+    etcd_site.etcdctl("put", "/orders/2", "new")
+    with closing(Server({"/stats": etcd_site.status, "/v1/status": etcd_site.status})) as scheduler:
         yield Client(ClientConfig(admin=scheduler.address))
 
 
-def test_the_manuals_example_code_restores_the_keys_under_a_prefix(site, client, capsys, caplog):
-    example = manual.RESTORE_KEYS.replace("/backups/monday.db", str(site.snapshot))
+def test_the_manuals_example_code_restores_the_keys_under_a_prefix(
+    etcd_site, client, capsys, caplog
+):
+    example = manual.RESTORE_KEYS.replace("/backups/monday.db", str(etcd_site.snapshot))
     result = manual.run(example, client=client)["result"]
     assert capsys.readouterr() == ("(b'/orders/1',) (b'/orders/2',)\n", "")
-    assert site.contents() == {"/orders/1": "old", "/orders/2": "old"}
+    assert etcd_site.contents() == {"/orders/1": "old", "/orders/2": "old"}
     assert result.backup_before is None
     assert "no backup is taken first" in caplog.text
 
 
-def test_the_manuals_example_code_recovers_lost_writes(site, client, capsys):
+def test_the_manuals_example_code_recovers_lost_writes(etcd_site, client, capsys):
     result = manual.run(manual.LOST_WRITES, client=client)["recovered"]
     assert capsys.readouterr() == ("old b'/orders/1' False\nold b'/orders/2' True\n", "")
-    assert site.contents() == {"/orders/1": "old", "/orders/2": "new"}
+    assert etcd_site.contents() == {"/orders/1": "old", "/orders/2": "new"}
     assert result.changed_since.first == (b"/orders/2",)
 
 
-def test_a_restore_with_an_empty_key_list_or_prefix_changes_no_keys(site, client):
+def test_a_restore_with_an_empty_key_list_or_prefix_changes_no_keys(etcd_site, client):
     with plan_lost_writes(client, keys=[], overwrite=True) as plan:
         plan.apply()
     for selection in ({}, {"prefix": ""}, {"key": b""}):
         with pytest.raises(BadUsage), plan_key_restore(client, **selection):
             pass
-    assert site.contents() == DAMAGED
+    assert etcd_site.contents() == KEYS_BEFORE_RESTORE
 
 
 @pytest.mark.parametrize("mistake", ["file:///backups", DirectoryTarget])
@@ -89,19 +91,21 @@ def test_a_backup_target_of_the_wrong_type_is_refused(mistake):
         KeysConfig(backup_target=mistake)
 
 
-def test_a_key_written_between_planning_and_applying_a_restore_is_not_overwritten(site, client):
+def test_a_key_written_between_planning_and_applying_a_restore_is_not_overwritten(
+    etcd_site, client
+):
     with plan_lost_writes(client, keys=["/orders/2"], overwrite=True) as plan:
-        result = plan.apply(before_writing=lambda _: site.etcdctl("put", "/orders/2", "newer"))
+        result = plan.apply(before_writing=lambda _: etcd_site.etcdctl("put", "/orders/2", "newer"))
     assert result.changed_meanwhile.first == (b"/orders/2",)
-    assert site.contents() == {"/orders/2": "newer"}
+    assert etcd_site.contents() == {"/orders/2": "newer"}
 
 
-def test_a_key_restore_deletes_its_temporary_files_after_an_exception(site, client, tmp_path):
-    source, config = f"file://{site.snapshot}", KeysConfig(work_dir=str(tmp_path))
+def test_a_key_restore_deletes_its_temporary_files_after_an_exception(etcd_site, client, tmp_path):
+    source, config = f"file://{etcd_site.snapshot}", KeysConfig(work_dir=str(tmp_path))
     planning = plan_key_restore(client, source, prefix="/", at=2, config=config)
     with pytest.raises(FileNotFoundError), planning as plan:
         (tmp_path / "missing").read_text()
     assert not list(tmp_path.iterdir())
     with pytest.raises(BadUsage, match="only inside its with block"):
         plan.apply()
-    assert site.contents() == DAMAGED
+    assert etcd_site.contents() == KEYS_BEFORE_RESTORE

@@ -19,7 +19,7 @@ from tests.end_to_end.stand import get
 from tests.support.authorities import Ca
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import VERSIONS, binary, etcd_cluster
-from tests.support.real_zookeeper import shared
+from tests.support.real_zookeeper import shared_servers
 from tests.support.services import Service
 from tests.support.waiting import LIMIT, until
 
@@ -41,7 +41,7 @@ def start():
         yield start_service
 
 
-def scheduler(*flags):
+def scheduler_command(*flags):
     programs = (f"-etcd-bin={binary(VERSIONS[-1])}", "-executor-bin=/bin/true")
     return (SCHEDULER, *programs, "-admin-port=0", "-artifact-port=0", *flags)
 
@@ -59,18 +59,20 @@ def listen_flag(listener=None, host="127.0.0.1"):
 
 def test_schedulers_notify_systemd_of_readiness_and_reloads(start, tmp_path):
     config = tmp_path / "scheduler.yaml"
-    record = f"-zk-framework-persist={shared(1).url(f'/{uuid.uuid4()}')}"
+    record = f"-zk-framework-persist={shared_servers(1).url(f'/{uuid.uuid4()}')}"
     settings = "ca-cert-file: ca.crt\nca-key-file: ca.key\netcd-credentials-file: user\n"
     config.write_text(settings)
     (tmp_path / "user").write_text("root:first")
     ca = Ca("ours")
     ca.install(tmp_path, ca.certificate(time.time() + 100 * DAY))
     port = free_port()
-    active = start(*scheduler(record, f"-config={config}", f"-admin-port={port}"))
+    active = start(*scheduler_command(record, f"-config={config}", f"-admin-port={port}"))
     active.wait_until_ready()
     assert get(f"127.0.0.1:{port}", "/livez")[0] == 200
-    standby = start(*scheduler(record, f"-config={config}"))
-    misnamed = start(*scheduler(record, "-cluster-name=typo", "-framework-name=etcd-default"))
+    standby = start(*scheduler_command(record, f"-config={config}"))
+    misnamed = start(
+        *scheduler_command(record, "-cluster-name=typo", "-framework-name=etcd-default")
+    )
     standby.wait_until_ready()
     assert misnamed.process.wait(LIMIT) == 2
     assert not misnamed.has_notified()
@@ -91,7 +93,7 @@ def test_schedulers_notify_systemd_of_readiness_and_reloads(start, tmp_path):
 
 
 def test_a_scheduler_without_zookeeper_waits_and_is_not_ready(start):
-    service = start(*scheduler(f"-zk-framework-persist=zk://127.0.0.1:{free_port()}/etcd"))
+    service = start(*scheduler_command(f"-zk-framework-persist=zk://127.0.0.1:{free_port()}/etcd"))
     service.wait_for_part("msg=started")
     assert "reloaded" in service.reload()
     assert service.end(signal.SIGTERM) == 0
@@ -131,27 +133,32 @@ def test_a_reload_does_not_block_if_the_config_file_is_a_named_pipe(start, tmp_p
 def test_a_client_that_connects_between_two_proxies_gets_its_answer(start, listener, tmp_path):
     flags = ("-front=tcp", "-cluster-name=c", listen_flag(listener, "localhost"))
     with etcd_cluster(VERSIONS[-1], 1, tmp_path) as etcd, closing(master([], etcd)) as mesos:
-        for ending in (signal.SIGTERM, signal.SIGKILL, signal.SIGKILL):
+        for stop_signal in (signal.SIGTERM, signal.SIGKILL, signal.SIGKILL):
             with closing(HTTPConnection(*listener.getsockname(), timeout=LIMIT)) as client:
                 client.request("GET", "/version")
                 proxy = start(PROXY, *flags, mesos=mesos.address, listener=listener)
                 assert b"etcdserver" in client.getresponse().read()
-            proxy.end(ending)
+            proxy.end(stop_signal)
 
 
 def test_a_socket_that_does_not_fit_the_settings_is_closed_until_it_fits_again(start, listener):
-    fitting = (PROXY, "-front=tcp", f"-etcd-bin={binary(VERSIONS[-1])}", listen_flag(listener))
+    matching_command = (
+        PROXY,
+        "-front=tcp",
+        f"-etcd-bin={binary(VERSIONS[-1])}",
+        listen_flag(listener),
+    )
     for change in (listen_flag(), "-front=gateway"):
-        with start(*fitting, change, listener=listener) as proxy:
+        with start(*matching_command, change, listener=listener) as proxy:
             proxy.wait_for_part("run etcd-mesos-ctl units")
             proxy.wait_until_ready()
             with pytest.raises(ConnectionRefusedError):
                 socket.create_connection(listener.getsockname())
-    start(*fitting, listener=listener).wait_for_part("socket=systemd")
+    start(*matching_command, listener=listener).wait_for_part("socket=systemd")
     socket.create_connection(listener.getsockname()).close()
 
 
-def test_a_proxy_leaves_the_sockets_of_its_parent_and_of_its_host_program_alone(start, listener):
+def test_a_proxy_does_not_use_sockets_passed_to_its_parent_or_its_host_program(start, listener):
     start(PROXY, "-front=tcp", listen_flag(), listener=listener, listen_pid=1).wait_until_ready()
     host_program = f"""if True:
         from etcdmesos.daemons.proxy import Proxy, ProxyConfig
@@ -182,7 +189,7 @@ def test_a_stopping_proxy_does_not_wait_for_a_frozen_zookeeper(start):
 
 def test_daemons_exit_with_status_1_if_the_host_lacks_their_listen_address(start):
     for service in (
-        start(*scheduler("-address=192.0.2.1")),
+        start(*scheduler_command("-address=192.0.2.1")),
         start(PROXY, "-front=tcp", "-listen-client-urls=http://192.0.2.1:2379"),
     ):
         assert re.search("cannot listen on .*192.0.2.1", service.read_to_the_end()[-1])

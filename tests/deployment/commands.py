@@ -47,7 +47,7 @@ def checks_with(outcome, lines):
     return [name for name, line in lines.items() if line.startswith(outcome)]
 
 
-def tree(folder):
+def folder_contents(folder):
     """Return everything below `folder`, with the content of each file."""
     return {path: path.is_file() and path.read_bytes() for path in folder.rglob("*")}
 
@@ -66,3 +66,10 @@ def register_master(session, path, address):
     session.send_request(
         lambda client: client.create_async(f"{path}/json.info_", info, sequence=True)
     )
+
+
+INIT_FLAGS = (
+    "-master=zk://zk1:2181,zk2:2181/dc/mesos",
+    "-backup-url=s3://backups/etcd",
+    CURRENT_USER_FLAG,
+)

@@ -30,9 +30,9 @@ from tests.deployment.commands import (
     CURRENT_USER_FLAG,
     check,
     checks_with,
+    folder_contents,
     init,
     register_master,
-    tree,
 )
 from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.stand import BIN
@@ -46,7 +46,7 @@ pytestmark = [pytest.mark.real, real_mesos.needed]
 RECORD = Record(cluster_name="shop", framework_name="etcd-shop", target_size=1)
 
 
-def state(master):
+def master_state(master):
     with urlopen(f"http://{master}/state", timeout=LIMIT) as response:
         return json.load(response)
 
@@ -63,7 +63,7 @@ def master(tmp_path_factory):
         "roles": "etcd",
     }
     with real_mesos.mesos(folder, agents=2, master=flags) as mesos:
-        until(lambda: len(state(mesos.master.address)["slaves"]) == 2, "the agents register")
+        until(lambda: len(master_state(mesos.master.address)["slaves"]) == 2, "the agents register")
         yield mesos.master.address
 
 
@@ -71,7 +71,7 @@ def master(tmp_path_factory):
 def config(tmp_path, master, monkeypatch):
     """Return the flag for a correct configuration in the current folder."""
     monkeypatch.chdir(tmp_path)
-    url = ZooKeeperUrl.parse(real_zookeeper.shared(1).url(f"/{uuid.uuid4().hex}/mesos"))
+    url = ZooKeeperUrl.parse(real_zookeeper.shared_servers(1).url(f"/{uuid.uuid4().hex}/mesos"))
     with closing(ZooKeeperSession(url)) as session:
         register_master(session, url.path, master)
     (tmp_path / "right").write_text("right")
@@ -104,17 +104,17 @@ def test_the_check_command_passes_a_valid_setup_and_leaves_no_files_znodes_or_fr
     config, tmp_path, master, zookeeper
 ):
     (tmp_path / "tmp").mkdir()
-    before, (session, path) = tree(tmp_path), zookeeper
+    before, (session, path) = folder_contents(tmp_path), zookeeper
     suites = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"
     option = f"-etcd-option=cipher-suites={suites}"
-    done = execute(CTL, "check", config, option, "-scratch-dir=tmp", "-o", "json")
-    assert (done.returncode, done.stderr) == (0, ""), done.stdout
-    assert {result["outcome"] for result in json.loads(done.stdout)} == {"ok"}, done.stdout
-    assert tree(tmp_path) == before
+    result = execute(CTL, "check", config, option, "-scratch-dir=tmp", "-o", "json")
+    assert (result.returncode, result.stderr) == (0, ""), result.stdout
+    assert {entry["outcome"] for entry in json.loads(result.stdout)} == {"ok"}, result.stdout
+    assert folder_contents(tmp_path) == before
     assert session.send_request(lambda zk: zk.get_children_async(path.rpartition("/")[0])) == [
         "mesos"
     ]
-    assert state(master)["frameworks"] == state(master)["completed_frameworks"] == []
+    assert master_state(master)["frameworks"] == master_state(master)["completed_frameworks"] == []
 
 
 @pytest.mark.parametrize(
@@ -168,7 +168,7 @@ def test_a_busy_port_a_wrong_znode_and_a_missing_tool_fail_their_checks(
 ):
     shutil.copy(binary("3.5.30"), tmp_path)
     monkeypatch.setenv("PATH", str(tmp_path))
-    nowhere = real_zookeeper.shared(1).url("/nowhere")
+    nowhere = real_zookeeper.shared_servers(1).url("/nowhere")
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = f"-artifact-port={taken.getsockname()[1]}"
         lines = check(config, port, f"-etcd-bin={tmp_path}/etcd", f"-master={nowhere}")
@@ -181,13 +181,13 @@ def test_a_busy_port_a_wrong_znode_and_a_missing_tool_fail_their_checks(
 def test_the_command_exits_although_every_server_is_silent(config):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"127.0.0.1:{silent.getsockname()[1]}"
-        done = execute(
+        result = execute(
             *(CTL, "check", config, "-timeout=3", f"-master={address}"),
             *(f"-zk-framework-persist=zk://{address}/etcd", f"-backup-url=http://{address}/etcd"),
         )
-    lines = {line.split()[1]: line for line in done.stdout.splitlines()}
-    assert done.returncode == 1
-    assert done.stderr == "etcd-mesos-ctl: these checks failed: master, record, backups\n"
+    lines = {line.split()[1]: line for line in result.stdout.splitlines()}
+    assert result.returncode == 1
+    assert result.stderr == "etcd-mesos-ctl: these checks failed: master, record, backups\n"
     assert "Remedy: check -backup-url" in lines["backups"]
     assert checks_with("skipped", lines) == ["agents", "cluster"]
 
@@ -209,7 +209,7 @@ def test_the_check_reads_the_scheduler_state_in_zookeeper_without_changing_it(co
     assert "-rebuild-record" in check(config)["record"]
 
 
-def test_a_note_of_an_earlier_cluster_fails_the_check_as_it_blocks_the_start(
+def test_a_trace_of_an_earlier_cluster_fails_the_check_because_it_blocks_the_start(
     config, tmp_path, zookeeper
 ):
     origin, state_flag = origin_of("earlier"), f"-artifact-dir={tmp_path}"
@@ -236,7 +236,7 @@ def test_the_check_warns_of_an_old_size_that_would_resize_the_cluster(config, zo
     assert "would resize the cluster from 3 to 1" in check(config)["cluster"]
 
 
-def test_the_check_judges_the_applied_settings_instead_of_the_overridden_ones(config, zookeeper):
+def test_the_check_uses_the_applied_settings_instead_of_the_overridden_ones(config, zookeeper):
     applied = ClusterConfig(failover_timeout_seconds=30, etcd_option=("removed-option=1",))
     record = evolve(RECORD, served=True, target_size=2, config=applied)
     ZooKeeperStore(*zookeeper, "etcd-shop").save(record)

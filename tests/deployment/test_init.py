@@ -18,28 +18,29 @@ from etcdmesos.config.scheduler_warnings import warnings
 from etcdmesos.config.target import target_access
 from etcdmesos.errors import BadUsage
 from tests.cli.scheduler_setups import setup_of
-from tests.deployment.commands import CURRENT_USER_FLAG, command_of, init, tree
+from tests.deployment.commands import (
+    CURRENT_USER_FLAG,
+    INIT_FLAGS,
+    command_of,
+    folder_contents,
+    init,
+)
 from tests.end_to_end.commands import CTL, execute, run
 from tests.support.fetching import PROJECT
 from tests.support.free_ports import free_port
 from tests.support.shown_commands import block_with
 
-FLAGS = (
-    "-master=zk://zk1:2181,zk2:2181/dc/mesos",
-    "-backup-url=s3://backups/etcd",
-    CURRENT_USER_FLAG,
-)
 SECRETS = {"token", "ca.key", "backup.key", "proxy.key", "zk-authentication"}
 
 
-def read(folder):
+def setup_from(folder):
     return setup_of([f"-config={folder}/scheduler.yaml"])
 
 
 def test_the_generated_config_folder_still_works_after_it_is_moved(tmp_path):
-    output = init(tmp_path / "first", *FLAGS)
+    output = init(tmp_path / "first", *INIT_FLAGS)
     folder = (tmp_path / "first").rename(tmp_path / "standby")
-    setup = read(folder)
+    setup = setup_from(folder)
     assert setup.certificates.authority
     assert setup.admin_tokens
     assert (setup.config.admin_tls, setup.task_user) == (True, "nobody")
@@ -60,11 +61,11 @@ def test_the_files_that_init_says_to_keep_off_site_suffice_to_access_the_backups
     west.mkdir()
     (east / "s3.key").write_text("KEY:SECRET")
     target = (f"-backup-credentials-file={east}/s3.key", "-backup-s3-endpoint=https://s3.example")
-    for name in json.loads(init(east, *FLAGS, *target, "-output=json"))["keep_off_site"]:
+    for name in json.loads(init(east, *INIT_FLAGS, *target, "-output=json"))["keep_off_site"]:
         shutil.copy(east / name, west)
-    access = target_access(read(east).config)
+    access = target_access(setup_from(east).config)
     shutil.rmtree(east)
-    assert target_access(read(west).config) == access
+    assert target_access(setup_from(west).config) == access
 
 
 def test_the_guides_off_site_archive_has_every_file_that_the_configuration_names(tmp_path):
@@ -74,23 +75,23 @@ def test_the_guides_off_site_archive_has_every_file_that_the_configuration_names
         text = text.replace("/etc/", f"{tmp_path}/etc/").replace("-C / ", f"-C {tmp_path} ")
         return text.replace("-o etcd-mesos", f"-o {os.geteuid()}")
 
-    def follow(page, text):
+    def run_guide_commands(page, text):
         script = below_tmp_path(block_with(f"docs/guide/{page}", text))
         subprocess.run(["bash", "-ec", script], cwd=tmp_path, check=True)
 
     folder = tmp_path / "etc/etcd-mesos/shop"
-    init(folder, *FLAGS)
-    follow("security.md", "etcd-credentials-file")
-    follow("security.md", "/dev/urandom")
-    follow("production.md", "-czf")
+    init(folder, *INIT_FLAGS)
+    run_guide_commands("security.md", "etcd-credentials-file")
+    run_guide_commands("security.md", "/dev/urandom")
+    run_guide_commands("production.md", "-czf")
     shutil.rmtree(tmp_path / "etc")
     run("tar", "-C", tmp_path, "-xzf", tmp_path / "shop.tar.gz")
 
-    assert read(folder).etcd_user is not None
+    assert setup_from(folder).etcd_user is not None
     settings = "".join(path.read_text() for path in folder.glob("*.yaml"))
     guide = below_tmp_path((PROJECT / "docs/guide/security.md").read_text())
-    named = [*re.findall("-file: (.*)", settings), re.search("priv-key=([^,]*)", guide)[1]]
-    assert [name for name in named if not (folder / name).is_file()] == []
+    named_files = [*re.findall("-file: (.*)", settings), re.search("priv-key=([^,]*)", guide)[1]]
+    assert [name for name in named_files if not (folder / name).is_file()] == []
 
 
 def test_the_production_pages_command_chooses_the_proven_reseed_policy(tmp_path, monkeypatch):
@@ -99,7 +100,7 @@ def test_the_production_pages_command_chooses_the_proven_reseed_policy(tmp_path,
     monkeypatch.chdir(tmp_path)
     Path("s3.key").write_text("KEY:SECRET")
     output = " ".join(init("shop", *flags, CURRENT_USER_FLAG).split())
-    assert read("shop").config.reseed_policy == "proven"
+    assert setup_from("shop").config.reseed_policy == "proven"
     assert "The reseed policy is proven. If a majority" in output
     assert "stays down until they return or you run etcd-mesos-ctl reseed" in output
     assert "To prevent that" not in output
@@ -114,35 +115,37 @@ def test_the_production_pages_command_chooses_the_proven_reseed_policy(tmp_path,
     ],
 )
 def test_the_file_has_the_reseed_policy_and_explains_both_values(tmp_path, flags, policy, line):
-    assert json.loads(init(tmp_path, *FLAGS, *flags, "-output=json"))["reseed_policy"] == policy
-    assert read(tmp_path).config.reseed_policy == policy
+    assert (
+        json.loads(init(tmp_path, *INIT_FLAGS, *flags, "-output=json"))["reseed_policy"] == policy
+    )
+    assert setup_from(tmp_path).config.reseed_policy == policy
     text = (tmp_path / "scheduler.yaml").read_text()
     assert re.search(f"\n#   timeout  If .*\n#   proven   If .*\n{line}\n", text, re.DOTALL)
 
 
 def test_init_warns_of_two_clusters_unless_reseeds_are_manual(tmp_path):
-    default = " ".join(init(tmp_path / "default", *FLAGS).split())
+    default = " ".join(init(tmp_path / "default", *INIT_FLAGS).split())
     assert "The reseed policy is timeout." in default
     assert "two clusters. To prevent that, set reseed-policy: proven" in default
-    assert "two clusters" not in " ".join(init(tmp_path, *FLAGS, "-auto-reseed=false").split())
+    assert "two clusters" not in " ".join(init(tmp_path, *INIT_FLAGS, "-auto-reseed=false").split())
 
 
 def test_the_default_reseed_policy_does_not_replace_a_flag_or_conflict_with_a_new_line(tmp_path):
-    init(tmp_path, *FLAGS)
+    init(tmp_path, *INIT_FLAGS)
     file = tmp_path / "scheduler.yaml"
     assert setup_of([f"-config={file}", "-reseed-policy=proven"]).config.reseed_policy == "proven"
     assert "reseed-policy" not in yaml.safe_load(file.read_text())  # so `config apply` omits it
     file.write_text(f"{file.read_text()}reseed-policy: proven\n")
-    assert read(tmp_path).config.reseed_policy == "proven"
+    assert setup_from(tmp_path).config.reseed_policy == "proven"
 
 
 @pytest.mark.parametrize("server", ["mesos", "zk"])
 def test_proxies_get_the_ca_of_a_server_but_not_the_schedulers_certificate(tmp_path, server):
     issued, folder = tmp_path / "issued", tmp_path / "shop"
-    init(issued, *FLAGS)
+    init(issued, *INIT_FLAGS)
     files = {"ca": "ca.crt", "cert": "proxy.crt", "key": "proxy.key"}
     flags = (f"-{server}-{kind}-file={issued / name}" for kind, name in files.items())
-    output = init(folder, *FLAGS, *flags)
+    output = init(folder, *INIT_FLAGS, *flags)
     assert re.findall(f"{server}-(.*)-file", (folder / "proxy.yaml").read_text()) == ["ca"]
     assert f"their own: set {server}-cert-file and {server}-key-file in proxy.yaml" in output
 
@@ -151,10 +154,10 @@ def test_proxies_get_the_ca_of_a_server_but_not_the_schedulers_certificate(tmp_p
 def test_init_sets_the_same_file_permissions_whatever_the_umask(tmp_path, umask):
     before = os.umask(umask)
     try:
-        init(tmp_path / "etc" / "shop", *FLAGS)
+        init(tmp_path / "etc" / "shop", *INIT_FLAGS)
     finally:
         os.umask(before)
-    for path in tree(tmp_path):
+    for path in folder_contents(tmp_path):
         expected = 0o755 if path.is_dir() else 0o600 if path.name in SECRETS else 0o644
         assert stat.S_IMODE(path.stat().st_mode) == expected, path
 
@@ -166,10 +169,10 @@ def test_init_fails_and_writes_nothing_if_one_of_its_files_already_exists(tmp_pa
         (tmp_path / name).symlink_to("missing")
     else:
         (tmp_path / name).write_text("mine")
-    before = tree(tmp_path)
+    before = folder_contents(tmp_path)
     with pytest.raises(BadUsage, match=f"{name} exists, and init overwrites nothing"):
-        init(tmp_path, *FLAGS)
-    assert tree(tmp_path) == before
+        init(tmp_path, *INIT_FLAGS)
+    assert folder_contents(tmp_path) == before
 
 
 @pytest.mark.parametrize(
@@ -192,20 +195,20 @@ def test_an_invalid_flag_leaves_no_files_behind(tmp_path, monkeypatch, flag, err
     monkeypatch.chdir(tmp_path)
     Path("short").write_text("hunter2")
     with pytest.raises(BadUsage, match=error) as raised:
-        init("etc/shop", *FLAGS, flag)
+        init("etc/shop", *INIT_FLAGS, flag)
     assert "hunter2" not in str(raised.value)
     assert os.listdir() == ["short"]
 
 
 def test_without_zookeeper_init_configures_a_local_state_file_and_says_so(tmp_path):
-    output = init(tmp_path, *FLAGS, "-master=mesos1:5050")
-    assert read(tmp_path).config.zk_framework_persist == f"file://{tmp_path}/record"
+    output = init(tmp_path, *INIT_FLAGS, "-master=mesos1:5050")
+    assert setup_from(tmp_path).config.zk_framework_persist == f"file://{tmp_path}/record"
     assert f"file://{tmp_path}/record.\nThat allows no standby" in output
 
 
 def test_init_adds_no_credentials_to_an_explicitly_given_zookeeper_path(tmp_path):
-    init(tmp_path, *FLAGS, "-zk-framework-persist=zk://zk1/shared")
-    assert not read(tmp_path).record_zookeeper.user
+    init(tmp_path, *INIT_FLAGS, "-zk-framework-persist=zk://zk1/shared")
+    assert not setup_from(tmp_path).record_zookeeper.user
 
 
 @pytest.mark.parametrize(
@@ -213,8 +216,8 @@ def test_init_adds_no_credentials_to_an_explicitly_given_zookeeper_path(tmp_path
     [((), (4096, 512)), (("-volume-size=8GB",), (8192, 512)), (("-volume-size=0",), (0, 4096))],
 )
 def test_init_enables_persistent_volumes_if_a_mesos_role_is_given(tmp_path, flags, sizes):
-    init(tmp_path, *FLAGS, "-mesos-role=etcd", *flags)
-    config = read(tmp_path).config
+    init(tmp_path, *INIT_FLAGS, "-mesos-role=etcd", *flags)
+    config = setup_from(tmp_path).config
     assert (config.volume_size, config.sandbox_disk_limit) == sizes
 
 
@@ -224,27 +227,30 @@ def test_init_writes_extra_scheduler_flags_to_the_config_file_unchanged(tmp_path
         *("-constraints=rack:LIKE:[a-c] #.*", "-constraints=@zone:UNIQUE", "-auto-defrag"),
         *("-backup-interval=1h30m", "-restore-policy=auto", "-tls-optional", "-log-format=json"),
     )
-    init(tmp_path, *FLAGS, *flags, environment={"ETCD_MESOS_CONFIG": "another-cluster.yaml"})
-    assert read(tmp_path).config == setup_of([f"-config={tmp_path}/scheduler.yaml", *flags]).config
+    init(tmp_path, *INIT_FLAGS, *flags, environment={"ETCD_MESOS_CONFIG": "another-cluster.yaml"})
+    assert (
+        setup_from(tmp_path).config
+        == setup_of([f"-config={tmp_path}/scheduler.yaml", *flags]).config
+    )
     assert "\nbackup-interval: 1h30m\n" in (tmp_path / "scheduler.yaml").read_text()
     assert "-log-format" not in (tmp_path / "etcd-mesos-scheduler-010.service").read_text()
 
 
 def test_init_reuses_an_existing_ca_and_secrets(tmp_path):
     old, new = tmp_path / "old", tmp_path / "new"
-    init(old, *FLAGS)
-    earlier = read(old)
+    init(old, *INIT_FLAGS)
+    earlier = setup_from(old)
     (old / "login").write_text("user:password")
     output = init(
         new,
-        *FLAGS,
+        *INIT_FLAGS,
         *(f"-ca-cert-file={old}/ca.crt", f"-ca-key-file={old}/ca.key", "-output=json"),
         *("-mesos-authentication-principal=etcd", f"-mesos-authentication-secret-file={old}/token"),
         f"-zk-authentication-file={old}/login",
         f"-backup-public-key={earlier.backups.public_keys[0]}",
     )
     shutil.rmtree(old)
-    setup = read(new)
+    setup = setup_from(new)
     assert setup.certificates.authority.fingerprints == earlier.certificates.authority.fingerprints
     assert setup.backups.public_keys[1:] == earlier.backups.public_keys
     assert setup.backups.warnings() == []
@@ -257,7 +263,7 @@ def test_init_reuses_an_existing_ca_and_secrets(tmp_path):
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
 def test_systemd_accepts_the_units(tmp_path):
     folder = tmp_path / "100% $mine"
-    run(CTL, "init", folder, *FLAGS, f"-scratch-dir={folder}/scratch")
+    run(CTL, "init", folder, *INIT_FLAGS, f"-scratch-dir={folder}/scratch")
     units = sorted(folder.glob("*.service"))
     verified = execute("systemd-analyze", "verify", *units, *folder.glob("*.socket"))
     assert verified.returncode == 0, verified.stderr

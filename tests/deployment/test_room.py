@@ -29,12 +29,12 @@ def region(name):
     return {"fault_domain": {"region": {"name": name}, "zone": {"name": "a"}}}
 
 
-def read(reading, body):
-    reading.feed(json.dumps(body).encode())
-    return reading.result()
+def parse_with(parser, body):
+    parser.feed(json.dumps(body).encode())
+    return parser.result()
 
 
-def room(agent=None, *, flags=None, schedule=(), quota=None, **config):
+def check_room(agent=None, *, flags=None, schedule=(), quota=None, **config):
     """Check a cluster of three on three agents, which all have the fields of `agent`."""
     resources = [scalar("cpus", 4), scalar("mem", 4096), scalar("disk", 6000), ports(1, 9)]
     agents = [
@@ -51,12 +51,12 @@ def room(agent=None, *, flags=None, schedule=(), quota=None, **config):
         for n in range(3)
     ]
     body = {"slaves": agents, "frameworks": []}
-    state = evolve(read(StateParser("etcd", "etcd"), body), quota_left=quota or {})
+    state = evolve(parse_with(StateParser("etcd", "etcd"), body), quota_left=quota or {})
     settings = settings_without_files(SchedulerConfig(master="mesos1", mesos_role="etcd", **config))
     model = Controller().start(settings)
     model = evolve(model, mesos=evolve(model.mesos, master_state=state))
-    policy = read(PolicyParser(), {"flags": flags or {}})
-    return check_capacity(model, read(OffersParser("etcd"), body), policy, schedule, 100.0)
+    policy = parse_with(PolicyParser(), {"flags": flags or {}})
+    return check_capacity(model, parse_with(OffersParser("etcd"), body), policy, schedule, 100.0)
 
 
 def reserved_for(role):
@@ -90,7 +90,7 @@ DOWN = MachineWindow(ip="10.0.0.1", window=Unavailability(start=0, end=200))
 )
 def test_the_check_gives_a_cause_and_a_remedy_if_the_members_do_not_fit_on_the_agents(case, cause):
     with pytest.raises(NoRoom, match=cause) as raised:
-        room(**case)
+        check_room(**case)
     assert raised.value.remedy
 
 
@@ -105,9 +105,9 @@ def test_the_check_gives_a_cause_and_a_remedy_if_the_members_do_not_fit_on_the_a
     ],
 )
 def test_resources_that_mesos_would_offer_count_as_room_for_members(case):
-    assert room(**case).startswith("room for 3 of 3")
+    assert check_room(**case).startswith("room for 3 of 3")
 
 
 def test_the_check_warns_of_a_role_quota_that_a_single_offer_would_use_up(caplog):
-    room(quota={"cpus": 3})
+    check_room(quota={"cpus": 3})
     assert "raise it by 6" in caplog.text

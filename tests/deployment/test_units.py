@@ -7,7 +7,7 @@ import pytest
 
 from etcdmesos.cli import ctl
 from etcdmesos.errors import BadUsage
-from tests.deployment.commands import CURRENT_USER_FLAG, init, tree
+from tests.deployment.commands import CURRENT_USER_FLAG, folder_contents, init
 from tests.end_to_end.commands import execute
 
 FLAGS = ("-master=zk://zk1/mesos", "-backup-url=s3://backups/etcd", CURRENT_USER_FLAG)
@@ -25,7 +25,7 @@ def directives(path):
     return dict(re.findall(r"^(\w+)=(.*)", path.read_text(), re.MULTILINE))
 
 
-def update(folder):
+def update_units(folder):
     ctl.run(["units", str(folder)], {})
 
 
@@ -65,9 +65,9 @@ def test_the_schedulers_folders_are_mounted_and_writable(tmp_path, flag, mount, 
     assert settings["RequiresMountsFor"] == mount
     assert settings.keys() & {"ProtectSystem", "ProtectHome"} == protections
     assert "RequiresMountsFor" not in directives(unit(tmp_path, "proxy"))
-    before = tree(tmp_path)
-    update(tmp_path)
-    assert tree(tmp_path) == before
+    before = folder_contents(tmp_path)
+    update_units(tmp_path)
+    assert folder_contents(tmp_path) == before
 
 
 def test_the_proxy_restarts_quickly_behind_a_socket_that_stops_with_it(tmp_path):
@@ -82,7 +82,7 @@ def test_the_proxy_restarts_quickly_behind_a_socket_that_stops_with_it(tmp_path)
 def test_the_socket_unit_follows_the_config_and_units_prints_the_commands(tmp_path, capsys):
     def commands_after(settings):
         (tmp_path / "proxy.yaml").write_text(f"cluster-name: shop\n{settings}")
-        update(tmp_path)
+        update_units(tmp_path)
         return re.findall("^  systemctl (.*)", capsys.readouterr().out, re.MULTILINE)
 
     service, socket = unit(tmp_path, "proxy"), socket_unit(tmp_path)
@@ -110,8 +110,8 @@ def test_updating_a_systemd_unit_keeps_its_user(tmp_path):
     (tmp_path / "link").symlink_to("/nas")
     old = "[Service]\nUser=alice\nNice=5\n"
     unit(tmp_path).write_text(old)
-    update(tmp_path)
-    update(tmp_path)
+    update_units(tmp_path)
+    update_units(tmp_path)
     settings = directives(unit(tmp_path))
     assert (settings["User"], settings["RequiresMountsFor"]) == ("alice", "/nas/shop")
     assert [path.read_text() for path in tmp_path.glob("*.old")] == [old]
@@ -119,10 +119,10 @@ def test_updating_a_systemd_unit_keeps_its_user(tmp_path):
 
 def test_systemd_units_can_be_updated_from_a_proxy_config_alone_if_it_is_valid(tmp_path):
     with pytest.raises(BadUsage, match="name a folder from init"):
-        update(tmp_path)
+        update_units(tmp_path)
     (tmp_path / "proxy.yaml").write_text("cluster-nam: shop")
     with pytest.raises(BadUsage, match=r"proxy\.yaml:1: unknown key"):
-        update(tmp_path)
+        update_units(tmp_path)
     (tmp_path / "proxy.yaml").write_text("cluster-name: shop")
-    update(tmp_path)
+    update_units(tmp_path)
     assert list(tmp_path.glob("*.service*")) == [unit(tmp_path, "proxy")]

@@ -31,16 +31,16 @@ def readme_commands(**addresses):
     return [shlex.split(line, comments=True) for line in lines]
 
 
-def follow_the_readme(folder, mesos, inside, programs):
+def follow_the_readme(folder, mesos, namespace_prefix, programs):
     """Start a cluster with the README's commands, verify it, and restore it at a second site.
 
-    `inside` is the prefix of commands that can see the installed `programs`.
+    `namespace_prefix` lets a command see the installed `programs`.
     """
-    url = ZooKeeperUrl.parse(real_zookeeper.shared(1).url(f"/{uuid.uuid4().hex}/mesos"))
+    url = ZooKeeperUrl.parse(real_zookeeper.shared_servers(1).url(f"/{uuid.uuid4().hex}/mesos"))
     init, check, start, proxy = readme_commands(master=url, backup_url=f"file://{folder}/backups")
     assert (init[1], check[1], start[0]) == ("init", "check", "etcd-mesos-scheduler")
     etcd, user = binary("3.5.30").parent, pwd.getpwuid(os.geteuid()).pw_name
-    shell = (*inside, "env", "-C", str(folder), f"PATH={programs}:{etcd}:/usr/bin:/bin")
+    shell = (*namespace_prefix, "env", "-C", str(folder), f"PATH={programs}:{etcd}:/usr/bin:/bin")
     ctl, endpoint, daemons = (
         (*shell, "etcd-mesos-ctl", start[1]),
         f"http://127.0.0.1:{free_port()}",
@@ -59,10 +59,10 @@ def follow_the_readme(folder, mesos, inside, programs):
         stack.callback(daemons[-1].end)
         return daemons[-1]
 
-    def ask(*command):
+    def ctl_json(*command):
         return json.loads(run(*ctl, *command, "-output=json"))
 
-    def elections():
+    def election_changes():
         """Return a counter that rises whenever a scheduler joins or leaves the election."""
         znode = url.path.replace("/mesos", "/etcd-mesos-mycluster/etcd-mycluster/election")
         return session.send_request(lambda client: client.exists_async(znode)).cversion
@@ -83,7 +83,7 @@ def follow_the_readme(folder, mesos, inside, programs):
         put = (etcd / "etcdctl", f"--endpoints={endpoint}", "put", "key", "value")
         until(lambda: execute(*put).returncode == 0, "a write through the proxy", pause=1.0)
 
-        before = elections()
+        before = election_changes()
         report = run(*shell, *check)
         assert "mycluster exists" in report, report
         assert "members that already have one: 3" in report, report
@@ -92,14 +92,14 @@ def follow_the_readme(folder, mesos, inside, programs):
         other_record = execute(*shell, *check, f"-zk-framework-persist=file://{folder}/other")
         assert other_record.stderr.endswith("these checks failed: cluster\n")
         assert "start the scheduler with that cluster's record" in other_record.stdout
-        assert (elections(), scheduler.process.poll()) == (before, None)
+        assert (election_changes(), scheduler.process.poll()) == (before, None)
 
         drill = until(lambda: next(folder.glob("backups/*/*.drill"), None), "the first drill")
         assert drill.with_suffix(".db").read_bytes().startswith(b"age-encryption.org/v1")
         scheduler.wait_for_part(f"{drill.stem} passed its restore drill")
         run(*ctl, "backup", "now", "-wait")
         run(*ctl, "backup", "verify")
-        until(lambda: ask("status")["findings"] == [], "no finding", pause=1.0)
+        until(lambda: ctl_json("status")["findings"] == [], "no finding", pause=1.0)
 
         # The site is lost.  Another one has only the backups and the off-site files.
         for daemon in daemons:

@@ -5,7 +5,7 @@ import zipfile
 import pytest
 
 from tests.adapters.backups.aws_stand_in import ROLE_KEY, aws_stand_in
-from tests.packaging.test_executables import executable, run_bare
+from tests.packaging.executables import executable, run_with_minimal_env
 from tests.support.tls_front import tls_front
 
 pytestmark = pytest.mark.real
@@ -24,9 +24,9 @@ def list_backups(home, profile, ca_variable):
     (home / "token").write_text("identity-token")
     with (
         aws_stand_in() as aws,
-        tls_front(aws.endpoint.removeprefix("http://"), home, anybody=True) as sts,
+        tls_front(aws.endpoint.removeprefix("http://"), home, client_cert_optional=True) as sts,
     ):
-        result = run_bare(
+        result = run_with_minimal_env(
             executable("etcd-mesos-ctl"),
             *("backup", "list", "-cluster-name=demo", "-backup-url=s3://bucket/etcd"),
             f"-backup-s3-endpoint={aws.endpoint}",

@@ -33,16 +33,16 @@ def installed(package, tmp_path_factory):
 
 def test_the_package_has_the_version_of_its_programs(package, installed):
     version = subprocess.check_output(["dpkg-deb", "-f", package, "Version"], text=True)
-    shown = subprocess.check_output([installed / "usr/bin/etcd-mesos-ctl", "-version"], text=True)
-    assert shown == f"etcd-mesos-ctl {version}"
+    output = subprocess.check_output([installed / "usr/bin/etcd-mesos-ctl", "-version"], text=True)
+    assert output == f"etcd-mesos-ctl {version}"
 
 
 def test_the_package_recommends_etcd_client(package):
     """Debian ships the restore tool in that package, and a reseed needs it."""
-    told = subprocess.run(
+    result = subprocess.run(
         ["dpkg-deb", "-f", package, "Recommends"], capture_output=True, text=True, timeout=30
     )
-    assert "etcd-client" in told.stdout
+    assert "etcd-client" in result.stdout
 
 
 def test_the_systemd_units_start_installed_programs(installed):
@@ -51,8 +51,8 @@ def test_the_systemd_units_start_installed_programs(installed):
     for unit in units:
         text = unit.read_text()
         program = re.search(r"^ExecStart=/(\S+)", text, re.MULTILINE)[1]
-        shown = subprocess.run([installed / program, "-version"], capture_output=True, timeout=30)
-        assert shown.returncode == 0, shown.stderr
+        result = subprocess.run([installed / program, "-version"], capture_output=True, timeout=30)
+        assert result.returncode == 0, result.stderr
         assert "\nEnvironmentFile=/etc/default/etcd-mesos\n" in text
         assert not re.search("Protect(System|Home)", text), "that file may name any folder"
         assert ("\nStateDirectory=etcd-mesos-proxy\n" in text) == ("proxy" in unit.name)

@@ -29,7 +29,7 @@ OLDEST_PROTOBUF = "protobuf==3.20.3"
 
 @pytest.fixture(scope="module")
 def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The folder with the sdist and both wheels."""
+    """Build the sdist and both wheels, and return their folder."""
     folder = tmp_path_factory.mktemp("dist")
     build = [sys.executable, ROOT / "packaging" / "build_dist.py", "--into", folder]
     subprocess.run(build, check=True)
@@ -43,7 +43,7 @@ def wheel(dist: Path) -> Iterator[zipfile.ZipFile]:
 
 
 def test_all_files_have_the_version_of_the_checkout(dist: Path, wheel: zipfile.ZipFile) -> None:
-    """The wheels are built from the sdist, where git cannot be asked."""
+    """The wheels are built from the sdist, which has no git history."""
     versions = [file.name.removesuffix(".tar.gz").split("-")[1] for file in dist.iterdir()]
     assert versions == [VERSION] * 3
     assert f'"{VERSION}"' in wheel.read("etcdmesos/_version.py").decode()
@@ -65,13 +65,13 @@ def test_the_wheel_contains_the_cli_statecharts_docs_and_dashboard_files(
 
 
 def test_the_wheel_installs_only_the_etcdmesos_package(wheel: zipfile.ZipFile) -> None:
-    """It must not overwrite a pymesos that another application has installed."""
-    tops = {re.sub(r"-.*", "", name.split("/")[0]) for name in wheel.namelist()}
-    assert tops == {"etcdmesos", "etcd_mesos"}
+    """The wheel must not overwrite a pymesos that another application has installed."""
+    top_folders = {re.sub(r"-.*", "", name.split("/")[0]) for name in wheel.namelist()}
+    assert top_folders == {"etcdmesos", "etcd_mesos"}
 
 
 def test_every_source_module_is_in_the_wheel(wheel: zipfile.ZipFile) -> None:
-    """A folder without __init__.py would be missing only in what is installed."""
+    """A folder without __init__.py would work in a checkout, but be missing from the wheel."""
     modules = {
         os.path.relpath(os.path.join(folder, file), ROOT)
         for folder, _, files in os.walk(ROOT / "etcdmesos", followlinks=True)
@@ -91,27 +91,31 @@ def test_the_executor_in_the_wheel_is_identical_to_the_one_that_make_builds(
 def test_the_wheel_requires_neither_http_parser_nor_pymesos(wheel: zipfile.ZipFile) -> None:
     """http-parser does not compile, and every user would get a third party's http-parser 1.0."""
     metadata = next(name for name in wheel.namelist() if name.endswith(".dist-info/METADATA"))
-    asked = re.findall(r"^Requires-Dist: ([\w-]+)", wheel.read(metadata).decode(), re.MULTILINE)
-    assert "etcd3" in asked
-    assert {"http-parser", "pymesos"}.isdisjoint(asked)
+    requirements = re.findall(
+        r"^Requires-Dist: ([\w-]+)", wheel.read(metadata).decode(), re.MULTILINE
+    )
+    assert "etcd3" in requirements
+    assert {"http-parser", "pymesos"}.isdisjoint(requirements)
 
 
 def test_the_state_machine_wheel_needs_only_four_packages(dist: Path, tmp_path: Path) -> None:
-    """It runs in an environment that has only those packages and their dependencies."""
-    small = next(dist.glob("etcd_mesos_statemachine-*.whl"))
+    """The wheel runs in an environment that has only those packages and their dependencies."""
+    statemachine_wheel = next(dist.glob("etcd_mesos_statemachine-*.whl"))
     pip = (sys.executable, "-m", "pip", "install", "-qq", "--no-deps", "--no-index")
-    subprocess.run([*pip, "--target", tmp_path, small], check=True)
-    with zipfile.ZipFile(small) as archive:
+    subprocess.run([*pip, "--target", tmp_path, statemachine_wheel], check=True)
+    with zipfile.ZipFile(statemachine_wheel) as archive:
         (metadata,) = (name for name in archive.namelist() if name.endswith("/METADATA"))
         text = archive.read(metadata).decode()
         licence = archive.read(metadata.replace("METADATA", "licenses/LICENSE"))
     assert licence == (ROOT / "LICENSE").read_bytes()
-    asked = re.findall(r"^Requires-Dist: ([\w-]+)[^;\n]*$", text, re.MULTILINE)
-    assert sorted(asked) == ["PyYAML", "attrs", "cattrs", "transitions"]
+    requirements = re.findall(r"^Requires-Dist: ([\w-]+)[^;\n]*$", text, re.MULTILINE)
+    assert sorted(requirements) == ["PyYAML", "attrs", "cattrs", "transitions"]
     for module in ("attr", "attrs", "cattrs", "typing_extensions", "yaml", "transitions", "six"):
-        found = importlib.import_module(module).__file__
-        assert found is not None
-        path = Path(found).parent if found.endswith("__init__.py") else Path(found)
+        module_file = importlib.import_module(module).__file__
+        assert module_file is not None
+        path = (
+            Path(module_file).parent if module_file.endswith("__init__.py") else Path(module_file)
+        )
         (tmp_path / path.name).symlink_to(path)
     chart = tmp_path / "lamp.yaml"
     chart.write_text(GOOD)
@@ -140,26 +144,26 @@ print(sorted(used - set(build_backend.NEEDED)))
 
 def test_the_build_finds_the_files_of_an_egg_info_distribution(tmp_path: Path) -> None:
     """Debian 12's pip may leave only SOURCES.txt, which also lists files that are not installed."""
-    listed = tmp_path / "thing.egg-info"
-    listed.mkdir()
-    (listed / "PKG-INFO").write_text("Name: thing\n")
-    (listed / "SOURCES.txt").write_text("README.rst\nthing.py\n")
+    egg_info = tmp_path / "thing.egg-info"
+    egg_info.mkdir()
+    (egg_info / "PKG-INFO").write_text("Name: thing\n")
+    (egg_info / "SOURCES.txt").write_text("README.rst\nthing.py\n")
     (tmp_path / "thing.py").touch()
     program = (
         "import build_bin, importlib.metadata as m; "
         "print(*build_bin.content_of(m.distribution('thing')))"
     )
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", program],
         env={**os.environ, "PYTHONPATH": f"{ROOT / 'packaging'}:{tmp_path}"},
         capture_output=True,
         text=True,
     )
-    assert done.stdout == "thing.py\n", done.stderr
+    assert result.stdout == "thing.py\n", result.stderr
 
 
 @contextmanager
-def seen_by_few(folder: Path) -> Iterator[tuple[str, ...]]:
+def private_mount(folder: Path) -> Iterator[tuple[str, ...]]:
     """Mount a private tmpfs on `folder`, and yield the prefix for commands that should see it."""
     hold = 'mount -t tmpfs etcd-mesos-test "$0" && echo mounted && read -r _'
     holder = subprocess.Popen(
@@ -173,11 +177,11 @@ def seen_by_few(folder: Path) -> Iterator[tuple[str, ...]]:
         assert holder.stdout is not None
         if holder.stdout.readline() != "mounted\n":
             assert holder.stderr is not None
-            pytest.skip(f"no mounts of our own: {holder.stderr.read().strip()}")
-        inside = ("nsenter", f"--mount=/proc/{holder.pid}/ns/mnt")
-        if subprocess.run([*inside, "test", "-e", sys.executable]).returncode != 0:
-            pytest.skip("in a chroot nobody enters the mounts of others")
-        yield inside
+            pytest.skip(f"cannot create a private mount: {holder.stderr.read().strip()}")
+        namespace_prefix = ("nsenter", f"--mount=/proc/{holder.pid}/ns/mnt")
+        if subprocess.run([*namespace_prefix, "test", "-e", sys.executable]).returncode != 0:
+            pytest.skip("cannot enter another mount namespace from a chroot")
+        yield namespace_prefix
         assert holder.stdin is not None
         holder.stdin.close()
 
@@ -191,9 +195,9 @@ def seen_by_few(folder: Path) -> Iterator[tuple[str, ...]]:
 def test_the_readme_steps_work_after_a_pip_install_that_the_agents_cannot_access(
     dist: Path, tmp_path: Path, kind: str, protobuf: str
 ) -> None:
-    """The locked dependencies are used.
+    """pip installs the locked dependencies.
 
-    Applications share protobuf, so the oldest is tried too.
+    Applications share protobuf with the package, so the oldest protobuf is tried too.
     """
     environment = tmp_path / "environment"
     environment.mkdir()
@@ -201,8 +205,8 @@ def test_the_readme_steps_work_after_a_pip_install_that_the_agents_cannot_access
     constraints = tmp_path / "constraints.txt"
     others = [line for line in locked if not (protobuf and re.match("protobuf|grpcio-tools", line))]
     constraints.write_text("\n".join([*others, protobuf]))
-    with seen_by_few(environment) as inside:
-        subprocess.run([*inside, sys.executable, "-m", "venv", environment], check=True)
+    with private_mount(environment) as namespace_prefix:
+        subprocess.run([*namespace_prefix, sys.executable, "-m", "venv", environment], check=True)
         pip = [
             environment / "bin" / "pip",
             "install",
@@ -211,8 +215,8 @@ def test_the_readme_steps_work_after_a_pip_install_that_the_agents_cannot_access
             "--constraint",
             constraints,
         ]
-        subprocess.run([*inside, *pip, next(dist.glob(kind))], cwd="/", check=True)
+        subprocess.run([*namespace_prefix, *pip, next(dist.glob(kind))], cwd="/", check=True)
         assert list(environment.iterdir()) == []
         with real_mesos.mesos(tmp_path / "mesos", agents=3) as mesos:
-            follow_the_readme(tmp_path, mesos, inside, environment / "bin")
+            follow_the_readme(tmp_path, mesos, namespace_prefix, environment / "bin")
     assert processes_below(tmp_path) == []

@@ -19,8 +19,8 @@ import pytest
 
 from etcdmesos import __version__
 from etcdmesos.version import SERIES
+from tests.packaging.executables import BARE_PATH, ROOT, executable, run_with_minimal_env
 
-ROOT = Path(__file__).parents[2]
 NAMES = [
     "etcd-mesos-scheduler",
     "etcd-mesos-executor",
@@ -47,7 +47,7 @@ for name in names:
 """
 
 # Runs an archive with --help, and prints the etcdmesos modules that had to be compiled.
-COMPILED_AT_THE_START = """
+LIST_COMPILED_MODULES = """
 import re, sys, zipimport
 archive = sys.argv[1]
 sys.path.insert(0, archive)
@@ -55,17 +55,17 @@ import executable_start
 main = zipimport.zipimporter(archive).get_source("__main__")
 entry, native = re.search(r"^start\\('([^']*)', (.*)\\)$", main, re.MULTILINE).groups()
 compiled = []
-sys.addaudithook(lambda event, given: event == "compile" and compiled.append(str(given[1])))
+sys.addaudithook(lambda event, args: event == "compile" and compiled.append(str(args[1])))
 sys.argv = ["it", "--help"]
 sys.stdout = sys.stderr
 try:
     executable_start.start(entry, eval(native))
 finally:
-    ours = [name for name in compiled if "etcdmesos/" in name]
-    print(*ours, sep="\\n", file=sys.__stdout__)
+    own_modules = [name for name in compiled if "etcdmesos/" in name]
+    print(*own_modules, sep="\\n", file=sys.__stdout__)
 """
 
-SHOWN_BY_TRACEBACK = """
+PRINT_TRACEBACK = """
 import sys, traceback
 sys.path.insert(0, sys.argv[1])
 import executable_start
@@ -78,56 +78,39 @@ except AttributeError:
 """
 
 
-def executable(name: str) -> Path:
-    path = ROOT / "bin" / name
-    if not path.exists():
-        pytest.fail(f"{path} is not there: run `make` first")
-    return path
-
-
-# Debian's own Python where there is one.
-BARE_PATH = f"/usr/bin:/bin:{sys.base_prefix}/bin"
-
-
-def run_bare(
-    *command: str | Path, home: Path, path: str = BARE_PATH, **more: str
-) -> subprocess.CompletedProcess[str]:
-    """Run `command` with only PATH, HOME and `more` in its environment."""
-    environment = {"PATH": path, "HOME": str(home), **more}
-    return subprocess.run(command, env=environment, cwd=home, capture_output=True, text=True)
-
-
 @pytest.mark.parametrize("name", NAMES)
 def test_each_executable_runs_on_a_bare_host_and_leaves_no_files(name: str, tmp_path: Path) -> None:
-    answer = run_bare(executable(name), "--help", home=tmp_path)
-    assert answer.returncode == 0, answer.stderr
-    assert answer.stdout.startswith(f"usage: {name}")
+    result = run_with_minimal_env(executable(name), "--help", home=tmp_path)
+    assert result.returncode == 0, result.stderr
+    assert result.stdout.startswith(f"usage: {name}")
     assert list(tmp_path.iterdir()) == []
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_each_executable_prints_its_version(name: str, tmp_path: Path) -> None:
     expected = SERIES if name == "etcd-mesos-executor" else __version__
-    answer = run_bare(executable(name), "-version", home=tmp_path)
-    assert (answer.returncode, answer.stdout) == (0, f"{name} {expected}\n")
+    result = run_with_minimal_env(executable(name), "-version", home=tmp_path)
+    assert (result.returncode, result.stdout) == (0, f"{name} {expected}\n")
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_an_unknown_flag_is_a_usage_error(name: str, tmp_path: Path) -> None:
-    answer = run_bare(executable(name), "-no-such-flag=1", home=tmp_path)
-    assert answer.returncode == 2
-    assert "Traceback" not in answer.stderr
+    result = run_with_minimal_env(executable(name), "-no-such-flag=1", home=tmp_path)
+    assert result.returncode == 2
+    assert "Traceback" not in result.stderr
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_each_executable_bundles_everything_that_it_imports(name: str, tmp_path: Path) -> None:
-    """Without the site packages of this Python: only the archive and the standard library count."""
-    answer = run_bare(sys.executable, "-IS", "-c", IMPORT_ALL, executable(name), home=tmp_path)
-    assert answer.returncode == 0, answer.stderr
+    """Python runs without site packages, so it sees only the archive and the standard library."""
+    result = run_with_minimal_env(
+        sys.executable, "-IS", "-c", IMPORT_ALL, executable(name), home=tmp_path
+    )
+    assert result.returncode == 0, result.stderr
 
 
 def test_the_executor_is_small_and_has_no_native_modules() -> None:
-    """Its bundled Python is the exception.  Every agent fetches that once."""
+    """Only the executor's bundled Python has native modules.  Every agent fetches it once."""
     path = executable("etcd-mesos-executor")
     assert path.stat().st_size < 32_000_000
     with zipfile.ZipFile(path) as archive:
@@ -143,11 +126,11 @@ def test_the_executor_is_small_and_has_no_native_modules() -> None:
 @pytest.mark.parametrize("name", NAMES)
 def test_startup_compiles_no_etcdmesos_module(name: str, tmp_path: Path) -> None:
     """An installed Python already has bytecode for its own modules."""
-    command = (sys.executable, "-IS", "-c", COMPILED_AT_THE_START, executable(name))
-    answer = run_bare(*command, home=tmp_path)
-    assert answer.returncode == 0, answer.stderr
-    assert answer.stderr.startswith("usage: ")
-    assert answer.stdout.split() == []
+    command = (sys.executable, "-IS", "-c", LIST_COMPILED_MODULES, executable(name))
+    result = run_with_minimal_env(*command, home=tmp_path)
+    assert result.returncode == 0, result.stderr
+    assert result.stderr.startswith("usage: ")
+    assert result.stdout.split() == []
 
 
 def test_the_scheduler_executable_stores_large_compiled_modules_uncompressed() -> None:
@@ -163,10 +146,10 @@ def test_the_scheduler_executable_stores_large_compiled_modules_uncompressed() -
 def test_a_traceback_shows_the_source(tmp_path: Path) -> None:
     """This holds for precompiled modules too."""
     path = executable("etcd-mesos-executor")
-    answer = run_bare(sys.executable, "-IS", "-c", SHOWN_BY_TRACEBACK, path, home=tmp_path)
+    result = run_with_minimal_env(sys.executable, "-IS", "-c", PRINT_TRACEBACK, path, home=tmp_path)
     assert re.search(
-        r'File "etcdmesos/statemachine/controller.py", line .*\n    \w', answer.stderr
-    ), answer.stderr
+        r'File "etcdmesos/statemachine/controller.py", line .*\n    \w', result.stderr
+    ), result.stderr
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -214,8 +197,8 @@ def test_changing_scheduler_code_does_not_change_the_executor_binary(
         env=dict(os.environ, PYTHONHASHSEED="7", TZ="UTC+7"),
         check=True,
     )
-    again = tmp_path / "etcd-mesos-executor"
-    assert again.read_bytes() == executable("etcd-mesos-executor").read_bytes()
+    rebuilt = tmp_path / "etcd-mesos-executor"
+    assert rebuilt.read_bytes() == executable("etcd-mesos-executor").read_bytes()
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -225,25 +208,29 @@ def test_make_run_installs_every_bundled_package(name: str) -> None:
     entries = subprocess.check_output([sys.executable, "-c", program], cwd=BUILD.parent, text=True)
     installed = set(re.findall(r"^([a-z0-9-]+)==", entries, re.MULTILINE))
     with zipfile.ZipFile(executable(name)) as archive:
-        found = re.findall(r"^(\w+)-[^/]*\.dist-info/", "\n".join(archive.namelist()), re.MULTILINE)
-    assert found
-    assert {package.lower().replace("_", "-") for package in found} <= installed
+        bundled = re.findall(
+            r"^(\w+)-[^/]*\.dist-info/", "\n".join(archive.namelist()), re.MULTILINE
+        )
+    assert bundled
+    assert {package.lower().replace("_", "-") for package in bundled} <= installed
     assert installed.isdisjoint({"mypy", "pytest", "ruff"})
 
 
 def test_ctl_contains_the_runbooks(tmp_path: Path) -> None:
-    answer = run_bare(executable("etcd-mesos-ctl"), "explain", "EtcdQuorumLost", home=tmp_path)
-    assert "reseed -dry-run" in answer.stdout, answer.stderr
+    result = run_with_minimal_env(
+        executable("etcd-mesos-ctl"), "explain", "EtcdQuorumLost", home=tmp_path
+    )
+    assert "reseed -dry-run" in result.stdout, result.stderr
 
 
 def test_building_an_unknown_executable_is_a_usage_error() -> None:
-    answer = subprocess.run([sys.executable, BUILD, "etcdctl"], capture_output=True, text=True)
-    assert answer.returncode == 2
-    assert "no executable 'etcdctl'" in answer.stderr
+    result = subprocess.run([sys.executable, BUILD, "etcdctl"], capture_output=True, text=True)
+    assert result.returncode == 2
+    assert "no executable 'etcdctl'" in result.stderr
 
 
 @pytest.fixture
-def host(tmp_path):
+def no_python_path(tmp_path):
     """Return the PATH of a host that has no Python."""
     tools = tmp_path / "tools"
     tools.mkdir()
@@ -253,26 +240,32 @@ def host(tmp_path):
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_host_without_python_uses_the_bundled_one(name, host, tmp_path):
-    """It is unpacked once, into the user's cache."""
+def test_a_host_without_python_uses_the_bundled_one(name, no_python_path, tmp_path):
+    """The bundled Python is unpacked once, into the user's cache."""
     for _ in range(2):
-        answer = run_bare(executable(name), "--help", home=tmp_path, path=host)
-        assert answer.returncode == 0, answer.stderr
-        assert answer.stdout.startswith(f"usage: {name}")
-    (own,) = (tmp_path / ".cache" / "etcd-mesos").iterdir()
-    assert own.name.startswith("python-")
-    licences = {path.name for path in (own / "licences").iterdir()}
+        result = run_with_minimal_env(
+            executable(name), "--help", home=tmp_path, path=no_python_path
+        )
+        assert result.returncode == 0, result.stderr
+        assert result.stdout.startswith(f"usage: {name}")
+    (python_folder,) = (tmp_path / ".cache" / "etcd-mesos").iterdir()
+    assert python_folder.name.startswith("python-")
+    licences = {path.name for path in (python_folder / "licences").iterdir()}
     assert any(name.startswith("python") for name in licences)
 
 
 @pytest.mark.slow
-def test_an_executable_built_without_dpkg_runs(host, tmp_path):
-    """Such a build finds few licences, so the zip of the standard library ends close to the point
-    where the zip of the modules is appended."""
+def test_an_executable_built_without_dpkg_runs(no_python_path, tmp_path):
+    """A build without dpkg finds few licences.
+
+    The zip of the standard library then ends close to where the zip of the modules is appended.
+    """
     build = [sys.executable, BUILD, "etcd-mesos-executor", "--into", tmp_path]
-    subprocess.run(build, env=dict(os.environ, PATH=host), check=True)
-    answer = run_bare(tmp_path / "etcd-mesos-executor", "-version", home=tmp_path, path=host)
-    assert answer.returncode == 0, answer.stderr
+    subprocess.run(build, env=dict(os.environ, PATH=no_python_path), check=True)
+    result = run_with_minimal_env(
+        tmp_path / "etcd-mesos-executor", "-version", home=tmp_path, path=no_python_path
+    )
+    assert result.returncode == 0, result.stderr
 
 
 DAMAGE = {
@@ -298,73 +291,87 @@ def files_below(folder: Path) -> dict[Path, int]:
         ("emptied", "files"),
     ],
 )
-def test_a_damaged_python_is_unpacked_again(damage, pattern, host, tmp_path):
+def test_a_damaged_python_is_unpacked_again(damage, pattern, no_python_path, tmp_path):
     """A power cut or a job that deletes old files can cause such damage."""
     command, cache = (executable("etcd-mesos-ctl"), "-version"), tmp_path / ".cache"
-    version = run_bare(*command, home=tmp_path, path=host).stdout
+    version = run_with_minimal_env(*command, home=tmp_path, path=no_python_path).stdout
     intact = files_below(cache)
     damaged = [path for path in intact if path.match(pattern)]
     assert damaged
     for path in damaged:
         DAMAGE[damage](path)
-    answer = run_bare(*command, home=tmp_path, path=host)
-    assert (answer.returncode, answer.stdout, answer.stderr) == (0, version, "")
+    result = run_with_minimal_env(*command, home=tmp_path, path=no_python_path)
+    assert (result.returncode, result.stdout, result.stderr) == (0, version, "")
     assert files_below(cache) == intact
-    (Path(host) / "tar").unlink()  # an intact one is not unpacked again
-    assert run_bare(*command, home=tmp_path, path=host).stdout == version
+    (Path(no_python_path) / "tar").unlink()  # an intact one is not unpacked again
+    assert run_with_minimal_env(*command, home=tmp_path, path=no_python_path).stdout == version
 
 
-def test_programs_that_start_together_share_one_python(host, tmp_path):
+def test_programs_that_start_together_share_one_python(no_python_path, tmp_path):
     def start(_):
-        return run_bare(executable("etcd-mesos-ctl"), "-version", home=tmp_path, path=host)
+        return run_with_minimal_env(
+            executable("etcd-mesos-ctl"), "-version", home=tmp_path, path=no_python_path
+        )
 
     with ThreadPoolExecutor(4) as pool:
-        answers = list(pool.map(start, range(4)))
-    assert {(answer.returncode, answer.stderr) for answer in answers} == {(0, "")}
+        results = list(pool.map(start, range(4)))
+    assert {(result.returncode, result.stderr) for result in results} == {(0, "")}
     assert len(list((tmp_path / ".cache").rglob("python-*"))) == 1
 
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc has NSS modules")
 def test_the_bundled_python_loads_its_own_copies_of_the_libraries_that_nss_modules_need(
-    host, tmp_path
+    no_python_path, tmp_path
 ):
-    """Those of Debian 11 need libpthread.so.0, and Debian 11's does not load with a newer glibc."""
-    run_bare(executable("etcd-mesos-executor"), "-version", home=tmp_path, path=host)
-    (own,) = (tmp_path / ".cache" / "etcd-mesos").glob("*/etcd-mesos-python")
+    """Debian 11's NSS modules need libpthread.so.0.  Its own copy fails with a newer glibc."""
+    run_with_minimal_env(
+        executable("etcd-mesos-executor"), "-version", home=tmp_path, path=no_python_path
+    )
+    (bundled_python,) = (tmp_path / ".cache" / "etcd-mesos").glob("*/etcd-mesos-python")
     names = ["libpthread.so.0", "libdl.so.2", "librt.so.1", "libresolv.so.2"]
     loads = f"import ctypes; [*map(ctypes.CDLL, {names})]; print(open('/proc/self/maps').read())"
-    loaded = run_bare(own, "-ISc", loads, home=tmp_path, path=host).stdout.split()
-    assert {f"{own.parent}/lib/{name}" for name in names} <= set(loaded)
+    loaded = run_with_minimal_env(
+        bundled_python, "-ISc", loads, home=tmp_path, path=no_python_path
+    ).stdout.split()
+    assert {f"{bundled_python.parent}/lib/{name}" for name in names} <= set(loaded)
 
 
-def test_a_failed_unpack_leaves_no_partial_python(host, tmp_path):
+def test_a_failed_unpack_leaves_no_partial_python(no_python_path, tmp_path):
     """A supervisor retries forever, so leftovers would pile up on a full disk."""
-    (Path(host) / "tar").unlink()
-    (Path(host) / "tar").write_text("#!/bin/sh\necho x >$3/lib; exit 2\n")
-    (Path(host) / "tar").chmod(0o755)
-    answer = run_bare(executable("etcd-mesos-executor"), home=tmp_path, path=host)
-    assert (answer.returncode, "cannot unpack its Python" in answer.stderr) == (1, True)
+    (Path(no_python_path) / "tar").unlink()
+    (Path(no_python_path) / "tar").write_text("#!/bin/sh\necho x >$3/lib; exit 2\n")
+    (Path(no_python_path) / "tar").chmod(0o755)
+    result = run_with_minimal_env(
+        executable("etcd-mesos-executor"), home=tmp_path, path=no_python_path
+    )
+    assert (result.returncode, "cannot unpack its Python" in result.stderr) == (1, True)
     assert list((tmp_path / ".cache" / "etcd-mesos").iterdir()) == []
 
 
-def test_the_error_for_an_unusable_cache_folder_suggests_a_variable_that_fixes_it(host, tmp_path):
-    """It overrides the cache directory that systemd sets for a service."""
-    program, given = executable("etcd-mesos-ctl"), {"CACHE_DIRECTORY": "/dev/null/etcd-mesos"}
-    answer = run_bare(program, "-version", home=tmp_path, path=host, **given)
-    (name,) = re.findall(r"(\w+)=FOLDER", answer.stderr)
-    given[name] = str(tmp_path / "chosen")
-    answer = run_bare(program, "-version", home=tmp_path, path=host, **given)
-    assert answer.returncode == 0, answer.stderr
+def test_the_error_for_an_unusable_cache_folder_suggests_a_variable_that_fixes_it(
+    no_python_path, tmp_path
+):
+    """The variable overrides the cache directory that systemd sets for a service."""
+    program, variables = executable("etcd-mesos-ctl"), {"CACHE_DIRECTORY": "/dev/null/etcd-mesos"}
+    result = run_with_minimal_env(
+        program, "-version", home=tmp_path, path=no_python_path, **variables
+    )
+    (name,) = re.findall(r"(\w+)=FOLDER", result.stderr)
+    variables[name] = str(tmp_path / "chosen")
+    result = run_with_minimal_env(
+        program, "-version", home=tmp_path, path=no_python_path, **variables
+    )
+    assert result.returncode == 0, result.stderr
 
 
-def test_in_a_sandbox_python_is_unpacked_only_into_the_sandbox(host, tmp_path):
+def test_in_a_sandbox_python_is_unpacked_only_into_the_sandbox(no_python_path, tmp_path):
     sandbox = tmp_path / "sandbox"
     sandbox.mkdir()
     program = executable("etcd-mesos-executor")
-    answer = subprocess.run(
+    result = subprocess.run(
         [program, "-version"], env={"PATH": BARE_PATH, "MESOS_SANDBOX": str(sandbox)}, cwd=sandbox
     )
-    assert answer.returncode == 0
+    assert result.returncode == 0
     assert [path.name[:7] for path in sandbox.iterdir()] == ["python-"]
     assert {path.name for path in tmp_path.iterdir()} == {"sandbox", "tools"}
 
@@ -372,16 +379,16 @@ def test_in_a_sandbox_python_is_unpacked_only_into_the_sandbox(host, tmp_path):
 def test_ld_preload_is_not_passed_to_the_bundled_python(tmp_path):
     """A preloaded allocator that needs a newer C library would crash every member."""
 
-    def errors(**more):
-        environment = {"PATH": "/usr/bin:/bin", "MESOS_SANDBOX": str(tmp_path), **more}
+    def count_preload_errors(**variables):
+        environment = {"PATH": "/usr/bin:/bin", "MESOS_SANDBOX": str(tmp_path), **variables}
         command = [executable("etcd-mesos-executor"), "-version"]
-        done = subprocess.run(command, env=environment, capture_output=True, text=True)
-        assert done.returncode == 0
-        return done.stderr.count("cannot be preloaded")
+        result = subprocess.run(command, env=environment, capture_output=True, text=True)
+        assert result.returncode == 0
+        return result.stderr.count("cannot be preloaded")
 
-    assert errors() == 0
+    assert count_preload_errors() == 0
     # Only the shell's loader complains.
-    assert errors(LD_PRELOAD="none.so") == 1
+    assert count_preload_errors(LD_PRELOAD="none.so") == 1
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can start it as another user")
@@ -392,7 +399,7 @@ def test_an_inaccessible_work_dir_is_reported_with_its_fix(tmp_path):
     os.chown(sandbox, 65534, 65534)
     sandbox.parent.chmod(0o700)
     shutil.copy(executable("etcd-mesos-executor"), sandbox)
-    answer = subprocess.run(
+    result = subprocess.run(
         ["sh", "./etcd-mesos-executor", "-version"],
         env={"PATH": "/usr/bin:/bin", "MESOS_SANDBOX": str(sandbox)},
         cwd=sandbox,
@@ -401,8 +408,8 @@ def test_an_inaccessible_work_dir_is_reported_with_its_fix(tmp_path):
         capture_output=True,
         text=True,
     )
-    assert answer.returncode == 126
-    assert answer.stderr == (
+    assert result.returncode == 126
+    assert result.stderr == (
         f"etcd-mesos-executor: its user may not enter {sandbox}: "
         "the agent's --work_dir must let others pass (chmod o+x, and umask 022 for the agent)\n"
     )
@@ -411,56 +418,67 @@ def test_an_inaccessible_work_dir_is_reported_with_its_fix(tmp_path):
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can start it as another user")
 def test_reaching_the_thread_limit_is_reported_with_its_fix():
     """Limits count all processes of a user, or of an agent and its tasks."""
-    nobody_elses = 54321
+    unused_uid = 54321
     names = ("AGENT_ENDPOINT", "FRAMEWORK_ID", "EXECUTOR_ID", "DIRECTORY", "SANDBOX")
-    # Not below the folders of pytest, which only root may enter.
+    # Only root may enter pytest's folders, so the sandbox is elsewhere.
     with tempfile.TemporaryDirectory() as sandbox:
-        os.chown(sandbox, nobody_elses, nobody_elses)
+        os.chown(sandbox, unused_uid, unused_uid)
         shutil.copy(executable("etcd-mesos-executor"), sandbox)
-        answer = subprocess.run(
+        result = subprocess.run(
             ["prlimit", "--nproc=3", "sh", "./etcd-mesos-executor"],
             env={"PATH": "/usr/bin:/bin", **{f"MESOS_{name}": sandbox for name in names}},
             cwd=sandbox,
-            user=nobody_elses,
-            group=nobody_elses,
+            user=unused_uid,
+            group=unused_uid,
             extra_groups=(),
             capture_output=True,
             text=True,
         )
-    assert answer.returncode == 1
-    assert answer.stderr.splitlines()[-1] == (
+    assert result.returncode == 1
+    assert result.stderr.splitlines()[-1] == (
         "etcd-mesos-executor: this user has reached the thread limit: "
         "raise the agent's LimitNPROC= or TasksMax="
     )
 
 
-def test_the_bundled_python_works_as_a_standalone_interpreter(host, tmp_path):
+def test_the_bundled_python_works_as_a_standalone_interpreter(no_python_path, tmp_path):
     """Programs start subprocesses with `sys.executable`."""
-    started = run_bare(executable("etcd-mesos-executor"), "-version", home=tmp_path, path=host)
+    started = run_with_minimal_env(
+        executable("etcd-mesos-executor"), "-version", home=tmp_path, path=no_python_path
+    )
     assert started.returncode == 0, started.stderr
-    (own,) = (tmp_path / ".cache" / "etcd-mesos").glob("*/etcd-mesos-python")
-    asked = "import sys; sys.path.append(sys.prefix + '/library.zip'); import ssl, json, ctypes"
-    answer = run_bare(own, "-ISc", asked, home=tmp_path, path=host)
-    assert answer.returncode == 0, answer.stderr
+    (bundled_python,) = (tmp_path / ".cache" / "etcd-mesos").glob("*/etcd-mesos-python")
+    imports = "import sys; sys.path.append(sys.prefix + '/library.zip'); import ssl, json, ctypes"
+    result = run_with_minimal_env(
+        bundled_python, "-ISc", imports, home=tmp_path, path=no_python_path
+    )
+    assert result.returncode == 0, result.stderr
     # Starting Apache Mesos relies on LD_LIBRARY_PATH in the same way.
-    shutil.copy(own.parent / "lib" / "libm.so.6", tmp_path / "libother.so")
-    loads, there = "import ctypes; ctypes.CDLL('libother.so')", {"LD_LIBRARY_PATH": str(tmp_path)}
-    answer = run_bare(own, "-ISc", loads, home=tmp_path, path=host, **there)
-    assert answer.returncode == 0, answer.stderr
-    (library,) = own.parent.glob("lib*/python*.zip")
+    shutil.copy(bundled_python.parent / "lib" / "libm.so.6", tmp_path / "libother.so")
+    loads, library_path = (
+        "import ctypes; ctypes.CDLL('libother.so')",
+        {"LD_LIBRARY_PATH": str(tmp_path)},
+    )
+    result = run_with_minimal_env(
+        bundled_python, "-ISc", loads, home=tmp_path, path=no_python_path, **library_path
+    )
+    assert result.returncode == 0, result.stderr
+    (library,) = bundled_python.parent.glob("lib*/python*.zip")
     modules = zipfile.ZipFile(library).namelist()
     packages = {str(folder) for name in modules for folder in Path(name).parents} - {"."}
     assert {name for name in packages if f"{name}/__init__.pyc" not in modules} == set()
 
 
-def test_a_wrong_cpu_architecture_is_reported_in_one_line(host, tmp_path):
-    (Path(host) / "uname").unlink()
-    (Path(host) / "uname").write_text("#!/bin/sh\necho riscv64\n")
-    (Path(host) / "uname").chmod(0o755)
-    answer = run_bare(executable("etcd-mesos-executor"), home=tmp_path, path=host)
-    assert answer.returncode == 126
-    assert "this machine is riscv64" in answer.stderr
-    assert answer.stderr.count("\n") == 1
+def test_a_wrong_cpu_architecture_is_reported_in_one_line(no_python_path, tmp_path):
+    (Path(no_python_path) / "uname").unlink()
+    (Path(no_python_path) / "uname").write_text("#!/bin/sh\necho riscv64\n")
+    (Path(no_python_path) / "uname").chmod(0o755)
+    result = run_with_minimal_env(
+        executable("etcd-mesos-executor"), home=tmp_path, path=no_python_path
+    )
+    assert result.returncode == 126
+    assert "this machine is riscv64" in result.stderr
+    assert result.stderr.count("\n") == 1
 
 
 def test_a_noexec_mount_is_reported_in_one_line(tmp_path):
@@ -468,26 +486,26 @@ def test_a_noexec_mount_is_reported_in_one_line(tmp_path):
     (tmp_path / "sandbox").mkdir()
     script = """mount -t tmpfs -o noexec none sandbox && cp "$0" sandbox && cd sandbox &&
         echo mounted && MESOS_SANDBOX=$PWD sh ./etcd-mesos-executor"""
-    answer = subprocess.run(
+    result = subprocess.run(
         ["unshare", "--mount", "sh", "-c", script, executable("etcd-mesos-executor")],
         cwd=tmp_path,
         capture_output=True,
         text=True,
     )
-    if not answer.stdout:
-        pytest.skip(f"no mounts of our own: {answer.stderr.strip()}")
-    assert answer.returncode == 126
-    assert "must not be mounted noexec" in answer.stderr
-    assert answer.stderr.count("\n") == 1
+    if not result.stdout:
+        pytest.skip(f"cannot create a private mount: {result.stderr.strip()}")
+    assert result.returncode == 126
+    assert "must not be mounted noexec" in result.stderr
+    assert result.stderr.count("\n") == 1
 
 
 def test_the_build_detects_lazy_imports() -> None:
     """Python 3.15's pathlib imports glob lazily, and no member can start without it."""
     program = r"import own_python as p; print(*p.named_in(b'lazy from glob import x\n', ''))"
-    found = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", program], cwd=BUILD.parent, capture_output=True, text=True
     )
-    assert found.stdout.split() == ["glob", "glob.x"]
+    assert result.stdout.split() == ["glob", "glob.x"]
 
 
 def test_the_simulation_runs_in_several_processes(tmp_path):
@@ -496,8 +514,8 @@ def test_the_simulation_runs_in_several_processes(tmp_path):
     (config := tmp_path / "scheduler.yaml").write_text("backup-url: s3://backups/etcd\n")
     report = [f"-config={config}", "-failure=member"]
     for flags, expected in ([], "violations  0"), (report, "All times are simulated"):
-        done = subprocess.run(
+        result = subprocess.run(
             [*command, *flags], capture_output=True, text=True, timeout=300, check=False
         )
-        assert done.returncode == 0, done.stderr
-        assert expected in done.stdout
+        assert result.returncode == 0, result.stderr
+        assert expected in result.stdout

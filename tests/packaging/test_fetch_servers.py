@@ -34,10 +34,10 @@ def fetch(tree: Path, *, java: str | None) -> subprocess.CompletedProcess[str]:
 
 
 def test_without_apt_the_error_names_the_packages_to_install(tree: Path) -> None:
-    done = fetch(tree, java=None)
-    assert done.returncode == 1
-    assert done.stdout == ""
-    assert done.stderr == (
+    result = fetch(tree, java=None)
+    assert result.returncode == 1
+    assert result.stdout == ""
+    assert result.stderr == (
         "zookeeper: there is no apt-get; install the packages zookeeper and "
         "openjdk-17-jre-headless instead\n"
     )
@@ -49,8 +49,8 @@ def test_a_cached_zookeeper_is_not_fetched_again(tree: Path) -> None:
     folder = tree / ".cache" / "zookeeper"
     (folder / "lib").mkdir(parents=True)
     (folder / "java").touch()
-    done = fetch(tree, java=None)
-    assert (done.returncode, done.stdout, done.stderr) == (0, f"{folder}\n", "")
+    result = fetch(tree, java=None)
+    assert (result.returncode, result.stdout, result.stderr) == (0, f"{folder}\n", "")
 
 
 def test_the_fetch_fails_if_java_cannot_run_zookeeper(tree: Path) -> None:
@@ -63,7 +63,7 @@ def test_the_fetch_fails_if_java_cannot_run_zookeeper(tree: Path) -> None:
     for name in ("metrics-core", "snappy-java"):
         (jars / f"{name}.jar").touch()
     script.write_text(script.read_text().replace('Path("/usr/share/java")', f'Path("{jars}")'))
-    done = fetch(tree, java="echo Java is too old >&2; echo and more >&2; exit 1")
-    assert done.returncode == 1
-    assert done.stderr == "zookeeper: it does not run on this machine: Java is too old\n"
+    result = fetch(tree, java="echo Java is too old >&2; echo and more >&2; exit 1")
+    assert result.returncode == 1
+    assert result.stderr == "zookeeper: it does not run on this machine: Java is too old\n"
     assert not list((tree / ".cache").glob("*zookeeper*/"))

@@ -1,4 +1,4 @@
-"""compat/http-parser answers pymesos as the compiled http_parser did, however the bytes arrive."""
+"""compat/http-parser gives pymesos the compiled http_parser's results, however bytes arrive."""
 
 import json
 import socket
@@ -37,7 +37,7 @@ REFUSAL = (
 )
 
 
-def fed(*pieces: bytes) -> HttpParser:
+def parser_after(*pieces: bytes) -> HttpParser:
     parser = HttpParser()
     for piece in pieces:
         assert parser.execute(piece, len(piece)) == len(piece)
@@ -45,7 +45,7 @@ def fed(*pieces: bytes) -> HttpParser:
 
 
 def test_a_chunked_stream_is_read_whole() -> None:
-    parser = fed(STREAM)
+    parser = parser_after(STREAM)
     assert parser.is_headers_complete()
     assert parser.get_status_code() == 200
     assert parser.is_chunked()
@@ -60,19 +60,19 @@ def test_a_chunked_stream_is_read_whole() -> None:
 
 @pytest.mark.parametrize("response", [STREAM, REDIRECT, REFUSAL])
 def test_the_parsed_response_is_the_same_wherever_the_input_is_split(response: bytes) -> None:
-    whole = fed(response)
+    whole = parser_after(response)
     expected = (whole.get_status_code(), whole.get_headers(), whole.recv_body())
     for cut in range(1, len(response)):
-        parser = fed(response[:cut], response[cut:])
+        parser = parser_after(response[:cut], response[cut:])
         assert (parser.get_status_code(), parser.get_headers(), parser.recv_body()) == expected
         assert parser.is_message_complete()
-    one_by_one = fed(*(response[i : i + 1] for i in range(len(response))))
+    one_by_one = parser_after(*(response[i : i + 1] for i in range(len(response))))
     assert one_by_one.recv_body() == expected[2]
     assert one_by_one.is_message_complete()
 
 
 def test_incomplete_headers_yield_no_status_headers_or_body() -> None:
-    parser = fed(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunk")
+    parser = parser_after(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunk")
     assert not parser.is_headers_complete()
     assert parser.get_status_code() == 0
     assert parser.get_headers() == {}
@@ -81,16 +81,16 @@ def test_incomplete_headers_yield_no_status_headers_or_body() -> None:
     assert not parser.is_message_complete()
 
 
-def test_body_bytes_are_handed_out_before_their_chunk_is_whole() -> None:
-    """Mesos may hold back the rest of a chunk for as long as it likes."""
+def test_body_bytes_are_returned_before_their_chunk_is_complete() -> None:
+    """Mesos may delay the rest of a chunk indefinitely."""
     head, _, _ = STREAM.partition(b"17\r\n")
-    parser = fed(head, b"17\r\n" + EVENTS[:10])
+    parser = parser_after(head, b"17\r\n" + EVENTS[:10])
     assert parser.recv_body() == EVENTS[:10]
     assert not parser.is_message_complete()
 
 
 def test_a_redirect_is_parsed_with_its_status_and_location_header() -> None:
-    parser = fed(REDIRECT)
+    parser = parser_after(REDIRECT)
     assert parser.get_status_code() == 307
     assert parser.get_headers()["Location"] == "//10.0.0.2:5050/api/v1/scheduler"
     assert not parser.is_chunked()
@@ -99,7 +99,7 @@ def test_a_redirect_is_parsed_with_its_status_and_location_header() -> None:
 
 
 def test_an_error_response_with_an_unchunked_body_is_parsed() -> None:
-    parser = fed(REFUSAL)
+    parser = parser_after(REFUSAL)
     assert parser.get_status_code() == 400
     assert not parser.is_chunked()
     assert parser.recv_body() == b"Failed to validate"
@@ -107,7 +107,7 @@ def test_an_error_response_with_an_unchunked_body_is_parsed() -> None:
 
 
 def test_a_body_without_length_ends_with_the_connection() -> None:
-    parser = fed(b"HTTP/1.1 503 Service Unavailable\r\n\r\nNo leader")
+    parser = parser_after(b"HTTP/1.1 503 Service Unavailable\r\n\r\nNo leader")
     assert not parser.is_message_complete()
     assert parser.execute(b"", 0) == 0
     assert parser.recv_body() == b"No leader"
@@ -115,7 +115,7 @@ def test_a_body_without_length_ends_with_the_connection() -> None:
 
 
 def test_a_100_continue_before_the_response_is_skipped() -> None:
-    parser = fed(b"HTTP/1.1 100 Continue\r\n\r\n", STREAM)
+    parser = parser_after(b"HTTP/1.1 100 Continue\r\n\r\n", STREAM)
     assert parser.get_status_code() == 200
     assert parser.recv_body() == EVENTS
 
@@ -128,14 +128,14 @@ def test_the_parser_reads_its_buffer_only_up_to_the_length_argument() -> None:
 
 
 def test_bytes_after_the_response_are_dropped() -> None:
-    """Refusing it would make pymesos end its thread instead of handling the response it has."""
-    parser = fed(REDIRECT, STREAM)
+    """An error would make pymesos exit its thread instead of handling the complete response."""
+    parser = parser_after(REDIRECT, STREAM)
     assert parser.get_status_code() == 307
     assert not parser.is_partial_body()
 
 
 def test_repeated_headers_are_joined() -> None:
-    parser = fed(b"HTTP/1.1 200 OK\r\nX-A: 1\r\nx-a: 2\r\nContent-Length: 0\r\n\r\n")
+    parser = parser_after(b"HTTP/1.1 200 OK\r\nX-A: 1\r\nx-a: 2\r\nContent-Length: 0\r\n\r\n")
     assert parser.get_headers() == {"X-A": "1, 2", "Content-Length": "0"}
 
 
@@ -159,9 +159,9 @@ def test_malformed_input_sets_an_errno_and_raises_no_exception(malformed: bytes)
     assert not parser.is_message_complete()
 
 
-@pytest.mark.parametrize("so_far", [STREAM[:10], STREAM[:-5], REFUSAL[:-1]])
-def test_a_truncated_response_is_a_parse_error(so_far: bytes) -> None:
-    parser = fed(so_far)
+@pytest.mark.parametrize("truncated", [STREAM[:10], STREAM[:-5], REFUSAL[:-1]])
+def test_a_truncated_response_is_a_parse_error(truncated: bytes) -> None:
+    parser = parser_after(truncated)
     assert parser.execute(b"", 0) != 0
     assert parser.get_errno() == ParseErrno.UNEXPECTED_END
 
@@ -211,7 +211,7 @@ def split(data: bytes, sizes: list[int]) -> Iterator[bytes]:
             start += size
 
 
-class Recorder:
+class RecordingProcess:
     """Records the callbacks that pymesos' Connection makes to its owning process."""
 
     def __init__(self) -> None:
@@ -232,11 +232,11 @@ class Recorder:
         pass
 
 
-def read_by_pymesos(response: bytes) -> Recorder:
+def read_by_pymesos(response: bytes) -> RecordingProcess:
     """Let pymesos' own Connection read a response from a real socket until it is done with it."""
     from pymesos.process import Connection
 
-    recorder = Recorder()
+    recorder = RecordingProcess()
     with socket.create_server(("127.0.0.1", 0)) as server:
         connection = Connection(f"127.0.0.1:{server.getsockname()[1]}", recorder)
         accepted, _ = server.accept()

@@ -34,12 +34,12 @@ def test_lock_files_have_hashes_and_no_urls() -> None:
 def test_the_lock_file_has_every_declared_dependency() -> None:
     """`make lock` was run after the last change of a dependency."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
-    asked = [
+    declared = [
         *project["project"]["dependencies"],
         *project["project"]["optional-dependencies"]["simulation"],
         *project["dependency-groups"]["dev"],
     ]
-    names = {re.split(r"[^A-Za-z0-9._-]", requirement)[0].lower() for requirement in asked}
+    names = {re.split(r"[^A-Za-z0-9._-]", requirement)[0].lower() for requirement in declared}
     locked = set(
         re.findall(r"^([a-z0-9-]+)==", (ROOT / "requirements.lock").read_text(), re.MULTILINE)
     )

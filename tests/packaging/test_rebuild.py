@@ -37,12 +37,12 @@ FILES = {
 
 
 @dataclass(frozen=True)
-class Tree:
+class BuildTree:
     root: Path
 
     def make(self) -> str:
-        """Runs make and returns what it printed."""
-        done = subprocess.run(
+        """Run make, and return its output."""
+        result = subprocess.run(
             ["make", "--assume-old=.venv/.installed", TARGET],
             cwd=self.root,
             env={
@@ -53,14 +53,14 @@ class Tree:
             capture_output=True,
             text=True,
         )
-        assert done.returncode == 0, done.stderr
-        return done.stdout + done.stderr
+        assert result.returncode == 0, result.stderr
+        return result.stdout + result.stderr
 
-    def built(self) -> bytes:
+    def executable_bytes(self) -> bytes:
         return (self.root / TARGET).read_bytes()
 
     def upgrade(self, name: str | Path, old: bytes, new: bytes) -> None:
-        """Replaces a file as dpkg does.  Its size and its old modification time stay the same."""
+        """Replace a file as dpkg does.  Its size and its old modification time stay the same."""
         path, fresh = self.root / name, self.root / "fresh"
         assert old in path.read_bytes()
         fresh.write_bytes(path.read_bytes().replace(old, new))
@@ -69,8 +69,8 @@ class Tree:
 
 
 @pytest.fixture(scope="module")
-def tree(tmp_path_factory: pytest.TempPathFactory) -> Tree:
-    """A tree that is up to date.  Each test changes a different file, and runs make again."""
+def tree(tmp_path_factory: pytest.TempPathFactory) -> BuildTree:
+    """Return an up-to-date tree.  Each test changes a different file, and runs make again."""
     tmp_path = tmp_path_factory.mktemp("tree")
     shutil.copy(ROOT / "Makefile", tmp_path)
     shutil.copytree(ROOT / "packaging", tmp_path / "packaging")
@@ -85,18 +85,18 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Tree:
             (tmp_path / PYTHON_HOME / path.name).symlink_to(path)
     for path in Path("/usr/lib").glob("*/libz.so.1"):
         shutil.copy2(path, tmp_path / "lib")
-    made = Tree(tmp_path)
-    made.make()
-    return made
+    build_tree = BuildTree(tmp_path)
+    build_tree.make()
+    return build_tree
 
 
-def test_an_upgraded_c_library_is_bundled(tree: Tree) -> None:
+def test_an_upgraded_c_library_is_bundled(tree: BuildTree) -> None:
     copy = tree.root / "lib" / "libz.so.1"
-    if not copy.exists() or copy.read_bytes()[64:50_000] not in tree.built():
+    if not copy.exists() or copy.read_bytes()[64:50_000] not in tree.executable_bytes():
         pytest.skip("this Python does not use the system's zlib")
     tree.upgrade(copy, b"incorrect header check", b"an upgraded zlib check")
     tree.make()
-    assert tree.built().count(b"an upgraded zlib check") == 1
+    assert tree.executable_bytes().count(b"an upgraded zlib check") == 1
 
 
 @pytest.mark.parametrize(
@@ -104,21 +104,21 @@ def test_an_upgraded_c_library_is_bundled(tree: Tree) -> None:
     [PYTHON_HOME / "colorsys.py", PACKAGES / "thing.py", Path("etcdmesos/cli/executor.py")],
     ids=["standard library", "package", "source"],
 )
-def test_an_upgraded_module_is_bundled(tree: Tree, name: Path) -> None:
-    before = hash(tree.built())
+def test_an_upgraded_module_is_bundled(tree: BuildTree, name: Path) -> None:
+    before = hash(tree.executable_bytes())
     tree.upgrade(name, b"version one", b"version two")
     tree.make()
-    assert hash(tree.built()) != before
+    assert hash(tree.executable_bytes()) != before
 
 
-def test_a_deleted_file_is_no_longer_bundled(tree: Tree) -> None:
-    assert tree.built().count(b"etcdmesos/cli/page.md") > 0
+def test_a_deleted_file_is_no_longer_bundled(tree: BuildTree) -> None:
+    assert tree.executable_bytes().count(b"etcdmesos/cli/page.md") > 0
     (tree.root / "etcdmesos/cli/page.md").unlink()
     tree.make()
-    assert tree.built().count(b"etcdmesos/cli/page.md") == 0
+    assert tree.executable_bytes().count(b"etcdmesos/cli/page.md") == 0
 
 
-def test_an_executable_is_rebuilt_only_when_needed(tree: Tree) -> None:
+def test_an_executable_is_rebuilt_only_when_needed(tree: BuildTree) -> None:
     target = tree.root / TARGET
     before = target.stat().st_mtime_ns
     assert tree.make() == ""

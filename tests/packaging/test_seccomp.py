@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from tests.executor.test_daemon import Daemon
-from tests.packaging.test_executables import executable
+from tests.packaging.executables import executable
 
 CLONE3 = 435
 PRCTL = {"x86_64": 157, "aarch64": 167}.get(platform.machine())
@@ -15,7 +15,7 @@ PRCTL = {"x86_64": 157, "aarch64": 167}.get(platform.machine())
 pytestmark = [pytest.mark.real, pytest.mark.skipif(PRCTL is None, reason="an unknown processor")]
 
 # Runs a program for which the system calls in the first argument fail with EPERM.
-UNDER_A_PROFILE = """
+RUN_UNDER_SECCOMP = """
 import ctypes, os, struct, sys
 steps = [(0x20, 0, 0, 0)]
 for number in sys.argv[1].split():
@@ -30,13 +30,13 @@ os.execv(sys.argv[2], sys.argv[2:])
 """
 
 
-def executor(sandbox, refused):
-    command = (sys.executable, "-c", UNDER_A_PROFILE, refused)
+def executor_under_seccomp(sandbox, blocked_calls):
+    command = (sys.executable, "-c", RUN_UNDER_SECCOMP, blocked_calls)
     return closing(Daemon(sandbox, program=(*command, str(executable("etcd-mesos-executor")))))
 
 
 def test_a_member_serves_clients_when_seccomp_blocks_clone3(tmp_path):
-    with executor(tmp_path, f"{CLONE3}") as daemon:
+    with executor_under_seccomp(tmp_path, f"{CLONE3}") as daemon:
         daemon.run()
         daemon.put("key")
         assert daemon.has("key")
@@ -47,7 +47,7 @@ def test_a_member_serves_clients_when_seccomp_blocks_clone3(tmp_path):
     reason="this C library does not use clone3",
 )
 def test_a_profile_that_also_blocks_prctl_is_reported_with_its_fix(tmp_path):
-    with executor(tmp_path, f"{CLONE3} {PRCTL}") as daemon:
+    with executor_under_seccomp(tmp_path, f"{CLONE3} {PRCTL}") as daemon:
         daemon.start()
         assert daemon.exit_status() == 1
     assert (tmp_path / "stderr").read_text() == (

@@ -15,7 +15,7 @@ from tests.support.fetching import locked_versions
 ROOT = Path(__file__).parents[2]
 FOLDER = "packaging/statemachine"
 MAIN = tomllib.loads((ROOT / "pyproject.toml").read_text())
-SMALL = tomllib.loads((ROOT / FOLDER / "pyproject.toml").read_text())
+LIBRARY = tomllib.loads((ROOT / FOLDER / "pyproject.toml").read_text())
 NEED_HYPOTHESIS = {"etcdmesos.statemachine.testing"}
 
 CHART = """
@@ -42,12 +42,12 @@ print(controller.step(Durable(phase="dark"), Pressed(), now=0.0).model.phase)
 
 
 def test_the_statemachine_package_requires_nothing_that_the_main_project_does_not() -> None:
-    small, main = SMALL["project"], MAIN["project"]
-    assert set(small["dependencies"]) <= set(main["dependencies"])
-    assert small["optional-dependencies"].items() <= main["optional-dependencies"].items()
-    assert small["requires-python"] == main["requires-python"]
-    assert small["license"] == main["license"]
-    assert SMALL["build-system"]["requires"] == MAIN["build-system"]["requires"]
+    library, main = LIBRARY["project"], MAIN["project"]
+    assert set(library["dependencies"]) <= set(main["dependencies"])
+    assert library["optional-dependencies"].items() <= main["optional-dependencies"].items()
+    assert library["requires-python"] == main["requires-python"]
+    assert library["license"] == main["license"]
+    assert LIBRARY["build-system"]["requires"] == MAIN["build-system"]["requires"]
 
 
 def run(*command: str | Path, cwd: Path) -> str:
@@ -58,9 +58,9 @@ def run(*command: str | Path, cwd: Path) -> str:
         if not name.startswith("GIT_") and name != "PYTHONPATH"
     }
     env["GIT_CONFIG_GLOBAL"] = env["GIT_CONFIG_SYSTEM"] = os.devnull
-    done = subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
+    result = subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
 
 
 def modules_in(tree: Path, folder: str) -> set[str]:
@@ -71,7 +71,7 @@ def modules_in(tree: Path, folder: str) -> set[str]:
 
 @pytest.fixture
 def repository(tmp_path: Path) -> Path:
-    """A new repository with the current sources, whether or not they are committed here."""
+    """Create a repository with the current sources, including uncommitted changes."""
     if shutil.which("git") is None:
         pytest.skip("needs git: run `make programs`")
     folder = tmp_path / "repository"
@@ -88,13 +88,13 @@ def repository(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def constraints(tmp_path: Path) -> Path:
-    """A file with the locked versions, which pip downloads from its configured registry."""
+    """Return a file with the locked versions.  Skip the test if pip cannot reach a registry."""
     probe = [sys.executable, "-m", "pip", "download", "-qq", "--retries=1", "--dest", tmp_path]
-    done = subprocess.run(
+    result = subprocess.run(
         [*probe, "--requirement", ROOT / "packaging" / "build.lock"], capture_output=True, text=True
     )
-    if done.returncode != 0:
-        pytest.skip(f"needs a package registry: {done.stderr.strip()}")
+    if result.returncode != 0:
+        pytest.skip(f"needs a package registry: {result.stderr.strip()}")
     file = tmp_path / "constraints.txt"
     file.write_text("\n".join(locked_versions()))
     return file
@@ -116,8 +116,10 @@ def test_one_pip_command_installs_the_library_from_git(
         # For transitions and cattrs.
         *("six", "typing_extensions"),
     }
-    about = site / f"etcd_mesos_statemachine-{SERIES}.1.dist-info"  # the repository has one commit
-    assert (about / "licenses" / "LICENSE").read_bytes() == (ROOT / "LICENSE").read_bytes()
+    dist_info = (
+        site / f"etcd_mesos_statemachine-{SERIES}.1.dist-info"
+    )  # the repository has one commit
+    assert (dist_info / "licenses" / "LICENSE").read_bytes() == (ROOT / "LICENSE").read_bytes()
     assert (site / "etcdmesos" / "py.typed").is_file()
     modules = modules_in(site, "etcdmesos")
     listed = {
@@ -125,7 +127,7 @@ def test_one_pip_command_installs_the_library_from_git(
         "etcdmesos._compat",
         "etcdmesos.simulation",
         "etcdmesos.simulation.engine",
-        *SMALL["tool"]["setuptools"]["py-modules"],
+        *LIBRARY["tool"]["setuptools"]["py-modules"],
     }
     assert modules == listed | modules_in(repository, "etcdmesos/statemachine")
     run(python, "-Ic", f"import {', '.join(sorted(modules - NEED_HYPOTHESIS))}", cwd=tmp_path)

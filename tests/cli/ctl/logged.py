@@ -1,7 +1,8 @@
 """Builds a backup folder with snapshots and a change log of real etcds, at predictable times.
 
-Revision N of the first cluster arrived at `at(N)`.  The second cluster repeats revision numbers, as
-if restored by a tool that cannot raise them.  Its revision N arrived at `at(100 + N)`.
+Revision N of the first cluster arrived at `unix_time_of(N)`.  The second cluster repeats revision
+numbers, as if restored by a tool that cannot raise them.  Its revision N arrived at
+`unix_time_of(100 + N)`.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from etcdmesos.backups.manifest import (
 from etcdmesos.units import iso, iso_ms
 from tests.adapters.backups.places import CLUSTER
 from tests.end_to_end.json_api import call
-from tests.support.real_etcd import PATIENCE, etcd_cluster, etcdctl
+from tests.support.real_etcd import REQUEST_TIMEOUT, etcd_cluster, etcdctl
 from tests.support.waiting import until
 
 VERSION = "3.5.30"
@@ -39,14 +40,14 @@ BINARY_KEY, BINARY_VALUE = b"/orders/\xff\x1b[2J", b"\x00\xfe\n"
 Keys = dict[bytes, bytes]
 
 
-def at(revision: float) -> float:
+def unix_time_of(revision: float) -> float:
     """Return the Unix time at which the first cluster's `revision` arrived."""
     return 1_700_000_000.0 + 10 * revision
 
 
-def when(revision: float) -> str:
-    """Return `at(revision)` in ISO format."""
-    return iso_ms(at(revision))
+def iso_time_of(revision: float) -> str:
+    """Return `unix_time_of(revision)` in ISO format."""
+    return iso_ms(unix_time_of(revision))
 
 
 @define
@@ -85,9 +86,9 @@ class History:
         self.states[int(call(self.url, f"/v3/kv/{method}", encoded)["header"]["revision"])] = state
 
     def time_of(self, revision: float) -> float:
-        return at(revision + 100 * (self.generation - 1))
+        return unix_time_of(revision + 100 * (self.generation - 1))
 
-    def name(self, revision: int) -> str:
+    def backup_name(self, revision: int) -> str:
         """Return the name of the backup at `revision`."""
         stamp = iso(self.time_of(revision)).replace("-", "").replace(":", "")
         return make_backup_name(stamp, origin_of(self.framework), self.generation, 1)
@@ -98,13 +99,15 @@ def _recording(folder: Path, generation: int) -> Iterator[History]:
     """Yield the History of a new etcd.  On exit, fill its revisions from a watch."""
     with etcd_cluster(VERSION, 1, folder / f"etcd-{generation}") as cluster:
         url = cluster.members[0].client_url
-        history = History(url, generation, Gateway(url, PATIENCE).status().cluster_id)
+        history = History(url, generation, Gateway(url, REQUEST_TIMEOUT).status().cluster_id)
         yield history
         with closing(Watch(url, history.cluster_id, 1, history.revisions.extend)):
-            until(lambda: len(history.revisions) == len(history.states) - 1, "all were watched")
+            until(
+                lambda: len(history.revisions) == len(history.states) - 1, "every revision arrived"
+            )
 
 
-def record(folder: Path) -> tuple[History, History]:
+def record_histories(folder: Path) -> tuple[History, History]:
     """Write to two real etcds, and return their histories.
 
     The first has revisions 2 to 12, of which 11 deletes /orders/, and snapshots at 2 and 9.  The
@@ -136,17 +139,22 @@ class BackupFolder:
         self.folder.mkdir(parents=True)
         self.flags = (f"-backup-url=file://{target}", f"-cluster-name={CLUSTER}")
         self._recipients = tuple(recipients)
-        self._repository = BackupRepository(DirectoryTarget(self.folder), CLUSTER, lambda: at(0))
+        self._repository = BackupRepository(
+            DirectoryTarget(self.folder), CLUSTER, lambda: unix_time_of(0)
+        )
 
-    def add_first(self, history: History) -> None:
-        """Add the first cluster, whose log ends at revision 12 and is idle until `at(20)`."""
-        self.add(history, 2, (2, 5), (5, 8), (8, 10))
-        self.add(history, 9, (8, 10), (10, 12))
-        self.add_segment(history, 9, Extent(after=12, last=12, since=at(12.5), until=at(20)))
+    def add_first_cluster(self, history: History) -> None:
+        """Add the first cluster.  Its log ends at revision 12, and is idle until
+        `unix_time_of(20)`."""
+        self.add_backup(history, 2, (2, 5), (5, 8), (8, 10))
+        self.add_backup(history, 9, (8, 10), (10, 12))
+        self.add_segment(
+            history, 9, Extent(after=12, last=12, since=unix_time_of(12.5), until=unix_time_of(20))
+        )
 
-    def add(self, history: History, revision: int, *segments: tuple[int, int]) -> None:
+    def add_backup(self, history: History, revision: int, *segments: tuple[int, int]) -> None:
         """Add the backup at `revision`.  Each segment ends 5 s after its last revision."""
-        content, name = history.snapshots[revision], history.name(revision)
+        content, name = history.snapshots[revision], history.backup_name(revision)
         manifest = Manifest(
             name=name,
             cluster=CLUSTER,
@@ -168,7 +176,7 @@ class BackupFolder:
             encryption = Encryption(recipients=self._recipients, size=len(content), sha256=sha256)
             manifest = with_encryption(manifest, encryption)
         (self.folder / f"{name}.db").write_bytes(content)
-        self._repository.verify_and_commit(manifest, seconds=PATIENCE)
+        self._repository.verify_and_commit(manifest, seconds=REQUEST_TIMEOUT)
         for after, last in segments:
             since, end = history.time_of(after + 0.5), history.time_of(last + 0.5)
             self.add_segment(
@@ -185,7 +193,7 @@ class BackupFolder:
             revision._replace(at=history.time_of(revision.number)) for revision in in_extent
         )
         segment = Segment(cluster_id=history.cluster_id, extent=extent, revisions=revisions)
-        self._repository.log.write(history.name(backup), segment, self._recipients)
+        self._repository.log.write(history.backup_name(backup), segment, self._recipients)
 
     def segments(self, after: int, last: int) -> list[Path]:
         """Return the path of each copy of a segment, oldest backup first."""
@@ -193,12 +201,13 @@ class BackupFolder:
 
 
 def damage(file: Path) -> None:
+    """Flip one bit in the middle of `file`."""
     content = bytearray(file.read_bytes())
     content[len(content) // 2] ^= 1
     file.write_bytes(content)
 
 
-def keys_in(snapshot: Path) -> tuple[int, Keys]:
+def revision_and_keys(snapshot: Path) -> tuple[int, Keys]:
     """Return the snapshot's revision and keys."""
     with Database(snapshot) as database:
         return database.facts.revision, {entry.key: entry.value for entry in database.newest(b"")}

@@ -11,8 +11,8 @@ Json = dict[str, Any]
 
 def framework(url: str, *tasks: Json, **changes: Any) -> Json:
     """Return the framework of cluster `c`, whose scheduler is at `url`."""
-    listed = {"id": "fw-1", "name": "etcd-c", "connected": True, "webui_url": url, **changes}
-    return {**listed, "tasks": [{**task, "framework_id": listed["id"]} for task in tasks]}
+    entry = {"id": "fw-1", "name": "etcd-c", "connected": True, "webui_url": url, **changes}
+    return {**entry, "tasks": [{**task, "framework_id": entry["id"]} for task in tasks]}
 
 
 def agent(name: str, ip: str = "10.9.9.9", **changes: Any) -> Json:
@@ -20,7 +20,9 @@ def agent(name: str, ip: str = "10.9.9.9", **changes: Any) -> Json:
     return {"id": name, "hostname": f"host-{name}", "pid": f"slave(1)@{ip}:5051", **changes}
 
 
-def bodies(*frameworks: Json, agents: Sequence[Json] = (), recovered: Sequence[Json] = ()) -> Json:
+def master_responses(
+    *frameworks: Json, agents: Sequence[Json] = (), recovered: Sequence[Json] = ()
+) -> Json:
     """Return a master's responses by path."""
     summaries = [{key: f[key] for key in f if key != "tasks"} for f in frameworks]
     return {
@@ -34,7 +36,7 @@ def bodies(*frameworks: Json, agents: Sequence[Json] = (), recovered: Sequence[J
     }
 
 
-def folder(path: Path, admin: str, name: str = "c", *lines: str) -> str:
+def write_cluster_folder(path: Path, admin: str, name: str = "c", *lines: str) -> str:
     """Create the folder of a cluster whose scheduler is at `admin`, and return its path."""
     host, port = admin.split(":")
     settings = (f"cluster-name: {name}", f"address: {host}", f"admin-port: {port}", *lines)

@@ -24,7 +24,7 @@ BACKED_UP = "given healthy backups=yes\ncatalogue 60 7200"
 LOST = f"{BACKED_UP}\nfailed etcd-1 etcd-2 etcd-3"
 
 
-class Cluster(StageWithHistory):
+class StageWithAdmin(StageWithHistory):
     """A stage that takes requests from an admin interface."""
 
     has_own_numbers = True
@@ -44,9 +44,9 @@ class Cluster(StageWithHistory):
 
 
 @contextmanager
-def cluster(story: str) -> Iterator[Cluster]:
+def cluster_after(story: str) -> Iterator[StageWithAdmin]:
     """Play `story`, and yield the resulting cluster with its admin interface running."""
-    stage = Cluster()
+    stage = StageWithAdmin()
     stage.play(story)
     app = admin_app(lambda: (stage.model, stage.now), stage.operator, TOKENS, stage.events, ())
 
@@ -61,7 +61,7 @@ def cluster(story: str) -> Iterator[Cluster]:
         yield stage
 
 
-def on_a_terminal(
+def run_on_terminal(
     environment: dict[str, str],
     command: str,
     answer: bytes = b"n\n",

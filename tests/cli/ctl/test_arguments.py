@@ -10,58 +10,15 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.admin.operations import OPERATIONS, parameter_fields
-from etcdmesos.backups.moment import Moment
 from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.keys import ACCESS_FLAGS
 from etcdmesos.client.errors import Refused
 from etcdmesos.cluster.state import events as e
 from tests.adapters.mesos.scripted_master import ScriptedMaster
-from tests.cli.ctl.operating import BACKED_UP, LOST, cluster
+from tests.cli.ctl.command_lines import BACKUP, EXTERNAL_MEMBER, REQUESTS
+from tests.cli.ctl.operating import BACKED_UP, LOST, cluster_after
 from tests.cluster import backed_up
 from tests.released.test_repository import FOLDER as REPOSITORY
-
-BACKUP = "20261229T041027Z-c4d9b81c-g1-e1"
-EXTERNAL = "infra1=http://10.0.1.1:2380"
-REQUESTS = {
-    "acknowledge": (e.AcknowledgeAsked, {}),
-    "acknowledge protection": (e.AcknowledgeAsked, {"finding": "protection"}),
-    "backup now": (e.BackupAsked, {}),
-    "close": (e.CloseAsked, {}),
-    "config reset": (e.ResetConfigAsked, {}),
-    "declare-dead etcd-2 etcd-3": (e.DeclareDeadAsked, {"members": ("etcd-2", "etcd-3")}),
-    "defrag": (e.DefragAsked, {}),
-    "forget shop": (e.ForgetAsked, {"cluster": "shop"}),
-    "move-in": (e.MoveInAsked, {}),
-    "move-leader": (e.MoveLeaderAsked, {}),
-    "move-leader etcd-2": (e.MoveLeaderAsked, {"member": "etcd-2"}),
-    "move-out": (e.MoveOutAsked, {}),
-    f"move-out {EXTERNAL}": (e.MoveOutAsked, {"member": EXTERNAL}),
-    "pause": (e.PauseAsked, {}),
-    "pause -for=2h -reason='a & b'": (e.PauseAsked, {"seconds": 7200, "reason": "a & b"}),
-    "pause -for=0.2s": (e.PauseAsked, {"seconds": 1}),  # 0 would never end
-    "release etcd-2 etcd-3": (e.ReleaseAsked, {"members": ("etcd-2", "etcd-3")}),
-    "reopen": (e.ReopenAsked, {}),
-    "reopen -force": (e.ReopenAsked, {"force": True}),
-    "replace etcd-2": (e.ReplaceAsked, {"member": "etcd-2"}),
-    "replace etcd-2 -undo": (e.ReplaceAsked, {"member": "etcd-2", "undo": True}),
-    "reseed": (e.ReseedAsked, {}),
-    "reseed -member=etcd-2": (e.ReseedAsked, {"member": "etcd-2"}),
-    "resize 5": (e.ResizeAsked, {"size": 5}),
-    "restart etcd-2": (e.RestartAsked, {"member": "etcd-2"}),
-    "restore": (e.RestoreAsked, {}),
-    f"restore {BACKUP}": (e.RestoreAsked, {"source": BACKUP}),
-    "restore -at=42": (e.RestoreAsked, {"at": Moment(revision=42)}),
-    "restore -at=2023-11-15T00:13:20.5+02:00": (e.RestoreAsked, {"at": Moment(time=1.7e9 + 0.5)}),
-    "restore -cancel": (e.CancelRestoreAsked, {}),
-    "restore -older": (e.RestoreAsked, {"older": True}),
-    "restore -over-living": (e.RestoreAsked, {"over_living": True}),
-    "restore -without-leased": (e.RestoreAsked, {"without_leased": True}),
-    "resume": (e.ResumeAsked, {}),
-    "rollout start -without-backup": (e.RolloutAsked, {"action": "start", "without_backup": True}),
-    "rollout undo": (e.RolloutAsked, {"action": "undo"}),
-    "uninstall shop": (e.UninstallAsked, {"cluster": "shop"}),
-}
-"""The request of each command line, and the fields that differ from their defaults."""
 
 KEY_RESTORES = {
     f"restore {BACKUP} -at=5 -prefix=/orders/2 -delete-newer -without-backup": {
@@ -79,8 +36,16 @@ KEY_RESTORES = {
 }
 
 CLOSING = "given-logged\nclose"
-NO_QUORUM = "given healthy auto_reseed=false\netcd etcd-1 leader=none\nfailed etcd-2 etcd-3\ntick 9"
-OUTDATED = "given healthy\nstart cpus=2\nfailover\ntick 6"
+NO_QUORUM = """\
+given healthy auto_reseed=false
+etcd etcd-1 leader=none
+failed etcd-2 etcd-3
+tick 9"""
+OUTDATED = """\
+given healthy
+start cpus=2
+failover
+tick 6"""
 DRY_RUNS = {
     "close -dry-run": ("given-logged", "alarm"),
     "declare-dead etcd-2 etcd-3 -dry-run": (BACKED_UP, "etcd-2 on host-b.*etcd-3 on host-c"),
@@ -102,11 +67,16 @@ DRY_RUNS = {
 }
 """The story before each dry run, and a pattern in its output that depends on its arguments."""
 
+MEMBER_FAILED = """\
+given healthy
+etcd etcd-1 etcd-2
+failed etcd-3
+tick 6"""
 WAITS = {
     "backup now -wait": BACKED_UP,
-    "move-in -wait": f"given healthy\nmove-out {EXTERNAL}",
+    "move-in -wait": f"given healthy\nmove-out {EXTERNAL_MEMBER}",
     "move-leader -wait": BACKED_UP,
-    "pause -wait": "given healthy\netcd etcd-1 etcd-2\nfailed etcd-3\ntick 6",
+    "pause -wait": MEMBER_FAILED,
     "replace etcd-2 -wait": BACKED_UP,
     "reseed -wait": NO_QUORUM,
     "resize 5 -wait": BACKED_UP,
@@ -143,22 +113,22 @@ HANDLED_BY_CTL = {
 """The arguments on which the program acts itself, apart from -yes and ACCESS_FLAGS."""
 
 
-def run(stage, line, *flags):
+def run_ctl(stage, line, *flags):
     ctl.run([*shlex.split(line), *flags], stage.environment)
 
 
 @pytest.mark.parametrize("line", REQUESTS)
 def test_a_command_sends_one_request_with_exactly_its_arguments(line):
     """The cluster has no members yet, so the scheduler refuses whatever would take time."""
-    kind, fields = REQUESTS[line]
-    with cluster("given connected") as stage, suppress(Refused):
-        run(stage, line)
-    assert stage.requests == [kind(number=1, by="alice", **fields)]
+    event_type, fields = REQUESTS[line]
+    with cluster_after("given connected") as stage, suppress(Refused):
+        run_ctl(stage, line)
+    assert stage.requests == [event_type(number=1, by="alice", **fields)]
 
 
 @pytest.mark.parametrize("line", KEY_RESTORES)
 def test_a_key_restore_reports_its_arguments_and_its_result(line):
-    with closing(ScriptedMaster()) as etcd, cluster(BACKED_UP) as stage:
+    with closing(ScriptedMaster()) as etcd, cluster_after(BACKED_UP) as stage:
         # This response is both an empty range and a successful transaction.
         response = b'{"header": {"revision": "9"}, "succeeded": true}'
         etcd.on_call = lambda peer: peer.answer("200 OK", response)
@@ -168,7 +138,7 @@ def test_a_key_restore_reports_its_arguments_and_its_result(line):
         assert {member.advertised_url for member in members} == {f"http://{etcd.address}"}
         stage.model = evolve(stage.model, record=evolve(record, members=members))
         key = f"-backup-private-key-file={REPOSITORY}/test-only.key"
-        run(stage, line, f"-backup-url=file://{REPOSITORY}", "-cluster-name=shop", key)
+        run_ctl(stage, line, f"-backup-url=file://{REPOSITORY}", "-cluster-name=shop", key)
     expected = partial(e.RestoreKeysAsked, by="alice", **KEY_RESTORES[line])
     assert stage.requests == [
         expected(number=1, without_backup=True),
@@ -179,8 +149,8 @@ def test_a_key_restore_reports_its_arguments_and_its_result(line):
 @pytest.mark.parametrize("line", DRY_RUNS)
 def test_a_dry_run_uses_its_arguments_and_requests_nothing(line, capsys):
     story, pattern = DRY_RUNS[line]
-    with cluster(story) as stage, suppress(Refused):
-        run(stage, line)
+    with cluster_after(story) as stage, suppress(Refused):
+        run_ctl(stage, line)
     assert re.search(pattern, capsys.readouterr().out, re.DOTALL | re.MULTILINE)
     assert stage.requests == []
 
@@ -190,17 +160,20 @@ def test_wait_does_not_return_while_the_operation_is_in_progress(line, monkeypat
     def press_ctrl_c(_seconds):
         raise KeyboardInterrupt
 
-    with cluster(WAITS[line]) as stage, monkeypatch.context() as patch:
+    with cluster_after(WAITS[line]) as stage, monkeypatch.context() as patch:
         patch.setattr(time, "sleep", press_ctrl_c)
         with pytest.raises(KeyboardInterrupt):
-            run(stage, line)
+            run_ctl(stage, line)
     assert len(stage.requests) == 1
 
 
 @pytest.mark.parametrize("line", QUERIES)
 def test_logs_asks_for_the_named_member_and_task(line):
-    with cluster("given connected") as stage, pytest.raises(Refused, match="does not serve logs"):
-        run(stage, line)
+    with (
+        cluster_after("given connected") as stage,
+        pytest.raises(Refused, match="does not serve logs"),
+    ):
+        run_ctl(stage, line)
     assert stage.urls[-1] == QUERIES[line]
 
 
@@ -224,7 +197,7 @@ def test_every_field_of_every_request_has_a_case():
         e.UnsetConfigAsked: {"names", "version"},
         e.ResetConfigAsked: {"version"},
     }
-    for kind, fields in REQUESTS.values():
-        tested.setdefault(kind, set()).update(fields)
-    kinds = [operation.event_type for operation in OPERATIONS]
-    assert tested == {kind: set(parameter_fields(kind)) for kind in kinds}
+    for event_type, fields in REQUESTS.values():
+        tested.setdefault(event_type, set()).update(fields)
+    event_types = [operation.event_type for operation in OPERATIONS]
+    assert tested == {event_type: set(parameter_fields(event_type)) for event_type in event_types}

@@ -20,28 +20,28 @@ NOW = 1_800_000_000.0
 def folder(tmp_path_factory) -> Path:
     """Return a folder with a CA and a client certificate for the application `shop`."""
     folder = tmp_path_factory.mktemp("authority")
-    ctl.run(["ca", "init", *files(folder)], {})
-    ctl.run(["client-cert", "shop", f"-into={folder}", *files(folder)], {})
+    ctl.run(["ca", "init", *ca_flags(folder)], {})
+    ctl.run(["client-cert", "shop", f"-into={folder}", *ca_flags(folder)], {})
     return folder
 
 
-def files(folder):
+def ca_flags(folder):
     return [f"-ca-cert-file={folder}/ca.crt", f"-ca-key-file={folder}/ca.key"]
 
 
-def said_of(certificate: Path, authority: Path):
+def peer_certificate(certificate: Path, authority: Path):
     """Return the client certificate as a TLS server sees it after a handshake."""
-    serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    serving.verify_mode = ssl.CERT_REQUIRED
-    serving.verify_flags |= ssl.VERIFY_X509_STRICT
-    serving.load_verify_locations(authority)
-    serving.load_cert_chain(certificate, certificate.with_suffix(".key"))
-    asking = ssl.create_default_context(cafile=authority)
-    asking.check_hostname, asking.verify_mode = False, ssl.CERT_NONE
-    asking.load_cert_chain(certificate, certificate.with_suffix(".key"))
+    server_context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server_context.verify_mode = ssl.CERT_REQUIRED
+    server_context.verify_flags |= ssl.VERIFY_X509_STRICT
+    server_context.load_verify_locations(authority)
+    server_context.load_cert_chain(certificate, certificate.with_suffix(".key"))
+    client_context = ssl.create_default_context(cafile=authority)
+    client_context.check_hostname, client_context.verify_mode = False, ssl.CERT_NONE
+    client_context.load_cert_chain(certificate, certificate.with_suffix(".key"))
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
-    server = serving.wrap_bio(to_server, to_client, server_side=True)
-    client = asking.wrap_bio(to_client, to_server)
+    server = server_context.wrap_bio(to_server, to_client, server_side=True)
+    client = client_context.wrap_bio(to_client, to_server)
     for side in (client, server, client, server):
         try:
             side.do_handshake()
@@ -52,21 +52,21 @@ def said_of(certificate: Path, authority: Path):
 
 def test_a_client_certificate_is_signed_by_the_ca_and_has_no_common_name(folder) -> None:
     """etcd would treat a common name as a user name."""
-    subject = said_of(folder / "shop.crt", folder / "ca.crt")["subject"]
+    subject = peer_certificate(folder / "shop.crt", folder / "ca.crt")["subject"]
     assert subject == ((("organizationalUnitName", "shop"),),)
 
 
 def test_the_as_user_flag_sets_the_certificates_common_name(folder, tmp_path) -> None:
-    ctl.run(["client-cert", "shop", "-as-user", f"-into={tmp_path}", *files(folder)], {})
-    subject = said_of(tmp_path / "shop.crt", folder / "ca.crt")["subject"]
+    ctl.run(["client-cert", "shop", "-as-user", f"-into={tmp_path}", *ca_flags(folder)], {})
+    subject = peer_certificate(tmp_path / "shop.crt", folder / "ca.crt")["subject"]
     assert (("commonName", "shop"),) in subject
 
 
 def test_the_serves_flag_sets_the_subject_alternative_names(folder, tmp_path) -> None:
     """The list may contain spaces and a trailing comma."""
-    given = [f"-into={tmp_path}", "-serves=10.0.0.1, node1 ,", *files(folder)]
-    ctl.run(["client-cert", "outside", *given], {})
-    names = said_of(tmp_path / "outside.crt", folder / "ca.crt")["subjectAltName"]
+    flags = [f"-into={tmp_path}", "-serves=10.0.0.1, node1 ,", *ca_flags(folder)]
+    ctl.run(["client-cert", "outside", *flags], {})
+    names = peer_certificate(tmp_path / "outside.crt", folder / "ca.crt")["subjectAltName"]
     assert names == (("IP Address", "10.0.0.1"), ("DNS", "node1"))
 
 
@@ -79,12 +79,12 @@ def test_ca_init_does_not_overwrite_an_existing_ca(folder) -> None:
     """Running members would not trust a new CA."""
     before = (folder / "ca.key").read_bytes()
     with pytest.raises(BadUsage, match="exists"):
-        ctl.run(["ca", "init", *files(folder)], {})
+        ctl.run(["ca", "init", *ca_flags(folder)], {})
     assert (folder / "ca.key").read_bytes() == before
 
 
 @pytest.mark.parametrize(
-    ("certificate", "key", "said"),
+    ("certificate", "key", "error"),
     [
         ("nowhere", "ca.key", "-ca-cert-file=.*: No such file"),
         ("ca.key", "ca.key", "holds no PEM certificate"),
@@ -93,21 +93,21 @@ def test_ca_init_does_not_overwrite_an_existing_ca(folder) -> None:
         ("shop.crt", "shop.key", "is not a CA certificate"),
     ],
 )
-def test_bad_ca_files_are_refused_without_showing_the_key(folder, certificate, key, said) -> None:
-    with pytest.raises(BadUsage, match=said) as refused:
+def test_bad_ca_files_are_refused_without_showing_the_key(folder, certificate, key, error) -> None:
+    with pytest.raises(BadUsage, match=error) as raised:
         Authority.read(str(folder / certificate), str(folder / key))
-    assert "PRIVATE" not in str(refused.value)
+    assert "PRIVATE" not in str(raised.value)
 
 
 def test_a_certificate_expires_no_later_than_its_ca(folder) -> None:
     """Members would reject it after that anyway."""
     authority = Authority.read(f"{folder}/ca.crt", f"{folder}/ca.key")
-    for_ever = CertificateContents(since=NOW, until=authority.until + 1000)
-    pem = authority.sign(public_pem(new_key()), for_ever).decode()
-    assert ssl.cert_time_to_seconds(_until(pem)) == int(authority.until)
+    outlasts_ca = CertificateContents(since=NOW, until=authority.until + 1000)
+    pem = authority.sign(public_pem(new_key()), outlasts_ca).decode()
+    assert ssl.cert_time_to_seconds(_expiry_of(pem)) == int(authority.until)
 
 
-def _until(pem: str) -> str:
+def _expiry_of(pem: str) -> str:
     from cryptography import x509
 
     until = x509.load_pem_x509_certificate(pem.encode()).not_valid_after_utc
@@ -117,9 +117,14 @@ def _until(pem: str) -> str:
 def test_the_ca_refuses_to_sign_anything_but_a_public_key(folder) -> None:
     """An executor could send anything."""
     authority = Authority.read(f"{folder}/ca.crt", f"{folder}/ca.key")
-    for sent in (b"", b"\0", (folder / "ca.crt").read_bytes(), (folder / "ca.key").read_bytes()):
+    for not_a_public_key in (
+        b"",
+        b"\0",
+        (folder / "ca.crt").read_bytes(),
+        (folder / "ca.key").read_bytes(),
+    ):
         with pytest.raises(BadPublicKey):
-            authority.sign(sent, CertificateContents(since=NOW, until=NOW + 1))
+            authority.sign(not_a_public_key, CertificateContents(since=NOW, until=NOW + 1))
 
 
 @pytest.mark.parametrize("name", ["", " ", "a/b", "../x", "a\nb", "x" * 65])
@@ -131,10 +136,10 @@ def test_an_invalid_certificate_name_is_refused(name) -> None:
 
 def test_a_failed_ca_init_can_be_retried(tmp_path) -> None:
     """A key file that was left behind would block the retry."""
-    given = ["ca", "init", f"-ca-key-file={tmp_path}/ca.key"]
+    command = ["ca", "init", f"-ca-key-file={tmp_path}/ca.key"]
     with pytest.raises(BadUsage, match=r"none/ca\.crt cannot be written: No such file"):
-        ctl.run([*given, f"-ca-cert-file={tmp_path}/none/ca.crt"], {})
-    ctl.run([*given, f"-ca-cert-file={tmp_path}/ca.crt"], {})
+        ctl.run([*command, f"-ca-cert-file={tmp_path}/none/ca.crt"], {})
+    ctl.run([*command, f"-ca-cert-file={tmp_path}/ca.crt"], {})
 
 
 @pytest.mark.parametrize("command", [["ca", "init"], ["client-cert", "shop"]])

@@ -10,10 +10,10 @@ import pytest
 from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl import PROGRAM
 from etcdmesos.errors import BadUsage
-from tests.cli.ctl.test_status import HEALTHY, admin
+from tests.cli.ctl.read_only_admin import HEALTHY, serve_admin_after
 from tests.support.waiting import until
 
-ASK = """
+PRINT_COMPLETIONS = """
 source "$1"; shift
 COMP_LINE="$*"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1))
 _etcd_mesos_ctl 2>/dev/null
@@ -21,7 +21,7 @@ echo "${COMPREPLY[*]}"
 """
 
 
-def script(capsys, path, shell):
+def write_completion_script(capsys, path, shell):
     ctl.run(["completion", shell], {})
     path.write_text(capsys.readouterr().out)
     return path
@@ -44,24 +44,32 @@ def script(capsys, path, shell):
     ],
 )
 def test_bash_completes_commands_flags_values_and_files(capsys, tmp_path, typed, offered):
-    file = script(capsys, tmp_path / "completion", "bash")
+    file = write_completion_script(capsys, tmp_path / "completion", "bash")
     words = typed.format(folder=tmp_path).split(" ")
-    command = ["bash", "-c", ASK, "bash", file, "etcd-mesos-ctl", *words]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
-    assert sorted(done.stdout.split()) == sorted(offered.format(folder=tmp_path).split())
+    command = ["bash", "-c", PRINT_COMPLETIONS, "bash", file, "etcd-mesos-ctl", *words]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
+    assert sorted(result.stdout.split()) == sorted(offered.format(folder=tmp_path).split())
 
 
 @pytest.mark.parametrize("typed", ["replace {at} ", "reseed {at} -member ", "{at} logs etcd"])
 def test_members_are_completed_by_name(capsys, tmp_path, typed):
     """The names come from the scheduler that -admin selects on the command line."""
-    file = script(capsys, tmp_path / "completion", "bash")
-    with admin(HEALTHY) as address:
+    file = write_completion_script(capsys, tmp_path / "completion", "bash")
+    with serve_admin_after(HEALTHY) as address:
         words = typed.format(at=f"-admin={address}").split(" ")
-        command = ["bash", "-c", ASK, "bash", file, Path(sys.executable).parent / PROGRAM, *words]
+        command = [
+            "bash",
+            "-c",
+            PRINT_COMPLETIONS,
+            "bash",
+            file,
+            Path(sys.executable).parent / PROGRAM,
+            *words,
+        ]
 
         def offered():
-            done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
-            return done.stdout.split()
+            result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
+            return result.stdout.split()
 
         # Retry, because the lookup can time out on a busy machine.
         until(lambda: offered() == ["etcd-1", "etcd-2", "etcd-3"], "all are offered")
@@ -71,7 +79,7 @@ def test_members_are_completed_by_name(capsys, tmp_path, typed):
 def test_the_zsh_and_fish_scripts_have_valid_syntax(capsys, tmp_path, shell):
     if not shutil.which(shell):
         pytest.skip(f"there is no {shell}")
-    file = script(capsys, tmp_path / "completion", shell)
+    file = write_completion_script(capsys, tmp_path / "completion", shell)
     subprocess.run([shell, "-n", file], timeout=60, check=True)
 
 

@@ -22,6 +22,8 @@ def leader():
 
 @pytest.fixture
 def run(tmp_path, capsys):
+    """Return a function that runs a command with `text` as its -config, and returns its output."""
+
     def run(text, *words, **variables):
         (tmp_path / "s.yaml").write_text(text)
         environment = {f"ETCD_MESOS_{name}": value for name, value in variables.items()}
@@ -31,14 +33,14 @@ def run(tmp_path, capsys):
     return run
 
 
-def file_of(server):
+def config_for(server):
     return f"master: 127.0.0.1:1\nadmin-port: {server.address.rpartition(':')[2]}\n"
 
 
 def test_ctl_reads_the_admin_address_and_token_from_the_schedulers_config_file(
     run, leader, tmp_path
 ):
-    text = f"{file_of(leader)}admin-token-file: token\nca-cert-file: unused\ncluster-size: many"
+    text = f"{config_for(leader)}admin-token-file: token\nca-cert-file: unused\ncluster-size: many"
     assert run(text, "status").startswith("c: ")
     with pytest.raises(BadUsage, match=r"s.yaml:3: .*No such file"):
         run(text, "acknowledge")
@@ -52,8 +54,8 @@ def test_ctl_reads_the_admin_address_and_token_from_the_schedulers_config_file(
 
 
 def test_ctl_verifies_the_admin_api_with_the_ca_named_in_the_config_file(run, leader, tmp_path):
-    with tls_front(leader.address, tmp_path, anybody=True) as front:
-        text = f"{file_of(front)}admin-tls: true\nca-cert-file: {front.ca_file}"
+    with tls_front(leader.address, tmp_path, client_cert_optional=True) as front:
+        text = f"{config_for(front)}admin-tls: true\nca-cert-file: {front.ca_file}"
         assert run(text, "status").startswith("c: ")
 
 
@@ -85,7 +87,7 @@ def test_the_backup_targets_credentials_are_sent_to_no_other_host(run, tmp_path,
     }
     with closing(Server({"/stats": status, "/v1/status": status})) as server:
         host = server.address if same_host else "127.0.0.1:1"
-        text = f"{file_of(server)}backup-url: http://{host}/b\nbackup-credentials-file: secret"
+        text = f"{config_for(server)}backup-url: http://{host}/b\nbackup-credentials-file: secret"
         source = f"http://{server.address}/b/c/20261224T124500Z-0a0b0c0d-g1-e4"
         with pytest.raises(EtcdMesosError):
             run(text, "restore", source, "-prefix=/", "-dry-run")
@@ -96,11 +98,11 @@ def test_the_backup_targets_credentials_are_sent_to_no_other_host(run, tmp_path,
 @pytest.mark.parametrize("key", ["yes", "force", "over-living", "dry-run", "prefix", "at"])
 def test_per_command_flags_such_as_force_and_dry_run_are_refused_in_a_config_file(run, leader, key):
     with pytest.raises(BadUsage, match=f"s.yaml:3: this program does not read '{key}' from a file"):
-        run(f"{file_of(leader)}{key}: true", "restore")
+        run(f"{config_for(leader)}{key}: true", "restore")
 
 
 def test_no_config_key_shares_its_name_with_a_commands_boolean_flag():
-    """A new flag of the scheduler could have the name of a confirmation."""
+    """A new scheduler flag could have the same name as a confirmation flag."""
     flags = [
         flag for command in ctl.COMMANDS if not command.offline for flag in command.own_flags()
     ]

@@ -16,7 +16,7 @@ from etcdmesos.client import settings as client_settings
 from etcdmesos.client.admin import Client, ClientConfig
 from etcdmesos.client.errors import NoAnswer, Refused
 from etcdmesos.errors import BadUsage
-from tests.cli.ctl.operating import on_a_terminal
+from tests.cli.ctl.operating import run_on_terminal
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.schedulers import stand_on_master
 from tests.end_to_end.stand import until
@@ -26,17 +26,17 @@ from tests.support.free_ports import free_port
 @pytest.fixture(scope="module")
 def scheduler(tmp_path_factory):
     folder = tmp_path_factory.mktemp("configuration")
-    own = "member-timeout: 2m\ncluster-size: 3\nscratch-dir: /tmp\nreseed-policy: proven\n"
-    (folder / "own.yaml").write_text(own)
+    own_settings = "member-timeout: 2m\ncluster-size: 3\nscratch-dir: /tmp\nreseed-policy: proven\n"
+    (folder / "own.yaml").write_text(own_settings)
     with stand_on_master(folder, f"127.0.0.1:{free_port()}") as stand:
         flags = (token_flag(folder), f"-config={folder}/own.yaml", "-sandbox-cpu-limit=0.5")
-        started = stand.scheduler(*flags)
-        until(lambda: started.stats()["epoch"], "the record is loaded")
-        yield started
+        process = stand.scheduler(*flags)
+        until(lambda: process.stats()["epoch"], "the record is loaded")
+        yield process
 
 
 @pytest.fixture
-def config(scheduler, tmp_path, capsys):
+def run_config(scheduler, tmp_path, capsys):
     """Yield a function that runs `config`, with a file of this text, and returns its output."""
 
     def run(*words, text=None):
@@ -54,24 +54,25 @@ def client_of(scheduler, admin=""):
     return Client(ClientConfig(admin=admin or scheduler.admin, token_file=scheduler.token_file))
 
 
-def result_of(config, *words, text=None):
-    return json.loads(config(*words, "-o=json", text=text))
+def json_result(run_config, *words, text=None):
+    return json.loads(run_config(*words, "-o=json", text=text))
 
 
 def changes_in(result):
     return {change["name"]: change["new"] for change in result["changes"]}
 
 
-def shown(config, *names):
-    rows = {row["name"]: row for row in json.loads(config("show", "-o=json"))["settings"]}
+def values_and_sources(run_config, *names):
+    """Return "VALUE SOURCE" for each named setting, as `config show` reports it."""
+    rows = {row["name"]: row for row in json.loads(run_config("show", "-o=json"))["settings"]}
     return [f"{rows[name]['value']} {rows[name]['source']}" for name in names]
 
 
-def test_a_file_replaces_the_schedulers_file_but_not_its_flags_until_reset(config):
+def test_a_file_replaces_the_schedulers_file_but_not_its_flags_until_reset(run_config):
     names = ("cluster-size", "member-timeout", "sandbox-cpu-limit", "sandbox-mem-limit")
-    own = ["3 file", "2m file", "0.5 flag", "2048MB default"]
+    own_values = ["3 file", "2m file", "0.5 flag", "2048MB default"]
     text = "cluster-size: 5\nsandbox-mem-limit: 1GB\n"
-    assert config("apply", "-dry-run", text=text).splitlines()[1:7] == [
+    assert run_config("apply", "-dry-run", text=text).splitlines()[1:7] == [
         "cluster-size 3 -> 5",
         "sandbox-mem-limit 2048MB -> 1024MB (needs a rollout)",
         "these are reset, because the file lacks them:",
@@ -79,12 +80,17 @@ def test_a_file_replaces_the_schedulers_file_but_not_its_flags_until_reset(confi
         "  reseed-policy proven -> timeout",
         "all settings now come from the record, and outrank the schedulers' files",
     ]
-    assert shown(config, *names) == own
-    assert "mycluster" in config("apply", text=text)
-    assert shown(config, *names) == ["5 applied", "1m applied", "0.5 applied", "1024MB applied"]
-    assert re.search(r"member-timeout +applied +1m +\(overrides 2m\)", config("show"))
-    assert "cluster-size 5 -> 3" in config("reset")
-    assert shown(config, *names) == own
+    assert values_and_sources(run_config, *names) == own_values
+    assert "mycluster" in run_config("apply", text=text)
+    assert values_and_sources(run_config, *names) == [
+        "5 applied",
+        "1m applied",
+        "0.5 applied",
+        "1024MB applied",
+    ]
+    assert re.search(r"member-timeout +applied +1m +\(overrides 2m\)", run_config("show"))
+    assert "cluster-size 5 -> 3" in run_config("reset")
+    assert values_and_sources(run_config, *names) == own_values
 
 
 @pytest.mark.parametrize(
@@ -102,11 +108,11 @@ def test_a_file_replaces_the_schedulers_file_but_not_its_flags_until_reset(confi
         pytest.param(f"etcd-option: [a={'b' * 100_000}]", "larger than 8 KiB", id="large"),
     ],
 )
-def test_a_bad_file_changes_nothing(config, text, error):
-    before = config("show")
+def test_a_bad_file_changes_nothing(run_config, text, error):
+    before = run_config("show")
     with pytest.raises(BadUsage, match=error):
-        config("apply", text=text)
-    assert config("show") == before
+        run_config("apply", text=text)
+    assert run_config("show") == before
 
 
 @pytest.mark.parametrize(
@@ -141,52 +147,60 @@ def test_a_dry_run_starts_no_etcd_without_the_token(scheduler, action):
     caught.value.close()
 
 
-def test_apply_shows_the_difference_and_asks(scheduler, config, tmp_path):
+def test_apply_shows_the_difference_and_asks_for_confirmation(scheduler, run_config, tmp_path):
     (tmp_path / "new.yaml").write_text("cluster-size: 5")
     command = f"{' '.join(scheduler.access)} config apply {tmp_path}/new.yaml"
-    status, screen = on_a_terminal({}, command)
+    status, screen = run_on_terminal({}, command)
     assert (status, "cluster-size 3 -> 5" in screen) == (1, True)
-    assert shown(config, "cluster-size") == ["3 file"]
-    assert on_a_terminal({}, command, b"y\n")[0] == 0
-    assert shown(config, "cluster-size") == ["5 applied"]
+    assert values_and_sources(run_config, "cluster-size") == ["3 file"]
+    assert run_on_terminal({}, command, b"y\n")[0] == 0
+    assert values_and_sources(run_config, "cluster-size") == ["5 applied"]
 
 
 @pytest.mark.parametrize("command", ["apply {file}", "set cluster-size=5", "reset"])
-def test_a_change_during_the_question_is_not_overwritten(scheduler, config, tmp_path, command):
+def test_a_change_made_during_the_confirmation_prompt_is_not_overwritten(
+    scheduler, run_config, tmp_path, command
+):
     (tmp_path / "new.yaml").write_text("cluster-size: 5")
-    config("set", "member-timeout=3m")
+    run_config("set", "member-timeout=3m")
     words = f"{' '.join(scheduler.access)} config {command.format(file=tmp_path / 'new.yaml')}"
-    status, screen = on_a_terminal(
-        {}, words, b"y\n", before_answer=lambda: config("set", "auto-defrag=true")
+    status, screen = run_on_terminal(
+        {}, words, b"y\n", before_answer=lambda: run_config("set", "auto-defrag=true")
     )
     assert (status, "changed in the meantime, so nothing was done" in screen) == (1, True)
-    assert shown(config, "cluster-size", "auto-defrag") == ["3 applied", "true applied"]
+    assert values_and_sources(run_config, "cluster-size", "auto-defrag") == [
+        "3 applied",
+        "true applied",
+    ]
 
 
-def test_set_and_unset_change_only_the_named_settings(config):
-    result = result_of(config, "set", "compare_interval=1h", "member-timeout=90s")
+def test_set_and_unset_change_only_the_named_settings(run_config):
+    result = json_result(run_config, "set", "compare_interval=1h", "member-timeout=90s")
     assert changes_in(result) == {"compare-interval": "1h", "member-timeout": "1m30s"}
-    assert shown(config, "sandbox-cpu-limit", "reseed-policy") == ["0.5 applied", "proven applied"]
-    again = result_of(config, "set", "member-timeout=90")
-    assert (result["changed"], again["changed"]) == (True, False)
+    assert values_and_sources(run_config, "sandbox-cpu-limit", "reseed-policy") == [
+        "0.5 applied",
+        "proven applied",
+    ]
+    repeated = json_result(run_config, "set", "member-timeout=90")
+    assert (result["changed"], repeated["changed"]) == (True, False)
 
-    result = result_of(config, "unset", "compare-interval", "member-timeout")
+    result = json_result(run_config, "unset", "compare-interval", "member-timeout")
     assert changes_in(result) == {"compare-interval": "10m", "member-timeout": "2m"}
     assert "started with -member-timeout=2m, so unset gives that" in " ".join(result["warnings"])
 
 
-def test_one_etcd_option_is_set_and_removed_without_the_others(config):
+def test_one_etcd_option_is_set_and_removed_without_the_others(run_config):
     def options(*words):
-        return changes_in(result_of(config, *words)).get("etcd-option")
+        return changes_in(json_result(run_config, *words)).get("etcd-option")
 
-    config("set", "etcd-option=max-txn-ops=200", "etcd-option=log-level=warn")
+    run_config("set", "etcd-option=max-txn-ops=200", "etcd-option=log-level=warn")
     assert options("set", "etcd-option=--max-txn-ops=300") == "--max-txn-ops=300 log-level=warn"
     assert options("unset", "etcd-option=max-txn-ops") == "log-level=warn"
     assert options("unset", "etcd-option=max-txn-ops") is None
     assert options("unset", "etcd-option") == "none"
 
 
-def test_simultaneous_sets_all_take_effect(scheduler, config):
+def test_simultaneous_sets_all_take_effect(scheduler, run_config):
     def set_one(name):
         with client_of(scheduler) as client:
             return client.set_config({name: True}).changed
@@ -194,13 +208,13 @@ def test_simultaneous_sets_all_take_effect(scheduler, config):
     names = ("auto-defrag", "plain-metrics", "restore-older")
     with ThreadPoolExecutor(3) as pool:
         assert list(pool.map(set_one, names)) == [True] * 3
-    assert shown(config, *names) == ["true applied"] * 3
+    assert values_and_sources(run_config, *names) == ["true applied"] * 3
 
 
-def test_many_sets_cannot_exceed_the_size_limit(config):
-    config("set", *(f"constraints=rack{n}:UNLIKE:{'b' * 900}" for n in range(5)))
+def test_many_sets_cannot_exceed_the_size_limit(run_config):
+    run_config("set", *(f"constraints=rack{n}:UNLIKE:{'b' * 900}" for n in range(5)))
     with pytest.raises(BadUsage, match="larger than 8 KiB"):
-        config("set", f"etcd-option=cors=http://{'c' * 4000}")
+        run_config("set", f"etcd-option=cors=http://{'c' * 4000}")
 
 
 @pytest.mark.parametrize(
@@ -222,20 +236,20 @@ def test_many_sets_cannot_exceed_the_size_limit(config):
         ("apply a.yaml b.yaml", "only one file"),
     ],
 )
-def test_a_bad_argument_changes_nothing(config, arguments, error):
-    before = config("show")
+def test_a_bad_argument_changes_nothing(run_config, arguments, error):
+    before = run_config("show")
     with pytest.raises(BadUsage, match=error):
-        config(*arguments.split())
-    assert config("show") == before
+        run_config(*arguments.split())
+    assert run_config("show") == before
 
 
 @pytest.mark.parametrize("form", ["table", "json", "yaml"])
-def test_an_export_restores_the_settings_and_points_out_later_commands(config, form):
-    config("set", "constraints=@zone:GROUP_BY:3", "etcd-option=auto-compaction-mode=revision")
-    export = config("export", f"-o={form}")
-    assert not result_of(config, "apply", text=export)["changed"]
-    config("set", "cluster-size=5", "constraints=")
-    assert config("apply", "-dry-run", text=export).splitlines()[1:4] == [
+def test_an_export_restores_the_settings_and_points_out_later_commands(run_config, form):
+    run_config("set", "constraints=@zone:GROUP_BY:3", "etcd-option=auto-compaction-mode=revision")
+    export = run_config("export", f"-o={form}")
+    assert not json_result(run_config, "apply", text=export)["changed"]
+    run_config("set", "cluster-size=5", "constraints=")
+    assert run_config("apply", "-dry-run", text=export).splitlines()[1:4] == [
         "these undo a later resize, config set or config unset:",
         "  cluster-size 5 -> 3",
         "  constraints none -> @zone:GROUP_BY:3 (needs a rollout)",
@@ -256,44 +270,53 @@ def test_an_export_restores_the_settings_and_points_out_later_commands(config, f
         ("auto-defrag=true", "could not check whether the agents have room"),
     ],
 )
-def test_a_change_and_its_dry_run_give_the_warnings_of_a_start(config, arguments, warning):
-    assert re.search(f"^warning: .*{warning}", config("set", arguments, "-dry-run"), re.MULTILINE)
-    assert re.search(warning, " ".join(result_of(config, "set", arguments)["warnings"]))
+def test_a_change_and_its_dry_run_give_the_same_warnings_as_a_scheduler_start(
+    run_config, arguments, warning
+):
+    assert re.search(
+        f"^warning: .*{warning}", run_config("set", arguments, "-dry-run"), re.MULTILINE
+    )
+    assert re.search(warning, " ".join(json_result(run_config, "set", arguments)["warnings"]))
 
 
 @pytest.mark.parametrize(
-    ("text", "named"),
+    ("text", "ignored_keys"),
     [
         ("scratch-dir: /tmp", None),
         ("scratch-dir: /var\nbackup-url: file:///new", "backup-url, scratch-dir"),
         ("master: MASTER", "scratch-dir"),  # the scheduler's own file has it
     ],
 )
-def test_a_changed_key_that_apply_does_not_carry_is_named(scheduler, config, text, named):
+def test_apply_names_the_changed_keys_that_it_cannot_apply(
+    scheduler, run_config, text, ignored_keys
+):
     with client_of(scheduler) as client:
         flags = client.dry_run.set_config({}).document["scheduler_flags"]
     master = next(row["value"] for row in flags if row["name"] == "master")
     text = f"cluster-size: 3\n{text.replace('MASTER', master)}"
-    for output in (config("apply", "-dry-run", text=text), config("apply", "-o=json", text=text)):
-        found = re.search("are not applied: (.*);", output)
-        assert (found and found[1]) == named
+    for output in (
+        run_config("apply", "-dry-run", text=text),
+        run_config("apply", "-o=json", text=text),
+    ):
+        match = re.search("are not applied: (.*);", output)
+        assert (match and match[1]) == ignored_keys
 
 
-def test_an_overridden_safer_value_is_a_finding_until_its_advice_is_followed(scheduler, config):
+def test_an_overridden_safer_value_is_a_finding_until_its_advice_is_followed(scheduler, run_config):
     def findings():
         return " ".join(finding["text"] for finding in scheduler.stats()["findings"])
 
-    config("set", "member-timeout=30s", "cluster-size=5")
+    run_config("set", "member-timeout=30s", "cluster-size=5")
     assert "override" not in findings()
-    assert "override safer ones" in config("set", "reseed-policy=timeout", "cluster-size=1")
+    assert "override safer ones" in run_config("set", "reseed-policy=timeout", "cluster-size=1")
     advice = re.search("override safer ones .* etcd-mesos-ctl config (.*), or", findings())[1]
     assert advice == "set cluster-size=3 reseed-policy=proven"
-    config(*advice.split())
+    run_config(*advice.split())
     assert "override" not in findings()
 
 
 @contextmanager
-def losing_posts(admin, *, delivered):
+def relay_that_drops_post_responses(admin, *, delivered):
     """Yield the address of a relay to `admin` that answers no POST, even if it is `delivered`."""
 
     class Relay(BaseHTTPRequestHandler):
@@ -321,18 +344,18 @@ def losing_posts(admin, *, delivered):
             server.shutdown()
 
 
-def test_a_change_whose_answer_is_lost_succeeds(scheduler, config):
-    with losing_posts(scheduler.admin, delivered=True) as admin:
-        assert "in effect" in config("set", "auto-defrag=true", f"-admin={admin}")
-        assert shown(config, "auto-defrag") == ["true applied"]
-        assert result_of(config, "reset", f"-admin={admin}")["changed"]
-    assert shown(config, "auto-defrag") == ["false default"]
+def test_a_change_whose_answer_is_lost_succeeds(scheduler, run_config):
+    with relay_that_drops_post_responses(scheduler.admin, delivered=True) as admin:
+        assert "in effect" in run_config("set", "auto-defrag=true", f"-admin={admin}")
+        assert values_and_sources(run_config, "auto-defrag") == ["true applied"]
+        assert json_result(run_config, "reset", f"-admin={admin}")["changed"]
+    assert values_and_sources(run_config, "auto-defrag") == ["false default"]
 
 
 def test_a_change_that_may_still_arrive_is_reported_as_unknown(scheduler, monkeypatch):
     monkeypatch.setattr(client_settings, "CONFIRM_SECONDS", 0.0)
     with (
-        losing_posts(scheduler.admin, delivered=False) as admin,
+        relay_that_drops_post_responses(scheduler.admin, delivered=False) as admin,
         client_of(scheduler, admin) as client,
         pytest.raises(NoAnswer, match="unknown, and the settings may have been applied"),
     ):

@@ -44,7 +44,7 @@ def texts_of(flag):
     }[flag.kind]
 
 
-def parsed(file):
+def values_in_file(file):
     return {name: file[CLUSTER_FLAGS[name].key] for name in file.settings}
 
 
@@ -59,18 +59,22 @@ assignments = st.lists(
     min_size=1,
     max_size=6,
     unique_by=lambda argument: argument.partition("=")[0],
-).map(lambda arguments: as_json(parsed(setting_texts.parse_assignments(arguments))))
+).map(lambda arguments: as_json(values_in_file(setting_texts.parse_assignments(arguments))))
 
 
-class Cluster:
-    """A healthy cluster of three, whose scheduler has the flags `own` from its file or not."""
+class ConfiguredCluster:
+    """A healthy cluster of three.  `from_file` says whether `own_flags` came from a config file."""
 
-    def __init__(self, own, from_file):
-        self.from_file = frozenset(own if from_file else ())
-        self.own = with_values(SchedulerConfig(master="m:5050", mesos_role="etcd"), None, own)
+    def __init__(self, own_flags, from_file):
+        self.from_file = frozenset(own_flags if from_file else ())
+        self.own_config = with_values(
+            SchedulerConfig(master="m:5050", mesos_role="etcd"), None, own_flags
+        )
         self.stage = stage = Stage()
         stage.play("given healthy")
-        settings = evolve(stage.model.settings.with_config(self.own), from_file=self.from_file)
+        settings = evolve(
+            stage.model.settings.with_config(self.own_config), from_file=self.from_file
+        )
         stage.model = evolve(stage.model, settings=settings)
         if retention := settings.auto_compaction:  # a takeover saves it
             record = evolve(stage.model.record, auto_compaction=retention)
@@ -80,28 +84,29 @@ class Cluster:
     def values(self):
         return values_in_effect(self.stage.model)
 
-    def ask(self, kind, **fields):
-        self.stage.feed(kind(number=1, **fields))
+    def request(self, event_type, **fields):
+        """Send an operator's request, assert that it is accepted, and return the answer."""
+        self.stage.feed(event_type(number=1, **fields))
         *_, answer = (sent for sent in self.stage.asked if isinstance(sent, AnswerOperator))
         assert answer.accepted, answer.text
         return answer
 
-    def store(self, kind, config):
-        return self.ask(kind, settings=ClusterConfig(**cluster_values(config)))
+    def store(self, event_type, config):
+        return self.request(event_type, settings=ClusterConfig(**cluster_values(config)))
 
     def set(self, values):
         try:
-            config = with_values(self.own, self.stage.model.record.config, values)
+            config = with_values(self.own_config, self.stage.model.record.config, values)
         except BadUsage:
             reject()
         return self.store(e.SetConfigAsked, config)
 
 
 @given(assignments, st.booleans(), st.lists(assignments, min_size=1, max_size=3), st.integers(1, 7))
-def test_set_changes_no_other_value(own, from_file, commands, size):
-    cluster = Cluster(own, from_file)
+def test_set_changes_no_other_value(own_flags, from_file, commands, size):
+    cluster = ConfiguredCluster(own_flags, from_file)
     for values in commands:
-        cluster.ask(e.ResizeAsked, size=size)
+        cluster.request(e.ResizeAsked, size=size)
         before = cluster.values
         answer = cluster.set(values)
         after = as_json(cluster.values)
@@ -116,18 +121,18 @@ def test_set_changes_no_other_value(own, from_file, commands, size):
 
 
 @given(assignments, st.booleans(), st.lists(assignments, max_size=2), st.integers(1, 7))
-def test_applying_an_export_changes_no_value(own, from_file, commands, size):
-    cluster = Cluster(own, from_file)
+def test_applying_an_export_changes_no_value(own_flags, from_file, commands, size):
+    cluster = ConfiguredCluster(own_flags, from_file)
     for values in commands:
         cluster.set(values)
-    cluster.ask(e.ResizeAsked, size=size)
+    cluster.request(e.ResizeAsked, size=size)
     before = cluster.values
     entries = setting_texts.file_entries(as_json(exported_values(cluster.stage.model)))
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "settings.yaml"
         path.write_text(setting_texts.to_yaml(entries))
         file = parse_settings(scheduler_flags.FLAGS, scheduler_flags.read_config_file(str(path)))
-    config = with_new_file(cluster.own, cluster.from_file, as_json(parsed(file)))
+    config = with_new_file(cluster.own_config, cluster.from_file, as_json(values_in_file(file)))
     answer = cluster.store(e.ApplyConfigAsked, config)
     assert cluster.values == before
     assert (answer.details["changes"], answer.details["changed"]) == ([], not commands)

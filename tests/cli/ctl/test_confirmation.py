@@ -7,10 +7,14 @@ from functools import partial
 import pytest
 
 from tests.adapters.locator.servers import Server
-from tests.cli.ctl.operating import BACKED_UP, LOST, QUESTION, cluster, on_a_terminal
+from tests.cli.ctl.operating import BACKED_UP, LOST, QUESTION, cluster_after, run_on_terminal
 from tests.support.real_etcd import etcd_cluster, etcdctl
 
-NO_QUORUM = "given healthy\netcd etcd-1 leader=none\nunreachable etcd-2 etcd-3\ntick 100"
+NO_QUORUM = """\
+given healthy
+etcd etcd-1 leader=none
+unreachable etcd-2 etcd-3
+tick 100"""
 VOLUMES_KEPT = """\
 given healthy backups=yes role=etcd volume=4000
 catalogue 1800
@@ -19,7 +23,7 @@ tick 245
 restore
 checked 1800
 tick 0.1"""
-LOSSES = {
+DESTRUCTIVE_COMMANDS = {
     "restore": (LOST, "loses every write after the restored revision"),
     "restore -over-living": (BACKED_UP, "revision 9"),
     "restore -over-living -at=5": (BACKED_UP, "revision 5"),
@@ -32,29 +36,32 @@ LOSSES = {
     "uninstall c": ("given healthy", "no backup of cluster c"),
     "forget c": (BACKED_UP, "the backups of cluster c are kept"),
 }
+"""The story before each command, and text that the command must print before its prompt."""
 
 
-@pytest.mark.parametrize("command", LOSSES)
+@pytest.mark.parametrize("command", DESTRUCTIVE_COMMANDS)
 def test_a_destructive_command_says_what_would_be_lost_and_does_nothing_if_declined(command):
-    story, loss = LOSSES[command]
-    with cluster(story) as running:
-        status, screen = on_a_terminal(running.environment, command)
+    story, loss = DESTRUCTIVE_COMMANDS[command]
+    with cluster_after(story) as cluster:
+        status, screen = run_on_terminal(cluster.environment, command)
     before, _, after = screen.partition(QUESTION)
     assert loss in before
     assert before.splitlines()[-1].startswith("Cluster c: ")
     assert "cancelled: nothing was changed" in after
-    assert (status, running.requests) == (1, [])
+    assert (status, cluster.requests) == (1, [])
 
 
 @pytest.mark.parametrize(
-    ("answer", "agreed"),
+    ("answer", "confirmed"),
     [(b"y\n", True), (b" YES\n", True), (b"\n", False), (b"\x04", False), (b"y\xff\n", False)],
 )
-def test_only_yes_confirms_even_if_the_output_is_redirected(answer, agreed):
-    with cluster(LOST) as running:
-        _, screen = on_a_terminal(running.environment, "restore", answer, stdout=subprocess.DEVNULL)
+def test_only_yes_confirms_even_if_the_output_is_redirected(answer, confirmed):
+    with cluster_after(LOST) as cluster:
+        _, screen = run_on_terminal(
+            cluster.environment, "restore", answer, stdout=subprocess.DEVNULL
+        )
     assert QUESTION in screen
-    assert ("cancelled" not in screen) == (running.model.phase == "restoring") == agreed
+    assert ("cancelled" not in screen) == (cluster.model.phase == "restoring") == confirmed
 
 
 @pytest.mark.parametrize(
@@ -67,14 +74,14 @@ def test_only_yes_confirms_even_if_the_output_is_redirected(answer, agreed):
     ],
 )
 def test_scripts_and_dry_runs_need_no_confirmation(command, streams, phase):
-    with cluster(LOST) as running:
-        status, screen = on_a_terminal(running.environment, command, **streams)
+    with cluster_after(LOST) as cluster:
+        status, screen = run_on_terminal(cluster.environment, command, **streams)
     assert QUESTION not in screen
-    assert (status, running.model.phase) == (0, phase)
+    assert (status, cluster.model.phase) == (0, phase)
 
 
 @pytest.mark.parametrize(
-    ("mode", "line", "asked"),
+    ("mode", "line", "prompts"),
     [
         pytest.param("-ic", '"$@"', True, id="interactive"),
         pytest.param("-ic", '"$@" | cat', True, id="interactive pipeline"),
@@ -82,48 +89,50 @@ def test_scripts_and_dry_runs_need_no_confirmation(command, streams, phase):
         pytest.param("-c", 'setsid -w "$@"', False, id="no controlling terminal"),
     ],
 )
-def test_only_a_command_run_from_an_interactive_shell_prompts(mode, line, asked):
+def test_only_a_command_run_from_an_interactive_shell_prompts(mode, line, prompts):
     shell = ("bash", "--norc", "+o", "history", mode, f"{line}; exit", "bash")
-    with cluster(LOST) as running:
-        _, screen = on_a_terminal(running.environment, "restore", shell=shell)
-    assert (QUESTION in screen) == asked
-    assert running.model.phase == ("lost" if asked else "restoring")
+    with cluster_after(LOST) as cluster:
+        _, screen = run_on_terminal(cluster.environment, "restore", shell=shell)
+    assert (QUESTION in screen) == prompts
+    assert cluster.model.phase == ("lost" if prompts else "restoring")
 
 
 def test_a_command_that_cannot_run_fails_without_prompting_for_confirmation():
-    with cluster(BACKED_UP) as running:
-        refused = on_a_terminal(running.environment, "restore")
-        no_token = on_a_terminal({**running.environment, "ETCD_MESOS_TOKEN": ""}, "defrag")
-    assert (refused[0], no_token[0], running.requests) == (1, 2, [])
+    with cluster_after(BACKED_UP) as cluster:
+        refused = run_on_terminal(cluster.environment, "restore")
+        no_token = run_on_terminal({**cluster.environment, "ETCD_MESOS_TOKEN": ""}, "defrag")
+    assert (refused[0], no_token[0], cluster.requests) == (1, 2, [])
     assert "-over-living" in refused[1]
     assert QUESTION not in refused[1] + no_token[1]
 
 
 @pytest.mark.real
 @pytest.mark.parametrize(
-    ("command", "counted"),
+    ("command", "summary"),
     [
         ("restore file://{} -prefix=/", "1 changed key"),
         ("lost-writes old -snapshot={} -put-back -all -overwrite", "to overwrite: 1"),
     ],
 )
-def test_keys_are_overwritten_only_after_confirmation(tmp_path, command, counted):
+def test_keys_are_overwritten_only_after_confirmation(tmp_path, command, summary):
     command = command.format(tmp_path / "saved.db")
     with etcd_cluster("3.5.30", 1, tmp_path / "etcd") as etcd:
         url = etcd.members[0].client_url
-        ask = partial(etcdctl, "3.5.30", url)
-        ask("put", "/a", "old")
-        ask("snapshot", "save", f"{tmp_path}/saved.db")
-        ask("put", "/a", "new")
-        told = {
+        run_etcdctl = partial(etcdctl, "3.5.30", url)
+        run_etcdctl("put", "/a", "old")
+        run_etcdctl("snapshot", "save", f"{tmp_path}/saved.db")
+        run_etcdctl("put", "/a", "new")
+        status = {
             "role": "leader",
             "why": "",
             "cluster_name": "c",
             "members": [{"name": "m", "client_url": url, "serving": True}],
             "leftovers": [{"member": "old", "revision": 2, "base_revision": 1}],
         }
-        with closing(Server({"/stats": told, "/v1/status": told})) as scheduler:
+        with closing(Server({"/stats": status, "/v1/status": status})) as scheduler:
             for answer, value in ((b"n\n", "new\n"), (b"y\n", "old\n")):
-                _, screen = on_a_terminal({"ETCD_MESOS_ADMIN": scheduler.address}, command, answer)
-                assert counted in screen.partition(QUESTION)[0]
-                assert ask("get", "/a", "--print-value-only") == value
+                _, screen = run_on_terminal(
+                    {"ETCD_MESOS_ADMIN": scheduler.address}, command, answer
+                )
+                assert summary in screen.partition(QUESTION)[0]
+                assert run_etcdctl("get", "/a", "--print-value-only") == value

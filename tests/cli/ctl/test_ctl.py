@@ -23,7 +23,7 @@ from tests.support.admin_stand import HOLDER, TOKEN, Scheduler, scheduler
 from tests.support.tls_front import tls_front
 from tests.support.waiting import until
 
-NOBODY = "127.0.0.1:1"
+CLOSED_ADDRESS = "127.0.0.1:1"
 
 
 @pytest.fixture(scope="module")
@@ -42,9 +42,9 @@ def test_status_shows_what_the_scheduler_is_waiting_for(
     leader: Scheduler, capsys: pytest.CaptureFixture[str]
 ) -> None:
     ctl.run([f"-admin={leader.address}", "status"], {})
-    said = capsys.readouterr().out.splitlines()
-    assert said[0].startswith("c: unknown.  Cannot test writes: ")
-    assert said[1].startswith("Now: waiting for the Mesos master")
+    lines = capsys.readouterr().out.splitlines()
+    assert lines[0].startswith("c: unknown.  Cannot test writes: ")
+    assert lines[1].startswith("Now: waiting for the Mesos master")
 
 
 def test_clusters_needs_the_master_flag_if_the_scheduler_is_disconnected(leader: Scheduler) -> None:
@@ -55,7 +55,7 @@ def test_clusters_needs_the_master_flag_if_the_scheduler_is_disconnected(leader:
 def test_the_active_scheduler_is_found_among_several_addresses(
     leader: Scheduler, standby: Scheduler, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    admin = ",".join([NOBODY, standby.address, leader.address])
+    admin = ",".join([CLOSED_ADDRESS, standby.address, leader.address])
     ctl.run(["status"], {"ETCD_MESOS_ADMIN": admin})
     assert "only shows the stored state" not in capsys.readouterr().out
 
@@ -64,9 +64,9 @@ def test_a_standby_shows_the_stored_state_and_names_the_active_scheduler(
     standby: Scheduler, capsys: pytest.CaptureFixture[str]
 ) -> None:
     ctl.run(["status", "-admin", standby.address], {})
-    said = capsys.readouterr().out
-    assert HOLDER in said
-    assert "only shows the stored state" in said
+    output = capsys.readouterr().out
+    assert HOLDER in output
+    assert "only shows the stored state" in output
     with pytest.raises(Refused, match=re.escape(HOLDER)):
         ctl.run(["-admin", standby.address, "forget", "c"], {"ETCD_MESOS_TOKEN": TOKEN})
 
@@ -105,7 +105,7 @@ def test_a_tls_mismatch_names_the_flag_to_set_or_omit(
     leader: Scheduler, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The underlying error would only say that the connection was closed."""
-    with tls_front(leader.address, tmp_path, anybody=True) as front:
+    with tls_front(leader.address, tmp_path, client_cert_optional=True) as front:
         ctl.run([f"-admin={front.address}", f"-admin-ca-file={front.ca_file}", "status"], {})
         assert capsys.readouterr().out.startswith("c: ")
         for address in (front.address, f"https://{front.address}"):
@@ -118,13 +118,13 @@ def test_a_tls_mismatch_names_the_flag_to_set_or_omit(
 def test_help_is_the_same_before_and_after_the_command_name(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    told = []
+    help_texts = []
     for arguments in (["help", "resize"], ["resize", "-help"]):
         with pytest.raises(SystemExit):
             ctl.run(arguments, {})
-        told.append(capsys.readouterr().out)
-    assert told[0] == told[1]
-    assert told[0].startswith("usage: etcd-mesos-ctl resize")
+        help_texts.append(capsys.readouterr().out)
+    assert help_texts[0] == help_texts[1]
+    assert help_texts[0].startswith("usage: etcd-mesos-ctl resize")
 
 
 def test_events_are_printed_in_time_order_with_warnings_marked(
@@ -132,42 +132,42 @@ def test_events_are_printed_in_time_order_with_warnings_marked(
 ) -> None:
     leader.runtime.post(Disconnected(reason="the master went silent"))
 
-    def told() -> list[str]:
+    def event_lines() -> list[str]:
         ctl.run([f"-admin={leader.address}", "events"], {})
         return capsys.readouterr().out.splitlines()
 
     until(
         lambda: any(
-            "! master       disconnected: the master went silent" in line for line in told()
+            "! master       disconnected: the master went silent" in line for line in event_lines()
         ),
-        "the event is told",
+        "the event is listed",
     )
-    times = [line.split()[0] for line in told()]
+    times = [line.split()[0] for line in event_lines()]
     assert times == sorted(times)
 
 
 def test_following_events_continues_with_the_next_scheduler() -> None:
     """The disconnection is reported, and older events are not replayed."""
 
-    def told(messages: Iterator[Message], text: str) -> list[Message]:
-        passed = []
+    def read_until(messages: Iterator[Message], text: str) -> list[Message]:
+        received = []
         for message in messages:
-            passed.append(message)
+            received.append(message)
             if message.kind == "event" and text in message.body["text"]:
-                return passed
+                return received
         raise AssertionError
 
     with scheduler() as second:
         second.runtime.post(Disconnected(reason="long ago"))
-        until(lambda: "long ago" in second.asked("GET", "/events")[1], "it is told")
+        until(lambda: "long ago" in second.http_request("GET", "/events")[1], "the event is listed")
         with scheduler() as first:
             messages = Connection(f"{first.address},{second.address}").follow("event")
             first.runtime.post(Disconnected(reason="the first goes"))
-            told(messages, "the first goes")
+            read_until(messages, "the first goes")
         second.runtime.post(Disconnected(reason="the second goes on"))
-        passed = told(messages, "the second goes on")
-    assert "cut" in [message.kind for message in passed]
-    assert "long ago" not in str(passed)
+        received = read_until(messages, "the second goes on")
+    assert "cut" in [message.kind for message in received]
+    assert "long ago" not in str(received)
 
 
 def test_members_prints_only_the_header_for_an_empty_cluster(
@@ -195,11 +195,11 @@ def test_control_characters_in_events_and_tables_are_escaped(
     """An escape sequence could hide the following text or fake a line."""
     leader.runtime.post(Disconnected(reason="gone\x1b[2K\x9b1A\u202e"))
 
-    def told() -> str:
+    def events_output() -> str:
         ctl.run([f"-admin={leader.address}", "events"], {})
         return capsys.readouterr().out
 
-    until(lambda: r"gone\x1b[2K\x9b1A\u202e" in told(), "the event is told")
+    until(lambda: r"gone\x1b[2K\x9b1A\u202e" in events_output(), "the event is listed")
     lines = table([{"name": "etcd-1\n\x1b[8m"}], {"NAME": "name"}).split("\n")
     assert lines == ["NAME", r"etcd-1 \x1b[8m"]
 
@@ -210,27 +210,27 @@ def test_a_response_that_trickles_in_times_out(
 ) -> None:
     """The timeout covers the whole response, headers and body, not each byte."""
 
-    def dribble(connection: socket.socket) -> None:
+    def send_slowly(connection: socket.socket) -> None:
         connection.sendall(head or b"HTTP/1.1 200 OK\r\nX: ")
         for _ in range(1200):
             connection.sendall(b"x")
             time.sleep(0.05)
 
     monkeypatch.setattr(admin_connection, "SECONDS", 0.5)
-    with peer(dribble) as url, pytest.raises(NoAnswer, match=r"within 0\.5 s$"):
+    with peer(send_slowly) as url, pytest.raises(NoAnswer, match=r"within 0\.5 s$"):
         ctl.run([f"-admin={url.removeprefix('http://')}", "status"], {})
 
 
-@pytest.mark.parametrize("before", [True, False])
+@pytest.mark.parametrize("flags_first", [True, False])
 def test_a_mutating_command_sends_the_admin_token_from_a_file_or_the_environment(
-    leader: Scheduler, tmp_path: Path, before: bool, capsys: pytest.CaptureFixture[str]
+    leader: Scheduler, tmp_path: Path, flags_first: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Flags may precede or follow the command.  A refusal quotes the scheduler's message."""
     file = tmp_path / "token"
     file.write_text(TOKEN + "\n")
     flags = [f"-token-file={file}", f"-admin={leader.address}"]
     with pytest.raises(Refused, match="Mesos has not removed framework"):
-        ctl.run([*flags, "forget", "c"] if before else ["forget", *flags, "c"], {})
+        ctl.run([*flags, "forget", "c"] if flags_first else ["forget", *flags, "c"], {})
     with pytest.raises(Refused, match="the token is wrong: ETCD_MESOS_TOKEN does not match"):
         ctl.run(["forget", "c", *flags[1:]], {"ETCD_MESOS_TOKEN": TOKEN + "x"})
     with pytest.raises(BadUsage, match="needs the token"):
@@ -256,9 +256,9 @@ def test_restoring_a_missing_file_is_refused_at_once(leader: Scheduler, tmp_path
     with pytest.raises(Refused, match=r"/.*/nope does not exist on this scheduler's host"):
         ctl.run(["restore", f"file://{tmp_path}/nope"], environment)
     (tmp_path / "last week" / "prod").mkdir(parents=True)
-    for found in ("last week", "last%20week", "last%20week/prod/latest"):
+    for path in ("last week", "last%20week", "last%20week/prod/latest"):
         with pytest.raises(Refused, match="not now"):
-            ctl.run(["restore", f"file://{tmp_path}/{found}"], environment)
+            ctl.run(["restore", f"file://{tmp_path}/{path}"], environment)
 
 
 def test_uninstall_starts_and_prints_the_schedulers_response(
@@ -299,7 +299,7 @@ def test_the_error_names_every_address_if_no_scheduler_responds() -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "says"),
+    ("arguments", "error"),
     [
         ([], "a command is missing (-help lists them)"),
         (["resise", "5"], "there is no command 'resise'; did you mean resize?"),
@@ -318,10 +318,10 @@ def test_the_error_names_every_address_if_no_scheduler_responds() -> None:
         (["status", "-no-such-flag"], "no-such-flag"),
     ],
 )
-def test_invalid_arguments_are_refused_with_a_usage_error(arguments: list[str], says: str) -> None:
+def test_invalid_arguments_are_refused_with_a_usage_error(arguments: list[str], error: str) -> None:
     with pytest.raises(BadUsage) as caught:
         ctl.run(arguments, {})
-    assert says in str(caught.value)
+    assert error in str(caught.value)
 
 
 def test_the_acknowledge_command_says_so_if_there_is_no_data_loss_to_acknowledge(leader, capsys):

@@ -8,16 +8,16 @@ from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.explain import names, section
 from etcdmesos.errors import BadUsage
 from tests.adapters.admin.test_alerts import RULES
-from tests.cli.ctl.test_status import ONE_DEAD, ctl_output
+from tests.cli.ctl.read_only_admin import ONE_DEAD, ctl_output
 
 
-def explained(capsys, word):
-    ctl.run(["-admin=127.0.0.1:1", "explain", word], {})
+def explain(capsys, term):
+    ctl.run(["-admin=127.0.0.1:1", "explain", term], {})
     return capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
-    ("word", "says"),
+    ("term", "expected"),
     [
         ("degraded", "degraded (phase): A member is missing"),
         ("NOSPACE", "to do: Run etcd-mesos-ctl defrag; see the quota (explain reference/etcd.md#"),
@@ -34,12 +34,12 @@ def explained(capsys, word):
         ("epoch", "epoch (in the status): How many times a scheduler has taken over the cluster"),
     ],
 )
-def test_each_kind_of_term_is_explained_without_a_scheduler(capsys, word, says):
-    assert says in explained(capsys, word)
+def test_each_kind_of_term_is_explained_without_a_scheduler(capsys, term, expected):
+    assert expected in explain(capsys, term)
 
 
 def test_a_term_with_two_meanings_shows_both(capsys):
-    assert [line.split(":")[0] for line in explained(capsys, "backup").splitlines()] == [
+    assert [line.split(":")[0] for line in explain(capsys, "backup").splitlines()] == [
         "backup (finding)",
         "  what to do",
         "backup (event)",
@@ -54,8 +54,8 @@ def test_a_misspelt_term_gets_a_suggestion():
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule["alert"])
 def test_explain_prints_the_runbook_of_a_named_alert(capsys, rule):
     name = rule["alert"]
-    text = explained(capsys, name)
-    assert text == explained(capsys, name.lower()) == explained(capsys, name.upper())
+    text = explain(capsys, name)
+    assert text == explain(capsys, name.lower()) == explain(capsys, name.upper())
     first, *steps = text.splitlines()
     assert first.startswith(f"{name} (alert): ")
     assert rule["annotations"]["summary"].partition(": ")[2] in first
@@ -64,26 +64,30 @@ def test_explain_prints_the_runbook_of_a_named_alert(capsys, rule):
     assert steps == [f"    {line}" for line in section(f"guide/runbooks.md#{name.lower()}")]
 
 
-@pytest.mark.parametrize("word", ["EtcdQuorumLoss", "etcd-quorum-lost", "QuorumLost"])
-def test_a_misspelt_alert_gets_a_suggestion(capsys, word):
+@pytest.mark.parametrize("term", ["EtcdQuorumLoss", "etcd-quorum-lost", "QuorumLost"])
+def test_a_misspelt_alert_gets_a_suggestion(capsys, term):
     with pytest.raises(BadUsage, match=r"did you mean .*EtcdQuorumLost"):
-        explained(capsys, word)
+        explain(capsys, term)
 
 
 def test_without_a_term_the_current_phase_and_wait_reasons_are_explained(capsys):
     lines = ctl_output(capsys, ONE_DEAD, "explain").splitlines()
     assert lines[0].startswith("c: at risk since ")
     assert lines[3].startswith("reconfiguring (phase): ")
-    at = lines.index("member_dead (reason): etcd-2 is dead (TASK_FAILED: gone)")
-    assert lines[at + 1].startswith("  what to do: If the other members have quorum")
+    index = lines.index("member_dead (reason): etcd-2 is dead (TASK_FAILED: gone)")
+    assert lines[index + 1].startswith("  what to do: If the other members have quorum")
+
+
+QUORUM_LOST = """\
+given healthy
+etcd etcd-1 leader=none progress=lost
+unreachable etcd-2 etcd-3
+tick 20"""
 
 
 def test_explain_prints_advice_that_two_problems_share_only_once(capsys):
     """After quorum is lost, two reasons refer to the same runbook."""
-    lost = (
-        "given healthy\netcd etcd-1 leader=none progress=lost\nunreachable etcd-2 etcd-3\ntick 20"
-    )
-    text = ctl_output(capsys, lost, "explain")
+    text = ctl_output(capsys, QUORUM_LOST, "explain")
     assert re.search(
         r"^quorum_lost .*\nnot_serving .*\n    What to do: Find out", text, re.MULTILINE
     )
@@ -96,21 +100,21 @@ def test_every_referenced_section_of_the_manual_can_be_printed(capsys):
     text = capsys.readouterr().out
     assert text.startswith("When the database reaches its quota, etcd rejects all writes.")
     assert "\n    etcd-mesos-ctl defrag\n" in text
-    referred = {
+    references = {
         address
-        for word in names()
-        for address in re.findall(r"\(explain (\S+)\)", explained(capsys, word))
+        for term in names()
+        for address in re.findall(r"\(explain (\S+)\)", explain(capsys, term))
     }
-    assert len(referred) > 10
-    assert all(section(address) for address in referred)
+    assert len(references) > 10
+    assert all(section(address) for address in references)
     with pytest.raises(BadUsage, match="is not in the manual"):
-        explained(capsys, "etcd.md#the-quote")
+        explain(capsys, "etcd.md#the-quote")
 
 
 def test_explain_keeps_the_line_breaks_of_code_blocks_in_the_manual(capsys):
-    text = explained(capsys, "docs/guide/applications.md#patroni")
+    text = explain(capsys, "docs/guide/applications.md#patroni")
     assert text.startswith("    etcd3:\n      host: 127.0.0.1:2379\n")
 
 
 def test_explain_prints_a_link_to_a_non_markdown_file_as_a_path(capsys):
-    assert "alerts.yaml (docs/alerts.yaml)" in explained(capsys, "guide/monitoring.md#alerts")
+    assert "alerts.yaml (docs/alerts.yaml)" in explain(capsys, "guide/monitoring.md#alerts")

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from etcdmesos.cli import ctl
-from tests.cli.ctl.test_status import HEALTHY, admin
+from tests.cli.ctl.read_only_admin import HEALTHY, serve_admin_after
 
 PROGRAM = """
 import atexit, sys
@@ -14,7 +14,7 @@ atexit.register(lambda: print(*sys.modules, file=sys.stderr))
 from etcdmesos.cli.ctl import main
 main()
 """
-SLOW = {
+SLOW_MODULES = {
     "cattrs",
     "cryptography",
     "etcdmesos.adapters.backups",
@@ -28,21 +28,27 @@ SLOW = {
 
 def imported_by(*arguments):
     command = [sys.executable, "-c", PROGRAM, *arguments]
-    done = subprocess.run(command, env={}, capture_output=True, text=True, check=True)
-    modules = set(done.stderr.split())
+    result = subprocess.run(command, env={}, capture_output=True, text=True, check=True)
+    modules = set(result.stderr.split())
     assert "etcdmesos.cli.ctl" in modules
     return modules
 
 
 @pytest.mark.parametrize("flag", ["-version", "-help"])
 def test_the_version_and_help_flags_import_no_slow_or_network_modules(flag):
-    assert not imported_by(flag) & {*SLOW, "etcdmesos.adapters", "http.client", "logging", "ssl"}
+    assert not imported_by(flag) & {
+        *SLOW_MODULES,
+        "etcdmesos.adapters",
+        "http.client",
+        "logging",
+        "ssl",
+    }
 
 
 @pytest.mark.parametrize("command", ["status", "members", "events", "wait healthy"])
 def test_everyday_commands_import_only_the_admin_client(command):
-    with admin(HEALTHY) as address:
-        assert not imported_by(f"-admin={address}", *command.split()) & SLOW
+    with serve_admin_after(HEALTHY) as address:
+        assert not imported_by(f"-admin={address}", *command.split()) & SLOW_MODULES
 
 
 @pytest.mark.parametrize("command", ctl.COMMANDS, ids=lambda command: command.name)

@@ -28,28 +28,30 @@ def default_port():
 
 
 @pytest.fixture
-def find(tmp_path, default_port):
+def find_defaults(tmp_path, default_port):
     init(tmp_path / "etcd-mesos/shop", *FLAGS)
     return lambda: local_defaults(f"127.0.0.1:{default_port.getsockname()[1]}", tmp_path)
 
 
-def test_ctl_defaults_to_the_only_cluster_configured_on_the_host(find, tmp_path):
+def test_ctl_defaults_to_the_only_cluster_configured_on_the_host(find_defaults, tmp_path):
     (tmp_path / "default").mkdir()
     (tmp_path / "default/etcd-mesos").write_text("# ETCD_MESOS_MASTER=zk://zk1/mesos\n")
     ca_file = f"{tmp_path}/etcd-mesos/shop/ca.crt"
-    assert find() == {"admin": "127.0.0.7:23400", "admin_ca_file": ca_file}
+    assert find_defaults() == {"admin": "127.0.0.7:23400", "admin_ca_file": ca_file}
 
 
-def test_ctl_ignores_local_config_files_if_the_default_admin_port_is_listening(find, default_port):
+def test_ctl_ignores_local_config_files_if_the_default_admin_port_is_listening(
+    find_defaults, default_port
+):
     default_port.listen()
-    assert find() == {}
+    assert find_defaults() == {}
 
 
 def test_ctl_asks_for_the_config_or_admin_flag_if_the_host_has_several_cluster_configs(
-    find, tmp_path, capfd
+    find_defaults, tmp_path, capfd
 ):
     init(tmp_path / "etcd-mesos/other", *FLAGS)
-    assert find() == {}
+    assert find_defaults() == {}
     assert "set -config or -admin" in capfd.readouterr().err
 
 

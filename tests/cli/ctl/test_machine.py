@@ -14,8 +14,8 @@ from etcdmesos.cluster.tasks.labels import LEFTOVER, PREFIX
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.mesos.resources import Claim
 from tests.adapters.locator.servers import Server, task
-from tests.cli.ctl.masters import agent, bodies, folder, framework
-from tests.cli.ctl.operating import cluster
+from tests.cli.ctl.masters import agent, framework, master_responses, write_cluster_folder
+from tests.cli.ctl.operating import cluster_after
 from tests.cluster import make
 from tests.support.admin_stand import scheduler
 
@@ -25,7 +25,7 @@ NO_SCHEDULER = "http://127.0.0.1:1"
 @pytest.fixture
 def stage():
     """Yield cluster `c`, whose members are on host-a, host-b and host-c."""
-    with cluster("given healthy") as running:
+    with cluster_after("given healthy") as running:
         running.admin = running.environment["ETCD_MESOS_ADMIN"]
         running.url = f"http://{running.admin}"
         yield running
@@ -38,7 +38,7 @@ def mesos():
 
 
 @pytest.fixture
-def check(mesos, capsys):
+def blockers_on(mesos, capsys):
     """Return a function that checks a machine, and returns each blocker's kind and member."""
 
     def run(machine, responses, *arguments):
@@ -59,13 +59,15 @@ def task_on(agent_id, number=1, **changes):
     return task(number, NO_SCHEDULER, slave_id=agent_id, **changes)
 
 
-def test_a_machine_is_free_once_the_member_has_left_whatever_else_runs_there(stage, mesos, check):
+def test_a_machine_is_free_once_the_member_has_left_whatever_else_runs_there(
+    stage, mesos, blockers_on
+):
     """The master never has to list all tasks of a large framework."""
-    ours = framework(stage.url, task_on("d", 9, state="TASK_KILLED"), task_on("a"))
+    etcd_framework = framework(stage.url, task_on("d", 9, state="TASK_KILLED"), task_on("a"))
     web = {"id": "web", "state": "TASK_RUNNING", "slave_id": "d"}
     marathon = framework(NO_SCHEDULER, web, web, id="fw-2", name="marathon")
     agents = [agent("a"), agent("d", framework_ids=["fw-1", "fw-2"])]
-    assert check("host-d", bodies(ours, marathon, agents=agents)) == []
+    assert blockers_on("host-d", master_responses(etcd_framework, marathon, agents=agents)) == []
     assert sorted(mesos.asked) == [
         *("/slaves", "/state-summary"),
         *("/tasks?framework_id=fw-1&limit=1", "/tasks?framework_id=fw-1&limit=10000"),
@@ -74,26 +76,30 @@ def test_a_machine_is_free_once_the_member_has_left_whatever_else_runs_there(sta
 
 
 @pytest.mark.parametrize("machine", ["host-a", "HOST-A", "10.0.0.1"])
-def test_a_member_is_reported_once_for_any_name_of_its_machine(stage, mesos, check, machine):
-    responses = bodies(framework(stage.url, task_on("a")), agents=[agent("a", "10.0.0.1")])
-    assert check(machine, responses) == ["member etcd-1"]
+def test_a_member_is_reported_once_for_any_name_of_its_machine(stage, mesos, blockers_on, machine):
+    responses = master_responses(
+        framework(stage.url, task_on("a")), agents=[agent("a", "10.0.0.1")]
+    )
+    assert blockers_on(machine, responses) == ["member etcd-1"]
     assert "/slaves" not in mesos.asked
 
 
-def test_a_member_between_two_tasks_keeps_its_machine(stage, check):
+def test_a_member_between_two_tasks_blocks_its_machine(stage, blockers_on):
     stopped = framework(stage.url, task_on("a", state="TASK_KILLED"))
-    assert check("host-a", bodies(stopped, agents=[agent("a")])) == ["member etcd-1"]
+    assert blockers_on("host-a", master_responses(stopped, agents=[agent("a")])) == [
+        "member etcd-1"
+    ]
 
 
-def test_a_task_that_its_scheduler_does_not_list_keeps_the_machine(stage, check):
+def test_a_task_that_its_scheduler_does_not_list_blocks_the_machine(stage, blockers_on):
     former = task_on("d", 8)
     former["labels"].append({"key": PREFIX + LEFTOVER, "value": "etcd-8"})
-    ours = framework(stage.url, former, task_on("d", 9, state="TASK_STAGING"))
-    blockers = check("host-d", bodies(ours, agents=[agent("d")]))
+    etcd_framework = framework(stage.url, former, task_on("d", 9, state="TASK_STAGING"))
+    blockers = blockers_on("host-d", master_responses(etcd_framework, agents=[agent("d")]))
     assert blockers == ["leftover etcd-8", "member etcd-9"]
 
 
-def test_the_data_of_a_former_member_keeps_the_machine_even_without_a_task(stage, check):
+def test_the_data_of_a_former_member_blocks_the_machine_even_without_a_task(stage, blockers_on):
     leftover = Leftover(
         member=make.member(9, "d"),
         cluster_id="c0",
@@ -103,77 +109,88 @@ def test_the_data_of_a_former_member_keeps_the_machine_even_without_a_task(stage
         keep_until=make.UNIX_START,
     )
     stage.model = evolve(stage.model, record=stage.model.record.with_leftovers(leftover))
-    responses = bodies(framework(stage.url, task_on("a")), agents=[agent("d")])
-    assert check("host-d", responses) == ["leftover etcd-9"]
+    responses = master_responses(framework(stage.url, task_on("a")), agents=[agent("d")])
+    assert blockers_on("host-d", responses) == ["leftover etcd-9"]
 
 
-def test_the_volume_of_a_removed_framework_keeps_the_machine(check):
+def test_the_volume_of_a_removed_framework_blocks_the_machine(blockers_on):
     def volume(name, **reservation):
         disk = {"name": "disk", "type": "SCALAR", "scalar": {"value": 512}, "role": "etcd"}
         return {**disk, "reservation": reservation, "disk": {"persistence": {"id": name}}}
 
     claim = Claim(framework_id="fw-0", cluster="c", member="etcd-1")
-    ours = volume(claim.volume_id, labels=claim.to_json())
-    reserved = {"etcd": [ours, volume("etcd-2.fw-0"), volume("postgres")]}
-    responses = bodies(agents=[agent("d", reserved_resources_full=reserved)])
-    assert check("host-d", responses) == ["volume etcd-1", "volume etcd-2"]
+    own_volume = volume(claim.volume_id, labels=claim.to_json())
+    reserved = {"etcd": [own_volume, volume("etcd-2.fw-0"), volume("postgres")]}
+    responses = master_responses(agents=[agent("d", reserved_resources_full=reserved)])
+    assert blockers_on("host-d", responses) == ["volume etcd-1", "volume etcd-2"]
 
 
-def test_a_cluster_with_any_framework_name_and_no_scheduler_is_found(check):
-    away = framework(NO_SCHEDULER, task_on("a"), name="billing", connected=False)
-    responses = bodies(away, agents=[agent("a"), agent("d")])
-    assert check("host-a", responses) == ["unknown", "member etcd-1"]
-    assert check("host-d", responses) == ["unknown"]
+def test_a_cluster_with_any_framework_name_and_no_scheduler_is_found(blockers_on):
+    disconnected = framework(NO_SCHEDULER, task_on("a"), name="billing", connected=False)
+    responses = master_responses(disconnected, agents=[agent("a"), agent("d")])
+    assert blockers_on("host-a", responses) == ["unknown", "member etcd-1"]
+    assert blockers_on("host-d", responses) == ["unknown"]
 
 
 @pytest.mark.parametrize("standby", [True, False], ids=["standby", "empty record"])
-def test_a_scheduler_that_does_not_know_the_members_confirms_nothing(check, standby):
+def test_a_machine_is_not_free_if_the_scheduler_does_not_know_its_members(blockers_on, standby):
     with scheduler(standby=standby) as running:
-        ours = framework(f"http://{running.address}", task_on("a"))
-        assert check("host-d", bodies(ours, agents=[agent("d")])) == ["unknown"]
+        etcd_framework = framework(f"http://{running.address}", task_on("a"))
+        assert blockers_on("host-d", master_responses(etcd_framework, agents=[agent("d")])) == [
+            "unknown"
+        ]
 
 
 @pytest.mark.parametrize(
     "responses",
     [
-        pytest.param(bodies(agents=[agent("a")]), id="unknown name"),
-        pytest.param(bodies(agents=[agent("d", active=False)]), id="disconnected agent"),
-        pytest.param(bodies(recovered=[agent("d")]), id="master failover"),
+        pytest.param(master_responses(agents=[agent("a")]), id="unknown name"),
+        pytest.param(master_responses(agents=[agent("d", active=False)]), id="disconnected agent"),
+        pytest.param(master_responses(recovered=[agent("d")]), id="master failover"),
         pytest.param(
-            bodies(agents=[agent("d")], recovered=[{"id": "d2", "hostname": "host-d"}]),
+            master_responses(agents=[agent("d")], recovered=[{"id": "d2", "hostname": "host-d"}]),
             id="master failover, with two agents on the machine",
         ),
-        pytest.param(bodies(agents=[agent("d", framework_ids=["fw-2"])]), id="hidden framework"),
         pytest.param(
-            bodies(framework("", name="billing"), agents=[agent("d", framework_ids=["fw-1"])]),
+            master_responses(agents=[agent("d", framework_ids=["fw-2"])]), id="hidden framework"
+        ),
+        pytest.param(
+            master_responses(
+                framework("", name="billing"), agents=[agent("d", framework_ids=["fw-1"])]
+            ),
             id="hidden tasks",
         ),
     ],
 )
-def test_a_machine_is_not_free_if_the_master_cannot_tell(check, responses):
-    assert check("host-d", responses) == ["unknown"]
+def test_a_machine_is_not_free_if_the_master_cannot_tell(blockers_on, responses):
+    assert blockers_on("host-d", responses) == ["unknown"]
 
 
-def test_a_drained_agent_can_be_free(check):
-    assert check("host-d", bodies(agents=[agent("d", active=False, deactivated=True)])) == []
+def test_a_drained_agent_can_be_free(blockers_on):
+    assert (
+        blockers_on("host-d", master_responses(agents=[agent("d", active=False, deactivated=True)]))
+        == []
+    )
 
 
 def test_a_folder_names_the_master_and_the_scheduler_but_hides_no_other_cluster(
-    stage, mesos, check, tmp_path
+    stage, mesos, blockers_on, tmp_path
 ):
-    path = folder(tmp_path / "c", stage.admin, "c", f"master: {mesos.address}")
-    ours = framework("https://wiki/etcd", task_on("a"))
-    assert check("host-d", bodies(ours, agents=[agent("d")]), path) == []
-    namesake = framework(NO_SCHEDULER, task_on("d"), id="fw-2")
-    blockers = check("host-d", bodies(ours, namesake, agents=[agent("d")]), path)
+    path = write_cluster_folder(tmp_path / "c", stage.admin, "c", f"master: {mesos.address}")
+    etcd_framework = framework("https://wiki/etcd", task_on("a"))
+    assert blockers_on("host-d", master_responses(etcd_framework, agents=[agent("d")]), path) == []
+    same_name = framework(NO_SCHEDULER, task_on("d"), id="fw-2")
+    blockers = blockers_on(
+        "host-d", master_responses(etcd_framework, same_name, agents=[agent("d")]), path
+    )
     assert blockers == ["unknown", "member etcd-1"]
 
 
 def test_the_cluster_of_a_folder_counts_even_if_the_master_does_not_list_it(
-    stage, mesos, check, tmp_path
+    stage, mesos, blockers_on, tmp_path
 ):
-    path = folder(tmp_path / "c", stage.admin, "c", f"master: {mesos.address}")
-    assert check("host-a", bodies(agents=[agent("a")]), path) == ["member etcd-1"]
+    path = write_cluster_folder(tmp_path / "c", stage.admin, "c", f"master: {mesos.address}")
+    assert blockers_on("host-a", master_responses(agents=[agent("a")]), path) == ["member etcd-1"]
 
 
 @pytest.mark.parametrize(
@@ -181,6 +198,6 @@ def test_the_cluster_of_a_folder_counts_even_if_the_master_does_not_list_it(
     [(["-machine="], "-machine is empty"), (["-machine=host-d", "missing"], "cannot find")],
 )
 def test_an_empty_name_or_a_bad_folder_is_bad_usage(mesos, arguments, error):
-    mesos.bodies = bodies(agents=[agent("d")])
+    mesos.bodies = master_responses(agents=[agent("d")])
     with pytest.raises(BadUsage, match=error):
         ctl.run(["clusters", f"-master={mesos.address}", *arguments], {})

@@ -7,14 +7,14 @@ import pytest
 
 from etcdmesos.cli import ctl
 from etcdmesos.errors import BadUsage
-from tests.cli.ctl.operating import BACKED_UP, cluster
-from tests.cli.ctl.test_arguments import REQUESTS
+from tests.cli.ctl.command_lines import REQUESTS
+from tests.cli.ctl.operating import BACKED_UP, cluster_after
 from tests.released.test_repository import FOLDER as REPOSITORY
 
 
 @pytest.fixture
 def stage():
-    with cluster(BACKED_UP) as running:
+    with cluster_after(BACKED_UP) as running:
         yield running
 
 

@@ -16,7 +16,7 @@ from tests.cluster import make
 from tests.support.admin_stand import TOKEN, TOKENS, scheduler
 
 
-def packed(path):
+def files_in_report(path):
     """Return the text of each file in the archive, by its name without the top folder."""
     with tarfile.open(path) as archive:
         return {
@@ -33,14 +33,14 @@ def test_a_report_contains_the_clusters_state_but_no_token(tmp_path):
         ctl.run([flag, "report", str(tmp_path / "less")], {})
         with pytest.raises(BadUsage, match="less: File exists"):
             ctl.run([flag, "report", str(tmp_path / "less")], {})
-    found = packed(tmp_path / "all")
+    files = files_in_report(tmp_path / "all")
     assert (tmp_path / "all").stat().st_mode & 0o777 == 0o600
-    assert json.loads(found["record.json"])["record"]["cluster_name"] == "c"
-    assert {"versions.json", "status.json", "events.json", "metrics.txt"} < found.keys()
-    assert not any(token in text for token in TOKENS.values() for text in found.values())
-    less = packed(tmp_path / "less")
-    assert "record.json" not in less
-    assert less["missing.txt"].startswith("record.json: a token is needed")
+    assert json.loads(files["record.json"])["record"]["cluster_name"] == "c"
+    assert {"versions.json", "status.json", "events.json", "metrics.txt"} < files.keys()
+    assert not any(token in text for token in TOKENS.values() for text in files.values())
+    without_token = files_in_report(tmp_path / "less")
+    assert "record.json" not in without_token
+    assert without_token["missing.txt"].startswith("record.json: a token is needed")
 
 
 def report_without_scheduler(folder, settings, **variables):
@@ -48,10 +48,10 @@ def report_without_scheduler(folder, settings, **variables):
     with closing(Server({})) as silent:
         flags = [f"-config={folder}/s.yaml", f"-admin={silent.address}"]
         ctl.run(["report", str(folder / "report"), *flags], variables)
-    return packed(folder / "report")
+    return files_in_report(folder / "report")
 
 
-def test_without_a_scheduler_a_report_has_what_can_be_reached(tmp_path):
+def test_without_a_scheduler_a_report_has_the_parts_that_are_reachable(tmp_path):
     with closing(FileStore(tmp_path, "etcd-c")) as store:
         store.load()
         store.save(make.record())
@@ -59,29 +59,29 @@ def test_without_a_scheduler_a_report_has_what_can_be_reached(tmp_path):
     (tmp_path / "etcd-mesos-scheduler.log").write_text("last words\n")
     framework = {"id": "fw-1", "name": "etcd-c", "active": False, "tasks": [task(1, "http://a:1")]}
     with closing(Server({STATE: {"slaves": [], "frameworks": [framework]}})) as mesos:
-        found = report_without_scheduler(
+        files = report_without_scheduler(
             tmp_path,
             f"cluster-name: c\nmaster: {mesos.address}\ncluster-size: many\nlog_dir: .\n"
             f"zk-framework-persist: file://{tmp_path}\nbackup-url: file://{tmp_path}/none",
             ETCD_MESOS_RESEED_TIMEOUT="6m",
         )
-    settings = json.loads(found["settings.json"])
+    settings = json.loads(files["settings.json"])
     assert settings["cluster-size"]["values"] == ["many"]
     assert settings["reseed-timeout"] == {"values": ["6m"], "from": "ETCD_MESOS_RESEED_TIMEOUT"}
-    assert json.loads(found["record.json"])["record"]["cluster_name"] == "c"
-    assert (found["events.jsonl"], found["logs/scheduler.log"]) == ("an event\n", "last words\n")
-    assert "TASK_RUNNING" in found["mesos.json"]
+    assert json.loads(files["record.json"])["record"]["cluster_name"] == "c"
+    assert (files["events.jsonl"], files["logs/scheduler.log"]) == ("an event\n", "last words\n")
+    assert "TASK_RUNNING" in files["mesos.json"]
     for name in ("status.json", "backups.json", "logs/etcd-1-1.etcd.log"):
-        assert f"{name}: " in found["missing.txt"]
+        assert f"{name}: " in files["missing.txt"]
 
 
 @pytest.mark.parametrize("mistake", ["master: 'zk://a:hunter2@b", "hunter2", "mastr: hunter2"])
 def test_a_report_names_a_malformed_line_and_uses_the_others(tmp_path, mistake, capsys):
     (tmp_path / "etcd-mesos-scheduler.log").write_text("last words\n")
-    found = report_without_scheduler(tmp_path, f"cluster-name: c\n{mistake}\nlog_dir: .\n")
-    assert f"some settings: {tmp_path}/s.yaml:2: " in found["missing.txt"]
-    assert found["logs/scheduler.log"] == "last words\n"
-    assert "hunter2" not in f"{found}{capsys.readouterr()}"
+    files = report_without_scheduler(tmp_path, f"cluster-name: c\n{mistake}\nlog_dir: .\n")
+    assert f"some settings: {tmp_path}/s.yaml:2: " in files["missing.txt"]
+    assert files["logs/scheduler.log"] == "last words\n"
+    assert "hunter2" not in f"{files}{capsys.readouterr()}"
 
 
 @pytest.mark.parametrize(
@@ -95,13 +95,13 @@ def test_a_report_names_a_malformed_line_and_uses_the_others(tmp_path, mistake, 
     ],
 )
 def test_a_report_has_no_secret_from_the_settings(tmp_path, setting, capsys):
-    found = report_without_scheduler(tmp_path, setting, ETCD_MESOS_TOKEN=f"{TOKEN}hunter2")
-    assert setting.partition(":")[0] in json.loads(found["settings.json"])
-    assert "hunter2" not in f"{found}{capsys.readouterr()}"
+    files = report_without_scheduler(tmp_path, setting, ETCD_MESOS_TOKEN=f"{TOKEN}hunter2")
+    assert setting.partition(":")[0] in json.loads(files["settings.json"])
+    assert "hunter2" not in f"{files}{capsys.readouterr()}"
 
 
 @pytest.mark.parametrize(
-    ("text", "left"),
+    ("text", "masked"),
     [
         ("zk://etcd:geheim@zk1:2181/x", "zk://***@zk1:2181/x"),
         ("Authorization: Bearer abc.def-1 sent", "Authorization: Bearer *** sent"),
@@ -121,5 +121,5 @@ def test_a_report_has_no_secret_from_the_settings(tmp_path, setting, capsys):
         ("http://10.0.0.1:2379 and etcd@home", "http://10.0.0.1:2379 and etcd@home"),
     ],
 )
-def test_text_that_looks_like_a_secret_is_masked(text, left):
-    assert without_secrets(text) == left
+def test_text_that_looks_like_a_secret_is_masked(text, masked):
+    assert without_secrets(text) == masked

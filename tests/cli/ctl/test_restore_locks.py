@@ -17,23 +17,23 @@ from etcdmesos.backups.leases import (
 from etcdmesos.cli import ctl
 from etcdmesos.client.errors import Refused
 from etcdmesos.cluster.state.codec import decode, encode
-from tests.cli.ctl.operating import BACKED_UP, LOST, QUESTION, cluster, on_a_terminal
-from tests.cli.ctl.test_restore_again import FINISH
+from tests.cli.ctl.operating import BACKED_UP, LOST, QUESTION, cluster_after, run_on_terminal
+from tests.cli.ctl.stories import FINISH_RESTORE
 
-PLAIN, OTHER = (Entry(key=b"k", value=value) for value in (b"a", b"b"))
-LOCK, TAKEN = (Entry(key=b"k", value=value, lease=7) for value in (b"a", b"b"))
+PLAIN, CHANGED_PLAIN = (Entry(key=b"k", value=value) for value in (b"a", b"b"))
+LOCK, CHANGED_LOCK = (Entry(key=b"k", value=value, lease=7) for value in (b"a", b"b"))
 
 
 @pytest.mark.parametrize(
     ("backup", "present", "effect", "effect_without_leased"),
     [
-        ([LOCK], [TAKEN], "overwritten", "deleted"),
-        ([LOCK], [OTHER], "overwritten", "deleted"),
-        ([PLAIN], [TAKEN], "overwritten", "overwritten"),
+        ([LOCK], [CHANGED_LOCK], "overwritten", "deleted"),
+        ([LOCK], [CHANGED_PLAIN], "overwritten", "deleted"),
+        ([PLAIN], [CHANGED_LOCK], "overwritten", "overwritten"),
         ([LOCK], [LOCK], "", "deleted"),
         ([LOCK], [], "created", ""),
         ([], [LOCK], "deleted", "deleted"),
-        ([PLAIN], [OTHER], "", ""),
+        ([PLAIN], [CHANGED_PLAIN], "", ""),
     ],
 )
 def test_leased_keys_are_classified_as_overwritten_deleted_or_created(
@@ -47,12 +47,14 @@ def test_leased_keys_are_classified_as_overwritten_deleted_or_created(
 def test_an_overwritten_lock_is_listed_ahead_of_thousands_of_other_leased_keys():
     events = [Entry(key=b"event\xff\n%05d" % n, value=b"", lease=1) for n in range(5000)]
     lines = list(
-        describe_leased_changes(leased_changes([LOCK], [*events, TAKEN], without_leased=False))
+        describe_leased_changes(
+            leased_changes([LOCK], [*events, CHANGED_LOCK], without_leased=False)
+        )
     )
     assert (lines[1], lines[3], lines[-1]) == ("  k", r"  event\xff\n00000", "  … and 4980 more")
 
 
-def overlap(*ttls):
+def warning_for_ttls(*ttls):
     """Return the warning for a cluster with a plain key and one lock for each of `ttls`."""
     by_lease = dict(enumerate(ttls, 1))
     locks = [Entry(key=b"lock\n%d" % lease, value=b"", lease=lease) for lease in by_lease]
@@ -62,19 +64,19 @@ def overlap(*ttls):
 
 
 def test_the_warning_never_understates_how_long_a_lock_may_have_two_holders():
-    assert overlap() == overlap(0) == ""
-    assert "two holders for up to 3601s" in overlap(15, 3601, 0)
-    assert overlap(15, 3601, 0).endswith(r"lock\n2")
-    assert "up to 15s" in overlap(*[15] * MAX_LEASES)
-    assert "the longest TTL is unknown" in overlap(*[15] * MAX_LEASES, 3600)
+    assert warning_for_ttls() == warning_for_ttls(0) == ""
+    assert "two holders for up to 3601s" in warning_for_ttls(15, 3601, 0)
+    assert warning_for_ttls(15, 3601, 0).endswith(r"lock\n2")
+    assert "up to 15s" in warning_for_ttls(*[15] * MAX_LEASES)
+    assert "the longest TTL is unknown" in warning_for_ttls(*[15] * MAX_LEASES, 3600)
 
 
 @pytest.mark.parametrize("story", [BACKED_UP, LOST], ids=["running", "lost"])
 def test_the_dry_run_and_the_prompt_warn_that_a_lock_may_get_two_holders(story, capsys):
     command = "restore -over-living -without-leased"
-    with cluster(story) as running:
-        _, screen = on_a_terminal(running.environment, command)
-        ctl.run([*command.split(), "-dry-run"], running.environment)
+    with cluster_after(story) as cluster:
+        _, screen = run_on_terminal(cluster.environment, command)
+        ctl.run([*command.split(), "-dry-run"], cluster.environment)
     assert QUESTION in screen
     for output in screen, capsys.readouterr().out:
         assert "two holders at the same time" in output
@@ -82,38 +84,44 @@ def test_the_dry_run_and_the_prompt_warn_that_a_lock_may_get_two_holders(story, 
 
 
 def test_restore_says_why_leased_keys_could_not_be_compared(capsys):
-    with cluster(BACKED_UP) as running:
-        _, screen = on_a_terminal(running.environment, "restore -over-living")
-        del running.environment["ETCD_MESOS_TOKEN"]
-        ctl.run(["restore", "-over-living", "-dry-run"], running.environment)
+    with cluster_after(BACKED_UP) as cluster:
+        _, screen = run_on_terminal(cluster.environment, "restore -over-living")
+        del cluster.environment["ETCD_MESOS_TOKEN"]
+        ctl.run(["restore", "-over-living", "-dry-run"], cluster.environment)
     assert QUESTION in screen
     assert "could not be compared: this scheduler does not read backups" in screen
     assert "take over without an election" in screen
     assert "could not be compared: this command needs the token" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize("wanted", [False, True])
+@pytest.mark.parametrize("without_leased", [False, True])
 @pytest.mark.parametrize("story", [BACKED_UP, LOST], ids=["running", "lost"])
-def test_the_option_to_drop_leased_keys_is_stored_in_scheduler_state_only_if_set(story, wanted):
+def test_the_option_to_drop_leased_keys_is_stored_in_scheduler_state_only_if_set(
+    story, without_leased
+):
     """Older schedulers refuse a record that has the field."""
-    with cluster(story) as running:
-        ctl.run(["restore", "-over-living", f"-without-leased={wanted}"], running.environment)
-        running.play("tick 1\n" + ("checked 60" if story == LOST else FINISH.split("report")[0]))
-    stored = encode(running.model.record)
+    with cluster_after(story) as cluster:
+        ctl.run(
+            ["restore", "-over-living", f"-without-leased={without_leased}"], cluster.environment
+        )
+        cluster.play(
+            "tick 1\n" + ("checked 60" if story == LOST else FINISH_RESTORE.split("report")[0])
+        )
+    stored = encode(cluster.model.record)
     record = decode(stored)
     point = record.reseed.restore_point if record.reseed else record.restore.point
-    assert point.without_leased == wanted
-    assert (b"without_leased" in stored) == wanted
+    assert point.without_leased == without_leased
+    assert (b"without_leased" in stored) == without_leased
 
 
 def test_the_option_to_drop_leased_keys_is_refused_if_the_scheduler_is_too_old(capsys):
     restore = {"name": "restore", "parameters": {"properties": {"over_living": {}}}}
-    answers = {
+    responses = {
         "/stats": {"role": "leader", "why": ""},
         "/v1/operations": {"operations": [restore]},
         "/v1/operations/restore/dry-run": {"refused": "", "lines": []},
     }
-    app = Starlette(routes=[Route(path, Json(body)) for path, body in answers.items()])
+    app = Starlette(routes=[Route(path, Json(body)) for path, body in responses.items()])
     with closing(HttpServer(app, "127.0.0.1", 0)) as server:
         server.start()
         words = ["restore", "-over-living", "-dry-run", f"-admin=127.0.0.1:{server.port}"]

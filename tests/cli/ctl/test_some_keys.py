@@ -13,7 +13,7 @@ from etcdmesos.cli import ctl
 from etcdmesos.client.connection import Connection
 from etcdmesos.client.location import RepositoryConfig, with_folder
 from tests.adapters.locator.servers import Server
-from tests.support.real_etcd import PATIENCE, EtcdProcess, etcd_cluster, etcdctl
+from tests.support.real_etcd import REQUEST_TIMEOUT, EtcdProcess, etcd_cluster, etcdctl
 from tests.support.waiting import until
 
 
@@ -32,38 +32,38 @@ def test_a_prefix_restore_works_while_members_accept_both_tls_and_plain_clients(
     etcd = EtcdProcess("3.4.23", "m", tmp_path)
     plain, secure = etcd.client_url, etcd.client_url.replace("http:", "https:")
     member = {"client_url": plain, "serving": True}
-    told = {"role": "leader", "why": "", "cluster_name": "c", "members": [member]}
+    status = {"role": "leader", "why": "", "cluster_name": "c", "members": [member]}
     options = (f"--listen-client-urls={plain},{secure}", "--trusted-ca-file=ca.crt")
-    with closing(Server({"/stats": told, "/v1/status": told})) as scheduler:
+    with closing(Server({"/stats": status, "/v1/status": status})) as scheduler:
         try:
             etcd.start(
                 f"m={etcd.peer_url}", options=(*options, "--cert-file=m.crt", "--key-file=m.key")
             )
-            until(lambda: serves(secure, files))
-            ask = partial(
+            until(lambda: leader_seen_at(secure, files))
+            run_etcdctl = partial(
                 etcdctl, "3.4.23", secure, "--cacert=ca.crt", "--cert=m.crt", "--key=m.key"
             )
-            ask("put", "/a", "1")
-            ask("snapshot", "save", "last week.db")
-            ask("del", "/a")
+            run_etcdctl("put", "/a", "1")
+            run_etcdctl("snapshot", "save", "last week.db")
+            run_etcdctl("del", "/a")
             flags = [f"-{name}={file}" for name, file in files.items()]
             source = f"file://{tmp_path}/last%20week.db"
             ctl.run([f"-admin={scheduler.address}", "restore", source, "-prefix=/", *flags], {})
-            assert ask("get", "/a", "--print-value-only") == "1\n"
-            ask("del", "/a")
+            assert run_etcdctl("get", "/a", "--print-value-only") == "1\n"
+            run_etcdctl("del", "/a")
             # The scheduler's file has the CA's key instead of a client certificate.
             (tmp_path / "s.yaml").write_text("ca-cert-file: ca.crt\nca-key-file: ca.key")
             flags = [f"-admin={scheduler.address}", "-config=s.yaml"]
             member["client_url"] = secure
             ctl.run(["restore", source, "-prefix=/", *flags], {})
-            assert ask("get", "/a", "--print-value-only") == "1\n"
+            assert run_etcdctl("get", "/a", "--print-value-only") == "1\n"
         finally:
             etcd.kill()
 
 
 @pytest.mark.real
 @pytest.mark.parametrize(
-    ("changes", "why"),
+    ("changes", "reason"),
     [
         ({}, "this command needs the token"),
         ({"backups": None}, "this scheduler takes no backups"),
@@ -71,32 +71,40 @@ def test_a_prefix_restore_works_while_members_accept_both_tls_and_plain_clients(
     ],
 )
 def test_a_prefix_restore_warns_and_continues_if_it_cannot_take_a_backup_first(
-    tmp_path, capsys, changes, why
+    tmp_path, capsys, changes, reason
 ):
     with etcd_cluster("3.5.30", 1, tmp_path / "etcd") as cluster:
         url = cluster.members[0].client_url
-        ask = partial(etcdctl, "3.5.30", url)
-        ask("put", "/a", "1")
-        ask("snapshot", "save", f"{tmp_path}/saved.db")
-        ask("del", "/a")
+        run_etcdctl = partial(etcdctl, "3.5.30", url)
+        run_etcdctl("put", "/a", "1")
+        run_etcdctl("snapshot", "save", f"{tmp_path}/saved.db")
+        run_etcdctl("del", "/a")
         members = [{"name": "m", "client_url": url, "serving": True}]
-        told = {"role": "leader", "why": "", "members": members, "backups": {"taken": 1}, **changes}
-        with closing(Server({"/stats": told, "/v1/status": told})) as scheduler:
+        status = {
+            "role": "leader",
+            "why": "",
+            "members": members,
+            "backups": {"taken": 1},
+            **changes,
+        }
+        with closing(Server({"/stats": status, "/v1/status": status})) as scheduler:
             words = ["restore", f"file://{tmp_path}/saved.db", "-prefix=/"]
             ctl.run([f"-admin={scheduler.address}", *words], {})
-        assert ask("get", "/a", "--print-value-only") == "1\n"
+        assert run_etcdctl("get", "/a", "--print-value-only") == "1\n"
     warning = capsys.readouterr().err.splitlines()[0]
     assert "no backup is taken first" in warning
-    assert why in warning
+    assert reason in warning
 
 
 def test_an_s3_backup_url_is_read_from_the_schedulers_s3_endpoint_by_default():
     """The default is not AWS.  A flag overrides the scheduler's setting."""
-    told = {"target": "s3://b/x", "s3_endpoint": "http://store:9000", "s3_region": "eu-west-1"}
-    given = RepositoryConfig(backup_s3_region="eu-north-1")
-    with closing(Server({"/stats": {"role": "leader", "why": ""}, "/v1/backups": told})) as there:
-        found = with_folder(Connection(there.address), given, "s3://other/etcd/prod")
-    assert found == RepositoryConfig(
+    backups = {"target": "s3://b/x", "s3_endpoint": "http://store:9000", "s3_region": "eu-west-1"}
+    from_flags = RepositoryConfig(backup_s3_region="eu-north-1")
+    with closing(
+        Server({"/stats": {"role": "leader", "why": ""}, "/v1/backups": backups})
+    ) as scheduler:
+        config = with_folder(Connection(scheduler.address), from_flags, "s3://other/etcd/prod")
+    assert config == RepositoryConfig(
         backup_url="s3://other/etcd",
         cluster_name="prod",
         backup_s3_endpoint="http://store:9000",
@@ -109,18 +117,19 @@ def test_an_s3_backup_url_is_read_from_the_restore_s3_endpoint_if_one_is_set():
     backups = {"s3_endpoint": "http://west", "restore_s3_endpoint": "http://east"}
     with closing(
         Server({"/stats": {"role": "leader", "why": ""}, "/v1/backups": backups})
-    ) as there:
+    ) as scheduler:
         endpoints = [
-            with_folder(Connection(there.address), given, "s3://b/prod").backup_s3_endpoint
-            for given in (RepositoryConfig(), RepositoryConfig(restore_s3_endpoint="http://north"))
+            with_folder(Connection(scheduler.address), config, "s3://b/prod").backup_s3_endpoint
+            for config in (RepositoryConfig(), RepositoryConfig(restore_s3_endpoint="http://north"))
         ]
     assert endpoints == ["http://east", "http://north"]
 
 
-def serves(url, files):
+def leader_seen_at(url, files):
+    """Return the leader's ID according to the member at `url`, or "" if it does not respond."""
     try:
         return (
-            Gateway(url, PATIENCE, tls_identity=identity_from_files(*files.values()))
+            Gateway(url, REQUEST_TIMEOUT, tls_identity=identity_from_files(*files.values()))
             .status()
             .leader
         )

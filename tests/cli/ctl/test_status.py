@@ -1,17 +1,12 @@
 """What etcd-mesos-ctl shows of a cluster, to people and to programs."""
 
-import fcntl
 import json
-import os
-import pty
 import re
 import shlex
-import struct
 import subprocess
 import sys
-import termios
 import time
-from contextlib import closing, contextmanager
+from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -20,9 +15,6 @@ import yaml
 from attrs import evolve
 
 from etcdmesos.adapters.admin.event_log import EventLog
-from etcdmesos.adapters.admin.operations import Operator
-from etcdmesos.adapters.admin.routes import admin_app
-from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cli import ctl
 from etcdmesos.cli.table import table
 from etcdmesos.client.connection import Connection
@@ -31,11 +23,17 @@ from etcdmesos.cluster.status import v1
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind, status_line
 from etcdmesos.errors import BadUsage
 from tests.adapters.admin.test_alerts import RESEEDED
+from tests.cli.ctl.read_only_admin import (
+    HEALTHY,
+    ONE_DEAD,
+    ctl_output,
+    ctl_terminal_output,
+    serve_admin_after,
+    serve_admin_for_models,
+)
 from tests.cluster.test_report import staged
 from tests.cluster.test_scripts import blocks
 
-HEALTHY = "given healthy"
-ONE_DEAD = 'given healthy\netcd etcd-1 etcd-3\nfailed etcd-2 message="gone"\ntick 3'
 NO_SPACE = "given healthy\netcd etcd-1 etcd-2 etcd-3 nospace=etcd-1\ntick 3"
 SEED_SERVES = """given healthy reseed_timeout=20
 etcd etcd-1 leader=none progress=lost
@@ -49,35 +47,11 @@ tick 0.01
 etcd etcd-1
 seeded etcd-1
 tick 3"""
-MOVES_OUT = "given healthy\nmove-out x=http://x:2380\noutcome done add x\ntick 3"
-
-
-@contextmanager
-def admin(story, events=None):
-    """Play `story`, and yield the address of an admin interface for the resulting cluster."""
-    with showing([staged(story)], events) as address:
-        yield address
-
-
-@contextmanager
-def showing(shown, events=None):
-    """Yield the address of an admin interface that serves the last (model, time) in `shown`."""
-    if events is None:
-        events = EventLog()
-        events.add(HistoryEntry(kind=HistoryKind.MEMBER, text="etcd-2 ended", warning=True), 0.0)
-    app = admin_app(
-        lambda: shown[-1], Operator(lambda _: None), {}, events, ("healthy", "degraded")
-    )
-    server = HttpServer(app, "127.0.0.1", 0)
-    server.start()
-    with closing(server):
-        yield f"127.0.0.1:{server.port}"
-
-
-def ctl_output(capsys, story, *arguments):
-    with admin(story) as address:
-        ctl.run([f"-admin={address}", *arguments], {})
-    return capsys.readouterr().out
+MOVES_OUT = """\
+given healthy
+move-out x=http://x:2380
+outcome done add x
+tick 3"""
 
 
 def test_volumes_are_reported_as_unknown_if_the_scheduler_has_no_stored_state(capsys):
@@ -85,31 +59,12 @@ def test_volumes_are_reported_as_unknown_if_the_scheduler_has_no_stored_state(ca
     assert ctl_output(capsys, HEALTHY, "volumes").startswith("no persistent volumes")
 
 
-def on_a_terminal(*arguments, columns=80, **environment):
-    """Run etcd-mesos-ctl on a pseudo-terminal, and return its output."""
-    master_fd, slave_fd = pty.openpty()
-    fcntl.ioctl(slave_fd, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
-    program = [sys.executable, "-c", "from etcdmesos.cli.ctl import main; main()", *arguments]
-    variables = {"PATH": os.environ["PATH"], "TERM": "xterm", **environment}
-    with subprocess.Popen(program, stdin=slave_fd, stdout=slave_fd, env=variables) as process:
-        os.close(slave_fd)
-        written = b""
-        while True:
-            try:
-                written += os.read(master_fd, 65536)
-            except OSError:  # the program has closed the terminal
-                break
-        assert process.wait() == 0
-    os.close(master_fd)
-    return written.decode().replace("\r\n", "\n")
-
-
 def test_status_fits_the_terminal_width_and_respects_no_color():
-    with admin(ONE_DEAD) as address:
+    with serve_admin_after(ONE_DEAD) as address:
         flag = f"-admin={address}"
-        coloured = on_a_terminal(flag, "status")
-        plain = on_a_terminal(flag, "status", NO_COLOR="1")
-        narrow = on_a_terminal(flag, "status", NO_COLOR="1", columns=50)
+        coloured = ctl_terminal_output(flag, "status")
+        plain = ctl_terminal_output(flag, "status", NO_COLOR="1")
+        narrow = ctl_terminal_output(flag, "status", NO_COLOR="1", columns=50)
     assert "\x1b[33m" in coloured
     assert re.sub(r"\x1b\[\d*m", "", coloured) == plain
     assert "etcd-2 is dead" in plain
@@ -119,10 +74,10 @@ def test_status_fits_the_terminal_width_and_respects_no_color():
 
 def test_a_command_that_status_wraps_over_several_lines_can_still_be_pasted():
     """A badly wrapped command would start etcd with the wrong arguments."""
-    with admin(MOVES_OUT) as address:
-        shown = on_a_terminal(f"-admin={address}", "status", NO_COLOR="1", columns=60)
+    with serve_admin_after(MOVES_OUT) as address:
+        output = ctl_terminal_output(f"-admin={address}", "status", NO_COLOR="1", columns=60)
         command = Connection(address).get("status")["outside"]["start"]
-    pasted = shown.partition("start it with:\n")[2].replace("\\\n", "").partition("\n")[0]
+    pasted = output.partition("start it with:\n")[2].replace("\\\n", "").partition("\n")[0]
     assert shlex.split(pasted) == shlex.split(command)
 
 
@@ -134,8 +89,8 @@ def test_a_narrow_table_keeps_urls_whole_and_hosts_distinct():
         lines = table(rows, columns, width).splitlines()[1:]
         assert len({line.split()[1] for line in lines}) == len(hosts)
         assert [line.split()[2] for line in lines] == [row["url"] for row in rows]
-    long = [{**row, "host": f"node-{n}.example.com"} for n, row in enumerate(rows)]
-    assert max(map(len, table(long, columns, 45).splitlines())) == 45
+    long_rows = [{**row, "host": f"node-{n}.example.com"} for n, row in enumerate(rows)]
+    assert max(map(len, table(long_rows, columns, 45).splitlines())) == 45
 
 
 def test_piped_status_is_neither_wrapped_nor_coloured(capsys):
@@ -148,41 +103,44 @@ def test_piped_status_is_neither_wrapped_nor_coloured(capsys):
 
 
 def test_status_shows_the_framework_id_and_epoch_only_in_verbose_mode(capsys):
-    short, long = ctl_output(capsys, HEALTHY, "status"), ctl_output(capsys, HEALTHY, "status", "-v")
+    short, verbose = (
+        ctl_output(capsys, HEALTHY, "status"),
+        ctl_output(capsys, HEALTHY, "status", "-v"),
+    )
     assert "Security:   TLS off, authentication off" in short
     for detail in ("epoch 1", "fw-1"):
-        assert (detail in short, detail in long) == (False, True)
+        assert (detail in short, detail in verbose) == (False, True)
 
 
 def test_status_reports_the_cluster_as_down_during_a_nospace_alarm(capsys):
-    shown = ctl_output(capsys, NO_SPACE, "status").splitlines()
-    assert re.fullmatch(r"c: DOWN .*  Clients cannot write: etcd has raised NOSPACE\.", shown[0])
-    assert re.match("Now: .*defrag", shown[1])
+    lines = ctl_output(capsys, NO_SPACE, "status").splitlines()
+    assert re.fullmatch(r"c: DOWN .*  Clients cannot write: etcd has raised NOSPACE\.", lines[0])
+    assert re.match("Now: .*defrag", lines[1])
 
 
 def test_possible_data_loss_is_shown_first_by_the_status_and_explain_commands(capsys):
     model, now = staged(HEALTHY)
     record = evolve(model.record, reseeds=(evolve(RESEEDED, unacknowledged=True),))
-    with showing([(evolve(model, record=record), now)]) as address:
-        assert "\x1b[32m" not in on_a_terminal(f"-admin={address}", "status")
+    with serve_admin_for_models([(evolve(model, record=record), now)]) as address:
+        assert "\x1b[32m" not in ctl_terminal_output(f"-admin={address}", "status")
         for command in ("status", "explain"):
             ctl.run([f"-admin={address}", command], {})
-            second = capsys.readouterr().out.splitlines()[1]
-            assert re.fullmatch("WARNING: .* after revision 70: .* acknowledge", second)
+            second_line = capsys.readouterr().out.splitlines()[1]
+            assert re.fullmatch("WARNING: .* after revision 70: .* acknowledge", second_line)
 
 
-@pytest.mark.parametrize(("before", "day"), [("healthy", 1), ("down", 2), ("unknown", 2)])
-def test_a_scheduler_failover_does_not_reset_healthy_since(capsys, before, day):
+@pytest.mark.parametrize(("previous_state", "day"), [("healthy", 1), ("down", 2), ("unknown", 2)])
+def test_a_scheduler_failover_does_not_reset_healthy_since(capsys, previous_state, day):
     """Each scheduler logs its first verdict, even if nothing has changed."""
     events = EventLog()
     events.add(HistoryEntry(kind=HistoryKind.AVAILABILITY, text="a damaged entry"), 0.0)
-    for number, state in enumerate((before, "healthy", "healthy"), 1):
+    for number, state in enumerate((previous_state, "healthy", "healthy"), 1):
         at = datetime(2026, 1, number, tzinfo=UTC)
         about = {"state": state, "since": at.isoformat()}
         events.add(HistoryEntry(kind=HistoryKind.AVAILABILITY, text=state, about=about), 0.0, at)
     model, now = staged(HEALTHY)
     model = evolve(model, settings=evolve(model.settings, wall_clock=at.timestamp()))
-    with showing([(model, now)], events) as address:
+    with serve_admin_for_models([(model, now)], events) as address:
         ctl.run([f"-admin={address}", "status"], {})
     assert capsys.readouterr().out.startswith(f"c: healthy since 2026-01-0{day} ")
 
@@ -194,14 +152,14 @@ def test_incidents_prints_a_summary_and_with_an_id_also_the_events(capsys):
         at = start + timedelta(seconds=seconds)
         about = {"state": state, "since": at.isoformat(), "cause": "etcd-1 is dead"}
         events.add(HistoryEntry(kind=HistoryKind.AVAILABILITY, text=state, about=about), 0.0, at)
-    with admin(HEALTHY, events) as address:
+    with serve_admin_after(HEALTHY, events) as address:
         ctl.run([f"-admin={address}", "incidents"], {})
-        entry = capsys.readouterr().out
+        summary = capsys.readouterr().out
         ctl.run([f"-admin={address}", "incidents", f"{events.origin}-2"], {})
-        opened = capsys.readouterr().out
+        details = capsys.readouterr().out
         with pytest.raises(BadUsage, match="there is no incident '7'"):
             ctl.run([f"-admin={address}", "incidents", "7"], {})
-    assert entry.splitlines() == [
+    assert summary.splitlines() == [
         f"## Incident {events.origin}-2: c DOWN",
         "",
         "- Cause: etcd-1 is dead",
@@ -211,27 +169,27 @@ def test_incidents_prints_a_summary_and_with_an_id_also_the_events(capsys):
         "- Data: No data was lost.",
         "- Actions: none",
     ]
-    listed = opened.removeprefix(f"{entry}\n### Events\n\n").splitlines()
-    assert [line.split()[-1] for line in listed] == ["down", "unknown", "healthy"]
+    event_lines = details.removeprefix(f"{summary}\n### Events\n\n").splitlines()
+    assert [line.split()[-1] for line in event_lines] == ["down", "unknown", "healthy"]
 
 
 def test_piped_watch_prints_the_full_status_once_and_then_only_changes():
-    shown = [staged(HEALTHY)]
+    models = [staged(HEALTHY)]
     program = [sys.executable, "-c", "from etcdmesos.cli.ctl import main; main()"]
-    with showing(shown) as address:
+    with serve_admin_for_models(models) as address:
         command = [*program, f"-admin={address}", "status", "-w"]
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-            whole = [process.stdout.readline() for _ in range(10)]
-            shown.append(staged(ONE_DEAD))
-            news = [process.stdout.readline().split(" ", 1)[1] for _ in range(4)]
+            full_status = [process.stdout.readline() for _ in range(10)]
+            models.append(staged(ONE_DEAD))
+            changes = [process.stdout.readline().split(" ", 1)[1] for _ in range(4)]
             process.kill()
-    assert whole[0].startswith("c: healthy since ")
-    assert whole[-2].startswith("Security: ")
-    assert whole[-1] == "\n"
-    assert news[0] == "c: at risk.  Clients can write: 2 of 3 members up.\n"
-    assert news[1].startswith("Now: replacing a member, step 1 of 6")
-    assert news[2].startswith("dead: etcd-2 is dead")
-    assert news[3].startswith("etcd-2 on host-b: voter, dead")
+    assert full_status[0].startswith("c: healthy since ")
+    assert full_status[-2].startswith("Security: ")
+    assert full_status[-1] == "\n"
+    assert changes[0] == "c: at risk.  Clients can write: 2 of 3 members up.\n"
+    assert changes[1].startswith("Now: replacing a member, step 1 of 6")
+    assert changes[2].startswith("dead: etcd-2 is dead")
+    assert changes[3].startswith("etcd-2 on host-b: voter, dead")
 
 
 @pytest.mark.parametrize(
@@ -240,14 +198,14 @@ def test_piped_watch_prints_the_full_status_once_and_then_only_changes():
 )
 @pytest.mark.parametrize(("form", "load"), [("json", json.loads), ("yaml", yaml.safe_load)])
 def test_json_and_yaml_output_equal_the_api_response(capsys, command, path, form, load):
-    with admin(HEALTHY) as address:
+    with serve_admin_after(HEALTHY) as address:
         client = Connection(address)
         ctl.run([f"-admin={address}", command, "-o", form], {})
         assert load(capsys.readouterr().out) == client.get(path)
 
 
 @pytest.mark.parametrize(
-    ("flags", "shown"),
+    ("flags", "expected"),
     [
         ((), ["etcd-12 is voter", "etcd-1-3 ended", "etcd-12 leads"]),
         (("-since=7200",), ["etcd-1-3 ended", "etcd-12 leads"]),
@@ -259,7 +217,7 @@ def test_json_and_yaml_output_equal_the_api_response(capsys, command, path, form
         (("-type=backup",), []),
     ],
 )
-def test_events_are_filtered_by_time_member_and_type(capsys, flags, shown):
+def test_events_are_filtered_by_time_member_and_type(capsys, flags, expected):
     """-member also matches the member's tasks."""
     events, now = EventLog(), datetime.now(UTC)
     for hours, kind, text in (
@@ -268,10 +226,10 @@ def test_events_are_filtered_by_time_member_and_type(capsys, flags, shown):
         (0, HistoryKind.LEADER, "etcd-12 leads"),
     ):
         events.add(HistoryEntry(kind=kind, text=text), 0.0, now - timedelta(hours=hours))
-    with admin(HEALTHY, events) as address:
+    with serve_admin_after(HEALTHY, events) as address:
         ctl.run([f"-admin={address}", "events", *flags], {})
     lines = capsys.readouterr().out.splitlines()
-    assert [line.split(maxsplit=2)[2] for line in lines] == shown
+    assert [line.split(maxsplit=2)[2] for line in lines] == expected
 
 
 def test_a_repeated_event_is_one_line_with_a_count(capsys):
@@ -280,7 +238,7 @@ def test_a_repeated_event_is_one_line_with_a_count(capsys):
     kill = HistoryEntry(kind=HistoryKind.END, text="kills etcd-1-1")
     for minutes in (100, 50, 0):
         events.add(kill, 0.0, now - timedelta(minutes=minutes))
-    with admin(HEALTHY, events) as address:
+    with serve_admin_after(HEALTHY, events) as address:
         ctl.run([f"-admin={address}", "events", "-since=30m"], {})
         with closing(Connection(address).follow("event")) as messages:
             first = next(messages)
@@ -347,16 +305,16 @@ def test_status_says_why_a_restore_was_abandoned_instead_of_announcing_a_new_clu
 
 
 def test_wait_prints_a_reseed_countdown_only_once(capsys):
-    silent = "given healthy\netcd etcd-1 leader=none progress=lost\ntick 20"
-    lost = "unreachable etcd-2 etcd-3\nrunning etcd-1 healthy=false\ntick 10"
-    model, then = staged(f"{silent}\n{lost}")
-    began = time.monotonic()
+    no_leader = "given healthy\netcd etcd-1 leader=none progress=lost\ntick 20"
+    majority_lost = "unreachable etcd-2 etcd-3\nrunning etcd-1 healthy=false\ntick 10"
+    model, model_time = staged(f"{no_leader}\n{majority_lost}")
+    started = time.monotonic()
 
-    class Passing:
+    class ModelsWithRunningClock:
         def __getitem__(self, _):
-            return model, then + time.monotonic() - began
+            return model, model_time + time.monotonic() - started
 
-    with showing(Passing()) as address, pytest.raises(WaitTimeout):
+    with serve_admin_for_models(ModelsWithRunningClock()) as address, pytest.raises(WaitTimeout):
         ctl.run([f"-admin={address}", "wait", "healthy", "-timeout=3s"], {})
     (line,) = capsys.readouterr().out.splitlines()
     assert "from the best survivor in 2" in line
@@ -365,9 +323,11 @@ def test_wait_prints_a_reseed_countdown_only_once(capsys):
 def test_members_are_listed_as_external_after_the_cluster_has_moved_out_of_mesos(capsys):
     """The record and the tasks are gone, but the cluster still runs."""
     script = Path(__file__).parents[2] / "cluster" / "scripts" / "move_out.txt"
-    story = "\n".join(told for told, led_to in blocks(script.read_text()) if led_to is not None)
-    shown = ctl_output(capsys, f"{story}\ntick 60", "members")  # they are no longer probed
-    assert [line.split()[::2][:2] for line in shown.splitlines()[1:]] == [
+    story = "\n".join(
+        directives for directives, expected in blocks(script.read_text()) if expected is not None
+    )
+    output = ctl_output(capsys, f"{story}\ntick 60", "members")  # they are no longer probed
+    assert [line.split()[::2][:2] for line in output.splitlines()[1:]] == [
         [name, "outside"] for name in "xyz"
     ]
 

@@ -9,109 +9,155 @@ import pytest
 from etcdmesos.client import outcomes
 from etcdmesos.client.errors import OperationFailed
 from etcdmesos.cluster.status import v1
+from tests.cli.ctl.stories import SCHEDULER_FAILOVER
 from tests.cluster.stage import Stage
 from tests.cluster.stage_history import StageWithHistory
 
 
-def status(stage: Stage, story: str) -> dict[str, Any]:
+def status_after(stage: Stage, story: str) -> dict[str, Any]:
     """Play the lines of `story`, and return the resulting status."""
     stage.play(story)
     assert stage.model is not None
     return v1.status(stage.model, stage.now)
 
 
+FAILING_DEFRAG = """\
+defrag
+tick 4
+outcome failed defragment
+tick 1"""
+
+
 def test_waiting_for_a_defrag_detects_a_failure_identical_to_the_previous_one() -> None:
     """The two runs differ only in their start time."""
     stage = Stage()
-    failing = "defrag\ntick 4\noutcome failed defragment\ntick 1"
-    before = status(stage, f"given healthy\n{failing}")
+    before = status_after(stage, f"given healthy\n{FAILING_DEFRAG}")
     with pytest.raises(OperationFailed):
-        outcomes.defrag_outcome(before)(status(stage, f"tick 2\n{failing}"))
+        outcomes.defrag_outcome(before)(status_after(stage, f"tick 2\n{FAILING_DEFRAG}"))
 
 
 def test_the_wait_fails_if_the_replacement_is_cancelled() -> None:
-    stage, replaced = Stage(), outcomes.replace_outcome("etcd-2")
-    assert replaced(status(stage, "given healthy\nreplace etcd-2")) is None
+    stage, outcome = Stage(), outcomes.replace_outcome("etcd-2")
+    assert outcome(status_after(stage, "given healthy\nreplace etcd-2")) is None
     with pytest.raises(OperationFailed, match="etcd-2 stays"):
-        replaced(status(stage, "replace etcd-2 undo"))
+        outcome(status_after(stage, "replace etcd-2 undo"))
+
+
+NEW_MEMBER_PROMOTED = """\
+etcd etcd-1 etcd-2 etcd-3 etcd-4
+tick 2
+outcome done promote
+tick 3"""
 
 
 def test_waiting_for_a_replacement_ends_only_once_the_old_member_is_removed() -> None:
     """The new member joins first, and then the old one leaves."""
-    stage, told = Stage(), list[str | None]()
+    stage, results = Stage(), list[str | None]()
     for story in (
         "given healthy\nreplace etcd-2\noffers d",
         "outcome done add\nstarting etcd-4\nrunning etcd-4",
-        "etcd etcd-1 etcd-2 etcd-3 etcd-4\ntick 2\noutcome done promote\ntick 3",
+        NEW_MEMBER_PROMOTED,
         "outcome done remove\netcd etcd-1 etcd-3 etcd-4\ntick 3",
     ):
-        told.append(outcomes.replace_outcome("etcd-2")(status(stage, story)))
-    assert told == [None, None, None, "etcd-2 has been replaced"]
+        results.append(outcomes.replace_outcome("etcd-2")(status_after(stage, story)))
+    assert results == [None, None, None, "etcd-2 has been replaced"]
 
 
 def test_waiting_for_a_migration_into_mesos_fails_if_it_is_cancelled() -> None:
     stage = Stage()
-    assert outcomes.move_in_outcome(status(stage, "given-outside a b c\nmove-in")) is None
+    assert outcomes.move_in_outcome(status_after(stage, "given-outside a b c\nmove-in")) is None
     with pytest.raises(OperationFailed, match="move-in was cancelled"):
-        outcomes.move_in_outcome(status(stage, "move-out"))
+        outcomes.move_in_outcome(status_after(stage, "move-out"))
+
+
+PAUSE_DURING_REPLACEMENT = """\
+given healthy
+replace etcd-2
+offers d
+pause"""
 
 
 def test_waiting_for_a_pause_fails_if_an_operator_resumes_before_it_takes_effect() -> None:
     """A pause waits for the operation in progress, and another operator may resume meanwhile."""
-    stage, paused = Stage(), outcomes.pause_outcome(0)
-    assert paused(status(stage, "given healthy\nreplace etcd-2\noffers d\npause")) is None
+    stage, outcome = Stage(), outcomes.pause_outcome(0)
+    assert outcome(status_after(stage, PAUSE_DURING_REPLACEMENT)) is None
     with pytest.raises(OperationFailed, match="ended the pause"):
-        paused(status(stage, "resume"))
+        outcome(status_after(stage, "resume"))
 
 
-TAKEN_OVER = """\
-start backups=yes
-record stored
-subscribed fw-1
-state
-running etcd-1 etcd-2 etcd-3 reconciled
-tick 2"""
-
-
-@pytest.mark.parametrize("waited_for", [outcomes.restore_outcome, outcomes.reseed_outcome])
-def test_the_wait_fails_if_a_scheduler_failover_drops_the_operation(waited_for: Any) -> None:
+@pytest.mark.parametrize("outcome_after", [outcomes.restore_outcome, outcomes.reseed_outcome])
+def test_the_wait_fails_if_a_scheduler_failover_drops_the_operation(outcome_after: Any) -> None:
     """The next scheduler may take over before the wait has seen the operation."""
     stage = Stage()
-    outcome = waited_for(status(stage, "given healthy backups=yes\ncatalogue 1800\nset_back"))
+    outcome = outcome_after(
+        status_after(stage, "given healthy backups=yes\ncatalogue 1800\nset_back")
+    )
     with pytest.raises(OperationFailed):
-        outcome(status(stage, TAKEN_OVER))
+        outcome(status_after(stage, SCHEDULER_FAILOVER))
+
+
+REPLACED_MEMBER_DIES = """\
+given healthy
+replace etcd-2
+etcd etcd-1 etcd-3
+failed etcd-2
+tick 5"""
+NEW_MEMBER_STARTS = """\
+offers d
+outcome done add
+starting etcd-4
+running etcd-4"""
+PROMOTED_WITHOUT_ETCD_2 = """\
+etcd etcd-1 etcd-3 etcd-4
+tick 2
+outcome done promote
+tick 5"""
 
 
 def test_replacing_a_dead_member_ends_only_once_its_replacement_votes() -> None:
-    stage, replaced = StageWithHistory(), outcomes.replace_outcome("etcd-2")
-    stage.play("given healthy\nreplace etcd-2\netcd etcd-1 etcd-3\nfailed etcd-2\ntick 5")
-    assert replaced(status(stage, "outcome done remove\ntick 5")) is None
+    stage, outcome = StageWithHistory(), outcomes.replace_outcome("etcd-2")
+    stage.play(REPLACED_MEMBER_DIES)
+    assert outcome(status_after(stage, "outcome done remove\ntick 5")) is None
     assert stage.events.unfinished_orders()
-    stage.play("offers d\noutcome done add\nstarting etcd-4\nrunning etcd-4")
-    promoted = "etcd etcd-1 etcd-3 etcd-4\ntick 2\noutcome done promote\ntick 5"
-    assert replaced(status(stage, promoted))
+    stage.play(NEW_MEMBER_STARTS)
+    assert outcome(status_after(stage, PROMOTED_WITHOUT_ETCD_2))
     assert not stage.events.unfinished_orders()
 
 
 def test_a_wait_continues_during_an_alarm_and_names_it() -> None:
     stage = StageWithHistory()
     alarm = "given healthy\netcd etcd-1 etcd-2 etcd-3 nospace=etcd-2\ntick 3"
-    current = status(stage, f"{alarm}\nresize 3")
+    current = status_after(stage, f"{alarm}\nresize 3")
     assert outcomes.resize_outcome(3)(current) is None
     assert stage.events.unfinished_orders()
     assert "NOSPACE" in outcomes.member_steps(current)[0]
 
 
+RESTORE_OF_LOST_CLUSTER = """\
+given healthy backups=yes
+failed etcd-1 etcd-2 etcd-3
+tick 30
+restore"""
+
+
 def test_each_failed_attempt_of_a_restore_gets_its_own_line() -> None:
     stage = Stage()
-    stage.play("given healthy backups=yes\nfailed etcd-1 etcd-2 etcd-3\ntick 30\nrestore")
+    stage.play(RESTORE_OF_LOST_CLUSTER)
     for number in (1, 2):
-        failed = status(stage, "tick 11\noutcome failed check latest reason=timeout")
+        failed = status_after(stage, "tick 11\noutcome failed check latest reason=timeout")
         assert f"attempt {number} failed: timeout" in outcomes.current_step(failed)
+
+
+NEW_MEMBER_FAILS = """\
+given healthy
+replace etcd-2
+offers d
+outcome done add
+failed etcd-4"""
 
 
 def test_waiting_for_a_replacement_reports_a_new_member_that_failed() -> None:
     stage = Stage()
-    stage.play("given healthy\nreplace etcd-2\noffers d\noutcome done add\nfailed etcd-4")
+    stage.play(NEW_MEMBER_FAILS)
     for story in ("tick 1\noutcome done remove\ntick 1", "tick 20\noffers e\noutcome done add"):
-        assert "attempt failed: etcd-4" in outcomes.member_steps(status(stage, story))[0]
+        assert "attempt failed: etcd-4" in outcomes.member_steps(status_after(stage, story))[0]
