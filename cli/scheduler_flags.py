@@ -15,6 +15,17 @@ from .logs import LOG_DIR, LOG_FORMAT
 from .settings import FlagValues, Setting
 
 PROGRAM = "etcd-mesos-scheduler"
+_DESCRIPTION = """\
+Runs one etcd cluster on Mesos.  Most clusters need only these flags:
+  -master                the address of the Mesos master
+  -cluster-name          the name of the cluster
+  -cluster-size          the number of members
+  -zk-framework-persist  where the scheduler stores its state
+  -backup-url            where to store backups
+  -admin-token-file      the token that authorizes changes with etcd-mesos-ctl
+
+For production, run etcd-mesos-ctl init.  It writes a file for -config that also
+sets up TLS and encrypted backups.  All flags are listed below."""
 
 _ADOPT_DRY_RUN = f.Flag(
     "adopt-dry-run", f.boolean, False, "print what -adopt would do without changing anything; if "
@@ -44,7 +55,7 @@ def parse(arguments: Sequence[str], environment: Mapping[str, str]) -> FlagValue
     """Return the flags' values by key.  Raises BadUsage."""
     return parse_flags(
         PROGRAM,
-        "Runs one etcd cluster on Mesos.",
+        _DESCRIPTION,
         FLAGS,
         arguments,
         environment,

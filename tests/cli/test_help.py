@@ -1,12 +1,13 @@
 """Help starts with an example that parses, and marks required flags.  No example is run."""
 
+import re
 import shlex
 import subprocess
 import sys
 
 import pytest
 
-from etcdmesos.cli import ctl
+from etcdmesos.cli import ctl, scheduler_flags
 from etcdmesos.cli.flags import WIDTH, parse, positional_name
 from tests.docs.test_shown_commands import FLAGS
 
@@ -56,3 +57,17 @@ def test_commands_are_grouped_by_task_with_one_line_each(capsys):
     assert [line.split()[0] for line in group.splitlines()] == ["backup", "changes", "restore"]
     assert all(f"\n  {command.usage} " in text for command in ctl.COMMANDS)
     assert max(map(len, text.splitlines())) <= WIDTH
+
+
+def test_the_schedulers_help_begins_with_the_common_flags_and_points_to_init(capsys):
+    with pytest.raises(SystemExit):
+        scheduler_flags.parse(["-help"], {})
+    introduction, _, full_list = capsys.readouterr().out.partition("\nCluster:\n")
+    common_flags = re.findall(r"(?m)^  -([\w-]+)  ", introduction)
+    listed_flags = set(re.findall(r"(?m)^  -([\w-]+)=", full_list))
+    assert common_flags[0] == "master"
+    assert len(common_flags) <= 8
+    assert set(common_flags) < listed_flags
+    assert listed_flags == {flag.name for flag in scheduler_flags.FLAGS if not flag.without_effect}
+    assert "etcd-mesos-ctl init" in introduction
+    assert max(map(len, introduction.splitlines())) <= WIDTH
