@@ -238,8 +238,8 @@ _BACK_UP = (
             ), get_extra_flags=lambda module: module.FLAGS,
             get_choices=lambda module: module.SOURCES, listed_by="backup list",
             details="SOURCE is latest (the default), the name or URL of a backup, or file:///path "
-            "on the scheduler's host.  All members must be dead, unless you set -key, -prefix or "
-            "-over-living.  Use -at to choose a moment in the change log.",
+            "on the scheduler's host.  All members must be dead or have damaged data, unless you "
+            "set -key, -prefix or -over-living.  Use -at to choose a moment in the change log.",
             example="-at=-10m -prefix=/orders/ -dry-run"),
 )  # fmt: skip
 

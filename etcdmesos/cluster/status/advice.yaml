@@ -143,7 +143,12 @@ reasons:
   data_is_back: >-
     [Cancel the restore](guide/restoring.md#cancel-a-restore), unless you want the backup instead of the members' data
   all_members_gone: See [all members are dead](guide/runbooks.md#all-members-are-dead)
-  restoring: No action is needed, unless the status also shows `waiting_for_room`
+  restoring: >-
+    No action is needed, unless the status also shows `waiting_for_room` or `previous_attempt_failed`
+  previous_attempt_failed: >-
+    The scheduler retries.  Fix the cause in the message.  If a restore cannot read its source, give the scheduler's user
+    access to it.  If members keep failing, read `etcd-mesos-ctl events`, and check [what agents
+    need](guide/production.md#what-agents-need)
   restore_given_up: The backup could not be restored.  Choose [another backup](guide/restoring.md)
   leadership_suspended, record_unavailable: >-
     If this lasts, check ZooKeeper and this scheduler's connection to it
@@ -171,7 +176,7 @@ reasons:
   unread_copies_need_consent, copies_outdated: >-
     Start the members' agents and mount their disks, so that [the rebuild](guide/runbooks.md#the-record-is-lost) can read
     every copy of the data
-  all_members_died, too_few_started, previous_attempt_failed, member_never_served, member_backoff, waiting_for_other_agent: >-
+  all_members_died, too_few_started, member_never_served, member_backoff, waiting_for_other_agent: >-
     The scheduler retries.  If members keep failing, read `etcd-mesos-ctl events`, and check [what agents
     need](guide/production.md#what-agents-need)
   outsiders_not_found: >-
