@@ -20,11 +20,11 @@ A **finding** is a kind of problem.  A **reason** is one message of the status: 
 wrong, or what the scheduler is doing or waiting for.  Their codes appear under `findings` and
 `reasons` in `/v1/status`.  The codes never change, but the messages may.
 
-`etcd-mesos-ctl explain CODE` prints an entry, including the optional parts of its message.  For an
-alert, start at its [runbook](../guide/runbooks.md).  `make statecharts` generates this page.
+`etcd-mesos-ctl explain CODE` prints the whole message and the advice for any code.  For an alert,
+start at its [runbook](../guide/runbooks.md).  `make statecharts` generates this page.
 
-Each topic has a table of the reasons that have advice, and then a list of the others.  Those report
-progress, are part of another message, or say themselves what to do.
+Each topic has a table of the reasons that have advice, and then the codes of the others.  Their
+messages report progress, are part of another message, or say themselves what to do.
 """
 PLACEHOLDERS = """
 ## Placeholders
@@ -74,14 +74,19 @@ def _topic_section(title: str, codes: Sequence[Code], advice: Advice) -> Iterato
     """Yield one section.  Reasons with the same advice share a row."""
     by_action = defaultdict(list)
     for code in codes:
-        message = advice.message(code, "*{}*".format, optional_parts=False)
-        by_action[_action_cell(code, advice)].append(f"`{code}`: {message}")
-    # Reasons without advice go into a list below the table.
+        by_action[_action_cell(code, advice)].append(code)
     others = by_action.pop("", [])
-    rows = [(" <br> ".join(entries), action) for action, entries in by_action.items()]
+    rows = [(_messages(group, advice), action) for action, group in by_action.items()]
     yield f"## {title}"
     yield md.table(("reason", "what to do"), rows)
-    yield "\n".join(f"- {entry}" for entry in others)
+    if others:
+        yield md.paragraph(f"Without advice: {md.code_list(map(str, others))}.")
+
+
+def _messages(codes: Sequence[Code], advice: Advice) -> str:
+    return " <br> ".join(
+        f"`{code}`: {advice.message(code, '*{}*'.format, optional_parts=False)}" for code in codes
+    )
 
 
 def _action_cell(code: Code, advice: Advice) -> str:

@@ -60,7 +60,9 @@ def test_the_reference_page_of_status_codes_lists_each_code_exactly_once():
     page = codes.page()
     first_cells = " ".join(re.findall(r"(?m)^\| (`.*?) \|", section(page, "Findings")))
     assert sorted(re.findall(r"\w+", first_cells)) == sorted(kind.value for kind in FindingKind)
-    assert sorted(re.findall(r"[-|>] `(\w+)`: ", page)) == sorted(map(str, Code))
+    with_advice = re.findall(r"[|>] `(\w+)`: ", page)
+    without_advice = re.findall(r"`(\w+)`", "".join(re.findall(r"Without advice:[^.]*", page)))
+    assert sorted(with_advice + without_advice) == sorted(map(str, Code))
 
 
 def test_the_status_codes_page_has_no_empty_cell_and_no_unclear_placeholder():
