@@ -43,7 +43,7 @@ def test_released_identifiers_of_invariants_keep_their_meaning():
         ("change log", changes.FORMAT),
     ],
 )
-def test_the_formats_page_lists_every_version_of_each_data_format_with_its_commit(name, newest):
+def test_the_formats_page_lists_every_version_of_each_data_format_with_its_release(name, newest):
     page = (ROOT / "docs" / "reference/formats.md").read_text()
-    row = rf"^\| (?:{name}|\[{name}\]\S+) \| (\d+) \| `[0-9a-f]{{7,}}` \|"
+    row = rf"^\| (?:{name}|\[{name}\]\S+) \| (\d+) \| \d+\.\d+\.\d+ \|"
     assert list(map(int, re.findall(row, page, re.MULTILINE))) == list(range(1, newest + 1))
