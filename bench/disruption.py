@@ -5,7 +5,7 @@
 
 Both clusters have three members, with each member in its own network namespace.  The same clients
 use all endpoints of plain etcd, and the tcp front of etcd-mesos.  The output is a Markdown table.
-docs/reference/benchmarks.md describes the workloads, the events and the columns.
+bench/README.md describes the workloads, the events and the columns.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
     python bench/fleet.py [-only PART]... [-proxies 10,30,100] [-clients 2000] [-tree PATH] ETCD
 
 The cluster has the configuration that `etcd-mesos-ctl init` writes, and three members.  The output
-is a Markdown table for each part.  docs/reference/benchmarks.md describes the columns.
+is a Markdown table for each part.  bench/README.md describes the columns.
 """
 
 from __future__ import annotations
