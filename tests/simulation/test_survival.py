@@ -193,7 +193,7 @@ def test_simulating_a_cluster_with_too_few_agents_raises_an_error():
 
 def test_the_examples_in_the_manual_pass():
     scope = {"__name__": "survival"}
-    exec("\n".join(blocks("library/survival.md")), scope)  # noqa: S102 - our own manual
+    exec("\n".join(blocks("guide/survival.md")), scope)  # noqa: S102 - our own manual
     scope["test_five_members_survive_the_loss_of_a_zone"]()
     scope["test_a_lost_machine_is_replaced"]()
 
