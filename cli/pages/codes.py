@@ -23,8 +23,8 @@ wrong, or what the scheduler is doing or waiting for.  Their codes appear under 
 `etcd-mesos-ctl explain CODE` prints the whole message and the advice for any code.  For an alert,
 start at its [runbook](../guide/runbooks.md).  `make statecharts` generates this page.
 
-Each topic has a table of the reasons that have advice, and then the codes of the others.  Their
-messages report progress, are part of another message, or say themselves what to do.
+Each topic has a table of the reasons that have their own advice.  The other reasons are listed by
+code.  They belong to a finding, or their messages report progress or say what to do.
 """
 PLACEHOLDERS = """
 ## Placeholders
@@ -73,12 +73,20 @@ def _codes_by_topic() -> dict[str, list[Code]]:
 def _topic_section(title: str, codes: Sequence[Code], advice: Advice) -> Iterator[str]:
     """Yield one section.  Reasons with the same advice share a row."""
     by_action = defaultdict(list)
+    by_finding = defaultdict(list)
     for code in codes:
-        by_action[_action_cell(code, advice)].append(code)
+        if finding := advice.finding_of(code):
+            by_finding[finding.names].append(code)
+        else:
+            by_action[_relink(advice.action(code))].append(code)
     others = by_action.pop("", [])
     rows = [(_messages(group, advice), action) for action, group in by_action.items()]
     yield f"## {title}"
     yield md.table(("reason", "what to do"), rows)
+    yield "\n".join(
+        f"- {md.code_list(map(str, group))}: see {md.link('Findings', md.code_list(names))}"
+        for names, group in by_finding.items()
+    )
     if others:
         yield md.paragraph(f"Without advice: {md.code_list(map(str, others))}.")
 
@@ -87,13 +95,6 @@ def _messages(codes: Sequence[Code], advice: Advice) -> str:
     return " <br> ".join(
         f"`{code}`: {advice.message(code, '*{}*'.format, optional_parts=False)}" for code in codes
     )
-
-
-def _action_cell(code: Code, advice: Advice) -> str:
-    """Return the "what to do" cell: the code's advice, or a link to its row under Findings."""
-    if finding := advice.finding_of(code):
-        return f"See {md.link('Findings', md.code_list(finding.names))}"
-    return _relink(advice.action(code))
 
 
 def _relink(text: str) -> str:

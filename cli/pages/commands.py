@@ -40,7 +40,7 @@ def page() -> str:
             exceptions = md.code_list(f"-{flag}" for flag in local.EXCLUDED_FLAG_NAMES)
             blocks.append(md.paragraph(f"{_ACCEPTS_SCHEDULER_FLAGS} except {exceptions}."))
         if name == sim.PROGRAM:
-            report = "[what that configuration survives](../library/survival.md)"
+            report = "[what that configuration survives](../guide/survival.md)"
             blocks.append(md.paragraph(f"{_ACCEPTS_SCHEDULER_FLAGS}, and then reports {report}."))
     return md.document(*blocks)
 

@@ -25,8 +25,6 @@ def page(path: Path) -> str:
 
 def _rows() -> Iterator[tuple[str, ...]]:
     for operation in OPERATIONS:
-        parameters = ".  ".join(
-            f"`{name}`: {text}" for name, text in operation.descriptions.items()
-        )
+        parameters = md.code_list(operation.descriptions)
         dry_run = "yes" if operation.dry_run else ""
         yield f"`{operation.name}`", operation.summary, parameters, dry_run

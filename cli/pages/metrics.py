@@ -17,10 +17,7 @@ standard `process_…` metrics.  Proxies serve those in [the last section](#serv
 `make statecharts` generates this page from the source.
 
 Base your own alerts on `etcd_mesos_verdict`.  `etcd_mesos_writable` and `etcd_mesos_healthy` are
-also 0 while the verdict is unknown, as it is on a standby.
-
-Other pages explain the [verdicts](../guide/monitoring.md#status), the
-[findings](codes.md#findings), the [quota](etcd.md#the-quota) and [slow members](slow-members.md).
+also 0 while the [verdict](../guide/monitoring.md#status) is unknown, as it is on a standby.
 Timestamps are Unix times.
 """
 

@@ -60,9 +60,10 @@ def test_the_reference_page_of_status_codes_lists_each_code_exactly_once():
     page = codes.page()
     first_cells = " ".join(re.findall(r"(?m)^\| (`.*?) \|", section(page, "Findings")))
     assert sorted(re.findall(r"\w+", first_cells)) == sorted(kind.value for kind in FindingKind)
-    with_advice = re.findall(r"[|>] `(\w+)`: ", page)
-    without_advice = re.findall(r"`(\w+)`", "".join(re.findall(r"Without advice:[^.]*", page)))
-    assert sorted(with_advice + without_advice) == sorted(map(str, Code))
+    in_tables = re.findall(r"[|>] `(\w+)`: ", page)
+    lists = re.findall(r"(?m)^- .*(?=: see )|^Without advice:[^.]*", page)
+    in_lists = re.findall(r"`(\w+)`", "".join(lists))
+    assert sorted(in_tables + in_lists) == sorted(map(str, Code))
 
 
 def test_the_status_codes_page_has_no_empty_cell_and_no_unclear_placeholder():
