@@ -1,4 +1,4 @@
-"""Reports what a scheduler's configuration survives.  See docs/library/survival.md.
+"""Reports what a scheduler's configuration survives.  See docs/guide/survival.md.
 
 `failures` defines what breaks, and `timing` for how long.  `experiment` measures one failure with
 the `clients`, and `conditions` says what the result depends on.  `advice` looks for better
