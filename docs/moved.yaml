@@ -11,6 +11,7 @@ backups.md#s3-s3bucketprefix: reference/backups.md#s3-s3bucketprefix
 backups.md#stores: reference/backups.md#stores
 backups.md#when-backups-are-taken: reference/backups.md#when-backups-are-taken
 benchmarks.md: reference/benchmarks.md
+benchmarks.md#the-simulation: guide/survival.md#compared-with-a-real-cluster
 canary.md: library/canary.md
 canary.md#the-controller: library/canary.md
 change-log.md: reference/change-log.md
@@ -32,9 +33,12 @@ etcd.md: reference/etcd.md
 etcd.md#slow-disks: reference/slow-members.md
 etcd.md#users-and-roles: guide/security.md#users-and-roles
 getting-started.md: guide/getting-started.md
+guide/applications.md#while-etcd-has-a-quorum: guide/applications.md#during-repairs
+guide/production.md#units-of-the-debian-package: reference/daemons.md#units-of-the-debian-package
 http-api.md: reference/http-api.md
 invariants.md: internals/invariants.md
 library.md: library/names.md
+library/survival.md: guide/survival.md
 mesos.md: guide/mesos.md
 mesos.md#restarting-members-with-their-data: reference/members.md#restarting-members-with-their-data
 mesos.md#when-etcd-is-down: reference/members.md#when-etcd-is-down
@@ -50,8 +54,13 @@ placement.md: reference/placement.md
 production.md: guide/production.md
 production.md#logs: guide/monitoring.md#logs
 production.md#units-of-the-debian-package: reference/daemons.md#units-of-the-debian-package
-guide/production.md#units-of-the-debian-package: reference/daemons.md#units-of-the-debian-package
+reference/benchmarks.md#method: reference/benchmarks.md#disruptions
+reference/benchmarks.md#the-production-workload: reference/benchmarks.md#disruptions-under-load
+reference/benchmarks.md#the-simulation: guide/survival.md#compared-with-a-real-cluster
 reference/etcd.md#slow-disks: reference/slow-members.md
+reference/etcd.md#the-member-list-on-disk: internals/recovery.md#the-member-list-on-disk
+reference/formats.md#executor-messages: internals/formats.md#executor-messages
+reference/formats.md#the-librarys-record-file: library/statemachine.md#the-record-file
 reliability.md: guide/concepts.md
 reliability.md#how-that-is-tested: internals/verification.md#how-that-is-tested
 reliability.md#make-chaos-minutes10-seed7: internals/verification.md#make-chaos-minutes10-seed7

@@ -8,7 +8,7 @@ import pytest
 ROOT = Path(__file__).parents[2]
 PAGES = sorted(
     path
-    for folder in (".", "docs/**", "statecharts", "tests")
+    for folder in (".", "bench", "docs/**", "statecharts", "tests")
     for path in ROOT.glob(f"{folder}/*.md")
 )
 CODE = re.compile(r"^```.*?^```|^(?: {4}|\t).*?$|`[^`\n]+`", re.DOTALL | re.MULTILINE)

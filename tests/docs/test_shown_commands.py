@@ -157,7 +157,8 @@ def test_every_documented_command_flag_and_metric_exists(file):
     if file.suffix == ".yaml":
         comments = re.findall(r"^ *#(.*)", text, re.MULTILINE)
         text = strings([load(text, file.name), comments])
-    assert not {*mistakes(text)} - (BENCH_FLAGS if file.name == "benchmarks.md" else set())
+    describes_benchmarks = file.name == "benchmarks.md" or file.parent.name == "bench"
+    assert not {*mistakes(text)} - (BENCH_FLAGS if describes_benchmarks else set())
 
 
 @pytest.mark.parametrize(
