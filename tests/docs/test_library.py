@@ -3,9 +3,8 @@
 import ast
 import importlib
 import re
-from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
+from tests.docs.manual_pages import ROOT
 
 
 def public_names():
@@ -30,6 +29,6 @@ def test_the_examples_import_only_public_names():
         if isinstance(node, ast.Import | ast.ImportFrom)
         for alias in node.names
     }
-    ours = {pair for pair in imported if re.match(r"etcdmesos\.(?!errors$)", pair[0])}
-    assert ("etcdmesos.daemons.scheduler", "Scheduler") in ours
-    assert ours - public_names() == set()
+    own_imports = {pair for pair in imported if re.match(r"etcdmesos\.(?!errors$)", pair[0])}
+    assert ("etcdmesos.daemons.scheduler", "Scheduler") in own_imports
+    assert own_imports - public_names() == set()

@@ -1,25 +1,19 @@
 """No link between the pages of this repository is broken."""
 
 import re
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
-PAGES = sorted(
-    path
-    for folder in (".", "bench", "docs/**", "statecharts", "tests")
-    for path in ROOT.glob(f"{folder}/*.md")
-)
+from tests.docs.manual_pages import LINK, PAGES, ROOT
+
 CODE = re.compile(r"^```.*?^```|^(?: {4}|\t).*?$|`[^`\n]+`", re.DOTALL | re.MULTILINE)
-LINK = re.compile(r"\]\(([^()\s]+)\)")
 HEADING = re.compile(r"^#+ +(.+?)\s*$", re.MULTILINE)
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_links_point_to_existing_files_and_headings(page):
     text = CODE.sub("", page.read_text())
-    broken = [link for link in LINK.findall(text) if not leads_somewhere(link, page)]
+    broken = [link for link in LINK.findall(text) if not has_target(link, page)]
     assert not broken
 
 
@@ -34,16 +28,16 @@ def test_every_docs_link_in_source_and_config_files_has_an_existing_target():
     for folder in ("bench", "cli", "docs", "etcdmesos", "examples", "packaging", "statecharts"):
         for suffix in ("py", "yaml", "js", "json", "html"):
             files += (ROOT / folder).rglob(f"*.{suffix}")
-    named = {
+    links = {
         link
         for file in files
         for link in re.findall(r"(?<![\w/])docs/[\w/-]+\.\w+(?:#[\w-]+)?", file.read_text())
     }
-    assert "docs/guide/runbooks.md#etcdquorumlost" in named
-    assert [link for link in named if not leads_somewhere(link, ROOT / "README.md")] == []
+    assert "docs/guide/runbooks.md#etcdquorumlost" in links
+    assert [link for link in links if not has_target(link, ROOT / "README.md")] == []
 
 
-def leads_somewhere(link, page):
+def has_target(link, page):
     if re.match(r"[a-z]+:", link):
         return True  # external links are not checked
     path, _, anchor = link.partition("#")
@@ -55,11 +49,12 @@ def leads_somewhere(link, page):
 
 def anchors(page):
     """Return the anchors that GitHub generates from the page's headings."""
-    found = set()
+    page_anchors = set()
     text = re.sub(r"^```.*?^```", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
     for heading in HEADING.findall(text):
         bare = re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", heading).lower()
         anchor = re.sub(r"[^\w\- ]", "", bare).replace(" ", "-")
-        again = sum(re.fullmatch(rf"{re.escape(anchor)}(-\d+)?", one) is not None for one in found)
-        found.add(f"{anchor}-{again}" if again else anchor)
-    return found
+        pattern = rf"{re.escape(anchor)}(-\d+)?"
+        repeats = sum(re.fullmatch(pattern, earlier) is not None for earlier in page_anchors)
+        page_anchors.add(f"{anchor}-{repeats}" if repeats else anchor)
+    return page_anchors

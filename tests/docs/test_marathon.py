@@ -4,7 +4,7 @@ import json
 import re
 
 from etcdmesos.cli import scheduler_flags
-from tests.docs.test_links import ROOT
+from tests.docs.manual_pages import ROOT
 
 FIELDS = {
     "cmd": str,
@@ -32,14 +32,14 @@ def test_the_guides_marathon_app_has_only_valid_fields_and_types():
 def test_the_guides_marathon_app_sets_only_existing_scheduler_flags_and_variables():
     """Marathon chooses the ports, and its shell substitutes them into the command."""
     app = _app()
-    told = app["cmd"].split()
-    assert told[:2] == ["exec", "/opt/etcd-mesos/bin/etcd-mesos-scheduler"]
+    command = app["cmd"].split()
+    assert command[:2] == ["exec", "/opt/etcd-mesos/bin/etcd-mesos-scheduler"]
     ports = len(app["portDefinitions"])
     assert re.findall(r"\$PORT(\d)", app["cmd"]) == [str(number) for number in range(ports)]
     known = {flag.variable for flag in scheduler_flags.FLAGS}
     assert app["env"].keys() - known == set()
     names = {flag.name for flag in scheduler_flags.FLAGS}
-    assert {word.lstrip("-").partition("=")[0] for word in told[2:]} - names == set()
+    assert {argument.lstrip("-").partition("=")[0] for argument in command[2:]} - names == set()
 
 
 def _app():

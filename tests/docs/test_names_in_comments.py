@@ -13,7 +13,7 @@ from functools import cache
 
 import yaml
 
-from tests.docs.test_links import ROOT
+from tests.docs.manual_pages import ROOT
 
 FOLDERS = ("etcdmesos", "cli", "packaging", "bench", "compat", "tests")
 SOURCES = sorted(path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py"))
@@ -35,12 +35,14 @@ OTHERS = {
 def parsed(path):
     """Return a file's (line, comment or docstring) pairs, identifiers, and words in strings."""
     text = path.read_text(encoding="utf-8")
-    said = [(n, m[1]) for n, line in enumerate(text.splitlines(), 1) if (m := COMMENT.search(line))]
+    comments = [
+        (n, m[1]) for n, line in enumerate(text.splitlines(), 1) if (m := COMMENT.search(line))
+    ]
     names, words, documents = set(), set(), set()
     for node in ast.walk(ast.parse(text)):
         if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
             documents.add(node.value)
-            said.append((node.lineno, str(node.value.value)))
+            comments.append((node.lineno, str(node.value.value)))
         elif isinstance(node, ast.Constant) and isinstance(node.value, str | bytes):
             if node not in documents:
                 words.update(WORD.findall(str(node.value)))
@@ -48,36 +50,36 @@ def parsed(path):
             for field in ("id", "attr", "name", "arg", "asname", "module"):
                 if isinstance(name := getattr(node, field, None), str):
                     names.update(name.split("."))
-    return said, names, words
+    return comments, names, words
 
 
 @cache
-def known():
+def known_names():
     """Return the names that any file may mention."""
-    found = {*OTHERS, *dir(builtins), *keyword.kwlist}
+    all_names = {*OTHERS, *dir(builtins), *keyword.kwlist}
     for path in SOURCES:
         if path.name != "released_names.py":  # it lists obsolete names
             _, names, words = parsed(path)
-            found |= names | {word for word in words if not PLAIN.fullmatch(word)}
-            found |= {path.stem, path.parent.name}
+            all_names |= names | {token for token in words if not PLAIN.fullmatch(token)}
+            all_names |= {path.stem, path.parent.name}
     for chart in (ROOT / "statecharts").glob("*.yaml"):
-        told = yaml.safe_load(chart.read_text(encoding="utf-8"))
-        found |= {chart.stem, *told, *told["states"], *told["events"]}
-    return found
+        definition = yaml.safe_load(chart.read_text(encoding="utf-8"))
+        all_names |= {chart.stem, *definition, *definition["states"], *definition["events"]}
+    return all_names
 
 
 @cache
 def paths():
     """Return one /path line for each file and folder, with and without its suffix."""
-    found = [
+    entries = [
         path.relative_to(ROOT)
         for folder in (*FOLDERS, "docs", "statecharts")
         for path in (ROOT / folder).rglob("*")
     ]
-    return "".join(f"/{path}\n/{path.with_suffix('')}\n" for path in found)
+    return "".join(f"/{path}\n/{path.with_suffix('')}\n" for path in entries)
 
 
-def is_there(quoted, path):
+def name_exists(quoted, path):
     if quoted in OTHERS:
         return True
     if FILE.fullmatch(quoted):
@@ -89,7 +91,7 @@ def is_there(quoted, path):
         return any(f"/{'/'.join(parts[:end])}\n" in paths() for end in ends if end > 1)
     if NAME.fullmatch(quoted):
         _, names, words = parsed(path)
-        return not set(quoted.removesuffix("()").split(".")) - known() - names - words
+        return not set(quoted.removesuffix("()").split(".")) - known_names() - names - words
     return True  # not a name: a command, for example
 
 
@@ -99,6 +101,6 @@ def test_code_names_quoted_in_comments_exist():
         for path in SOURCES
         for line, text in parsed(path)[0]
         for quoted in QUOTED.findall(text)
-        if not is_there(quoted, path)
+        if not name_exists(quoted, path)
     ]
     assert not missing

@@ -15,8 +15,8 @@ from etcdmesos.cluster.status.findings import FindingKind
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.simulation.faults import Fault, base, registered
 from etcdmesos.simulation.options import Options
-from tests.docs.test_links import ROOT
-from tests.docs.test_shown_commands import samples
+from tests.docs.manual_pages import ROOT
+from tests.docs.metric_series import exported_series
 
 FLAGS_BY_HEADING = {
     **{name: flags for name, _, flags in PROGRAMS},
@@ -75,7 +75,9 @@ def test_the_status_codes_page_has_no_empty_cell_and_no_unclear_placeholder():
 def test_the_metrics_page_lists_exactly_the_exported_metrics_and_labels():
     rows = re.findall(r"(?m)^\| `(\w+)` \| \w+ \|(.*?)\|", metrics.page())
     listed = [",".join([name, *sorted(re.findall(r"\w+", labels))]) for name, labels in rows]
-    scraped = {re.sub("=[^,]*", "", name) for name in samples() if name.startswith("etcd_mesos_")}
+    scraped = {
+        re.sub("=[^,]*", "", name) for name in exported_series() if name.startswith("etcd_mesos_")
+    }
     assert sorted(listed) == sorted(scraped)
 
 

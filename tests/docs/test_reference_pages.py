@@ -7,7 +7,7 @@ import pytest
 from etcdmesos.backups import changes, index, manifest
 from etcdmesos.cluster.state.record import SCHEMA
 from etcdmesos.simulation.invariants import Invariant, Violation
-from tests.docs.test_links import LINK, ROOT
+from tests.docs.manual_pages import LINK, ROOT
 
 CHARTS = sorted(f"statecharts/{path.stem}.md" for path in (ROOT / "statecharts").glob("*.yaml"))
 

@@ -4,19 +4,14 @@ import re
 import subprocess
 
 import pytest
-import yaml
 
 from etcdmesos.cli.ctl import manual
-from tests.docs.test_links import ROOT
+from tests.docs.documented_alerts import ALERTS, rules
+from tests.docs.manual_pages import ROOT
 
 PAGE = "guide/runbooks.md"
 PARTS = ["Impact", "Automatic response", "What to do", "Resolved when"]
-ALERTS = (ROOT / "docs" / "alerts.yaml").read_text()
 RUNBOOKS = (ROOT / "docs" / PAGE).read_text()
-
-
-def rules(text=ALERTS):
-    return [rule for rule in yaml.safe_load(text)["groups"][0]["rules"] if "alert" in rule]
 
 
 @pytest.mark.parametrize("rule", rules(), ids=lambda rule: rule["alert"])

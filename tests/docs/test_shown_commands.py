@@ -2,26 +2,17 @@
 
 import re
 from fnmatch import fnmatchcase
-from functools import cache
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
-from etcdmesos.cli import ctl, local, sim
-from etcdmesos.cli.pages.programs import PROGRAMS
+from etcdmesos.cli import ctl
 from etcdmesos.flags import boolean
 from etcdmesos.statemachine.strict_yaml import load
-from tests.adapters.admin.test_alerts import WENT_THROUGH_EVERYTHING
-from tests.adapters.admin.test_metrics import scraped
-from tests.alerts.proxy_cases import HEALTHY
-from tests.cluster.test_findings import staged
-from tests.cluster.test_scripts import opening
-from tests.docs.test_links import PAGES, ROOT
+from tests.docs.manual_pages import PAGES, ROOT
+from tests.docs.metric_series import exported_series
+from tests.docs.program_flags import FLAGS
 
 FILES = [*PAGES, ROOT / "docs/alerts.yaml", ROOT / "etcdmesos/cluster/status/advice.yaml"]
-FLAGS = {name.removeprefix("etcd-mesos-"): flags for name, _, flags in PROGRAMS}
-FLAGS["local"] += local.FORWARDED_FLAGS
-FLAGS["sim"] += sim.SCHEDULER_FLAGS
 COMMANDS = {command.name: command for command in ctl.COMMANDS}
 CTL_FLAGS = [*ctl.FLAGS, *(flag for command in ctl.COMMANDS for flag in command.own_flags())]
 ALL_FLAGS = [*CTL_FLAGS, *(flag for flags in FLAGS.values() for flag in flags)]
@@ -87,12 +78,12 @@ def wrong_ctl_arguments(arguments):
 def positional(arguments):
     """Yield the arguments of etcd-mesos-ctl that are neither flags nor their values."""
     with_value = {name for flag in CTL_FLAGS if flag.kind is not boolean for name in flag.spellings}
-    words = iter(arguments.split())
-    for word in words:
-        if word in with_value:
-            next(words, None)
-        elif not word.startswith("-") and word != "help":
-            yield word.rstrip(".,:;\"'\\")
+    remaining = iter(arguments.split())
+    for argument in remaining:
+        if argument in with_value:
+            next(remaining, None)
+        elif not argument.startswith("-") and argument != "help":
+            yield argument.rstrip(".,:;\"'\\")
 
 
 def wrong_spans(text):
@@ -112,29 +103,15 @@ def wrong_variables(text):
 def wrong_targets(text):
     code = "\n".join([*SPAN.findall(text), *BLOCK.findall(text)])
     for arguments in re.findall(r"(?:^|&&|\$|sudo|=\S+) *make ([^#&|;\n]*)", code, re.MULTILINE):
-        for word in re.sub(r"\".*?\"|'.*?'", "", arguments).split():
-            is_target = word[0].islower() and "=" not in word
-            if is_target and not any(fnmatchcase(word, t.replace("%", "*")) for t in TARGETS):
-                yield f"make {word}"
-
-
-@cache
-def samples():
-    """Return `name,label=value` of every series, from clusters that have all metrics together."""
-    names = ("drill_fails", "corrupt_only_once", "reseed_log_needs_a_key")
-    scripts = ("given healthy\ntick 90", *(opening(name, 2) for name in names))
-    models = (WENT_THROUGH_EVERYTHING, *(staged(script)[0] for script in scripts))
-    of_proxies = {
-        ",".join([sample.name, *map("=".join, sorted(sample.labels.items()))])
-        for family in text_string_to_metric_families(HEALTHY)
-        for sample in family.samples
-    }
-    return {sample for model in models for sample in scraped(model)} | of_proxies
+        for argument in re.sub(r"\".*?\"|'.*?'", "", arguments).split():
+            is_target = argument[0].islower() and "=" not in argument
+            if is_target and not any(fnmatchcase(argument, t.replace("%", "*")) for t in TARGETS):
+                yield f"make {argument}"
 
 
 def wrong_metrics(text):
     """An alert on a misspelt name or label never fires."""
-    names = {sample.partition(",")[0] for sample in samples()}
+    names = {sample.partition(",")[0] for sample in exported_series()}
     for pattern, selector in METRIC.findall(text):
         start, choices, end = re.fullmatch(r"(\w+)\{?([\w,]*)\}?(\w*)", pattern).groups()
         for name in (start + choice + end for choice in choices.split(",")):
@@ -142,7 +119,9 @@ def wrong_metrics(text):
                 yield name
             for label, values in re.findall(r'(\w+)[=!][=~]?"?([\w|]+)', selector):
                 if label not in ("job", "instance"):  # Prometheus adds these
-                    yield from {f"{name},{label}={v}" for v in values.split("|")} - samples()
+                    yield from {
+                        f"{name},{label}={v}" for v in values.split("|")
+                    } - exported_series()
 
 
 def strings(value):

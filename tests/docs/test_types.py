@@ -102,11 +102,11 @@ def test_a_sample_program_and_the_library_docs_examples_pass_strict_mypy(tmp_pat
     (tests,) = (block for block in code if "from failover" in block)
     (tmp_path / "failover.py").write_text("\n".join(block for block in code if block != tests))
     (tmp_path / "test_failover.py").write_text(tests)
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-m", "mypy", "--strict", "--follow-imports=silent", "."],
         cwd=tmp_path,
         env={**os.environ, "MYPYPATH": str(ROOT)},
         capture_output=True,
         text=True,
     )
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert result.returncode == 0, result.stdout + result.stderr
